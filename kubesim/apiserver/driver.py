@@ -56,7 +56,7 @@ class Driver:
 
     def call(self, request: Request) -> Any:
         """Execute a request and return the response. Raises ApiError, or Suspended if the handler has to wait for I/O."""
-        return self.run_handler(self.handle(request), None)
+        return self.run_handler(self.handle(request), reply=None)
 
     def submit(self, request: Request, done: Done, hops: Hops = ()) -> None:
         """Execute a request with linearizable reads; ``done`` is called now or later."""
@@ -64,7 +64,7 @@ class Driver:
         task.call_when_running(task.begin)
 
     def run_handler(self, handler: Handler, reply: Any, task: "Task | None" = None) -> Any:
-        """Resume a handler with ``reply`` (None starts it) and return its result. Raises as ``call``."""
+        """Resume a handler with ``reply`` (None starts it) and return its result. Raises ApiError or Suspended."""
         is_local = self.quorum is None
         try:
             while True:
@@ -72,7 +72,7 @@ class Driver:
                 operation = effect[0]
                 if operation == "get":
                     reply = self.store.get(effect[1])
-                elif operation == "put_if" and is_local:
+                elif operation == "put_if" and is_local:  # a put that succeeds only if the key is still at a given revision
                     reply = self.etcd.put_if(*effect[1:])
                 elif operation != "ask" and (is_local or operation in READS):
                     reply = self.etcd.execute(effect)

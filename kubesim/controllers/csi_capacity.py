@@ -97,7 +97,7 @@ class CsiCapacity(ControllerBase):
 
 
 def _with_capacity(capacity: Object, free_bytes: int) -> Object:
-    """Return a copy with ``free_bytes`` of capacity. The scheduler prefers ``maximumVolumeSize``, so that is capped too."""
+    """Return a copy with ``free_bytes`` of capacity. Also cap ``maximumVolumeSize``, which the scheduler reads instead if it is set."""
     text = quantity.from_value(free_bytes, quantity.BINARY)
     is_larger = quantity.value(capacity.get("maximumVolumeSize", "0")) > free_bytes
     return {**capacity, "capacity": text, **({"maximumVolumeSize": text} if is_larger else {})}
@@ -105,16 +105,16 @@ def _with_capacity(capacity: Object, free_bytes: int) -> Object:
 
 def _desired_capacities(name: str, view: View) -> Sequence[Object]:
     """Return the CSIStorageCapacity objects that the named driver should have."""
-    obj = view.get(DRIVERS, name)
-    if obj is None or not (obj.get("spec") or {}).get("storageCapacity"):
+    csi_driver = view.get(DRIVERS, name)
+    if csi_driver is None or not (csi_driver.get("spec") or {}).get("storageCapacity"):
         return ()
-    driver, usage = storage_driver(obj), view.derived(ProvisionedStorage)
+    driver, provisioned = storage_driver(csi_driver), view.derived(ProvisionedStorage)
     capacities = []
     for storage_class in view.list(CLASSES):
         if storage_class["provisioner"] != name:
             continue
         for segment in view.derived(TopologySegments).of(driver):
-            free = usage.free_bytes(name, driver, segment)
+            free = provisioned.free_bytes(name, driver, segment)
             name_hash = blake2b(f"{name}/{storage_class['metadata']['name']}/{segment}".encode(), digest_size=8).hexdigest()
             capacities.append({
                 "apiVersion": "storage.k8s.io/v1",

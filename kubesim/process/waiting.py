@@ -16,7 +16,8 @@ from kubesim.process.current import current, in_process
 
 Result = TypeVar("Result")
 Start = Callable[[Callable[[Result], None]], object]  # starts an operation, and takes the callback that receives its result
-POLL_NS = MILLISECOND
+POLL_NS = MILLISECOND  # the shortest interval at which ``wait_until`` polls
+POLL_DIVISOR = 20  # the interval grows to 1/20 of the time waited so far
 
 
 def wait(kernel: Kernel, start: Start[Result], timeout_ns: int | None = None) -> Result:
@@ -50,7 +51,7 @@ def _wait_in_process(start: Start[Result], results: list[Result], deadline_ns: i
 
     start(done)
     if not results:
-        thread.block(results.__len__, deadline_ns)
+        thread.block(results.__len__, deadline_ns)  # until there is a result
 
 
 async def wait_async(kernel: Kernel, start: Start[Result], timeout_ns: int | None = None) -> Result:
@@ -86,7 +87,7 @@ def wait_until(kernel: Kernel, predicate: Callable[[], Any], timeout_ns: int) ->
     start_ns, deadline_ns = kernel.now_ns, kernel.now_ns + timeout_ns
     if in_process(kernel):
         while not predicate() and kernel.now_ns < deadline_ns:
-            interval_ns = max(POLL_NS, (kernel.now_ns - start_ns) // 20)
+            interval_ns = max(POLL_NS, (kernel.now_ns - start_ns) // POLL_DIVISOR)
             sleep(kernel, min(interval_ns, deadline_ns - kernel.now_ns))
     else:
         _check_not_running(kernel)

@@ -61,17 +61,18 @@ def _nodes_with_volumes(cluster: Cluster) -> Iterator[tuple[str, str]]:
     """Yield (node name, reason) for the nodes that store a claimed PersistentVolume. A zonal volume is tied to no single node."""
     nodes_by_label = defaultdict(list)
     for node in cluster.objects("nodes"):
-        for pair in (*labels_of(node).items(), ("metadata.name", name_of(node))):
-            nodes_by_label[pair].append(node)
+        for label in (*labels_of(node).items(), ("metadata.name", name_of(node))):
+            nodes_by_label[label].append(node)
     for volume in cluster.objects("persistentvolumes"):
-        claim, required = volume["spec"].get("claimRef"), value_at(volume, "spec.nodeAffinity.required")
-        terms = (required or {}).get("nodeSelectorTerms", ()) if claim else ()
+        claim, node_selector = volume["spec"].get("claimRef"), value_at(volume, "spec.nodeAffinity.required")
+        terms = (node_selector or {}).get("nodeSelectorTerms", ()) if claim else ()
         rules = [each for term in terms for field in ("matchExpressions", "matchFields") for each in term.get(field, ())]
-        pairs = [(each["key"], value) for each in rules if not is_zone_or_region_label(each["key"]) for value in each.get("values", ())]
-        pod_spec = {"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": required}}}
+        labels = [(each["key"], value) for each in rules if not is_zone_or_region_label(each["key"]) for value in each.get("values", ())]
+        # ``matches_node`` takes a Pod spec, so wrap the volume's node affinity in one.
+        pod_spec = {"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": node_selector}}}
         is_local = "local" in volume["spec"] or "hostPath" in volume["spec"]
         # A volume that is not local counts only if a label in its node affinity identifies a single node.
-        candidates = (node for pair in pairs if is_local or len(nodes_by_label[pair]) == 1 for node in nodes_by_label[pair])
+        candidates = (node for label in labels if is_local or len(nodes_by_label[label]) == 1 for node in nodes_by_label[label])
         for node in candidates:
             if matches_node(pod_spec, dict(labels_of(node)), name_of(node)):
                 yield name_of(node), f"it holds the volume {name_of(volume)} of the claim {claim.get('namespace')}/{claim.get('name')}"

@@ -22,7 +22,7 @@ WARNED_ON_LOADING = ("NodeAffinity", "TaintToleration")  # rejections by these p
 
 def placement_warnings(cluster: Cluster, pods: Iterable[Object]) -> list[str]:
     """Return one warning for each reason why the filters reject some of these Pods on the node where they run."""
-    if cluster.config.snapshot is None:
+    if cluster.config.snapshot is None:  # the cluster was not loaded from a dump
         return []
     usable_nodes = {key_of(node) for node in cluster.objects("nodes") if is_true(node, "Ready") and not node["spec"].get("unschedulable")}
     pod_keys_by_reason = defaultdict(list)
@@ -42,15 +42,15 @@ def _rejection(engine: SchedulingEngine, pod: Object) -> str:
 
     The Pod is pinned there by node affinity, so only that node is filtered, and topology skew caused by later Pods does not count.
     """
-    cached, node = engine.cache.get(uid_of(pod)), node_of(pod)
-    if cached is None:
+    bound_pod, node = engine.cache.get(uid_of(pod)), node_of(pod)
+    if bound_pod is None:
         return ""
     pinned = with_field(pod, ("spec", "affinity"), {**(value_at(pod, "spec.affinity") or {}), **pinned_to(node)})
     unbound = {**pinned, "spec": {key: value for key, value in pinned["spec"].items() if key != "nodeName"}}
-    parsed_pod = engine.memo.info(unbound)
+    parsed_pod = engine.memo.info(unbound)  # ``memo`` parses Pod specs and caches them
     # First a quick test, with the Pod taken off its node for the duration of the block. Only a rejection needs the full explanation.
-    with engine.table.trial(cached.row):
-        engine.table.remove_pod(cached)
+    with engine.table.trial(bound_pod.row):
+        engine.table.remove_pod(bound_pod)
         framework = engine.frameworks[parsed_pod.facts.scheduler_name]
         passes_filters = framework.pinned_row(parsed_pod) >= 0  # the index of the pinned node, or -1 if a filter rejects it
         if passes_filters:

@@ -61,18 +61,18 @@ cdef class InOrderStrategy(Strategy):
         self.order.begin(now_ns)
         if self.timeline is not None:
             self.timeline.clear(now_ns)
-        return self.start_over(-1)
+        return self.start_over(-1)  # no job is chosen
 
     cdef int start_over(self, Py_ssize_t chosen) except -1:
         """Return to the front of the queue. Call this only before any unit has started in the current decision.
 
-        ``chosen`` is a job that the user's policy wants tried first, or -1. If it starts, the decision ends with it (``is_chosen_only``).
+        ``chosen`` is a job that the user picked while the replay was paused, or -1. It is tried first, and if it starts, the decision ends.
         """
         self.order.rewind()
         self.resources.pass_number += 1  # this invalidates ``blocked_J`` and the cache of requests that did not fit
-        self.job_filter.reset(not self.blocking, False)  # the arguments are ``checks_quota`` and ``may_borrow``
+        self.job_filter.reset(checks_quota=not self.blocking, may_borrow=False)
         self.job, self.pod = chosen, 0
-        self.first_blocked = -1
+        self.first_blocked = -1  # the first unit that is blocked in this decision; none so far
         self.is_over = False
         self.filter_is_stale = True
         self.is_chosen_only = chosen >= 0
@@ -114,7 +114,7 @@ cdef Py_ssize_t next_job(InOrderStrategy strategy) except -2:
         if job < 0:
             if strategy.quota is None or not strategy.quota.borrowing or strategy.job_filter.may_borrow:
                 return -1
-            strategy.job_filter.reset(not strategy.blocking, True)  # traverse the queue again, now with borrowing
+            strategy.job_filter.reset(checks_quota=not strategy.blocking, may_borrow=True)  # traverse the queue again, now with borrowing
             strategy.order.rewind()
             strategy.filter_is_stale = True
         elif strategy.quota is not None and not strategy.quota.admits(job, strategy.job_filter.may_borrow):

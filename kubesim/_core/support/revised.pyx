@@ -14,18 +14,19 @@ from kubesim._core.support.texts cimport is_plain_ipv4
 def fields_to_validate(after not None, before not None, tuple names not None):
     """Return those of the field ``names`` whose values differ, by identity, between the dicts ``after`` and ``before``.
 
-    A field that holds a single valid address, such as ``[{"ip": "10.0.0.1"}]``, is left out because it needs no further validation.
+    The dicts are a Pod's new and old status. A field such as ``podIPs`` is left out if it is a list of one valid IPv4 address, as in
+    ``[{"ip": "10.0.0.1"}]``, because it then needs no further validation.
     """
     changed = [name for name in names if dict_get(after, name) is not dict_get(before, name)]
     return [name for name in changed if not is_single_ipv4_entry(dict_get(after, name))]
 
 
 cdef bint is_single_ipv4_entry(object value) except -1:
-    cdef object text
+    cdef object address
     if not isinstance(value, list) or PyList_GET_SIZE(value) != 1 or not isinstance((<list> value)[0], dict):
         return False
-    text = dict_get((<list> value)[0], "ip")
-    return isinstance(text, str) and is_plain_ipv4(text)
+    address = dict_get((<list> value)[0], "ip")
+    return isinstance(address, str) and is_plain_ipv4(address)
 
 
 def keep_all_but_status(new not None, old not None):

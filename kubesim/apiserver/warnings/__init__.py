@@ -1,6 +1,7 @@
 """The warnings that the apiserver returns for an accepted write, such as for deprecated fields or duplicate entries.
 
-They are computed only if the request has the option ``warnings``.
+They are computed only if the request has the option ``warnings``. The helpers ``common.address`` and ``common.network`` yield the warnings
+about one IP address or CIDR.
 
 Upstream: WarningsOnCreate and WarningsOnUpdate of the strategies, and their helpers in pkg/api.
 """
@@ -43,7 +44,7 @@ def warn(resource: Resource, request: Request, obj: Object, old: Object | None) 
         _add(request, _name_warnings(obj["metadata"].get("name", ""), _NAME_USED_IN[resource.name]))
     if resource.name == "pods":
         if old is None:  # as upstream: Pods are updated often, and mostly by controllers
-            _add(request, pod_warnings(obj, ""))
+            _add(request, pod_warnings(obj, path=""))
     elif resource.name in _TEMPLATE_PATHS and (old is None or obj.get("spec") != old.get("spec")):
         template: Any = obj.get("spec")
         for key in _TEMPLATE_PATHS[resource.name]:

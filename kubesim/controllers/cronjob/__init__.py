@@ -62,13 +62,13 @@ class CronJobController(ControllerBase):
             self._schedules.pop(key, None)
             return DONE
         uid, spec = cronjob["metadata"]["uid"], cronjob["spec"]
-        schedule = (uid, spec["schedule"], spec.get("timeZone") or "")
-        previous = self._schedules.get(key, schedule)
-        self._schedules[key] = schedule
+        current = (uid, spec["schedule"], spec.get("timeZone") or "")
+        previous = self._schedules.get(key, current)
+        self._schedules[key] = current
         jobs = list(view.indexed(JOBS, "controller", uid).values())
         sync = _Sync(cronjob, jobs, now_ns)
         is_same_cronjob = previous[0] == uid
-        if previous != schedule and is_same_cronjob and not spec.get("suspend"):
+        if previous != current and is_same_cronjob and not spec.get("suspend"):
             return sync.result_after_schedule_change()
         return sync.result()
 
@@ -154,7 +154,7 @@ class _Sync:
     def schedule_next_job(self) -> list[Action] | None:
         """Return the actions that start the due Job, or None if there is none. Also sets the requeue delay."""
         zone_name = self.spec.get("timeZone") or ""
-        # The first scheduled time after the last run. For a suspended CronJob, 0 bypasses the fast path, so that it is not requeued.
+        # The first scheduled time after the last run. A suspended CronJob must not be requeued, so it gets 0, which skips the next branch.
         first_due_time = 0 if self.spec.get("suspend") else first_due(self.spec["schedule"], zone_name, self.last_schedule_time())
         if self.now < first_due_time:  # fast path: nothing is due yet
             self.requeue_at(first_due_time)
@@ -204,6 +204,7 @@ class _Sync:
         if due.time is not None:
             search_after = due.time
         else:
+            # As upstream: if runs were missed but the most recent one was not found, skip them all.
             search_after = self.now if due.missed else due.earliest
         time = next_time(schedule, search_after, time_zone)
         if time is not None:

@@ -168,12 +168,12 @@ class LeaderMonitor:
         self._context = context
         self._sinks: dict[Sink, None] = {}
         self._leaderless_count = 0  # consecutive checks that found no leader
-        self._handle = 0  # the timer of the next check, or 0
+        self._timer = 0  # the timer of the next check, or 0
 
     def add(self, sink: Sink) -> None:
         """Monitor a stream."""
         self._sinks[sink] = None
-        if not self._handle:
+        if not self._timer:
             self._leaderless_count = 0
             self._schedule()
 
@@ -182,12 +182,14 @@ class LeaderMonitor:
         self._sinks.pop(sink, None)
 
     def _schedule(self) -> None:
+        """Schedule the next check. It is a background timer, which does not keep the simulation from counting as idle."""
         member = self._context.member
-        self._handle = member.after_background(member.settings.election_ns, self._check)
+        self._timer = member.after_background(member.settings.election_ns, self._check)
 
     def _check(self) -> None:
-        self._handle = 0
-        self._leaderless_count = 0 if self._context.member.node.raft.lead else self._leaderless_count + 1
+        self._timer = 0
+        leader_id = self._context.member.node.raft.lead  # 0 if the member knows no leader
+        self._leaderless_count = 0 if leader_id else self._leaderless_count + 1
         if self._leaderless_count >= NO_LEADER_ELECTIONS:
             for sink in list(self._sinks):
                 sink.end(NoLeader())

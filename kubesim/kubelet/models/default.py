@@ -115,7 +115,8 @@ class DefaultModel:
             if pattern == image or fnmatchcase(image, pattern):
                 return found
         stream = Stream(self.seed, f"kubelet/image/{image}")
-        return Image(8 * MEBIBYTE * (1 << stream.below(6)) + stream.below(8 * MEBIBYTE))
+        base_bytes = 8 * MEBIBYTE * (1 << stream.below(6))  # 8, 16, 32, 64, 128 or 256 MiB
+        return Image(base_bytes + stream.below(8 * MEBIBYTE))
 
     def pull_ns(self, stream: Stream, image: Image, is_present: bool) -> int:
         """The time to resolve the tag, plus size / bandwidth if the image must be transferred."""
@@ -132,7 +133,7 @@ class DefaultModel:
         Annotations take precedence, then a predictable command. Otherwise a container that is expected to finish runs for a random time.
         """
         crashes, codes = behaviour.crashes, behaviour.exit_codes
-        if crashes is not None and restarts < crashes.starts:
+        if crashes is not None and restarts < crashes.starts:  # ``crash-loop`` makes this many starts crash
             return crashes.after_ns, crashes.code
         code = codes.draw(stream) if isinstance(codes, Distribution) else codes[min(restarts, len(codes) - 1)]
         if container.predicted_exit is not None and not code and "exit-code" not in behaviour.explicit_settings:

@@ -69,12 +69,15 @@ def _as_string(value: Any) -> str | None:
 
 
 def evaluate_int(expression: CompiledExpression, obj: Object, default: int | None) -> int | None:
-    """Evaluate an expression to an integer, parsing a string result. Return ``default`` if it has no result, None if that is invalid."""
+    """Evaluate an expression to an integer, parsing a string result.
+
+    Return None for a string that is not an integer, and ``default`` if the result is missing or is neither a string nor a number.
+    """
     results = expression(obj)
     value = results[0] if results else None
     if isinstance(value, str):
         try:
-            return int(value, 0)
+            return int(value, base=0)  # accepts prefixes such as 0x
         except ValueError:
             return None
     return int(value) if isinstance(value, int | float) else default

@@ -38,6 +38,7 @@ def run_container(worker: PodContext, index: int, attempt: int, started_ns: int,
     if behaviour.writes:
         if worker.file_closers is None:
             worker.file_closers = {}
+        # A file's ``stream`` method appends ``text`` every period, and returns a function that stops this when the container exits.
         worker.file_closers[index] = [
             worker.file(container.parsed.name, path).stream(started_ns, period_ns, text) for path, period_ns, text in behaviour.writes
         ]
@@ -103,10 +104,10 @@ def track_usage(worker: PodContext, index: int, attempt: int, started_ns: int) -
     limit = limit_of(parsed.spec, MEMORY)
     if memory is not None and limit:
         breaks = [started_ns + each for each in memory.breakpoints_after(-1)]  # all times at which the slope changes; -1 includes 0
-        start_ns = max(started_ns, node.kernel.now_ns)
-        time_ns = first_at_least(lambda now_ns: memory.at(now_ns - started_ns), breaks, start_ns, value(limit) + 1)
-        if time_ns < NEVER_NS:
-            node.kernel.at(time_ns, _out_of_memory, worker, index, attempt, memory)
+        search_from_ns = max(started_ns, node.kernel.now_ns)
+        oom_ns = first_at_least(lambda now_ns: memory.at(now_ns - started_ns), breaks, search_from_ns, value(limit) + 1)
+        if oom_ns < NEVER_NS:
+            node.kernel.at(oom_ns, _out_of_memory, worker, index, attempt, memory)
 
 
 def _out_of_memory(worker: PodContext, index: int, attempt: int, memory: Curve) -> None:

@@ -34,7 +34,7 @@ def dump(table: Table) -> str:
     for (ip, protocol, number), rule in table.rules.items():
         destination = f"{ip} . {protocol.lower()} . {number}" if ip else f"{protocol.lower()} . {number}"
         if rule.usable.cluster or rule.usable.local:
-            (services if ip else node_ports).append(f"{destination} : goto {_target(rule)}")
+            (services if ip else node_ports).append(f"{destination} : goto {_entry_chain(rule)}")
         else:
             verdict = "drop" if rule.usable.exists_on_any_node else "goto reject-chain"
             (no_endpoint_services if ip else no_endpoint_ports).append(f'{destination} comment "{rule.port.name}" : {verdict}')
@@ -71,7 +71,7 @@ def _map(name: str, type_: str, elements: Sequence[str]) -> Iterator[str]:
     yield "  }"
 
 
-def _target(rule: Rule) -> str:
+def _entry_chain(rule: Rule) -> str:
     if rule.kind != CLUSTER_IP:
         return chain("external", rule.port)
     return chain("local" if rule.port.internal_local else "service", rule.port)
@@ -113,4 +113,4 @@ def _balancing_rules(port: ServicePort, endpoints: Sequence[Endpoint]) -> Iterat
     yield f"numgen random mod {len(endpoints)} vmap {{ {targets} }}"
 
 
-MODE = Mode("nftables", lambda: at_random, dump)
+MODE = Mode("nftables", chooser=lambda: at_random, dump=dump)  # ``chooser`` is a factory that gives each node its endpoint chooser

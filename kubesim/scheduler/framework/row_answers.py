@@ -77,9 +77,10 @@ class RowResultCache:
         table, signature = self._table, plugin.signature(pod)
         version: Hashable = table.array_epoch  # incremented when the table's arrays grow
         if scope is Scope.CLUSTER:
-            plugin_version = plugin.version(state)
+            plugin_version = plugin.version(state)  # changes whenever the plugin's result may change; None forbids caching
             signature = UNSIGNABLE if plugin_version is None else signature
-            # ``node_epoch`` counts the changes to Nodes, and ``generation`` how often the Pod index has dropped counts.
+            # ``node_epoch`` counts the changes to Nodes. ``generation`` grows when the Pod index discards some of its Pod counters,
+            # to which a cached ``state`` may refer.
             version = (table.array_epoch, table.node_epoch, table.index_of_pods.generation, plugin_version)
         key = (plugin.name, dtype, signature)
         entry = self._entries.get(key)

@@ -55,7 +55,7 @@ class CycleSource:
     def _resources_fit_plugin(self) -> NodeResourcesFit | None:
         """The NodeResourcesFit plugin if the compiled cycle supports this profile, else None.
 
-        The filters must be, in this order: those of node rules, NodeResourcesFit, and optionally GpuDevices.
+        A supported profile first runs the filters that check node rules, then NodeResourcesFit, and then at most GpuDevices.
         """
         framework = self._framework
         active = framework.plugins_with(features=0)  # the plugins that run for a Pod without ports, volumes, affinity terms and so on
@@ -80,7 +80,10 @@ class CycleSource:
         )
 
     def mask(self, pod: PodInfo) -> NodeVerdicts | None:
-        """Return the nodes that a Pod's node rules allow, or None if the compiled cycle does not support the profile or these rules."""
+        """Return the nodes that a Pod's node rules allow.
+
+        Return None if the compiled cycle cannot be used: the profile is unsupported, or the Pod's node affinity selects nodes by name.
+        """
         if self._resources_fit_plugin is None or pod.facts.node_rules.selects_by_name:
             return None
         return self._framework.verdicts.of(pod)

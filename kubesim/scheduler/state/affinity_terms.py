@@ -36,8 +36,8 @@ def has_pod_terms(spec: ReadOnlyObject) -> bool:
     return bool(affinity) and bool(affinity.get("podAffinity") or affinity.get("podAntiAffinity"))  # type: ignore[union-attr]
 
 
-def _terms(spec: ReadOnlyObject, kind: str, required_or_preferred: str) -> Sequence[ReadOnlyObject]:
-    return ((spec.get("affinity") or {}).get(kind) or {}).get(required_or_preferred) or ()
+def _terms(spec: ReadOnlyObject, affinity_field: str, required_or_preferred: str) -> Sequence[ReadOnlyObject]:
+    return ((spec.get("affinity") or {}).get(affinity_field) or {}).get(required_or_preferred) or ()
 
 
 def affinity_terms_of(spec: ReadOnlyObject, namespace: str) -> tuple[AffinityTerm, ...]:
@@ -81,6 +81,6 @@ def as_incoming_term(term: AffinityTerm, objects: Objects) -> IncomingTerm:
 
 
 def required_incoming_terms(spec: ReadOnlyObject, namespace: str, kind: str, objects: Objects) -> tuple[IncomingTerm, ...]:
-    """The incoming Pod's required terms of ``kind`` ("podAffinity" or "podAntiAffinity")."""
-    # This ``kind`` is not a valid ``AffinityTerm.kind``, which is harmless because ``as_incoming_term`` drops that field.
-    return tuple(as_incoming_term(_compile_term(term, namespace, kind, weight=0), objects) for term in _terms(spec, kind, REQUIRED))
+    """Return the incoming Pod's required terms. ``kind`` is the field to read: "podAffinity" or "podAntiAffinity"."""
+    term_kind = kind  # only a placeholder for ``AffinityTerm.kind``, which ``as_incoming_term`` drops
+    return tuple(as_incoming_term(_compile_term(term, namespace, term_kind, weight=0), objects) for term in _terms(spec, kind, REQUIRED))

@@ -52,7 +52,8 @@ _NO_TERMS_YET = ("", NO_TERMS)
 class PodFacts(Facts):
     """A parsed Pod spec.
 
-    ``same_requests_as`` is an already parsed spec with the same containers, whose requests and host ports are reused.
+    ``same_requests_as`` is an already parsed spec with the same containers, whose requests and host ports are reused. ``node_rules`` has
+    the spec's tolerations, node selector and node affinity, if they are parsed already.
     """
 
     __slots__ = ()
@@ -115,7 +116,7 @@ class PodFactsCache:
             if len(self._by_fields) >= SPEC_CACHE_ENTRIES_MAX:
                 for entries in (self._by_spec, self._by_fields, self._by_request_fields):
                     evict_if_full(entries, SPEC_CACHE_ENTRIES_MAX)
-            request_key = identity_key(spec, REQUEST_FIELDS, ())
+            request_key = identity_key(spec, REQUEST_FIELDS, scalars=())
             facts = PodFacts(spec, self._by_request_fields.get(request_key), self._node_rules(spec))
             self._by_spec[id(spec)] = self._by_fields[key] = facts
             self._by_request_fields.setdefault(request_key, facts)

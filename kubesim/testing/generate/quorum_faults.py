@@ -78,6 +78,7 @@ def _member_faults(members: Names, process_names: Names, kinds: Names, long_seco
 
 
 def _host_fault_table(names: Names, process: str) -> FaultTable:
+    """Return the faults of the hosts ``names``. "fail-host" cuts a host's power or, given ``process``, kills only that process."""
     return [
         ("pause-host", _combinations(host=names)),
         ("fail-host", [*_combinations(host=names), *_combinations(host=names, process=[process])]),

@@ -44,7 +44,7 @@ def policy_errors(policy: Object, environment: Environment) -> list[FieldError]:
 def environment_of(policy: Object) -> Environment:
     """Return the CEL type environment in which a policy's expressions are checked."""
     spec = policy.get("spec") or {}
-    return Environment(spec.get("paramKind") is not None, has_variables=bool(spec.get("variables")))
+    return Environment(has_params=spec.get("paramKind") is not None, has_variables=bool(spec.get("variables")))
 
 
 def _parameter_kind_errors(kind: Object, path: str) -> list[FieldError]:

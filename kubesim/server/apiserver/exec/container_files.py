@@ -113,24 +113,24 @@ class ContainerFiles:
 
     def _visible_path(self, key: FileKey) -> str:
         """Return the path at which this container sees a written file, or "" if it does not see it."""
-        uid, location, path = key
+        uid, volume_or_container, path = key
         if uid != self.pod["metadata"]["uid"]:
             return ""
-        if location == self._container_id:
+        if volume_or_container == self._container_id:
             return path
         for mount in self.container.get("volumeMounts") or ():
             sub_path = (mount.get("subPath") or "").strip("/")
-            if location == f"volume/{mount['name']}" and (not sub_path or path.startswith(f"{sub_path}/")):
+            if volume_or_container == f"volume/{mount['name']}" and (not sub_path or path.startswith(f"{sub_path}/")):
                 return posixpath.join(posixpath.normpath(mount["mountPath"]), path[len(sub_path) :].lstrip("/"))
         return ""
 
     def _volume_files(self, volume: Object, root: str) -> Iterator[tuple[str, bytes]]:
-        """Yield (relative path, content) for each file of a volume."""
+        """Yield (relative path, content) for each file of a volume. ``root``, its mount path, is not used."""
         if "emptyDir" in volume:
             metadata = self.pod["metadata"]
-            volumes = self._kubelets.worker(metadata["namespace"], metadata["name"]).empty_dirs or EmptyDirs()
-            for path in volumes.paths(volume["name"]):
-                lines = volumes.file(volume["name"], path).read(self._server.kernel.now_ns)
+            empty_dirs = self._kubelets.worker(metadata["namespace"], metadata["name"]).empty_dirs or EmptyDirs()
+            for path in empty_dirs.paths(volume["name"]):
+                lines = empty_dirs.file(volume["name"], path).read(self._server.kernel.now_ns)
                 yield path, "".join(f"{line.text}\n" for line in lines).encode()
         for source in (volume, *((volume.get("projected") or {}).get("sources") or ())):
             yield from self._source_files(source)

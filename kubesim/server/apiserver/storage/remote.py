@@ -56,7 +56,7 @@ def decode_value(data: bytes) -> Any:
 
 
 def records_of(kvs: Iterable[dict[str, Any]]) -> list[KeyValue]:
-    """Convert the key-values of an etcd response to store records. ``sub`` numbers the records within one revision."""
+    """Convert the key-values of an etcd response to store records. ``sub``, the sub-revision, orders the records of one revision."""
     records: list[KeyValue] = []
     for kv in sorted(kvs, key=lambda kv: int(kv["mod_revision"])):
         revision = kv["mod_revision"]
@@ -92,8 +92,9 @@ class ExternalEtcd:
 
     def __init__(self, client: RemoteEtcd) -> None:
         self.client = client
-        self.etcd = self  # this object is also its own etcd client
-        self.replica = Replica(lambda request: self.submit(request, lambda response, error: None))
+        self.etcd = self  # a simulated process has a separate etcd client; here ``submit`` sends the requests itself
+        # The replica forwards compactions to etcd, and their responses are ignored.
+        self.replica = Replica(forward=lambda request: self.submit(request, lambda response, error: None))
         self.identity = 0  # the revision that this server wrote when it started, which no other server shares
         self.wake: Callable[[], object] = lambda: None  # lets the simulation catch up with its clock and run the events that are due
         self.on_replica_updated: Callable[[], object] = lambda: None

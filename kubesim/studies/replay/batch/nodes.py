@@ -63,7 +63,8 @@ class QueueNodes:
         # Jobs with the same shape number fit in the same places. Each job with unequal Pods gets a number of its own.
         uneven_id_J = self.has_unequal_pods_J * (np.arange(trace.job_count) + 1)  # 0 for a job whose Pods are equal
         shape_J = _group_numbers(mask_J, self.count_J, uneven_id_J, *largest_JR.T)
-        self.node_resources = NodeResources(columns.states, self.request_PR, self._gpu_milli_P(), mask_J, shape_J)
+        jobs = columns.states  # the queue's compiled ``Jobs`` table
+        self.node_resources = NodeResources(jobs, self.request_PR, self._gpu_milli_P(), mask_J, shape_J)
         self.node_resources.resize(self._size_NC, self._allowed_MN)
         self.timeline: Timeline | None = None
 
@@ -114,7 +115,7 @@ class QueueNodes:
         return np.ascontiguousarray(np.pad(size_NC, (padding, (0, 0))), np.int64), np.pad(allowed_MN, ((0, 0), padding))
 
     def _used_by_others(self, count: int) -> Ints:
-        """Return the requests on each node of the Pods that are not part of the trace."""
+        """Return the requests of the Pods that are not part of the trace, on each of the first ``count`` rows."""
         used_NR = np.zeros((count, len(self._resource_names) + 1), np.int64)
         if self._trace_pod_names is None:  # there are no other Pods
             return used_NR
@@ -143,7 +144,7 @@ class QueueNodes:
     def _allowed_N(self, job: int) -> Bools:
         """Return which nodes a job's Pods may use, according to the built-in filter plugins that depend only on the node."""
         engine, table = self._player.engine, self._table
-        pod = engine.parse(self._player.pods.stored_object(int(self._player.trace.first_pod_J[job]), "sample"))
+        pod = engine.parse(self._player.pods.stored_object(int(self._player.trace.first_pod_J[job]), uid="sample"))
         framework = engine.frameworks.get(pod.facts.scheduler_name)
         allowed_N: Bools = table.alive_N[: table.row_count] != 0
         if not framework or not table.row_count:
@@ -162,11 +163,11 @@ class QueueNodes:
         """Return how many Pods fit on all nodes together, or None if that depends on which Pods they are or where they go."""
         if SHARE_RESOURCE in self._resource_names or (self._allowed_MN != self._allowed_MN[0]).any():
             return None
-        copies = []  # how many Pods fit on each node: first with the smallest requests, then with the largest
+        pod_counts = []  # how many Pods fit on each node: first with the smallest requests, then with the largest
         for request_R in (self.request_PR.min(axis=0), self.request_PR.max(axis=0)):
             is_requested_R = request_R > 0
-            copies.append((self._size_NC[:, is_requested_R] // request_R[is_requested_R]).min(axis=1))
-        return int(copies[0].sum()) if np.array_equal(*copies) else None
+            pod_counts.append((self._size_NC[:, is_requested_R] // request_R[is_requested_R]).min(axis=1))
+        return int(pod_counts[0].sum()) if np.array_equal(*pod_counts) else None
 
 
 def _assign_masks(player: Player) -> tuple[Ints, list[int]]:
