@@ -49,7 +49,11 @@ class View:
 
     @property
     def options(self) -> Object:
-        """The request options that tell the apiserver's handlers which API version the client wrote."""
+        """The request options that tell the apiserver's handlers which API version the client wrote.
+
+        ``requestVersion`` is the version that admission rules match. ``apiVersion`` makes the handlers themselves work in that version. It
+        is left out for a custom resource whose versions differ in their fields.
+        """
         options = {"requestVersion": self.kind.api_version}
         return {**options, "apiVersion": self.kind.api_version} if self.differs_only_in_api_version or not self.kind.is_custom else options
 
@@ -232,21 +236,22 @@ def _metric_to_v2(metric: Object) -> Object:
         ("averageValue", "averageValue", "AverageValue"),
         ("targetValue", "value", "Value"),
     ):
+        # A later field replaces an earlier one, except that ``targetValue`` counts only if no other field is set.
         if source.get(v1_field) is not None and not (v1_field == "targetValue" and target):
             target = {"type": target_type, v2_field: source[v1_field]}
     if metric_type in ("Resource", "ContainerResource"):
-        stored: Object = {"name": source.get("name"), "target": target}
+        converted: Object = {"name": source.get("name"), "target": target}
         if metric_type == "ContainerResource":
-            stored["container"] = source.get("container")
-        return {"type": metric_type, key: stored}
+            converted["container"] = source.get("container")
+        return {"type": metric_type, key: converted}
     identifier: Object = {"name": source.get("metricName")}
     selector = source.get("metricSelector") or source.get("selector")
     if selector:
         identifier["selector"] = selector
-    stored = {"metric": identifier, "target": target}
+    converted = {"metric": identifier, "target": target}
     if metric_type == "Object":
-        stored["describedObject"] = source.get("target")
-    return {"type": metric_type, key: stored}
+        converted["describedObject"] = source.get("target")
+    return {"type": metric_type, key: converted}
 
 
 def _scaling_rules(behavior: Object) -> list[tuple[str, Object]]:

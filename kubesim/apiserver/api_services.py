@@ -230,7 +230,7 @@ class ApiServices:
             self._server.submit(request, lambda outcome: None)
 
     def backend_at(self, path: str) -> Backend | None:
-        """The backend that serves a path below /apis; None if this server does. O(1)."""
+        """Return the backend that serves a path below /apis, or None if the path is not delegated to a backend. O(1)."""
         parts = path.split("/", 4)
         return self.backends.get((parts[2], parts[3])) if len(parts) > 3 and parts[1] == "apis" else None
 
@@ -238,8 +238,8 @@ class ApiServices:
         """The preferred version in which a backend serves a resource, and that backend; None if there is none."""
         candidates = [
             (-backend.service["spec"]["versionPriority"], version_rank(version), version)
-            for (name, version), backend in self.backends.items()
-            if name == group and any(each["name"] == plural for each in backend.resources or ())
+            for (backend_group, version), backend in self.backends.items()
+            if backend_group == group and any(each["name"] == plural for each in backend.resources or ())
         ]
         if not candidates:
             return None

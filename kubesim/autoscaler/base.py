@@ -38,6 +38,9 @@ REMOVAL_PENDING_REASONS: set[Reason] = {
 class Autoscaler(AutoscalerBase, ABC):
     """A node autoscaler. The simulated cluster or a trace replay reports changes by calling the ``*_changed`` and ``*_removed`` methods.
 
+    The compiled base class ``AutoscalerBase`` handles the changes of Pods. It defines ``changed``, which records a change and wakes the
+    autoscaler, and the attributes below from ``last_event_messages`` to ``is_run_scheduled``.
+
     Attributes:
         history: The record of launches and removals.
         warnings: Problems to show to the user: input that has no effect or cannot work, and endless loops.

@@ -179,7 +179,8 @@ class LoadBalancer:
 
     def _on_vrrp_timer(self) -> None:
         now_ns = self._kernel.now_ns
-        if self._vrrp.expire(now_ns):
+        should_advertise = self._vrrp.expire(now_ns)  # true once the deadline is reached; a backup then becomes the master
+        if should_advertise:
             self._claim()
             self._advertise()
         self._schedule(self._vrrp_timer, max(self._vrrp.deadline_ns - now_ns, 0), self._on_vrrp_timer)
@@ -199,7 +200,7 @@ class LoadBalancer:
         should_reply = self._vrrp.on_advertisement(priority, sender_has_greater_address, self._kernel.now_ns)
         if should_reply:
             self._advertise()
-        if self._vrrp.is_master and self._vrrp.is_master == was_master:
+        if was_master and self._vrrp.is_master:
             self._claim()  # keepalived repeats its ARP after a lower-priority advertisement
 
     # -- backends

@@ -40,7 +40,7 @@ class InstantModel(DefaultModel):
     """A model of container behaviour in which the containers of a trace start and stop without delay."""
 
     def __init__(self) -> None:
-        super().__init__(latencies=ZERO_LATENCIES, images={IMAGE: Image(0)})
+        super().__init__(latencies=ZERO_LATENCIES, images={IMAGE: Image(size_bytes=0)})
 
 
 def node_subset(nodes: Sequence[Object], count: int | None) -> list[Object]:
@@ -74,10 +74,12 @@ def for_trace(config: ClusterConfig, trace: Trace | None = None, overcommit: obj
     def prepared_pool(pool: Pool) -> Pool:
         if not pool.allocatable.keys() >= {"cpu", "memory"}:  # such a pool copies existing nodes, which are prepared already
             return pool
-        return replace(pool, allocatable=prepared(from_template(pool.template(""), ""))["status"]["allocatable"])
+        sample_node = from_template(pool.template(zone=""), name="")
+        return replace(pool, allocatable=prepared(sample_node)["status"]["allocatable"])
 
     autoscaler = config.autoscaler
     if autoscaler is not None:
+        # A replay recreates evicted Pods even though they have no controller; ``replaces_bare_pods`` tells the autoscaler so.
         autoscaler = replace(autoscaler, pools=tuple(map(prepared_pool, autoscaler.pools)), replaces_bare_pods=True)
     return replace(config, nodes=tuple(_with_large_pod_cidrs(map(prepared, config.nodes))), model=model, autoscaler=autoscaler)
 
@@ -120,7 +122,7 @@ def _with_large_pod_cidrs(nodes: Iterable[Object]) -> Iterator[Object]:
         if pod_limit <= DEFAULT_POD_IP_COUNT or "podCIDR" in spec:
             yield node
             continue
-        host_bits = min((pod_limit + 2).bit_length(), HOST_BITS_MAX)
+        host_bits = min((pod_limit + 2).bit_length(), HOST_BITS_MAX)  # some addresses of a podCIDR are not available to Pods
         address = -(-address >> host_bits) << host_bits  # round up to a multiple of the network's size
         yield {**node, "spec": {**spec, "podCIDR": str(IPv4Network((address, 32 - host_bits)))}}
         address += 1 << host_bits

@@ -57,8 +57,10 @@ cdef class RowChanges:
     """Merges change logs into the logical time (``clock``) at which each row last changed.
 
     ``changed_at_N`` has these times, or 0 for a row that never changed; ``changed_at`` is its typed view. The linked list starts at the
-    row ``newest``, and ``older_N`` and ``newer_N`` are its links. ``rows`` holds the table's resource amounts, and lists the rows in which
-    they changed in a ring buffer.
+    row ``newest``, and ``older_N`` and ``newer_N`` are its links.
+
+    ``self.rows`` holds the table's resource amounts. Its ring buffer ``rows.ring`` lists the rows whose amounts changed, and
+    ``rows.position`` counts the entries ever written there. The length of its array ``rows.count_N`` is the table's capacity.
 
     Args:
         table: The node table.

@@ -112,6 +112,7 @@ cdef inline Py_ssize_t lower_bound_in_leaf(const uint64_t* fragments, Py_ssize_t
     cdef Py_ssize_t low = count_in_lower_groups(fragments, count, target, 32, LEAF_MAX // 32)
     if low == LEAF_MAX:
         return low
+    # The last two arguments are the size and the number of groups. Of 4 groups of 8, and then 8 groups of 1, the last needs no test.
     low += count_in_lower_groups(fragments + low, count - low, target, 8, 3)
     return low + count_in_lower_groups(fragments + low, count - low, target, 1, 7)
 
@@ -209,7 +210,10 @@ cdef class KeyIndex:
         return NULL
 
     cdef Py_ssize_t add(self, object key, object newest, bint is_unsorted) except -1:
-        """Add a new key as live, and return its slot. O(log n), or O(1) with ``is_unsorted``, which defers its insertion into the tree."""
+        """Add a new key as live, and return its slot. O(log n), or O(1) with ``is_unsorted``, which defers its insertion into the tree.
+
+        ``newest`` is the key's newest record. The hash table keeps a borrowed reference to it.
+        """
         cdef Py_ssize_t slot
         cdef Entry entry
         if self.free_count == 0 and self.slot_count == self.slot_capacity:
@@ -469,7 +473,7 @@ cdef class KeyIndex:
         if self.leaf_count + 2 > self.leaf_capacity:
             self.grow_leaves()
         if self.leaf_count == 0:
-            self.split(-1, 0)  # creates the first leaf
+            self.split(-1, 0)  # insert an empty leaf after index -1, which creates leaf 0
         leaf_index = self.leaf_of(key_data, size)
         leaf = self.leaves[leaf_index]
         position = self.position_in(leaf_index, key_data, size) if leaf.count else 0
@@ -527,36 +531,36 @@ cdef class KeyIndex:
 
     cdef void tree_remove(self, Py_ssize_t slot) noexcept:
         cdef PyObject* key = self.keys[slot]
-        cdef Py_ssize_t at = self.leaf_of(bytes_data(key), bytes_size(key))
-        cdef Leaf* leaf = self.leaves[at]
-        cdef Py_ssize_t position = self.position_in(at, bytes_data(key), bytes_size(key))
+        cdef Py_ssize_t leaf_index = self.leaf_of(bytes_data(key), bytes_size(key))
+        cdef Leaf* leaf = self.leaves[leaf_index]
+        cdef Py_ssize_t position = self.position_in(leaf_index, bytes_data(key), bytes_size(key))
         leaf.count -= 1
-        self.leaf_live_count[at] -= self.live[slot]
+        self.leaf_live_count[leaf_index] -= self.live[slot]
         memmove(&leaf.slot[position], &leaf.slot[position + 1], (leaf.count - position) * sizeof(uint32_t))
         memmove(&leaf.fragment[position], &leaf.fragment[position + 1], (leaf.count - position) * sizeof(uint64_t))
         if leaf.count == 0:
-            self.drop_leaf(at)
+            self.drop_leaf(leaf_index)
             return
         if position == 0:
-            self.set_first(at, self.keys[leaf.slot[0]])
+            self.set_first(leaf_index, self.keys[leaf.slot[0]])
         if leaf.count < LEAF_SMALL:
-            self.merge_small(at)
+            self.merge_small(leaf_index)
 
     cdef void merge_small(self, Py_ssize_t leaf_index) noexcept:
         """Merge a small leaf with a neighbour, if the merged leaf would be at most three quarters full."""
-        cdef Py_ssize_t at = leaf_index
+        cdef Py_ssize_t left_index = leaf_index
         cdef Leaf* left
         cdef Leaf* right
-        if at + 1 == self.leaf_count or self.leaves[at].count + self.leaves[at + 1].count > MERGED_MAX:
-            at -= 1  # the next leaf does not qualify, so try the previous one
-            if at < 0 or self.leaves[at].count + self.leaves[at + 1].count > MERGED_MAX:
+        if left_index + 1 == self.leaf_count or self.leaves[left_index].count + self.leaves[left_index + 1].count > MERGED_MAX:
+            left_index -= 1  # the next leaf does not qualify, so try the previous one
+            if left_index < 0 or self.leaves[left_index].count + self.leaves[left_index + 1].count > MERGED_MAX:
                 return
-        left = self.leaves[at]
-        right = self.leaves[at + 1]
+        left = self.leaves[left_index]
+        right = self.leaves[left_index + 1]
         memcpy(&left.slot[left.count], right.slot, right.count * sizeof(uint32_t))
         left.count += right.count
-        self.leaf_live_count[at] += self.leaf_live_count[at + 1]
-        self.drop_leaf(at + 1)
+        self.leaf_live_count[left_index] += self.leaf_live_count[left_index + 1]
+        self.drop_leaf(left_index + 1)
         self.recompute_fragments(left)
 
     cdef void drop_leaf(self, Py_ssize_t leaf_index) noexcept:

@@ -42,7 +42,7 @@ cdef class CommitRecorder:
         if resource.affects_admission:
             self.on_admission_change(resource, revision)
         for hook in self.audit:
-            if isinstance(hook, WriteObserver):
+            if isinstance(hook, WriteObserver):  # a hook of this compiled class can be called directly in C
                 (<WriteObserver> hook).on_write(self.clock.now_ns, request, obj, revision)
             else:
                 hook(self.clock.now_ns, request, obj, revision)

@@ -13,8 +13,9 @@ from kubesim.api.cel.texts import quoted
 from kubesim.api.cel.values import Duration, Timestamp, type_of
 
 CLAUSE = re.compile(r"%(?:\.(\d{1,3}))?(.?)", re.DOTALL)
-SUPERSCRIPTS = str.maketrans("0123456789-", "⁰¹²³⁴⁵⁶⁷⁸⁹⁻", "+")
-ACCEPTED = {  # for each clause except %s: the accepted types, and the error for any other
+SUPERSCRIPTS = str.maketrans("0123456789-", "⁰¹²³⁴⁵⁶⁷⁸⁹⁻", "+")  # for an exponent; a plus sign is dropped
+# For each verb except "s": the accepted types, and the error for any other. "f" and "e" accept a string for values such as "NaN".
+ACCEPTED = {
     "d": (("int", "uint"), "decimal clause can only be used on integers"),
     "f": (("double", "string"), "fixed-point clause can only be used on doubles"),
     "e": (("double", "string"), "scientific clause can only be used on doubles"),
@@ -34,7 +35,7 @@ def check_clauses(template: str, types: list[str]) -> int:
             raise CelError(f'could not parse formatting clause: unrecognized formatting clause "{verb}"')
         if verb != "s":
             accepted_types, message = ACCEPTED[verb]
-            if types[index] not in (*accepted_types, "dyn"):
+            if types[index] not in (*accepted_types, "dyn"):  # "dyn" is a type that is not known until evaluation
                 raise CelError(f"error during formatting: {message}, was given {types[index]}")
     return len(verbs)
 

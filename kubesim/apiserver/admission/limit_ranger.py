@@ -1,5 +1,7 @@
 """LimitRanger: applies the defaults of a namespace's LimitRanges, and enforces their bounds on Pods and PersistentVolumeClaims.
 
+An *item* is one entry of a LimitRange's ``spec.limits``. ``attributes`` describes the request under admission.
+
 Upstream: plugin/pkg/admission/limitranger/admission.go.
 """
 
@@ -18,7 +20,7 @@ CACHE_ENTRIES_MAX = 128
 Amounts = Mapping[str, str]
 
 
-def _limits_of_each_range(attributes: Attributes, cluster: ClusterReader) -> Iterator[list[Object]]:
+def _items_of_each_range(attributes: Attributes, cluster: ClusterReader) -> Iterator[list[Object]]:
     for range_ in cluster.peek_all("limitranges", attributes.namespace):
         yield range_["spec"].get("limits") or []
 
@@ -39,9 +41,9 @@ def _make_defaulter(range_: Object) -> IdentityMemo[tuple[Object, str]]:
 
     Its results are cached by the identity of the spec, so that the Pods of one template still share a single spec object.
     """
-    defaults = [limit for limit in range_["spec"].get("limits") or () if limit.get("type") == "Container"]
-    requests = {name: amount for limit in defaults for name, amount in (limit.get("defaultRequest") or {}).items()}
-    limits = {name: amount for limit in defaults for name, amount in (limit.get("default") or {}).items()}
+    container_items = [item for item in range_["spec"].get("limits") or () if item.get("type") == "Container"]
+    requests = {name: amount for item in container_items for name, amount in (item.get("defaultRequest") or {}).items()}
+    limits = {name: amount for item in container_items for name, amount in (item.get("default") or {}).items()}
     return IdentityMemo(lambda spec: _with_defaults(spec, requests, limits), CACHE_ENTRIES_MAX)
 
 
@@ -59,7 +61,8 @@ def _with_defaults(original_spec: Object, requests: Amounts, limits: Amounts) ->
                 missing = {name: amount for name, amount in defaults.items() if name not in (resources.get(section) or {})}
                 if missing:
                     resources[section] = {**(resources.get(section) or {}), **missing}
-                    notes.append(f"{', '.join(sorted(missing))} {section[:-1]} for {label} {container['name']}")
+                    singular = section.removesuffix("s")
+                    notes.append(f"{', '.join(sorted(missing))} {singular} for {label} {container['name']}")
             containers.append({**container, "resources": resources})
         if containers:
             spec[field] = containers
@@ -69,24 +72,24 @@ def _with_defaults(original_spec: Object, requests: Amounts, limits: Amounts) ->
 def validate(attributes: Attributes, cluster: ClusterReader) -> None:
     """Deny an object that violates a LimitRange, listing all violations of the first such range."""
     if attributes.operation == UPDATE and attributes.resource.name != CLAIMS and attributes.request.subresource != RESIZE:
-        return
-    for limits in _limits_of_each_range(attributes, cluster):
+        return  # an ordinary update of a Pod cannot change its resources
+    for items in _items_of_each_range(attributes, cluster):
         violations: list[str] = []
-        for limit in limits:
+        for item in items:
             check = _claim_violations if attributes.resource.name == CLAIMS else _pod_violations
-            violations += check(attributes.obj, limit)
+            violations += check(attributes.obj, item)
         violations = list(dict.fromkeys(violations))
         if violations:
             raise refuse(attributes, violations[0] if len(violations) == 1 else f"[{', '.join(violations)}]")
 
 
-def _claim_violations(claim: Object, limit: Object) -> Iterator[str]:
-    if limit.get("type") != "PersistentVolumeClaim":
+def _claim_violations(claim: Object, item: Object) -> Iterator[str]:
+    if item.get("type") != "PersistentVolumeClaim":
         return
     requests = ((claim.get("spec") or {}).get("resources") or {}).get("requests") or {}
-    for name, minimum in sorted((limit.get("min") or {}).items()):
+    for name, minimum in sorted((item.get("min") or {}).items()):
         yield from _min_violations("PersistentVolumeClaim", name, minimum, requests, {})
-    for name, maximum in sorted((limit.get("max") or {}).items()):
+    for name, maximum in sorted((item.get("max") or {}).items()):
         prefix = f"maximum {name} usage per PersistentVolumeClaim is {maximum}"
         if name not in requests:
             yield f"{prefix}.  No request is specified"
@@ -94,22 +97,22 @@ def _claim_violations(claim: Object, limit: Object) -> Iterator[str]:
             yield f"{prefix}, but request is {requests[name]}"
 
 
-def _pod_violations(pod: Object, limit: Object) -> Iterator[str]:
+def _pod_violations(pod: Object, item: Object) -> Iterator[str]:
     spec = pod["spec"]
-    if limit.get("type") == "Container":
+    if item.get("type") == "Container":
         for container in (*(spec.get("containers") or ()), *(spec.get("initContainers") or ())):
             resources = container.get("resources") or {}
-            yield from _bound_violations("Container", limit, resources.get("requests") or {}, resources.get("limits") or {})
-    elif limit.get("type") == "Pod":
-        yield from _bound_violations("Pod", limit, _pod_totals(spec, "requests"), _pod_totals(spec, "limits"))
+            yield from _bound_violations("Container", item, resources.get("requests") or {}, resources.get("limits") or {})
+    elif item.get("type") == "Pod":
+        yield from _bound_violations("Pod", item, _pod_totals(spec, "requests"), _pod_totals(spec, "limits"))
 
 
-def _bound_violations(kind: str, limit: Object, requests: Amounts, limits: Amounts) -> Iterator[str]:
-    for name, minimum in sorted((limit.get("min") or {}).items()):
+def _bound_violations(kind: str, item: Object, requests: Amounts, limits: Amounts) -> Iterator[str]:
+    for name, minimum in sorted((item.get("min") or {}).items()):
         yield from _min_violations(kind, name, minimum, requests, limits)
-    for name, maximum in sorted((limit.get("max") or {}).items()):
+    for name, maximum in sorted((item.get("max") or {}).items()):
         yield from _max_violations(kind, name, maximum, requests, limits)
-    for name, ratio in sorted((limit.get("maxLimitRequestRatio") or {}).items()):
+    for name, ratio in sorted((item.get("maxLimitRequestRatio") or {}).items()):
         yield from _ratio_violations(kind, name, ratio, requests, limits)
 
 

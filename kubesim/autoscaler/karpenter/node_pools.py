@@ -166,8 +166,9 @@ def read_node_pool(obj: Object, warnings: list[Problem]) -> NodePool:
     checker.finish()  # raises if a field is invalid; the checks below need valid fields
     given_requirements = parsed.get("template.spec.requirements", ())
     requirements = [_requirement(each, checker) for each in given_requirements]
-    budgets = [Budget(**{"nodes": "10%", **each}) for each in parsed.get("disruption.budgets", [{}])]
-    if any((budget.schedule is None) != (not budget.duration) for budget in budgets):
+    given_budgets = parsed.get("disruption.budgets", [{}])  # the default is one budget whose fields all have their defaults
+    budgets = [Budget(**{"nodes": "10%", **each}) for each in given_budgets]
+    if any((budget.schedule is not None) != bool(budget.duration) for budget in budgets):
         checker.complain("spec.disruption.budgets", "a budget needs both a schedule and a duration, or neither")
     checker.finish()  # raises if a requirement or a budget is invalid
     for path in _unmodelled_paths(spec, ""):

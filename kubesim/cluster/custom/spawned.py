@@ -95,7 +95,7 @@ class ClusterProcess(Process):
         self._exit_count = self._exit_count + 1 if self._fault_count_at_exit == fault_count else 1
         self._fault_count_at_exit = fault_count
         is_failed_check = isinstance(error, AssertionError) or not isinstance(error, Exception)
-        may_be_fault = fault_count > 0 or self._start_count > 1
+        may_be_fault = fault_count > 0 or self._start_count > 1  # a fault has hit, or the function was restarted
         return self._supervisor.restarts_spawned_functions and may_be_fault and self._exit_count <= EXITS_MAX and not is_failed_check
 
     def _end(self) -> None:
@@ -127,7 +127,8 @@ class ClusterProcess(Process):
         current.thread.check_alive()
         connection = self._connection = self._connection or Connection(self._supervisor, self.name, self._start_count)
         try:
-            # A local request calls webhooks and invariant checks synchronously, and they must not run as part of this process.
+            # A remote request crosses the simulated network. Any other calls the apiserver directly, which runs webhooks and invariant
+            # checks at once. Those must not run as part of this process.
             with nullcontext() if connection.is_remote else outside_process():
                 return connection.call(request)
         except Crashed:
@@ -164,7 +165,8 @@ class SpawnedFunction(Controller):
         That is ``IDLE_PERIOD_NS`` after the cluster's last change, or later if a timer that was pending at that change fires later. Timers
         that are more than ``AWAITED_TIMER_NS_MAX`` away are ignored.
         """
-        runtime, changes = self.process.runtime, self._supervisor.progress
+        runtime = self.process.runtime
+        changes = self._supervisor.progress  # has the count of the cluster's changes, and the time of the last one
         if runtime is None or self.process.is_paused:
             return 0
         now_ns = self._supervisor.kernel.now_ns

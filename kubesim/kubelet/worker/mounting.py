@@ -26,7 +26,10 @@ MOUNT_TIMEOUT_NS = 123 * SECOND
 
 
 def missing_objects(worker: PodContext, refs: Any) -> list[MissingObject]:
-    """Return the ConfigMaps and Secrets among ``refs`` that do not exist or lack a required key."""
+    """Return the ConfigMaps and Secrets among ``refs`` that do not exist or lack a required key.
+
+    ``refs`` are a Pod's references to such objects. They are looked up in the informer caches that all kubelets share.
+    """
     return find_missing_objects(refs, worker.namespace, worker.node.kubelets.caches(refs)) if refs else []
 
 
@@ -50,28 +53,28 @@ def _try_mount(worker: PodContext, since_ns: int) -> None:
     missing = missing_objects(worker, parsed.volume_refs)
     for each in missing:
         worker.node.kubelets.await_object(each, lambda: _schedule_mount_retry(worker, since_ns))
-    previous_waits = worker.mount_wait_messages
+    previous_messages = worker.mount_wait_messages
     worker.mount_wait_messages = (*(each.message for each in missing), *_set_up_plugin_volumes(worker, parsed.plugin_volumes, since_ns))
     if not worker.mount_wait_messages:
         worker.handle((VOLUMES,))
         return
-    for reason in worker.mount_wait_messages:
+    for message in worker.mount_wait_messages:
         # Record an Event for each new failure. Other messages only describe a wait.
-        if reason.startswith("MountVolume") and reason not in previous_waits:
-            worker.record("Warning", "FailedMount", reason)
+        if message.startswith("MountVolume") and message not in previous_messages:
+            worker.record("Warning", "FailedMount", message)
 
 
 def _set_up_plugin_volumes(worker: PodContext, volumes: tuple[Object, ...], since_ns: int) -> list[str]:
     """Call each volume's plugin, and return a message for each volume that is not mounted. A volume without a plugin is never mounted."""
-    reasons = []
+    messages = []
     for volume in volumes:
         plugins = worker.node.kubelets.config.volume_plugins
         plugin = next((plugins[source] for source in volume if source in plugins), None)
         if plugin is None:
-            reasons.append(no_plugin_message(volume, worker.namespace))
-        elif reason := plugin.set_up(worker.pod, volume, worker.node.name, lambda: _try_mount(worker, since_ns)):
-            reasons.append(reason)
-    return reasons
+            messages.append(no_plugin_message(volume, worker.namespace))
+        elif message := plugin.set_up(worker.pod, volume, worker.node.name, lambda: _try_mount(worker, since_ns)):
+            messages.append(message)
+    return messages
 
 
 def _schedule_mount_retry(worker: PodContext, since_ns: int) -> None:

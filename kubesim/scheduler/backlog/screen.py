@@ -64,7 +64,10 @@ class BacklogScreen:
         filters = self._filters[pod.facts.scheduler_name]
 
         # Leave out the Pods whose next attempt cannot be predicted.
-        per_node_plugins = filters.unmodelled_plugins(pod, rejected_by)  # the rejecting plugins that a mask does not cover
+        #
+        # *Per-node plugins* rejected the Pod and are not covered by a mask, so they must be called for each node. The result is None if one
+        # of them cannot be predicted even that way.
+        per_node_plugins = filters.unmodelled_plugins(pod, rejected_by)
         nominated_row = self._nominated_row(pod)
         if per_node_plugins is None or nominated_row is None or filters.has_custom_post_filter or pod.facts.features & DEVICES:
             return NO_SLOT
@@ -79,7 +82,7 @@ class BacklogScreen:
         base_class = PodClass(pod.copy(), filters, preempts, per_node_plugins)
         class_number = self._classes.join(replace(base_class)).number  # joins with a copy, because ``base_class`` may be changed below
         if self._fits_nowhere_in_class(slot, class_number, pod):
-            ignores_no_request = checked_requests is pod.facts.demand
+            ignores_no_request = checked_requests is pod.facts.demand  # ``demand`` has all of the Pod's requests
             if key is not None and not per_node_plugins and ignores_no_request:
                 backlog.shortcuts[key] = class_number  # the cache in which ``Backlog.admit`` looks up the class of later Pods
         elif copies > 1 or not self._fits_nowhere_with_topology(slot, base_class, pod):
@@ -104,7 +107,8 @@ class BacklogScreen:
     def _fits_nowhere_in_class(self, slot: int, class_number: int, pod: PodInfo) -> bool:
         """Move a slot to a class; return whether its Pod then fits on no node."""
         self.backlog.assign(slot, class_number)
-        # ``cut`` splits a sequence of slots, here only this one, at the first that is worth retrying. ``since=0`` skips no node change.
+        # ``cut`` searches a sequence of slots, and returns (the slots before, the first slot worth retrying, the slots after).
+        # Here the sequence has just this slot. With ``since=0``, all nodes are checked and not only the recently changed ones.
         _, slot_worth_retrying, _ = self.backlog.cut(slot, pod.facts.priority, since=0)
         return slot_worth_retrying == NO_SLOT
 

@@ -119,7 +119,7 @@ class InterPodAffinity(Plugin):
 
     name = "InterPodAffinity"
     extends = frozenset({"preFilter", "filter", "preScore", "score"})
-    feature = POD_TERMS  # the bit that marks the Pods that this plugin concerns
+    feature = POD_TERMS  # the bit of ``pod.facts.features`` that is set for a Pod with affinity or anti-affinity terms
     filter_scope = Scope.CLUSTER  # a node's result may depend on the Pods of any other node
     score_scope = Scope.CLUSTER
     normalization = Normalization.CUSTOM
@@ -227,6 +227,7 @@ class InterPodAffinity(Plugin):
         return tuple(existing for existing in self._existing_terms_for(pod) if existing.term.kind == REQUIRED_ANTI_AFFINITY)
 
     def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step]:
+        """Return the filter as compiled steps: one per anti-affinity term, and one for all required affinity terms together."""
         affinity, affinity_counter, anti, _ = self._incoming_terms(pod)
         steps: list[Step] = []
         for term, counter in anti:
@@ -254,7 +255,10 @@ class InterPodAffinity(Plugin):
         return codes
 
     def filter_changed(self, state: FilterState, row: int, before: Any) -> int:
-        """Filter a row again after preemption or a nominated Pod changed its Pods. An added Pod may bring a new term."""
+        """Filter a row again after preemption or a nominated Pod changed its Pods. An added Pod may bring a new term.
+
+        ``before`` has the row's counts from before the change. This plugin does not need them, since it counts again.
+        """
         epoch = self.table.index_of_pods.term_epoch
         if epoch != state.term_epoch:
             state = state._replace(existing_anti_affinity=self._existing_anti_affinity(state.pod), term_epoch=epoch)
@@ -353,6 +357,7 @@ class InterPodAffinity(Plugin):
         return score_terms
 
     def group_scores(self, pod: PodInfo, domains: DomainCache, weight: int) -> Sequence[Step]:
+        """Return the score as one compiled step, or as no step if no term adds to it. ``weight`` is this plugin's weight."""
         score_terms = self._score_terms(pod)
         if not score_terms:
             return ()

@@ -35,7 +35,7 @@ class CountedConstraints(NamedTuple):
 
 def with_keys_N(table: NodeTable, keys: tuple[str, ...]) -> Bools:
     """Return a bool array that marks the nodes that have all the labels ``keys``."""
-    mask_N = table.named_N(None)  # start with all nodes
+    mask_N = table.named_N(names=None)  # a new mask that marks all nodes
     for key in keys:
         mask_N &= table.take(table.label_column(key).ids_N, None) != 0  # the value ID 0 means that the label is absent
     return mask_N
@@ -85,8 +85,8 @@ def _cached_topology(constraint: Constraint, keys: tuple[str, ...], pod: PodInfo
     # The Pod's node selectors and tolerations are part of the cache key only if the constraint honors them.
     required = constraint.honors_affinity and rules.required
     tolerations = constraint.honors_taints and rules.tolerations
-    key = (_build_topology, constraint.key, keys, required, tolerations)
-    return domains.cached(key, _build_topology, constraint, keys, pod, domains)
+    cache_key = (_build_topology, constraint.key, keys, required, tolerations)
+    return domains.cached(cache_key, _build_topology, constraint, keys, pod, domains)
 
 
 def _build_topology(constraint: Constraint, keys: tuple[str, ...], pod: PodInfo, domains: DomainCache) -> Topology:

@@ -28,6 +28,8 @@ KEYS = (b"a", b"b", b"c")
 LEASED_KEYS = (b"leased/1", b"leased/2")
 TXN_KEYS = (b"pair/1", b"pair/2")
 MEMBERS_MAX = 7
+NO_RANGE_END = None  # makes a "range" request read a single key
+LEADER_TARGET = 0
 
 # -- clients
 
@@ -59,13 +61,13 @@ def _delete_if(run: Run, step: Step) -> None:
 
 
 def _get(run: Run, step: Step) -> None:
-    run.send(step.target, "range", _key(step), None)
+    run.send(step.target, "range", _key(step), NO_RANGE_END)
 
 
 def _get_everywhere(run: Run, step: Step) -> None:
     """Read the key through every client at once."""
     for number in range(len(run.clients)):
-        run.send(number, "range", _key(step), None)
+        run.send(number, "range", _key(step), NO_RANGE_END)
 
 
 def _put_everywhere(run: Run, step: Step) -> None:
@@ -75,7 +77,7 @@ def _put_everywhere(run: Run, step: Step) -> None:
 
 
 def _read_locally(run: Run, step: Step) -> None:
-    run.send(step.target, "range", _key(step), None, serializable=True)
+    run.send(step.target, "range", _key(step), NO_RANGE_END, serializable=True)
 
 
 def _grant(run: Run, step: Step) -> None:
@@ -165,7 +167,7 @@ def _isolate(run: Run, step: Step) -> None:
 
 def _isolate_minority(run: Run, step: Step) -> None:
     """Cut the leader, the target member and their clients off from the rest of the network."""
-    _cut_off(run, [run.host(0), run.host(step.target)])
+    _cut_off(run, [run.host(LEADER_TARGET), run.host(step.target)])
 
 
 def _cut_off(run: Run, hosts: list[str]) -> None:
@@ -175,7 +177,7 @@ def _cut_off(run: Run, hosts: list[str]) -> None:
 
 def _partition(run: Run, step: Step) -> None:
     """Split the network in two. ``step.target`` and ``step.key`` form a mask, with a bit for the side of each member and its client."""
-    bits = step.target + 8 * step.key
+    bits = step.target + 8 * step.key  # the target supplies the lowest three bits, and the key the higher ones
     groups: tuple[list[str], list[str]] = ([], [])
     for position, host in enumerate(run.cluster.hosts):
         side = bits >> position & 1
@@ -264,7 +266,7 @@ def _remove(run: Run, step: Step) -> None:
     With two voters, the remaining one may never learn that the removal was committed, and would then wait forever, as in etcd.
     """
     leader = run.cluster.leader
-    if leader is None or len(leader.node.raft.tracker.config.incoming) < 3:
+    if leader is None or len(leader.node.raft.tracker.config.incoming) < 3:  # ``incoming`` is the set of voters
         return
     run.send(step.target, "member_remove", run.cluster.member(run.host(step.target)).member_id)
 

@@ -54,7 +54,7 @@ class Login:
             Login._active._undo.close()
         Login._active = self
         self._undo.callback(setattr, Login, "_active", None)
-        self._undo.callback(self._log_out)
+        self._undo.callback(self._reset_newly_imported_clients)
         former_variables = swap(os.environ, self._variables)
         self._undo.callback(swap, os.environ, former_variables)
         self._install()
@@ -76,22 +76,22 @@ class Login:
         self._undo.enter_context(patched_attributes(values))
         self._undo.callback(self._save_defaults)
 
-    def _default_of(self, configuration: Any) -> Any:
-        """Return the default instance that ``configuration``, a client's ``Configuration`` class, should have in this process."""
-        if self._points_at_endpoint(configuration._default):
-            return configuration._default
-        if configuration not in self._defaults:
-            self._defaults[configuration] = type.__call__(configuration)  # bypasses any metaclass, to get a new instance
-            _configure(self.endpoint, configuration, self._defaults[configuration])
-        return self._defaults[configuration]
+    def _default_of(self, configuration_class: Any) -> Any:
+        """Return the default instance that a client's ``Configuration`` class should have in this process."""
+        if self._points_at_endpoint(configuration_class._default):
+            return configuration_class._default
+        if configuration_class not in self._defaults:
+            self._defaults[configuration_class] = type.__call__(configuration_class)  # bypasses any metaclass, to get a new instance
+            _configure(self.endpoint, configuration_class, self._defaults[configuration_class])
+        return self._defaults[configuration_class]
 
-    def _points_at_endpoint(self, settings: Any) -> bool:
-        return getattr(settings, "host", "") == self.endpoint.url
+    def _points_at_endpoint(self, client_configuration: Any) -> bool:
+        return getattr(client_configuration, "host", "") == self.endpoint.url
 
     def _save_defaults(self) -> None:
         self._defaults |= {each: each._default for _, each in _imported_clients() if self._points_at_endpoint(each._default)}
 
-    def _log_out(self) -> None:
+    def _reset_newly_imported_clients(self) -> None:
         """Reset the clients that were first imported during a turn, and so took the endpoint as their default."""
         for config_module, configuration_class in _imported_clients():
             if self._points_at_endpoint(configuration_class._default):
@@ -113,13 +113,13 @@ def _imported_clients() -> list[tuple[Any, Any]]:
     return [(sys.modules[f"{each}.config"], sys.modules[f"{each}.client"].Configuration) for each in packages]
 
 
-def _configure(endpoint: Endpoint, configuration: Any, client_configuration: Any = None) -> None:
-    """Point the instance ``client_configuration`` at ``endpoint``. Without one, create a new default for the class ``configuration``."""
-    settings = client_configuration or type.__call__(configuration)
-    settings.host = endpoint.url
-    settings.api_key = dict.fromkeys(("authorization", "BearerToken"), f"Bearer {endpoint.token}")
+def _configure(endpoint: Endpoint, configuration_class: Any, client_configuration: Any = None) -> None:
+    """Point the instance ``client_configuration`` at ``endpoint``. Without one, create an instance and make it the class's default."""
+    instance = client_configuration or type.__call__(configuration_class)
+    instance.host = endpoint.url
+    instance.api_key = dict.fromkeys(("authorization", "BearerToken"), f"Bearer {endpoint.token}")
     if client_configuration is None:
-        configuration.set_default(settings)
+        configuration_class.set_default(instance)
 
 
 def swap(mapping: MutableMapping[str, Any], values: Mapping[str, Any]) -> dict[str, Any]:

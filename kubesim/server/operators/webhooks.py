@@ -68,7 +68,8 @@ class OperatorWebhooks(OutboundInterceptor):
         gateway = self._operator.gateway
         if runtime.is_in_round or gateway.loop.is_running():  # neither can be entered a second time
             return True
-        # Unless the operator is in lockstep with the simulation, its requests are served by the server's loop, which waiting would block.
+        # An operator *in lockstep* has its API requests served on demand, while the simulation waits. Otherwise the API server's own event
+        # loop serves them, and waiting inside one of its request handlers would block that loop.
         return gateway.app.is_handling and not self._operator.is_in_lockstep
 
     def _send_and_wait(self, runtime: KopfRuntime, request: OutboundRequest, port: int) -> Reply:
@@ -116,6 +117,7 @@ class OperatorWebhooks(OutboundInterceptor):
         async def call() -> None:
             dial = partial(_connect, runtime.loop, port)
             address = ("", port)  # the empty host stands for the operator; see ``_connect``
+            # ``checks_time=False`` ignores the validity period of the operator's certificate.
             reply = await post(request, lambda: prepare(request, address, dial, checks_time=False))
             done(reply)
 

@@ -1,6 +1,8 @@
-"""Distributes the runs of ``explore`` over worker processes, with the executors that ``sweep`` uses, or makes them in this process.
+"""Execute the runs of ``explore``, which reruns a test scenario with injected faults, either in this process or in worker processes.
 
-Each run is given by a plan, which is its tuple of faults. Outcomes are yielded in the order of their plans.
+A *plan* is the tuple of faults for one run. A ``RunChecker`` first runs the scenario without faults, and checks later runs against that
+reference. ``Trials`` is a callable that runs one plan and returns its checked ``Outcome``. Outcomes are yielded in the order of their
+plans.
 """
 
 from collections import deque
@@ -19,7 +21,7 @@ from kubesim.version import VERSION
 if TYPE_CHECKING:
     from kubesim.studies.sweep.executors import ExecutorSpec
 
-IN_FLIGHT_MAX = 256
+IN_FLIGHT_MAX = 256  # tasks that were submitted to the workers and whose results have not been read
 CHUNKS_MIN = 32  # a task gets several plans only if the batch still splits into this many tasks
 CHUNK_PLANS_MAX = 4
 Runner = Callable[[Sequence[Plan]], Iterator[Outcome]]
@@ -47,9 +49,9 @@ def open_runner(checker: RunChecker, workers: "ExecutorSpec") -> Iterator[Runner
 
 
 def _outcomes(executor: Executor, packed_setup: bytes, running: deque[Future[list[Outcome]]], plans: Sequence[Plan]) -> Iterator[Outcome]:
-    size = min(max(len(plans) // CHUNKS_MIN, 1), CHUNK_PLANS_MAX)
-    for start in range(0, len(plans), size):
-        running.append(executor.submit(_try_plans, VERSION, packed_setup, plans[start : start + size]))
+    plans_per_task = min(max(len(plans) // CHUNKS_MIN, 1), CHUNK_PLANS_MAX)
+    for start in range(0, len(plans), plans_per_task):
+        running.append(executor.submit(_try_plans, VERSION, packed_setup, plans[start : start + plans_per_task]))
         while len(running) > IN_FLIGHT_MAX or (running and running[0].done()):
             yield from running.popleft().result()
     while running:
@@ -64,7 +66,7 @@ def _try_plans(version: str, packed_setup: bytes, plans: Sequence[Plan]) -> list
 
 @lru_cache(maxsize=1)
 def _trials(packed_setup: bytes) -> Trials:
-    """Build a worker's ``Trials``. It is cached, so that each worker makes the runs without faults only once."""
+    """Build a worker's ``Trials``. It is cached, so that each worker runs the fault-free reference only once."""
     from kubesim.studies.sweep.packing import unpack
 
     return Trials(RunChecker(unpack(packed_setup)))

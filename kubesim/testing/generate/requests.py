@@ -45,6 +45,7 @@ TEMPLATES = (
 
 def request_faults(kinds: Collection[str] | None = None) -> st.SearchStrategy[RequestFault]:
     """Return a strategy that draws faults of these kinds, or of all kinds for None. It is empty if none of them applies to requests."""
+    # A stale cache is the result of delayed watch events, so it is drawn only if ``kinds`` includes DELAY_EVENT as well.
     templates = [each for each in TEMPLATES if kinds is None or (each.kind in kinds and (not each.stale_cache or api.DELAY_EVENT in kinds))]
     if not templates:
         return st.nothing()
@@ -57,7 +58,7 @@ class _ControllerRequestFault(api.Fault):
     __slots__ = ()
 
     def matches(self, verb: str, resource: str, user: str, agent: str) -> bool:
-        # Spare Events and Leases. Also spare the requests of the kopf framework itself, except from watch faults and 500 errors.
+        # Events and Leases get no faults. The kopf framework's own requests get only watch faults and 500 errors.
         is_exempt = resource in NOISY_RESOURCES or (verb != "watch" and agent.startswith(KOPF_AGENT) and self.kind != api.INTERNAL)
         return not is_exempt and super().matches(verb, resource, user, agent)
 

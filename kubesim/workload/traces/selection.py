@@ -2,8 +2,8 @@
 
 With a *warm start*, the selection also has the jobs that were running or waiting when the window began, with their remaining duration.
 
-An array with the suffix ``_J`` has one entry per job, and one with ``_K`` has one per selected job. A duration or time limit of
-``NEVER`` is unlimited.
+An array with the suffix ``_J`` has one entry per job, and one with ``_K`` has one per selected job. The fields of ``Times`` are always
+named ``_J``, even when they hold only the selected jobs. A duration or time limit of ``NEVER`` is unlimited.
 """
 
 from typing import NamedTuple
@@ -16,7 +16,7 @@ from kubesim.workload.traces.accounting import Work, WorkTotals
 from kubesim.workload.traces.tables.values import TIME_NS_MAX
 from kubesim.workload.traces.trace import NEVER
 
-# The longest duration of a job or a trace. A larger time is taken as a Unix timestamp, and not as an offset from the trace's start.
+# No job or trace lasts longer than this. So a window bound above it must be a Unix timestamp, and not an offset from the trace's start.
 SPAN_NS_MAX = 10 * 365 * DAY
 Ints = NDArray[np.int64]
 
