@@ -10,13 +10,16 @@ from typing import Any
 
 from kubesim.errors import PicklableError
 
-BYTES_MAX = 512 << 20
+BYTES_MAX = 512 << 20  # the size limit of an input; for decoded text, each character counts as one byte
 _SPACE = re.compile(r"\s*")
 _PATH_TOKEN = re.compile(r"\[([^\]]*)\]|([^.\[\]]+)")
 
 
 class TextError(PicklableError, ValueError):
-    """The text is neither YAML nor JSON. ``line`` and ``column`` count from 1, or are 0 if unknown. ``go_message`` is go-yaml's error."""
+    """The text is neither YAML nor JSON.
+
+    ``document``, ``line`` and ``column`` locate the error; each counts from 1, or is 0 if unknown. ``go_message`` is go-yaml's error.
+    """
 
     def __init__(self, message: str, document: int = 0, line: int = 0, column: int = 0, go_message: str = "") -> None:
         super().__init__(message)
@@ -29,7 +32,8 @@ class TextError(PicklableError, ValueError):
 class Document:
     """One parsed document. ``number`` counts from 1; ``value`` is None for an empty document.
 
-    ``duplicates`` holds (line, key) for each repeated key in a YAML mapping.
+    The other arguments are given only for YAML. ``find_line`` returns the line of a field path that ``tokens`` has split. ``duplicates``
+    holds (line, key) for each repeated key in a mapping, and ``warnings`` has the messages about those keys.
     """
 
     __slots__ = ("_find_line", "duplicates", "number", "value", "warnings")

@@ -43,7 +43,8 @@ Audit = Callable[[int, Request, Object, int], object]  # (time_ns, request, obj,
 class ApiServer(Driver):
     """One apiserver. ``etcd`` is an etcd in the same process, or a ``Replica``, which is the local copy of a remote etcd.
 
-    The base class ``Driver`` provides ``call`` and ``submit``, which run a request's handler against etcd.
+    The base class ``Driver`` provides ``call`` and ``submit``, which run a request's handler against etcd, and ``store``, which is
+    etcd's key-value store.
 
     ``profile`` lists the enabled admission plugins, and ``track_fields`` turns on ``managedFields`` for all objects. ``bootstrap`` creates
     the initial objects at once. ``compaction_ns`` is the interval between etcd compactions, and ``watch_history_events_max`` is how many
@@ -71,8 +72,9 @@ class ApiServer(Driver):
         self._audit = [] if audit is None else audit  # several servers may share it
         self.registry = Registry(kinds)
         self.compactor = Compactor(kernel, etcd, compaction_ns)
-        commit_log = CommitRecorder(kernel, kernel.trace, self.compactor, self._policy_changed, self.audit)
-        storage = self.storage = Storage(kernel, name, self.registry, self.store, commit_log, debug)
+        # Reports each committed write to the run's digest (``kernel.trace``), the compactor and the audit hooks.
+        commit_recorder = CommitRecorder(kernel, kernel.trace, self.compactor, self._policy_changed, self.audit)
+        storage = self.storage = Storage(kernel, name, self.registry, self.store, commit_recorder, debug)
         self.peek, self.peek_all = storage.peek, storage.peek_all  # read stored objects directly, without a request
         self.now_text = storage.now_text  # returns the current time as an API timestamp
         self.uid_stream = storage.uid_stream  # the random stream from which uids are drawn
@@ -87,12 +89,13 @@ class ApiServer(Driver):
         self.fields = pipeline.fields  # the management of ``managedFields``
         self.event_leases = pipeline.event_leases  # the etcd leases with which Events expire
 
+        # Skip the webhooks that no real code serves, such as those whose Service has only simulated Pods.
         pipeline.dynamic.skips = lambda webhook_call: is_skipped(self.outbound_client, storage, webhook_call)
         # The Event sink is a fast path that stores Event objects without running the write pipeline.
         prefix = self.registry.resource(EVENTS).prefix
         leases = etcd.leases if isinstance(etcd, LocalEtcd) else None
         self._sink = ServerSink(
-            prefix, commit_log, self.store, self.uid_stream, pipeline.event_leases, leases, pipeline.event_fast_path_limits
+            prefix, commit_recorder, self.store, self.uid_stream, pipeline.event_leases, leases, pipeline.event_fast_path_limits
         )
         self.event_sink: EventSink | None = None if leases is None else self._sink  # for recorders in this process
         self._handlers = handlers(pipeline, self._sink)
@@ -108,7 +111,7 @@ class ApiServer(Driver):
 
     @audit.setter
     def audit(self, hooks: list[Audit]) -> None:
-        self._audit[:] = hooks  # the commit log holds this list
+        self._audit[:] = hooks  # in place, because the CommitRecorder refers to this list
 
     # -- requests --
 

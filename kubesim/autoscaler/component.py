@@ -172,7 +172,7 @@ def start_autoscaler(
     factory = InformerFactory(link)
     factory.informer("nodes").add_handler(reads_fields(*WATCHED_NODE_FIELDS)(partial(_on_node, autoscaler)))
     factory.informer("pods").add_handler(reads_fields(*WATCHED_POD_FIELDS)(partial(_on_pod, autoscaler)))
-    for resource in RESOURCES:
+    for resource in RESOURCES:  # the other resources that the autoscaler reads, such as DaemonSets and budgets
         handler = partial(_on_budget, autoscaler) if resource == BUDGETS else partial(autoscaler.object_changed, resource)
         is_watched_in_full = resource in RESOURCES_WATCHED_IN_FULL
         factory.informer(resource).add_handler(handler if is_watched_in_full else reads_fields("metadata.labels", "spec")(handler))
@@ -192,7 +192,8 @@ def start_autoscaler(
 def _has_controller(controllers: Mapping[str, Informer], absent_owners: Container[str], pod: Pod) -> bool:
     """Return whether a Pod's controller exists. A controller that is merely missing from a cluster dump counts as existing.
 
-    Like upstream, this looks up a custom resource among the built-in objects of the same kind. Only a custom StatefulSet is exempt.
+    As upstream, the lookup ignores the API group. A custom resource whose kind has a built-in name, such as Job, thus counts as missing
+    unless a built-in object has its name. The exception is a custom kind named StatefulSet, which always counts as existing.
     """
     kind, name = pod.owner
     reference = controller_of(pod.obj) or {}
@@ -221,7 +222,7 @@ def _on_pod(autoscaler: Autoscaler, old: Object | None, new: Object | None) -> N
     if any(state):
         known = autoscaler.view.pods.get(uid_of(new))
         if known is not None and _has_same_spec_and_metadata(known.obj, new) and state_of(known.obj) == state:
-            known.info.obj = new
+            known.info.obj = new  # nothing that affects autoscaling has changed, so only replace the record's API object
         else:
             autoscaler.pod_changed(autoscaler.view.make_pod(new, autoscaler.kernel.now_ns), *state)
 

@@ -49,6 +49,9 @@ CRDS = "customresourcedefinitions.apiextensions.k8s.io"
 class Kubelets(SharedState):
     """The kubelets of a cluster. Nodes can be added before and after ``start()``.
 
+    The base class has what all agents share, such as the event loop (``kernel``), the API client (``link``), the informer ``factory``, and
+    the names of the nodes that a partition cuts off from clients (``isolated``).
+
     Attributes:
         nodes: The agents by name, in the order in which they were added.
         on_warning: Called for each Node that gets no kubelet.
@@ -66,7 +69,8 @@ class Kubelets(SharedState):
         self.on_warning: list[Callable[[Problem], object]] = []
         self.on_added: list[Callable[[NodeAgent], object]] = []  # called for each node that joins
         self.exec_rules: list[ExecRule] = []
-        self._has_listed = False  # false until the informers have started; the Nodes that they list at first are left to the caller
+        # False until the informers have made their first list. The Nodes in that list get no kubelet automatically; see ``adopt_nodes``.
+        self._has_listed = False
         self._pods = self.factory.informer("pods")
         self._pods.add_handler(self._on_pod)
         self.factory.informer("nodes").add_handler(self._on_node)
@@ -85,14 +89,14 @@ class Kubelets(SharedState):
         A node that is given as not ready stays down until ``restore``. With ``is_stored``, its Node exists already and is not created.
         Raises ValueError for a duplicate name or an invalid podCIDR.
         """
-        full = self._with_defaults(node)
-        name = full["metadata"]["name"]
+        defaulted_node = self._with_defaults(node)
+        name = defaulted_node["metadata"]["name"]
         if name in self.nodes:
             raise ValueError(f"node: metadata.name: {name!r}: this node already exists")
         if is_down(node):
-            full["status"]["conditions"] = node["status"]["conditions"]
+            defaulted_node["status"]["conditions"] = node["status"]["conditions"]
         agent_class = AdoptingAgent if name in self._pods_without_kubelet else NodeAgent
-        agent = self.nodes[name] = agent_class(self, full)
+        agent = self.nodes[name] = agent_class(self, defaulted_node)
         agent.alive = not is_down(node)
         self._next_node_index += 1
         agent.register(is_stored)

@@ -279,6 +279,7 @@ def _set_timer(state: PodState, time_ns: int, now_ns: int, calls: list[Call]) ->
     has_earlier_timer = now_ns < state.wake_ns <= time_ns
     if time_ns < NEVER_NS and not has_earlier_timer:
         state.wake_ns = time_ns
+        # Allow a margin, because part of the back-off has already passed: this timer is set one relist after the failure.
         is_background = time_ns - now_ns >= BACKOFF_NS_MAX - 2 * RELIST_NS
         calls.append((TIMER, time_ns, is_background))
 
@@ -385,7 +386,10 @@ def _record_restart(container: Container, now_ns: int) -> None:
 
 
 def _record_start_failure(container: Container, result: StartResult, now_ns: int) -> None:
-    """Put a container that could not start into the waiting state. A failed pull backs off; other results have a retry time."""
+    """Put a container that could not start into the waiting state.
+
+    A failed image pull is retried after a back-off. Any other failure is retried at the ``retry_ns`` of ``result``.
+    """
     history = container.ensure_history()
     if container.status == EXITED:
         history.last = terminated_state(container)
@@ -395,7 +399,7 @@ def _record_start_failure(container: Container, result: StartResult, now_ns: int
     if reason in PULL_ERRORS:
         if history.pull_backoff is None:
             history.pull_backoff = Backoff()
-        history.pull_backoff.record_retry(now_ns, now_ns)
+        history.pull_backoff.record_retry(failed_ns=now_ns, now_ns=now_ns)
         history.due_ns = now_ns + history.pull_backoff.delay_ns
         history.show_backoff_ns = now_ns + RELIST_NS
     else:

@@ -37,7 +37,7 @@ OWNER_METRICS = {
 
 def _has_value(table: Table, column: str) -> Any:
     """Return the mask of the rows in which a text column is not empty."""
-    return table.coded(column).where(bool)
+    return table.coded(column).where(test=bool)  # ``bool`` is false for the empty string
 
 
 def _is_unready(pods: Table) -> Any:
@@ -80,7 +80,7 @@ def autoscaling_summary(metrics: Mapping[str, Any]) -> str:
 
 
 def _jobs_waited_before_pods(metrics: Mapping[str, Any]) -> bool:
-    """Whether jobs waited before their Pods were created."""
+    """Whether jobs queued before their Pods were created: the longest wait of a job exceeds that of a Pod by over a second."""
     return bool(metrics["job_wait_max_seconds"] > metrics["wait_max_seconds"] + 1)
 
 
@@ -105,11 +105,11 @@ def figures(metrics: Mapping[str, Any], names: Iterable[str]) -> list[tuple[str,
 def headline(metrics: Mapping[str, Any], series: Table, shows_availability: bool = False) -> list[tuple[str, str]]:
     """Return up to six (label, value) pairs for the top of a report: waits and usage, or else the services' availability."""
     scarcest = by_scarcity(series)[0]
-    span, cost = ("duration_seconds", "cost_per_hour") if metrics["makespan_seconds"] is None else ("makespan_seconds", "cost")
+    elapsed, cost = ("duration_seconds", "cost_per_hour") if metrics["makespan_seconds"] is None else ("makespan_seconds", "cost")
     usage = (f"{scarcest}_utilisation", f"{scarcest}_fragmentation")
     if shows_availability:
-        return figures(metrics, ("unserved_demand", "availability", "downtime_seconds", "replica_hours", span, cost, "nodes_in_use"))[:6]
-    return figures(metrics, ("wait_mean_seconds", "wait_p99_seconds", span, *usage, cost, "nodes_in_use"))[:6]
+        return figures(metrics, ("unserved_demand", "availability", "downtime_seconds", "replica_hours", elapsed, cost, "nodes_in_use"))[:6]
+    return figures(metrics, ("wait_mean_seconds", "wait_p99_seconds", elapsed, *usage, cost, "nodes_in_use"))[:6]
 
 
 def by_scarcity(series: Table) -> list[str]:
@@ -132,9 +132,8 @@ def over_time(series: Table, faults: Table) -> Section:
     spans = fault_spans(faults)
 
     def counts(title: str, columns: Mapping[str, str]) -> Chart:
-        return time_chart(
-            title, {name: downsample(series.array("time"), series.array(column)) for name, column in columns.items()}, "", spans
-        )
+        lines = {name: downsample(series.array("time"), series.array(column)) for name, column in columns.items()}
+        return time_chart(title, lines, spans=spans)
 
     charts = [
         time_chart("Allocated capacity", percent_lines(series, "allocated"), " %", spans),

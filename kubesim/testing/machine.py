@@ -29,7 +29,7 @@ class ClusterMachine(HealingMachine):
     """Subclass it, add rules that change ``self.cluster``, and run ``YourMachine.TestCase``.
 
     The inherited rules let time pass, inject faults (quorum loss included), make requests of the controllers fail, and add and remove
-    nodes. Each example ends with ``heal`` and ``check_converged``.
+    nodes. The base class ends each example that has not failed by calling ``heal`` and ``check_converged``.
 
     Attributes:
         nodes: As for ``Cluster``.
@@ -153,6 +153,6 @@ class ClusterMachine(HealingMachine):
         cluster.run_until_converged("2h")
 
     def teardown(self) -> None:
-        """Heal and check, unless the example has failed or ended already; then close the cluster."""
+        """Call ``heal`` and ``check_converged``, unless the example has ended with an exception. Then close the cluster."""
         with self.cluster:
             self._finish_unless_ended()

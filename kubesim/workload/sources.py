@@ -126,10 +126,11 @@ class _Reader:
         return [self._parse(files.read_text(path), str(path))]
 
     def _read_folder(self, folder: Path) -> list[Manifest]:
-        paths = list(self._walk(folder, FOLDER_DEPTH_MAX if self._recursive else 0, set()))
+        paths = list(self._walk(folder, depth=FOLDER_DEPTH_MAX if self._recursive else 0, seen=set()))
         if not paths:
-            has_more = any(self._walk(folder, FOLDER_DEPTH_MAX, set()))
-            raise refusal(str(folder), manifests.NO_MANIFEST + ("; add -R (recursive=True) to read its subfolders" if has_more else ""))
+            has_nested_manifests = any(self._walk(folder, depth=FOLDER_DEPTH_MAX, seen=set()))
+            hint = "; add -R (recursive=True) to read its subfolders" if has_nested_manifests else ""
+            raise refusal(str(folder), manifests.NO_MANIFEST + hint)
         # A kustomize base is read only through the overlays that include it.
         included = {each.resolve() for path in paths if path.name in KUSTOMIZATIONS for each in _references(path)}
         return [part for path in paths if path.parent.resolve() not in included for part in self._read_folder_entry(path)]
@@ -149,12 +150,13 @@ class _Reader:
     def _walk(self, folder: Path, depth: int, seen: set[Path]) -> Iterator[Path]:
         """Yield the manifest files of a folder, sorted by name, descending at most ``depth`` levels.
 
-        If a folder has a kustomization or a Chart.yaml, only that file is yielded for it.
+        If a folder has a kustomization or a Chart.yaml, only that file is yielded for it. ``seen`` collects the visited folders, so that a
+        symbolic link cannot cause a loop.
         """
         seen.add(folder.resolve())
-        for root in (folder / name for name in (*KUSTOMIZATIONS, CHART)):
-            if root.is_file() and (root.name == CHART or _is_kustomization(root)):
-                yield root
+        for entry_file in (folder / name for name in (*KUSTOMIZATIONS, CHART)):
+            if entry_file.is_file() and (entry_file.name == CHART or _is_kustomization(entry_file)):
+                yield entry_file
                 return
         for path in sorted(folder.iterdir()):
             if manifests.is_manifest(path):

@@ -11,7 +11,7 @@ cdef enum:
 
 cdef struct CachedHash:
     PyObject* value                 # a strong reference, so that its address is not reused
-    uint64_t word
+    uint64_t word                   # the 64-bit hash of ``value``
 
 cdef class Fingerprint:
     cdef uint64_t low, high, size   # MurmurHash3's two halves of state, and the number of bytes added
@@ -24,10 +24,10 @@ cdef class Fingerprint:
     cdef uint64_t hash_cached(self, object value) except? 0
     cdef uint64_t hash_value(self, object value) except? 0
     cdef uint64_t hash_container(self, object values) except? 0
-    cdef uint64_t hash_entry(self, object key, object value) except? 0
+    cdef uint64_t hash_entry(self, object key, object value) except? 0   # hashes both, and passes them to the function of this name
 
 cpdef uint32_t fnv32a(bytes data) except? 0
 cdef uint64_t combine(uint64_t word, uint64_t other) noexcept nogil
 cdef uint64_t hash_bytes(uint64_t tag, const uint8_t* data, Py_ssize_t size) noexcept nogil
-cdef uint64_t hash_entry(uint64_t key, uint64_t value) noexcept nogil
+cdef uint64_t hash_entry(uint64_t key, uint64_t value) noexcept nogil    # the hash of a dict entry, from the hashes of its key and value
 cdef uint64_t hash_mapping(Py_ssize_t size, uint64_t entries) noexcept nogil

@@ -54,7 +54,7 @@ cdef inline uint64_t rotate_left(uint64_t word, int bits) noexcept nogil:
     return (word << bits) | (word >> (64 - bits))
 
 
-cdef inline uint64_t word_at(const uint8_t* data) noexcept nogil:
+cdef inline uint64_t read_uint64(const uint8_t* data) noexcept nogil:
     """Read eight bytes as a little-endian integer."""
     return (
         <uint64_t> data[0] | (<uint64_t> data[1] << 8) | (<uint64_t> data[2] << 16) | (<uint64_t> data[3] << 24)
@@ -96,7 +96,7 @@ cdef uint64_t hash_bytes(uint64_t tag, const uint8_t* data, Py_ssize_t size) noe
     cdef uint64_t word = combine(tag, size), last = 0
     cdef Py_ssize_t index
     while size >= 8:
-        word = combine(word, word_at(data))
+        word = combine(word, read_uint64(data))
         data += 8
         size -= 8
     for index in range(size):
@@ -126,9 +126,9 @@ cdef class Fingerprint:
             Py_XDECREF(self.cache[index].value)
 
     cdef void mix_block(self, const uint8_t* block) noexcept:
-        self.low ^= scramble_low(word_at(block))
+        self.low ^= scramble_low(read_uint64(block))
         self.low = (rotate_left(self.low, 27) + self.high) * 5 + 0x52DCE729
-        self.high ^= scramble_high(word_at(block + 8))
+        self.high ^= scramble_high(read_uint64(block + 8))
         self.high = (rotate_left(self.high, 31) + self.low) * 5 + 0x38495AB5
 
     def update(self, bytes data not None):
@@ -229,8 +229,8 @@ cdef class Fingerprint:
 
     def hexdigest(self):
         """The fingerprint so far, 32 hexadecimal digits."""
-        cdef uint64_t low = self.low ^ scramble_low(word_at(self.tail)) ^ self.size
-        cdef uint64_t high = self.high ^ scramble_high(word_at(self.tail + 8)) ^ self.size
+        cdef uint64_t low = self.low ^ scramble_low(read_uint64(self.tail)) ^ self.size
+        cdef uint64_t high = self.high ^ scramble_high(read_uint64(self.tail + 8)) ^ self.size
         low += high
         high += low
         low, high = avalanche(low), avalanche(high)

@@ -29,10 +29,12 @@ def record_rejections(
 ):
     """Record the rows that one filter rejects. Return the number of newly rejected rows for each reason code.
 
+    The first two arrays accumulate the results of all filters, and are updated in place. ``codes_N`` is the result of this filter alone.
+
     Args:
-        rejecting_filter_N: The index of the first filter that rejected each row, or ``not_rejected``. It is updated in place.
-        code_N: The output: for each rejected row, the reason code of the first filter that rejected it. It is updated in place.
-        codes_N: The input: this filter's reason code for each row, or 0 if the row passes.
+        rejecting_filter_N: The index of the first filter that rejected each row, or ``not_rejected``.
+        code_N: The reason code of the first filter that rejected each row.
+        codes_N: This filter's reason code for each row, or 0 if the row passes.
         filter_index: The index of this filter.
     """
     # Updating the dict ``counts`` for each row would be slow, so rows are first counted in a small hash table of recently seen codes.

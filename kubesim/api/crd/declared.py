@@ -39,7 +39,7 @@ _SCALARS = {
     "integer": DeclType(INT, NUMBER_BYTES_MIN),
 }
 MAP_KEY = DeclType(STRING, STRING_BYTES_MIN, size_max=0)  # upstream gives the keys of maps no size
-TEXT: Object = {"type": "string"}
+TEXT: Object = {"type": "string"}  # the schema of a string
 ROOT_FIELDS: Object = {  # rules can always read these fields of a resource, whether top-level or embedded
     "apiVersion": TEXT, "kind": TEXT, "metadata": {"type": "object", "properties": {"name": TEXT, "generateName": TEXT}},
 }  # fmt: skip
@@ -66,7 +66,11 @@ def _cel_names(name: str) -> tuple[str, ...]:
 
 
 def declared(schema: Object, name: str = "selfType", is_root: bool = False) -> DeclType | None:
-    """The CEL type of a schema, or None if it is not accessible to rules. ``name`` is the type name for an object."""
+    """Return the CEL type of a schema, or None if it is not accessible to rules.
+
+    ``name`` is the type name for an object. ``is_root`` says that the schema is of a whole resource, top-level or embedded, which has the
+    ``ROOT_FIELDS``.
+    """
     if schema.get("x-kubernetes-int-or-string"):
         limit = schema.get("maxLength")
         return DeclType(DYN, NUMBER_BYTES_MIN, CONTENT_BYTES_MAX if limit is None else max(limit, 0) * CHARACTER_BYTES_MAX)

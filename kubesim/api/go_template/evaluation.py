@@ -33,6 +33,7 @@ from kubesim.api.go_template.parser import (
 
 CALL_DEPTH_MAX = 100
 SHORT_CIRCUITS = ("and", "or")
+_FIRST_LINE = 1  # the line that is reported for an error about the whole template
 
 
 class Frame:
@@ -63,17 +64,17 @@ class Template:
                 self._defined[name] = self._compile_block(body)
             self._run = self._compile_block(nodes)
         except RecursionError:
-            raise TemplateError(1, "the template is nested too deeply") from None
+            raise TemplateError(_FIRST_LINE, "the template is nested too deeply") from None
 
     def render(self, data: Any) -> str:
         """Render the template with JSON data. Raises TemplateError."""
         out: list[str] = []
         try:
-            self._run(Frame(data, out, 0))
+            self._run(Frame(data, out, depth=0))
         except RecursionError:
-            raise TemplateError(1, "the template is nested too deeply") from None
+            raise TemplateError(_FIRST_LINE, "the template is nested too deeply") from None
         if sum(map(len, out)) > SIZE_MAX:
-            raise TemplateError(1, f"the output exceeds the limit of {SIZE_MAX:,} characters")
+            raise TemplateError(_FIRST_LINE, f"the output exceeds the limit of {SIZE_MAX:,} characters")
         return "".join(out)
 
     # -- actions --
@@ -85,7 +86,7 @@ class Template:
         def run(frame: Frame) -> str | None:
             frame.out.append("")  # the length of ``out`` counts steps, so that the limit also ends loops without output
             if len(frame.out) > SIZE_MAX:
-                raise TemplateError(nodes[0].line if nodes else 1, f"the template exceeds the limit of {SIZE_MAX:,} steps")
+                raise TemplateError(nodes[0].line if nodes else _FIRST_LINE, f"the template exceeds the limit of {SIZE_MAX:,} steps")
             scope_start = len(frame.variables)
             try:
                 for step in steps:
@@ -106,7 +107,7 @@ class Template:
             value = self._compile_value(parts[0])
             return lambda frame: frame.out.append(format_value(value(frame)))
         if kind in (DECLARE, ASSIGN):
-            return _set_variable(line, parts[0], self._compile_value(parts[1]), kind == DECLARE)
+            return _set_variable(line, parts[0], self._compile_value(parts[1]), declares=kind == DECLARE)
         if kind == CALL:
             return self._compile_template_call(line, *parts)
         if kind in (BREAK, CONTINUE):
@@ -140,7 +141,7 @@ class Template:
         if kind == VARIABLE:
             return _variable(line, parts[0])
         if kind == FUNCTION:
-            return self._compile_function_call(line, parts[0], (), None)
+            return self._compile_function_call(line, parts[0], arguments=(), piped=None)
         assert kind == PIPE
         pipeline: Value | None = None
         for command in parts:
@@ -159,7 +160,7 @@ class Template:
         if name in SHORT_CIRCUITS:
             if not values:
                 raise TemplateError(line, f'"{name}" needs an argument')
-            return _short_circuit(values, name == "or")
+            return _short_circuit(values, stops_at=name == "or")
         if function is None:
             raise TemplateError(line, f'function "{name}" is not defined')
 
@@ -201,7 +202,7 @@ def _set_variable(line: int, name: str, value: Value, declares: bool) -> Stateme
 
 
 def _short_circuit(values: Sequence[Value], stops_at: bool) -> Value:
-    """Short-circuit ``or`` and ``and``: return the first true (``or``) or false (``and``) argument, else the last."""
+    """Build ``or`` or ``and``, which return the first argument whose truth value is ``stops_at``, or else the last argument."""
 
     def run(frame: Frame) -> Any:
         found = None

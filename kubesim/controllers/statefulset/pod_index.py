@@ -59,20 +59,20 @@ class PodIndex:
                 continue
             old_pod = self.pods.pop(ordinal, None)
             if old_pod is not None:
-                for ordinals in self._count_and_list_memberships(ordinal, pod_state_of(old_pod), -1):
+                for ordinals in self._count_pod_and_yield_its_lists(pod_state_of(old_pod), count_change=-1):
                     del ordinals[bisect_left(ordinals, ordinal)]
             if pod is not None:
                 self.pods[ordinal] = pod
-                for ordinals in self._count_and_list_memberships(ordinal, pod_state_of(pod), 1):
+                for ordinals in self._count_pod_and_yield_its_lists(pod_state_of(pod), count_change=1):
                     insort(ordinals, ordinal)
 
-    def _count_and_list_memberships(self, ordinal: int, pod_state: PodState, sign: int) -> Iterator[list[int]]:
-        """Yield the lists that a Pod belongs in. Also add ``sign`` to ``created`` if the Pod has a phase."""
+    def _count_pod_and_yield_its_lists(self, pod_state: PodState, count_change: int) -> Iterator[list[int]]:
+        """Add ``count_change`` to ``created`` if the Pod has a phase, and yield each list of ordinals that the Pod belongs in."""
         yield self.ordinals
         if not pod_state.is_healthy:
             yield self.unhealthy
         if pod_state.phase:
-            self.created += sign
+            self.created += count_change
             if pod_state.phase in TERMINAL_PHASES or not pod_state.has_identity:
                 yield self.needs_repair
             if pod_state.is_running_and_ready:

@@ -50,7 +50,7 @@ class Stages:
         self._scheduled: dict[Key, tuple[int, str]] = {}  # the timer of the next Stage, and the resourceVersion for which it was chosen
         self._last_applied: dict[Key, str] = {}  # the name of the Stage that was last applied
         self._ip_allocators: dict[str, CniPlugin] = {}  # the Pod IP allocators of nodes without a kubelet, by node name
-        self._leases: dict[str, LazyLeaseHandle] = {}  # the handles of their automatically renewed Leases
+        self._leases: dict[str, LazyLeaseHandle] = {}  # by the name of a node without a kubelet; each renews that node's Lease
         self._rendered_object: Object = {}  # the object for which a template is being rendered
         started = format_time(self._kernel.now_ns)
         # The functions that a Stage's Go templates can call.
@@ -174,8 +174,8 @@ class Stages:
             delay_ns = stage.delay_ns(obj, self._kernel.now_ns, self._random)
             is_repeat = self._last_applied.get(key) == stage.name
             priority = PRIORITY_BACKGROUND if is_repeat else PRIORITY_NORMAL
-            handle = self._kernel.after(delay_ns, self._apply_stage, resource, key, obj, stage, priority=priority)
-            self._scheduled[key] = (handle, version)
+            timer = self._kernel.after(delay_ns, self._apply_stage, resource, key, obj, stage, priority=priority)
+            self._scheduled[key] = (timer, version)
 
     def _apply_stage(self, resource: str, key: Key, obj: Object, stage: Stage) -> None:
         del self._scheduled[key]
@@ -187,7 +187,7 @@ class Stages:
             except (TemplateError, TextError) as error:
                 self._recorder.event(obj, "Warning", "StageFailed", f"{stage.name}: {error}")
                 return
-        if stage.is_immediate and result is not obj:
+        if stage.is_immediate and result is not obj:  # with ``immediateNextStage``, do not wait for the watch event of the patch
             self._schedule_stage(resource, result)
 
     def _apply_step(self, resource: str, obj: Object, step: Step) -> Object:

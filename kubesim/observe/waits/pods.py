@@ -16,8 +16,8 @@ if TYPE_CHECKING:
 # Volume types that the kubelet mounts by itself. All others need a driver on the node.
 LOCAL_VOLUMES = frozenset(("configMap", "downwardAPI", "emptyDir", "hostPath", "image", "projected", "secret"))
 CLAIM_WAIT_PREFIX = "the scheduler, which needs"  # the start of the reason of a Pod that waits for its ResourceClaims
-# Matches the start of an API error, up to and including the quoted name of the claim.
-_CLAIM_NAME = re.compile(r'^.*?"[^"]*"(?: is forbidden| is invalid)?: ')
+# Matches the start of an API error that names the object, such as: resourceclaims.resource.k8s.io "gpu" is forbidden:
+_API_ERROR_PREFIX = re.compile(r'^.*?"[^"]*"(?: is forbidden| is invalid)?: ')
 
 
 def pod_waits(
@@ -82,7 +82,7 @@ class _ClaimExplainer:
         """The latest claim creation error by Pod uid, with the claim's name stripped. O(Events)."""
         events = [event for event in self._objects("events") if event.get("reason") == "FailedResourceClaimCreation"]
         events.sort(key=lambda event: event.get("lastTimestamp") or "")
-        return {event["involvedObject"].get("uid", ""): _CLAIM_NAME.sub("", event.get("message", "")) for event in events}
+        return {event["involvedObject"].get("uid", ""): _API_ERROR_PREFIX.sub("", event.get("message", "")) for event in events}
 
 
 class _OwnerFinder:
@@ -141,8 +141,8 @@ def _unscheduled_reason(pod: Object, status: Object) -> str:
     for condition in status.get("conditions") or ():
         if condition["type"] == "PodScheduled" and condition["status"] == "False":
             message = condition.get("message") or condition.get("reason") or ""
-            keys = [each.get("topologyKey") for each in pod["spec"].get("topologySpreadConstraints") or ()]
-            lacks_zones = "missing required label" in message and "topology.kubernetes.io/zone" in keys
+            topology_keys = [each.get("topologyKey") for each in pod["spec"].get("topologySpreadConstraints") or ()]
+            lacks_zones = "missing required label" in message and "topology.kubernetes.io/zone" in topology_keys
             return f"a node: {message}" + (" Give the nodes zones with --zones N (zones=N)." if lacks_zones else "")
     if claims := pod["spec"].get("resourceClaims"):
         return f"{CLAIM_WAIT_PREFIX} {', '.join(map(_claim_source, claims))}"

@@ -30,6 +30,7 @@ from kubesim.quorum.checks.watches import WatchRecord
 Done = Callable[[Any, Exception | None], object]
 REVISION_CREATING_KINDS = ("put", "put_if", "delete_if")  # a nonzero response is a revision that the request created
 # The requests whose tuple is put into the Raft log as the same object, so that their log entries can be found by identity.
+# The kind "api" wraps a message that a real etcd client sent to the gRPC API.
 LOGGED_KINDS = (*REVISION_CREATING_KINDS, "delete_range", "txn", "compact", "revoke", "api")
 
 
@@ -137,7 +138,7 @@ def _check_write(operation: Operation, entries: list[AppliedEntry]) -> AppliedEn
         if operation.error is None:
             raise _violation("K1", "an acknowledged write is not in the log", operation)
         return None
-    if isinstance(operation.error, ClusterError):
+    if isinstance(operation.error, ClusterError):  # the cluster refused the write; errors with an unknown outcome were handled above
         raise _violation("K12", f"a write that failed for certain was executed at revision {entries[0].revision}", operation)
     if comparable_response(outcome) != entries[0].response:
         raise _violation("K1", f"a write should have returned {entries[0].response}", operation)
@@ -153,7 +154,7 @@ def _check_read(operation: Operation, reference: Reference) -> None:
     if operation.revision > reference.history.revision:
         raise _violation(rule, f"a read sees a revision after the last committed one, {reference.history.revision}", operation)
     if not operation.revision or operation.request[0] == "barrier":
-        return  # it failed, or it is the read barrier of a real client's call, which records only a revision
+        return  # there is no result to compare: the read failed, or it is a "barrier", which records only a revision
     past = SimpleNamespace(store=_StoreAtRevision(reference.history, operation.revision))
     try:
         expected = execute(cast(State, past), now_ns=0, request=operation.request)

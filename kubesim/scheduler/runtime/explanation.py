@@ -85,10 +85,11 @@ class Explanation:
     def as_dict(self) -> dict[str, Any]:
         """Return the dict that ``Cluster.explain`` describes."""
         names = [self._name(row) for row in self._feasible_rows.tolist()]
-        columns = zip(*[points.tolist() for points in self._scores_by_plugin.values()]) if self._scores_by_plugin else [()] * len(names)
+        points_by_plugin = [points.tolist() for points in self._scores_by_plugin.values()]
+        points_by_node = zip(*points_by_plugin) if points_by_plugin else [()] * len(names)
         return {
             "rejected": {name: (plugin, rejection) for name, plugin, rejection in self.rejected()},
-            "scores": {name: dict(zip(self._scores_by_plugin, points)) for name, points in zip(names, columns)},
+            "scores": {name: dict(zip(self._scores_by_plugin, points)) for name, points in zip(names, points_by_node)},
             "totals": dict(zip(names, self._totals.tolist())),
             "best": self.best(),
         }
@@ -120,8 +121,8 @@ class Explanation:
         if outcome[0] == other_outcome[0]:
             details = f" ({', '.join(differences)})" if differences else ""
             return f"{name} and {other} have {outcome[0]} points each{details}: a draw decides"
-        order = "beats" if outcome[0] > other_outcome[0] else "loses to"
-        return f"{name} {order} {other}, {outcome[0]} points to {other_outcome[0]}: {', '.join(differences)}"
+        verb = "beats" if outcome[0] > other_outcome[0] else "loses to"
+        return f"{name} {verb} {other}, {outcome[0]} points to {other_outcome[0]}: {', '.join(differences)}"
 
     def comparison(self, node: str | None = None, versus: str | None = None) -> str:
         """Return ``why`` for two nodes, by default the Pod's node and the best other one. Return "" without two nodes to compare."""
@@ -137,8 +138,8 @@ class Explanation:
 
     def report(self, top: int = TOP_DEFAULT, node: str | None = None, versus: str | None = None) -> Report:
         """Return a report of the ``top`` best nodes (0 for all). It always includes the Pod's node and the two that are compared."""
-        state = f"is on {self.bound_to}" if self.bound_to else "is pending"
-        lines = [f"Pod {self.pod} {state}. {self.feasible_count:,} of {format_count(len(self._rows), 'node')} can take it.", self.message]
+        where = f"is on {self.bound_to}" if self.bound_to else "is pending"
+        lines = [f"Pod {self.pod} {where}. {self.feasible_count:,} of {format_count(len(self._rows), 'node')} can take it.", self.message]
         outcomes = {name: self.node(name) for name in (self.bound_to, *self._nodes_to_compare(node, versus)) if name}
         scored = {name: (outcome[0], outcome[1]) for name, outcome in outcomes.items() if isinstance(outcome[0], int)}
         scored |= {name: (total, points) for name, total, points in self.top(top or self.feasible_count)}

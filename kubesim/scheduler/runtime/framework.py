@@ -83,6 +83,7 @@ class Framework:
         self.pre_filter = self._plugins_at("preFilter")
         # As upstream, some plugins fail at Filter or Score if the profile has disabled their PreFilter or PreScore.
         self.filter = with_missing_state_errors(self._plugins_at("filter"), self.pre_filter, FILTER_ERRORS)
+        # The remaining filters work without being enabled at PreFilter. They still need the state that it computes, so run it for them.
         self.pre_filter += [plugin for plugin in self.filter if "preFilter" in plugin.extends and plugin not in self.pre_filter]
         self.post_filter = self._plugins_at("postFilter")
         self.pre_score = self._plugins_at("preScore")
@@ -213,7 +214,7 @@ class Framework:
         """Return whether any plugin acts on this Pod after its node is chosen: at Reserve, Permit or PreBind."""
         # This runs for every Pod, and a loop is twice as fast as any() over a generator.
         for plugin in self._plugins_for_binding(pod).after_selection:  # noqa: SIM110
-            if plugin.concerns(pod):
+            if plugin.concerns(pod):  # whether the plugin has work to do for this particular Pod
                 return True
         return False
 

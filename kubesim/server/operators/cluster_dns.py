@@ -29,6 +29,7 @@ def _getaddrinfo(thread: ProcessThread, real: Function, host: Any, *arguments: A
     if not _is_api_service(host):
         return real(host, *arguments, **options)
     entries = real(LOOPBACK, *arguments, **options)
+    # An entry's canonical name is empty unless the caller has asked for it. Replace only a name that is not empty.
     return [(family, kind, protocol, canonical and FULL_NAME, address) for family, kind, protocol, canonical, address in entries]
 
 
@@ -37,6 +38,7 @@ def _gethostbyname(thread: ProcessThread, real: Function, host: Any) -> Any:
 
 
 def _host_entry(thread: ProcessThread, real: Function, host: Any) -> Any:
+    """Return (host name, aliases, addresses), as ``gethostbyname_ex`` and ``gethostbyaddr`` do."""
     return (FULL_NAME, [], [LOOPBACK]) if _is_api_service(host) else real(host)
 
 

@@ -44,10 +44,11 @@ def has_virtual_clock(controllers: Iterable[Controller]) -> bool:
 def is_fault_misplaced(run: Run, reference: Trace) -> bool:
     """Whether the first fault hit at another step or time than planned, because the program's request count varied."""
     fault = run.plan[0] if run.plan else None
-    if fault is None or not fault.verb:
+    if fault is None or not fault.verb:  # only a fault that targets a request or a watch event has a verb
         return False
+    traced_verb = "event" if fault.verb == "watch" else fault.verb  # a trace records watch events under the verb "event"
     # ``after`` is the number of matching requests that precede the targeted one.
-    target = fault.user, "event" if fault.verb == "watch" else fault.verb, fault.resource, fault.after
+    target = fault.user, traced_verb, fault.resource, fault.after
     points = reference.points  # the requests and watch events of the run without faults
     planned = next((each for each in points if (each.request.user, each.request.verb, each.request.resource, each.after) == target), None)
     if planned is None or run.trace.first_request_fault is None:
@@ -60,7 +61,8 @@ def is_fault_misplaced(run: Run, reference: Trace) -> bool:
 def late_timer_warnings(setup: Setup, trace: Trace) -> Iterator[tuple[str, str]]:
     """Yield a warning if a program on the virtual clock acts on a timer that the scenario does not wait for.
 
-    The scenario is cut off before each of its later writes and at its end, and each such run continues for a day without faults.
+    This repeats the scenario several times. Each run stops at a step after which the scenario would write an object, or at the last step.
+    The cluster then runs for another day without faults, to see whether the program writes anything.
     """
     steps = sorted({each.step for each in trace.scenario_writes} - {0} | {trace.step})
     for step_count in steps:
@@ -84,10 +86,12 @@ def _find_late_write(run: Run) -> tuple[Write, int] | None:
     change_ns = cluster.supervisor.progress.time_ns  # when an object last changed, not counting Events and Leases
     write_count = len(trace.writes)
     with suppress(NotConverged):
+        # Call the base class's method, because the cluster's own ``run_until`` would count as a step of the scenario.
         Cluster.run_until(cluster, lambda _: len(trace.writes) > write_count, Nanoseconds(EXTRA_RUN_NS))
     if len(trace.writes) == write_count:
         return None
     delay_ns = trace.writes[write_count].time_ns - change_ns
-    # Convergence waits for timers of up to AWAITED_TIMER_NS_MAX. The scenario's own wait, less that margin, may cover longer ones.
+    # The scenario covers timers of up to AWAITED_TIMER_NS_MAX, because convergence waits for those. It also covers a longer timer if it
+    # has waited for that timer's delay plus AWAITED_TIMER_NS_MAX.
     covered_delay_ns = max(waited_ns - AWAITED_TIMER_NS_MAX, AWAITED_TIMER_NS_MAX)
     return (trace.writes[write_count], delay_ns) if delay_ns > covered_delay_ns else None
