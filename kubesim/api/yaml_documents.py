@@ -96,7 +96,7 @@ class _Builder:
                 if event.tag is not None:
                     value = resolve_tagged(event.value, event.tag)
                 else:
-                    value = event.value if event.style else self._scalars[event.value]
+                    value = event.value if event.style else self._scalars[event.value]  # a quoted or block scalar is always a string
             except ValueError as error:
                 self._fail(event, str(error))
             if anchor is not None:
@@ -128,6 +128,7 @@ class _Builder:
             if type(key) is not str:
                 key = self._key(key, event)
             elif key == "<<" and type(event) is ScalarEvent and (event.implicit[0] or event.tag == TAG + "merge"):
+                # ``implicit[0]`` means unquoted and untagged; a quoted "<<" is an ordinary key.
                 self._merge(result, self._next(), depth)
                 continue
             line = event.start_mark.line + 1

@@ -1,6 +1,7 @@
 """An apiserver's access to etcd: cached reads, and the one compare-and-put through which API objects are written.
 
-``put`` is a generator: it yields an etcd request, and the apiserver resumes it with the response.
+``put`` is a generator: it yields an etcd request, and the apiserver resumes it with the response. ``as_read`` turns an etcd record into the
+object that a client reads. A ``Resource`` is the registry's descriptor of a resource type, and builds its etcd keys.
 
 Upstream: apiserver/pkg/storage.
 """
@@ -55,7 +56,8 @@ class Storage:
     ) -> Generator[Any, Any, Object | None]:
         """Store ``obj`` if ``key`` is still at ``mod_revision``, where 0 means absent. Return it as stored, or None on a conflict.
 
-        ``obj["metadata"]`` must be a fresh dict, because the new resourceVersion is written into it.
+        ``obj["metadata"]`` must be a fresh dict, because the new resourceVersion is written into it. ``lease`` is the ID of the etcd lease
+        with which the key expires, or 0 for none.
         """
         if self.debug:
             obj = freeze(obj)

@@ -65,7 +65,7 @@ def explore(scenario: str, command: tuple[str, ...], timeout: float, patience: f
     except (ValueError, testing.OperatorError) as error:
         raise BadInput(str(error)) from None
     except testing.Violation as violation:
-        if violation.oracle == "scenario" and not violation.faults:
+        if violation.oracle == "scenario" and not violation.faults:  # ``oracle`` names the check that failed
             raise BadInput(f"{scenario}: the scenario fails without faults: {describe_error(violation.__cause__)}") from None
         findings = [each.as_dict() for each in violation.findings]
         result = {"passed": False, "violation": findings[0], "findings": findings, "coverage": violation.coverage}
@@ -83,6 +83,7 @@ def explore(scenario: str, command: tuple[str, ...], timeout: float, patience: f
 
 def describe_error(error: BaseException | None) -> str:
     """Return the message of a scenario's error with its notes, which say where in the file it occurred."""
+    # The advice for a missing namespace is worded for ``kubesim run``. In a scenario, the Namespace belongs in ``setup``.
     message = str(error).replace("to the input (`kubesim run` has --create-namespaces)", "to setup")
     return "\n".join([message, *getattr(error, "__notes__", ())])
 

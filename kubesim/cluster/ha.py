@@ -4,7 +4,8 @@ Each host runs an apiserver, and a scheduler and a controller manager that take 
 through a virtual IP address that two load balancers share. An apiserver uses the etcd member on the same host (stacked topology) or all
 members (external topology). All kubelets share one network address that never fails; node faults act on the individual kubelets.
 
-A *link* (``NetworkLink``) is an API client on the simulated network. The ``Kernel`` is the simulation's event loop and virtual clock.
+A *link* (``NetworkLink``) is an API client on the simulated network, whereas a ``LinkProfile`` sets the latency between hosts. The
+``Kernel`` is the simulation's event loop and virtual clock.
 
 Upstream: kubeadm's two topologies of highly available clusters; its load balancer is haproxy with keepalived.
 """
@@ -159,7 +160,7 @@ class HAControlPlane:
         # The Python functions that serve webhooks and aggregated APIs, shared by all apiservers.
         self.outbound_client = FunctionWebhooks(self.kernel)
         self.hops: Hops = ()  # the network hops of the request being handled
-        self.address = VirtualAddress(self.kernel, BALANCERS[0][0])
+        self.address = VirtualAddress(self.kernel, holder=BALANCERS[0][0])  # the virtual IP starts on the first load balancer
         self.hosts = Hosts(self.network, self.link_profile)
         self.links: list[NetworkLink] = []
         self._last_leaders: dict[str, Any] = {}  # component name -> the instance that was elected last
@@ -382,7 +383,7 @@ class HAControlPlane:
     def request_route(self) -> str:
         """Return the network hops of the request being handled, as ``Cluster.follow`` displays them."""
         leader = self.etcd_cluster.leader
-        hops = [hop.removesuffix("/kube-apiserver") for hop in self.hops[1:]]
+        hops = [hop.removesuffix("/kube-apiserver") for hop in self.hops[1:]]  # without the first hop, which is the client
         return " → ".join([*hops, "etcd" if leader is None else f"etcd {leader.name.removesuffix('/etcd')}"])
 
 

@@ -2,7 +2,7 @@
 
 They wrap the control plane's ``Host`` and ``Hosts`` so that every failure goes through the cluster's fault injector and appears in its log.
 Names such as ``fail-host`` are the injector's kinds of faults. ``@recorded`` adds a call to the journal that ``Cluster.fork`` replays.
-``cluster.parts.hosts`` is the unwrapped ``Hosts``, and its ``states`` carries out the repairs.
+Repairs call methods of ``cluster.parts.hosts.states``, the object with which the unwrapped ``Hosts`` tracks its failures.
 """
 
 from collections.abc import Iterable

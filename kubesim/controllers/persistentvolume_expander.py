@@ -31,10 +31,10 @@ class PersistentVolumeExpander(ControllerBase):
     """Reconciles claims by ``namespace/name``."""
 
     name = "persistentvolume-expander-controller"
-    component = "volume_expand"
+    component = "volume_expand"  # the source of its Events
     resource = CLAIMS
     activated_by = (resource,)  # the controller gets no events until a PVC exists
-    watches: Mapping[str, Mapper] = {CLAIMS: enqueue_if_expanding, VOLUMES: enqueue_nothing}
+    watches: Mapping[str, Mapper] = {CLAIMS: enqueue_if_expanding, VOLUMES: enqueue_nothing}  # PVs are watched only to fill the cache
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Record the ExternalExpanding Event."""

@@ -64,7 +64,7 @@ class ResourceClaimController(ControllerBase):
     """Reconciles Pods by ``namespace/name``."""
 
     name = "resourceclaim-controller"
-    component = "resource_claim"
+    component = "resource_claim"  # the source of its Events
     resource = "pods"
     watches: Mapping[str, Mapper] = {"pods": pod_to_key, CLAIMS: claim_to_pods, TEMPLATES: template_to_pods}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {"pods": {"template": templates_of_pod}, CLAIMS: {"pod": pod_of_claim}}

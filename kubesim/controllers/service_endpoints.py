@@ -267,7 +267,7 @@ class ServiceEndpoints:
             self._selectors.set(key, state.selector, (namespace,))
             slice_selector = from_labels({SERVICE_LABEL: new["metadata"]["name"], MANAGED_BY: MANAGER})
             for slice_key, slice_ in self._caches.selected(SLICES, namespace, slice_selector).items():
-                state.update_slice(slice_key, slice_, True)
+                state.update_slice(slice_key, slice_, exists=True)
             pods.update(self._caches.selected("pods", namespace, state.selector))
         for pod_key, pod in pods.items():
             self._refresh(pod_key, pod)
@@ -369,9 +369,9 @@ class ServiceEndpoints:
             if state is None:
                 continue
             if new is not None and is_managed(new) and service_key_of(new) == service_key:
-                state.update_slice(key, new, True)
+                state.update_slice(key, new, exists=True)
             elif old is not None:
-                state.update_slice(key, old, False)
+                state.update_slice(key, old, exists=False)
         self.affected_keys = keys
         self._flag_event(SLICES)
 

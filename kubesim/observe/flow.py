@@ -159,7 +159,7 @@ class Flow:
         return any((each.get("targetRef") or {}).get("uid") in self._traced for each in endpoint_slice.get("endpoints") or ())
 
     def _add_write_step(self, time_ns: int, component: str, text: str, obj: Object, revision: int) -> None:
-        """Add a step for a write, preceded by the reconcile that led to it, if any."""
+        """Add a step for the write of an object or an Event, preceded by the reconcile that led to it, if any."""
         reconcile = self._reconciles.pop(component, None)
         if reconcile is not None:
             reconcile_ns, reconcile_text, reconciled_object = reconcile
@@ -167,7 +167,7 @@ class Flow:
         if component.startswith(NODE_USER_PREFIX):
             component = f"kubelet {component.removeprefix(NODE_USER_PREFIX)}"
         hops = "apiserver → etcd" if self._via is None else self._via()
-        origin = component if text.startswith("event ") else f"{component} → {hops}"
+        origin = component if text.startswith("event ") else f"{component} → {hops}"  # an Event is shown without the route of its write
         self._append(time_ns, origin, text, obj, revision)
 
     def _append(self, time_ns: int, component: str, text: str, obj: Object, revision: int) -> None:

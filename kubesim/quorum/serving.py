@@ -55,7 +55,7 @@ class ServingMethods(MembershipMethods):
         environment = self._environment
         if time not in ("real", "virtual"):
             raise ValueError(f'time is {time!r}; expected "real" or "virtual"')
-        if environment.processes is None:
+        if environment.processes is None:  # only the etcd of a Kubernetes ``Cluster`` has no manager of spawned functions
             raise RuntimeError("the quorum of a cluster cannot be served, since it stores decoded objects; use its client()")
         if self._servers is not None:
             raise RuntimeError("the quorum has been served before; serve can be called once")
@@ -77,7 +77,7 @@ class ServingMethods(MembershipMethods):
         """The address of each member, in the order of ``members``; see ``endpoint``."""
         return [self.endpoint(member) for member in self.members]
 
-    @exclusive
+    @exclusive  # locks out the thread that runs the quorum in real time
     def endpoint(self, member: str, client: HostLike | None = None) -> Endpoint:
         """Return the address of a member. Raises RuntimeError unless the quorum is served.
 
@@ -88,7 +88,7 @@ class ServingMethods(MembershipMethods):
         """
         if self._servers is None:
             raise RuntimeError("the quorum is not served; call serve() first")
-        self._environment.member(member)
+        self._environment.member(member)  # raises ValueError for an unknown name
         return self._servers.endpoint(member, name_of(client or self._environment.process_name() or EXTERNAL))
 
 

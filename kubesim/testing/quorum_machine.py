@@ -122,7 +122,10 @@ class QuorumMachine(HealingMachine):
             self._try_request(lambda: quorum.remove_member(members[index % len(members)]))
 
     def _try_request(self, call: Callable[[], object]) -> None:
-        """Make a request, which may fail under faults. An exception from a spawned function still propagates."""
+        """Make a request, and ignore its failure, which is expected under faults.
+
+        ``Broken`` (a violated guarantee of Raft or etcd) and an exception from a spawned function still propagate.
+        """
         try:
             call()
         except Error as error:

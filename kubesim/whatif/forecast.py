@@ -23,6 +23,7 @@ class Forecast:
 
     def __init__(self, cluster: Cluster) -> None:
         engine = self._engine = cluster.parts.scheduler.engine.copy()
+        # Free the capacity that unbound Pods have reserved: those that are nominated for a node, and those that wait at Permit.
         for uid in list(engine.nominator):
             engine.nominator.remove(uid)
         for waiting in engine.waiting:

@@ -33,7 +33,7 @@ PROBE_OWNER = {"apiVersion": "kubesim.dev/v1", "kind": "CapacityProbe", "name": 
 class WorkloadTemplate(NamedTuple):
     """What ``capacity`` needs to copy a workload: a sample Pod, the number of replicas, and the volume claim templates."""
 
-    workload: str
+    workload: str  # "namespace/Kind/name"
     pod: Object
     replicas: int
     claims: Sequence[Object]
@@ -77,7 +77,7 @@ def _workload_template(decoded: Decoded) -> WorkloadTemplate:
     spec = value_at(obj, "spec.jobTemplate.spec") or obj.get("spec", {})
     template = {"metadata": {}, "spec": {}, **spec.get("template", obj)}
     name = name or obj["metadata"]["generateName"]
-    # ``ADMIT_AS`` gives the Pod the changes that admission made to this workload's Pods in the cluster dump.
+    # If the cluster was restored from a dump, the annotation ``ADMIT_AS`` makes admission mutate this Pod like the workload's dumped Pods.
     annotations = {**RUN_FOREVER_ANNOTATION, ADMIT_AS: f"{obj['kind']}/{name}"}
     pod = with_annotations({"apiVersion": "v1", "kind": "Pod", **template_from(template)}, annotations)
     pod = with_metadata(pod, name=name, namespace=namespace, ownerReferences=[PROBE_OWNER])

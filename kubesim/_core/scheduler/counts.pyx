@@ -77,6 +77,7 @@ cdef class Counts:
         return array
 
     cdef int check_row_count(self, Py_ssize_t capacity) except -1:
+        """Raise IndexError unless every row that has a count fits in an array of ``capacity`` rows."""
         if self.size and self.entries[self.size - 1].row >= capacity:
             raise IndexError(f"row {self.entries[self.size - 1].row} of {capacity}")
         return 0

@@ -8,7 +8,8 @@
  * From kernels.h:
  *   Query            one Pod's input. Its lists `fit`, `allocation` and `balance` are the resources that the NodeResourcesFit filter, the
  *                    NodeResourcesFit score and the NodeResourcesBalancedAllocation score read. `base` is the output of base() below.
- *                    `is_pair` is true if each score reads exactly two resources that every node has, and the strategy is linear.
+ *                    `is_pair` is true if each score reads exactly two resources that every node has, and the strategy is
+ *                    LeastAllocated or MostAllocated.
  *                    `shape` is the RequestedToCapacityRatio table, which gives the score for each utilization from 0 to 100.
  *   Scale            the coefficients of one plugin's score normalization; add_scaled() below has the formula
  *   Term             one resource: the arrays `used` and `allocatable`, the Pod's `request`, and a `weight`
@@ -114,7 +115,8 @@ static TARGET void NAME(any_resources)(const Query *query, double *restrict out,
     }
 }
 
-/* The case of two resources that every node has. It needs two divisions instead of five if both scores read the same amounts.
+/* The case of two resources that every node has. It needs two divisions instead of five if both scores read the same *amounts*,
+ * that is, the same `used` arrays and the same requests.
  *
  * Each resource's score is computed as floor(fraction * slope + offset), which must equal upstream's integer division. The rounding error
  * of 100 * fraction is below 2^-45. An exact value that is not an integer is at least 1 / allocatable > 2^-43 away from the next integer.

@@ -136,8 +136,8 @@ class ClusterAutoscaler(Autoscaler):
         stream = self.decision_stream("estimate")
         if not (options := planner.options(trial, pods, stream)):
             return None
-        best, steps = choose(options, self.options.expander, len(self.view.nodes), self.priorities, stream)
-        return best, planner.describe(best, options, steps)
+        best, expander_steps = choose(options, self.options.expander, len(self.view.nodes), self.priorities, stream)
+        return best, planner.describe(best, options, expander_steps)
 
     def _choose_or_report(self, trial: Trial, pods: list[Pod]) -> tuple[Option, str] | None:
         """Return the result of ``_best_option``. If no group can help, record a NotTriggerScaleUp Event on the Pods."""
@@ -219,11 +219,11 @@ class ClusterAutoscaler(Autoscaler):
         """Yield a trial that also restores each Pod's ``last_fit_row`` (the node that it last fitted on), so the next decision is
         unaffected.
         """
-        hints = {pod: pod.last_fit_row for pod in self.view.pods.values()}
+        saved_rows = {pod: pod.last_fit_row for pod in self.view.pods.values()}
         with Trial(self.view) as trial:
             yield trial
-        for pod, hint in hints.items():
-            pod.last_fit_row = hint
+        for pod, row in saved_rows.items():
+            pod.last_fit_row = row
 
     def managed_keep_reason(self, node: Node) -> KeepReason:
         """Return why a node that this autoscaler manages has not been removed."""
@@ -243,7 +243,7 @@ class ClusterAutoscaler(Autoscaler):
         if fitting_groups := [name for name, each in reasons.items() if not each]:
             if (wait_ns := self._scale_up_due_ns(pod) - self.kernel.now_ns) > 0:
                 setting = SCALE_UP_DELAY if SCALE_UP_DELAY in pod.annotations else "new-pod-scale-up-delay"
-                return f"{setting} delays its scale-up for another {format_duration(round(wait_ns, -9))}"
+                return f"{setting} delays its scale-up for another {format_duration(round(wait_ns, -9))}"  # in whole seconds
             message = f"a scale-up is due: it fits a new node of {', '.join(fitting_groups)}"
             if best is None:
                 return message

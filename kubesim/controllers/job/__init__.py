@@ -48,10 +48,10 @@ def pod_to_jobs(view: View, old: Object | None, new: Object | None) -> Iterable[
         keys += [group.owner_key for group in groups if _is_unfinished(view.get(RESOURCE, group.owner_key))]
     if new is not None and is_tracked(new) and _has_no_active_job(view, new):
         keys.append(f"{ORPHAN}{key_of(new)}")
-    orphan = owned.orphan  # the Pod of this event, if it has no controller and may be adopted
-    if orphan is not None:
-        labels = orphan["metadata"].get("labels") or {}
-        for job in view.list(RESOURCE, orphan["metadata"]["namespace"]):
+    adoptable_pod = owned.orphan  # the Pod of this event, if it has no controller; unrelated to the "orphan" keys above
+    if adoptable_pod is not None:
+        labels = adoptable_pod["metadata"].get("labels") or {}
+        for job in view.list(RESOURCE, adoptable_pod["metadata"]["namespace"]):
             if from_object(job["spec"]["selector"]).matches(labels):
                 keys.append(key_of(job))
     return keys
@@ -67,7 +67,7 @@ def _affects_job(old: Object, new: Object) -> bool:
         return True
     if metadata.get("labels") is not old_metadata.get("labels"):
         return True
-    return is_tracked(old) != is_tracked(new) or state_of(old) != state_of(new)
+    return is_tracked(old) != is_tracked(new) or state_of(old) != state_of(new)  # the states are waiting, ready, terminating and finished
 
 
 def _has_no_active_job(view: View, pod: Object) -> bool:
@@ -182,18 +182,18 @@ def _adopt_and_release(job: Object, pod_index: PodIndex, view: View) -> list[Act
     actions: list[Action] = []
     if metadata.get("deletionTimestamp"):
         return actions
-    orphans = [
+    adoptable_pods = [
         pod for pod in owned.orphans_matching(metadata["namespace"], selector.matches) if not pod["metadata"].get("deletionTimestamp")
     ]
-    if orphans:
+    if adoptable_pods:
 
         def adopt(live: Object) -> Sequence[Action]:
             if live["metadata"]["uid"] != metadata["uid"] or live["metadata"].get("deletionTimestamp"):
                 return ()
-            return [_with_finalizer(adopt_request(job, "pods", pod)) for pod in orphans]
+            return [_with_finalizer(adopt_request(job, "pods", pod)) for pod in adoptable_pods]
 
         actions.append(RequestBatch([get(RESOURCE, metadata["namespace"], metadata["name"])], on_success=adopt))
-    for pod in pod_index.mismatched.values():
+    for pod in pod_index.mismatched.values():  # the Job's Pods that no longer match its selector
         request = release_request(job, "pods", pod)
         request.obj["metadata"]["$deleteFromPrimitiveList/finalizers"] = [FINALIZER]
         actions.append(request)

@@ -88,7 +88,7 @@ class NodeTable:
         self.rows.column_count = len(self.columns)
         self.pod_accounting = PodAccounting(self)  # the compiled part of ``add_pod`` and ``remove_pod``
         self.undo_log = UndoLog(self.rows)
-        self.gpus = GpuColumns(self, GPU, share_of, devices_of)
+        self.gpus = GpuColumns(self, GPU, share_of, devices_of)  # the free part of each GPU, for Pods that share GPUs
         self.logs_every_update = False  # for custom plugins, which may read any field of a Node
         self._free_rows: list[int] = []  # a heap
         # The last ``status.allocatable`` that was parsed, its amounts by column and its Pod limit. The nodes of a pool share that object.
@@ -239,6 +239,7 @@ class NodeTable:
         self._release_if_empty(row)
 
     def _set_labels(self, row: int, node: Object) -> bool:
+        """Store the node's labels, and return whether they changed."""
         labels = node["metadata"].get("labels") or NO_LABELS
         old = self.labels[row]
         if labels is old:
@@ -250,6 +251,7 @@ class NodeTable:
         return True
 
     def _set_spec(self, row: int, node: Object, old: Object | None) -> bool:
+        """Store the node's taints and its unschedulable flag, and return whether they changed."""
         spec = node.get("spec") or {}
         if old is not None and old.get("spec") is spec:
             return False
@@ -264,6 +266,7 @@ class NodeTable:
         return changed
 
     def _set_allocatable(self, row: int, node: Object, old: Object | None) -> bool:
+        """Store the node's allocatable amounts and its Pod limit, and return whether they changed."""
         allocatable = (node.get("status") or {}).get("allocatable") or {}
         old_allocatable = ((old.get("status") or {}).get("allocatable") or {}) if old is not None else None
         if allocatable is old_allocatable or allocatable == old_allocatable:
@@ -345,7 +348,7 @@ class NodeTable:
 
     def _rewind_pod_log(self, end: int) -> None:
         """Drop the entries of ``pod_log`` after ``end``, unless ``changed_rows`` has already read beyond that position."""
-        if not self._last_positions or self._last_positions[-1] <= end:
+        if not self._last_positions or self._last_positions[-1] <= end:  # [-1] is where ``pod_log`` ended at that read
             self.pod_log.rewind(end)
 
     def save_pods(self, row: int) -> None:

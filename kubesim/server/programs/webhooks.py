@@ -1,7 +1,7 @@
 """Sends the simulated apiserver's admission and conversion webhook calls to an external operator (the program).
 
 Calls go over loopback, and only to ports on which the program listens. The apiserver's webhook clients form a chain, and all other calls
-are passed on to ``next_client``. Its ``knows`` says whether a registered Python function handles a call.
+are passed on to ``next_client``. The method ``knows(request)`` returns whether a registered Python function handles a call.
 
 The program has its own clock (``operator.clock``), and its API requests are served on an asyncio loop (``operator.gateway.loop``).
 """
@@ -29,8 +29,8 @@ from kubesim.server.operators.endpoint import HOST
 if TYPE_CHECKING:
     from kubesim.server.programs.operator import ProcessOperator
 
-DEFAULT_PORT = 9443  # controller-runtime's
-CERT_DIR = Path("k8s-webhook-server", "serving-certs")  # its default too, below the temporary directory
+DEFAULT_PORT = 9443  # the default port of controller-runtime's webhook server
+CERT_DIR = Path("k8s-webhook-server", "serving-certs")  # controller-runtime's default, relative to the temporary directory
 WEBHOOK_CONFIGURATIONS = tuple(f"{kind}webhookconfigurations.admissionregistration.k8s.io" for kind in ("mutating", "validating"))
 
 
@@ -78,7 +78,8 @@ class ProgramWebhooks(OutboundInterceptor):
         super().__init__(server)
         self.open_count = 0
         self._operator = operator
-        # Tell the apiserver which calls the program serves in place of simulated Pods, which cannot answer them.
+        # A webhook that leads to simulated Pods gets no answer, because they run no code. ``programs`` lists predicates for the calls that
+        # a real program serves instead.
         self.functions.simulated.programs.append(self.serves)
 
     def serves(self, request: OutboundRequest) -> bool:

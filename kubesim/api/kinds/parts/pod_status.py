@@ -25,7 +25,10 @@ def _default_container(container: Object) -> Object:
 
 
 def client_status_errors(new: Object, old: Object) -> list[FieldError]:
-    """Run the status checks that apply only to API clients. Simulated kubelets cannot make these errors and skip them."""
+    """Run the status checks that apply only to API clients. Simulated kubelets cannot make these errors and skip them.
+
+    ``old`` is unused, and is there because this is the Pod kind's ``validate_client_status`` hook.
+    """
     status = new.get("status") or {}
     errs = [*_condition_errors(status), *_claim_errors(status, new["spec"]), *_user_errors(status)]
     if (status.get("observedGeneration") or 0) < 0:

@@ -5,7 +5,7 @@ cached. kubectl uses the ``fieldValidation`` parameter of each PATCH operation a
 
 A ``Route`` is one resource in one version, and ``route.row`` is its entry in the discovery data. ``routes.backends`` has the group versions
 that aggregated API servers serve. The functions that build paths add the name of each definition that they reference to the set
-``referenced``.
+``referenced``. ``schema_of`` returns such a name, not the schema itself.
 
 Upstream: kube-openapi (builder3, handler3).
 """
@@ -228,7 +228,9 @@ def _add_route(paths: Object, route: Route, referenced: set[str], prefix: str) -
     if "list" in route.verbs:
         collection["get"] = _operation(route, "list", namespace_parameters + LIST_PARAMETERS, f"{schema_name}List", referenced)
     if "create" in route.verbs:
-        collection["post"] = _operation(route, "post", namespace_parameters + WRITE_PARAMETERS, schema_name, referenced, schema_name)
+        collection["post"] = _operation(
+            route, "post", namespace_parameters + WRITE_PARAMETERS, schema_name, referenced, body_type=schema_name
+        )
     if "deletecollection" in route.verbs:
         collection["delete"] = _operation(
             route,
@@ -236,17 +238,17 @@ def _add_route(paths: Object, route: Route, referenced: set[str], prefix: str) -
             namespace_parameters + LIST_PARAMETERS[:6] + DELETE_PARAMETERS,  # the list parameters up to ``limit``
             f"{META}Status",
             referenced,
-            f"{META}DeleteOptions",
+            body_type=f"{META}DeleteOptions",
         )
     if "get" in route.verbs:
         item["get"] = _operation(route, "get", item_parameters, schema_name, referenced)
     if "update" in route.verbs:
-        item["put"] = _operation(route, "put", item_parameters + WRITE_PARAMETERS, schema_name, referenced, schema_name)
+        item["put"] = _operation(route, "put", item_parameters + WRITE_PARAMETERS, schema_name, referenced, body_type=schema_name)
     if "patch" in route.verbs:
         item["patch"] = _patch_operation(route, item_parameters, schema_name, referenced)
     if "delete" in route.verbs:
         item["delete"] = _operation(
-            route, "delete", item_parameters + DELETE_PARAMETERS, f"{META}Status", referenced, f"{META}DeleteOptions"
+            route, "delete", item_parameters + DELETE_PARAMETERS, f"{META}Status", referenced, body_type=f"{META}DeleteOptions"
         )
     if collection:
         paths[base] = collection
@@ -266,10 +268,12 @@ def _add_route(paths: Object, route: Route, referenced: set[str], prefix: str) -
             operations["get"] = _operation(route, "get", item_parameters, subresource_type, referenced)
         if "create" in subresource["verbs"]:
             operations["post"] = _operation(
-                route, "post", item_parameters + WRITE_PARAMETERS, subresource_type, referenced, subresource_type
+                route, "post", item_parameters + WRITE_PARAMETERS, subresource_type, referenced, body_type=subresource_type
             )
         if "update" in subresource["verbs"]:
-            operations["put"] = _operation(route, "put", item_parameters + WRITE_PARAMETERS, subresource_type, referenced, subresource_type)
+            operations["put"] = _operation(
+                route, "put", item_parameters + WRITE_PARAMETERS, subresource_type, referenced, body_type=subresource_type
+            )
         if "patch" in subresource["verbs"]:
             operations["patch"] = _patch_operation(route, item_parameters, subresource_type, referenced)
         paths[f"{base}/{{name}}/{name}"] = operations
@@ -278,6 +282,7 @@ def _add_route(paths: Object, route: Route, referenced: set[str], prefix: str) -
 def _operation(
     route: Route, action: str, parameters: list[Object], response_type: str, referenced: set[str], body_type: str = ""
 ) -> Object:
+    """Build an OpenAPI operation. ``response_type`` and ``body_type`` are definition names; "" means no request body."""
     status = "201" if action == "post" else "200"
     operation: Object = {
         "tags": [f"{route.group.partition('.')[0] or 'core'}_{route.version}"],
@@ -324,7 +329,7 @@ def _reference(name: str, referenced: set[str], custom: bool) -> Object:
 
 
 def schemas(names: set[str], routes: Routes) -> Object:
-    """Return the schemas of the named definitions and of all definitions that they reference, sorted by name."""
+    """Return the schemas of the named definitions and of all that they reference, sorted by name. ``routes`` is unused."""
     found: Object = {}
     pending = sorted(names)
     while pending:

@@ -33,6 +33,7 @@ class DirectScheduler(SchedulingLoop):
 
     A trace is usually a table of resource requests, but may be given as Pod objects (``trace.objects``). For speed, the Pod object in
     each ``PodInfo`` (the scheduler's record of a Pod) is kept up to date only in that case, or if a custom plugin may read it.
+    The argument ``pods`` builds these objects on demand.
 
     Attributes:
         wait_reasons: A number for each distinct cause of a scheduling failure. The store records only the number.
@@ -42,8 +43,9 @@ class DirectScheduler(SchedulingLoop):
         assert config.scheduler is not None
         self.wait_reasons: dict[str, int] = {"": 0}
         publisher = DirectPublisher(store, lru_cache(MESSAGES_CACHED)(self._wait_reason_number))
-        scheduler = _without_gang_plugin(config.scheduler)
-        super().__init__(kernel, self, publisher, scheduler, plugins=config.scheduler_plugins, gangs_are_atomic=True)
+        scheduler_config = _without_gang_plugin(config.scheduler)
+        # ``gangs_are_atomic``: the Pods of a gang (a PodGroup) are created, bound and ended together.
+        super().__init__(kernel, self, publisher, scheduler_config, plugins=config.scheduler_plugins, gangs_are_atomic=True)
         publisher.gpus = self.engine.table.gpus
         self._store, self._trace, self._pods = store, trace, pods
         self.has_custom_plugins = any(framework.custom for framework in self.engine.frameworks.values())
