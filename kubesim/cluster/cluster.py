@@ -6,8 +6,9 @@ Time passes only in the ``run_*`` methods, in ``drain``, and in requests to a mu
 ``Cluster.parts`` holds the running components, and ``Cluster.kernel`` is the discrete-event loop with the virtual clock. Methods marked
 ``@recorded`` are logged in a journal, so that ``fork`` can replay them; ``journal.track`` does the same for the methods of a helper object.
 
-A cluster is *idle*, or *converged*, when only background timers remain, such as those of heartbeats. ``Cluster.supervisor`` runs the user's
-own controllers and the functions started with ``spawn``. The ``GC_POSTPONEMENT`` decorators delay Python's garbage collector during a call.
+A cluster is *idle* (also *converged* or *settled*) when only background timers remain, such as those of heartbeats. ``Cluster.supervisor``
+runs the user's own controllers and the functions started with ``spawn``. The ``GC_POSTPONEMENT`` decorators delay Python's garbage
+collector during a call.
 """
 
 import weakref
@@ -215,7 +216,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         self.callbacks = Callbacks(self.kernel, self.apiserver.audit, self if self._is_served else None)
         if parts is not None:  # a server runs this control plane already; observe it from now on
             self.apiserver.audit.extend(audit)
-            self.journal.abandon("a server runs it")
+            self.journal.abandon("a server runs it")  # stops recording; ``fork`` then refuses with this reason
         elif self.config.snapshot is None:
             self._run_until_idle(BOOT_NS_MAX + self.kernel.now_ns, progress=None)
         elif not self.config.snapshot.revision:  # a dump of a real cluster, rather than a saved cluster
@@ -224,7 +225,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         self.recorder = Recorder(self.start_ns, self.apiserver.peek_all) if self.config.record else None
         if self.recorder is not None:
             self.apiserver.audit.append(self.recorder)
-            _ = self._replicas  # the first access starts counting replicas
+            _ = self._replicas  # an inherited property; its first access starts counting each workload's replicas
         self.autoscaler = start_autoscaler(self.config, self.parts, self.objects, self.warnings)
 
     def __repr__(self) -> str:
@@ -540,8 +541,9 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         state = Fingerprint()
         state.update(self.kernel.trace.digest().encode())
         # Hash all keys before and after the range of Events. Events are numerous, and ``kernel.trace``, the history, covers them.
-        start, stop = self.apiserver.registry.resource("events").range("")
-        for pair in chain(*(self.parts.store.range(*bounds).kvs for bounds in ((b"\0", start), (stop, b"\0")))):
+        start, stop = self.apiserver.registry.resource("events").range(namespace="")
+        before_events, after_events = (b"\0", start), (stop, b"\0")  # as in etcd, a zero byte leaves that end of a range open
+        for pair in chain(*(self.parts.store.range(*bounds).kvs for bounds in (before_events, after_events))):
             state.add(pair.key)
             state.add(pair.value)
         return state.hexdigest()

@@ -10,6 +10,7 @@ Each timer resumes at its next regular due time, so a fail-over takes exactly as
 to etcd, but readers see a Lease as if they had been.
 
 A *candidate* is a component that takes part in a leader election, and its *elector* is the ``LeaderElector`` that does so for it.
+A ``NetworkLink``, such as ``candidate.link``, is a component's API client, whereas a ``Link`` connects two hosts of the network.
 
 Skipping also works while hosts or processes are down. It is off during a network fault, a disk fault or a pause, and while a client other
 than the controller manager watches the leader election Leases.
@@ -147,7 +148,7 @@ class IdlePlane:
             return False
         if len(reachable | believed_down) != len(etcd_client.endpoints):
             return False  # the client has yet to notice that a member is down
-        # Each of its watches must have received every message that etcd has sent on it.
+        # Each of its watches must have received every message that etcd has sent on it. ``watch.number`` is the last one received.
         return all(
             etcd.machines[watch.endpoint].streams.has_sent(etcd_client.host, watch.stream, watch.number) for watch in etcd_client.watches
         )

@@ -111,7 +111,7 @@ class GarbageCollector(ControllerBase):
             self._mark_absent(uid)
             return [Requeue(delay_ns=0)]
 
-        return RequestBatch([request], on_found, on_not_found, expected=("NotFound",))
+        return RequestBatch([request], on_success=on_found, on_failure=on_not_found, expected=("NotFound",))
 
     def _mark_absent(self, uid: str) -> None:
         evict_if_full(self._absent_owner_uids, ABSENT_CACHE_SIZE)  # evicts the oldest entries of a full cache
@@ -190,8 +190,9 @@ def _orphan(resource: str, obj: Object, graph: OwnerGraph, view: View) -> Result
     """Remove the owner reference from all dependents, then remove the orphan finalizer."""
     if not obj["metadata"].get("deletionTimestamp") or not has_finalizer(obj, ORPHAN):
         return DONE
-    dependents = [(kind, view.get(kind, key)) for kind, key in graph.dependents.get(obj["metadata"]["uid"], {})]
-    requests = [release_request(obj, kind, dependent) for kind, dependent in dependents if dependent is not None]
+    locations = graph.dependents.get(obj["metadata"]["uid"], {})
+    dependents = [(dependent_resource, view.get(dependent_resource, key)) for dependent_resource, key in locations]
+    requests = [release_request(obj, dependent_resource, each) for dependent_resource, each in dependents if each is not None]
 
     def after(error: ApiError | None) -> Sequence[Action]:
         return () if error is not None else [_remove_finalizer_patch(resource, obj, ORPHAN)]

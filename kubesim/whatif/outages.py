@@ -32,6 +32,7 @@ class Scenario(Impact):
     It inherits these fields, among others. ``services`` and ``budgets`` map each interrupted Service and each violated PodDisruptionBudget
     to the seconds that this lasted, or to None if it never recovered. ``degraded`` has the number of ready Pods that each workload lacks
     at the end. ``moved`` lists the Pods that were replaced, and ``lost`` those that have no controller to replace them.
+    ``pending`` has the new Pods without a node, by workload.
 
     Attributes:
         settled: False if the cluster was still changing at the end.
@@ -86,7 +87,7 @@ class Outage(Answer):
         services_text, pods_text = format_count(interrupted, "Service"), format_count(pods, "Pod")
         effect = f"interrupts {services_text} ({never_recovered} for good) and leaves {pods_text} unrecovered."
         effect += f" It takes {format_count(len(worst.budgets), 'workload')} below a PodDisruptionBudget." if worst.budgets else ""
-        effect += worst.scaling_sentence()
+        effect += worst.scaling_sentence()  # how many nodes the autoscaler adds, if any
         stopping = [each.name for each in self.scenarios if each.stops_control_plane]
         control_plane_note = (
             f" The control plane stops without {list_briefly(stopping)}, and then no Pod is really replaced." if stopping else ""
@@ -132,6 +133,7 @@ def outage(
     groups, horizon_ns = _scenario_nodes(cluster, nodes, selector, each), duration_ns("horizon", horizon)
 
     def run_scenario(tracker: ImpactTracker, name: str, cluster: Cluster) -> Scenario:
+        """Fail the nodes of one scenario. ``Cluster.branch`` calls this with a fresh copy as ``cluster``."""
         if cluster.autoscaler is not None and (each == "zone" or ZONE in selector):  # no node can launch in a lost zone
             zones, cloud = {zone_of(cluster.get("Node", node)) for node in groups[name]}, cluster.autoscaler.cloud
             cloud.exhaust_capacity([offering for offering in cloud.offerings if offering.zone in zones])

@@ -153,7 +153,7 @@ cdef class RemovalPrecheck:
     rows are all that decide where the Pods fit. Otherwise a Pod counts as left over only if no row has enough free resources for it.
 
     Args:
-        view: The autoscaler's model of the cluster.
+        view: The autoscaler's model of the cluster. ``view.at`` maps rows to nodes.
         search: The rows that may receive the Pods of the removed nodes.
         everywhere: The rows that may receive ``others``. It must contain all rows of ``search``, in the same order.
         others: The Pods that compete for the same space: pending Pods, and those of nodes that are already being removed. The largest
@@ -260,7 +260,7 @@ cdef class RemovalPrecheck:
             del self.placed_pods[:]
             for index in range(self.node_count - 1, -1, -1):
                 row = self.rows[index]
-                self.search.open_N[row] = was_in_search[index]
+                self.search.open_N[row] = was_in_search[index]  # undoes ``set_open``
                 self.everywhere.open_N[row] = was_in_everywhere[index]
 
     cdef PodBase next_pod(self):
@@ -294,7 +294,7 @@ cdef class RemovalPrecheck:
                     self.place_pod(self.everywhere, self.others[next_other])
                     next_other += 1
                 row = self.place_pod(self.search, pod)
-                if row >= 0 and self.columns.phase[row] == UPCOMING:
+                if row >= 0 and self.columns.phase[row] == UPCOMING:  # the node was launched, but is not ready yet
                     return False
             else:  # only look for a row with enough free resources, without placing the Pod
                 row = self.fit_index.first(self.search, pod, mask=None, tentative_pods=None)

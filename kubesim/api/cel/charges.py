@@ -120,7 +120,7 @@ def _new_list_cost(size: float) -> int:
 
 
 def _pairwise_cost(values: Any, keys: Any = None) -> int:
-    """The cost of comparing all pairs of items."""
+    """The cost of comparing all pairs of items, or of their sort ``keys``, which the ``sortBy`` macro passes."""
     keys = values if keys is None else keys
     has_strings = bool(keys) and isinstance(keys[0], str | bytes)
     return _new_list_cost(len(keys) ** 2 * (2 + TRAVERSAL if has_strings else 2.0))

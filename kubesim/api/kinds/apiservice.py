@@ -1,6 +1,7 @@
 """The APIService kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
 
-An APIService without a Service represents a locally served group, and is Available from the start.
+An APIService without a Service represents a locally served group, and is Available from the start. Below, the argument ``service`` is the
+APIService, and ``reference`` is its ``spec.service``, which names the Service.
 
 Upstream: kube-aggregator/pkg/apis/apiregistration/validation and pkg/registry/apiservice.
 """
@@ -94,6 +95,7 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 KIND = Kind(
+    # The groups of validation errors that a rejected update reports, in upstream's order.
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
     group="apiregistration.k8s.io",
     version="v1",

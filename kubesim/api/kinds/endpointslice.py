@@ -148,6 +148,7 @@ def _endpoints_cell(endpoint_slice: Object, now_ns: int) -> str:
 
 
 KIND = Kind(
+    # The groups of validation errors that a rejected update reports, in upstream's order.
     update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.CHANGED_FIELDS),
     group="discovery.k8s.io",
     version="v1",

@@ -43,6 +43,7 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 KIND = Kind(
+    # The groups of validation errors that a rejected update reports, in upstream's order.
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
     group="coordination.k8s.io",
     version="v1",

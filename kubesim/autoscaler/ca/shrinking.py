@@ -8,7 +8,7 @@ Each loop has two steps:
 
 ``view`` is the autoscaler's copy of the cluster, and ``fleet`` taints, drains and deletes machines. Each node has a *row* number, which
 indexes ``view.at`` and the ``_N`` arrays. A node is *empty* if it has no Pods to evict (``node.movable``). A *blocker* is a reason why
-a node cannot be drained, such as a PodDisruptionBudget.
+a node cannot be drained, such as a PodDisruptionBudget. An *offering* is a pool's machines in one zone with one capacity type.
 
 Upstream: core/scaledown/{unneeded,budgets,actuation}.
 """
@@ -57,10 +57,10 @@ class ScaleDownController:
         self._draining: set[str] = set()  # the names of the non-empty nodes that are being removed
         self._failed_drains: set[str] = set()  # node names
         self._policy = DrainPolicy(
-            self._protected_until_ns,
-            ("ScaleDown", "deleting pod for node scale down"),
-            options.node_delete_delay_after_taint_ns,
-            options.max_pod_eviction_time_ns,
+            protected_until_ns=self._protected_until_ns,
+            event=("ScaleDown", "deleting pod for node scale down"),
+            delay_ns=options.node_delete_delay_after_taint_ns,
+            give_up_ns=options.max_pod_eviction_time_ns,
             grace_seconds_max=options.max_graceful_termination_sec,
         )
 

@@ -88,7 +88,7 @@ class Batch:
 
         ``search_of(pod)`` gives the existing nodes to try. ``should_abort(claims)`` can return True to stop early.
         """
-        waiting = sorted(self._pods, key=attrgetter("order"))
+        waiting = sorted(self._pods, key=attrgetter("order"))  # the largest first, then the oldest
         has_no_extra_rules = self.topology is None and not self.supply.soft_taints
         while waiting:
             self.failed = []
@@ -184,7 +184,7 @@ class Batch:
         choices_C, requirements = claim.choices_fitting(attempt.pod, allowed_C), claim.requirements
         if choices_C is not None and self.topology is not None:
             choices_C, requirements = self._narrow_to_domains(self.topology, claim, attempt, choices_C)
-        if choices_C is None or not claim.catalogue.has_min_values(choices_C):
+        if choices_C is None or not claim.catalogue.has_min_values(choices_C):  # too few choices for the NodePool's ``minValues``
             return False
         if attempt.mask is None and claim.pods and not claim.passes_filters(self.trial, attempt.filtered, choices_C, allowed_N):
             return False

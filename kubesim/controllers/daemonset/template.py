@@ -68,6 +68,7 @@ class Template:
         affinity = pinned_to(node_name)
         if self._affinity:
             affinity = {**self._affinity, "nodeAffinity": {**(self._affinity.get("nodeAffinity") or {}), **affinity["nodeAffinity"]}}
+        # This builds the full spec, and caches that its shared part is ``_shared_spec``, so that it is not extracted again for each Pod.
         spec = with_per_pod_fields(self._shared_spec, {**self._spec, "affinity": affinity})
         return {"kind": "Pod", "apiVersion": "v1", "metadata": self._metadata, "spec": spec}
 

@@ -43,8 +43,8 @@ def roll_back(rollout: Rollout) -> list[Action]:
         return [RecordEvent(deployment, "Warning", "DeploymentRollbackTemplateUnchanged", message), _update_without_annotation(deployment)]
     message = f'Rolled back deployment "{name}" to revision {revision_of(target_replica_set)}'
     success_event = RecordEvent(deployment, "Normal", "DeploymentRollback", message)
-    # The Event is recorded by the batch's callback, after the update.
-    return [RequestBatch([_update_without_annotation(rolled_back(deployment, target_replica_set))], lambda _: [success_event])]
+    request = _update_without_annotation(rolled_back(deployment, target_replica_set))
+    return [RequestBatch([request], on_success=lambda _: [success_event])]
 
 
 def _update_without_annotation(deployment: Object) -> Request:

@@ -80,7 +80,7 @@ class PodClasses:
         self.by_number[new.number] = new
         # The "plane" selects what requests are compared with: the resources available after preemption, or only the free ones.
         self._backlog.plane_C[new.number] = AFTER_PREEMPTION if new.preempts else FREE
-        self._backlog.is_local_C[new.number] = bool(new.per_node_plugins)
+        self._backlog.is_local_C[new.number] = bool(new.per_node_plugins)  # whether the backlog must call ``narrowed`` for this class
         if new.topology is not None:
             self._add_to_indexes(new, new.topology)
         self._update_depends_on_pods()
@@ -96,7 +96,7 @@ class PodClasses:
 
     def _add_to_indexes(self, pod_class: PodClass, topology: TopologyFilter) -> None:
         for index, selector in enumerate(topology.selectors):
-            self._classes_by_selector.set((pod_class, index), selector, None)
+            self._classes_by_selector.set((pod_class, index), selector, namespaces=None)  # in all namespaces
         for term in topology.existing_anti_affinity:
             self._classes_by_anti_affinity.setdefault(term, {})[pod_class] = None
 

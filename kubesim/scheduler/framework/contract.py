@@ -292,7 +292,7 @@ class Plugin:
     def group_filters(self, pod: "PodInfo", domains: "DomainCache") -> Sequence[Step] | None:
         """Return PreFilter and Filter as compiled steps, or None to use the numpy methods for this Pod.
 
-        A ``Step`` is a filter or score in Cython, which the scheduler runs in its pass over the nodes.
+        A ``Step`` is a filter or score in Cython, which the scheduler runs in its pass over the nodes. It is unrelated to ``Steps``.
 
         ``domains`` caches the nodes' topology domains, such as zones. The method is called only if the plugin's own class defines it,
         because a subclass may have changed the numpy methods.

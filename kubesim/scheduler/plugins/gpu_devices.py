@@ -28,8 +28,8 @@ NO_FREE_GPU = Rejection(contract.UNSCHEDULABLE, ("node(s) had no GPU with enough
 
 
 def demand(pod: PodInfo) -> tuple[int, int]:
-    """Return a Pod's (whole GPUs, thousandths of one GPU)."""
-    return pod.facts.requests.real.get(GPU, 0), share_of(pod.labels)
+    """Return a Pod's request, (whole GPUs, thousandths of one GPU), read from its resource requests and its labels."""
+    return pod.facts.requests.real.get(GPU, 0), share_of(pod.labels)  # ``real``: without the default requests that scoring assumes
 
 
 class GpuDevices(Plugin):
@@ -103,7 +103,7 @@ class GpuDevices(Plugin):
         return free.index(min(remaining for remaining in free if remaining >= milli))
 
     def reserve(self, pod: PodInfo, row: int) -> Rejection | None:
-        if not self.table.alive_N[row]:  # the node was deleted; a copy of the scheduler still calls Reserve again for the Pods on it
+        if not self.table.alive_N[row]:  # the node was deleted, and Reserve is only being repeated to rebuild the state of a Pod on it
             return None
         whole, milli = self.table.gpus.request(pod)
         free = self.free_row(row, without=pod.uid)

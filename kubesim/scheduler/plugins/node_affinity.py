@@ -55,7 +55,7 @@ class NodeAffinity(Plugin):
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
         super().__init__(arguments, handle)
         added = arguments.get("addedAffinity") or {}
-        self._added_required = Required((), compile_terms(added.get(REQUIRED)))
+        self._added_required = Required(labels=(), terms=compile_terms(added.get(REQUIRED)))
         self._added_preferred = preferred_of(added)
 
     def signature(self, pod: PodInfo) -> Hashable:
@@ -68,7 +68,7 @@ class NodeAffinity(Plugin):
         names = _node_names(required.terms)
         if names is not None and not names:
             return CONFLICT
-        return Prepared(required, names)
+        return Prepared(state=required, node_names=names)  # ``filter`` receives the state
 
     def filter(self, state: Required, rows: RowsOrAll) -> Ints:
         codes = np.where(state.match_rows(self.table, rows), 0, POD_MISMATCH)

@@ -37,7 +37,7 @@ class ScenarioVolumes:
             self._mark_claim_bound(claim, volume["metadata"]["name"])
             bound.append({"pvc": _claim_key(claim), "pv": volume["metadata"]["name"]})
         for claim in bindings.provisioned:
-            self._version += 1  # the claim's selected-node annotation
+            self._version += 1  # count the write with which a real scheduler annotates the claim with the selected node
             volume = self._provision(claim, engine, row)
             provisioned.append(volume)
             self._mark_claim_bound(claim, volume["metadata"]["name"])

@@ -87,7 +87,7 @@ class Operations:
                 raise not_found(resource.name, target.name)
             obj = stored_object(found)
         else:
-            obj = self.server.call(self._request(call, resource, "get", None, call.query))
+            obj = self.server.call(self._request(call, resource, "get", body=None, options=call.query))
         if target.subresource not in ("", "status"):
             return self.subresource_response(call, obj)
         return self.object_response(call, resource.kind, obj, view)
@@ -247,8 +247,9 @@ class Operations:
             )
             return self._list_response(call, result, resource.kind, view)
         namespace = _namespace(resource, target)
-        obj = call.run_once(self.server.call, self._request(call, resource, "delete", None, options))
+        obj = call.run_once(self.server.call, self._request(call, resource, "delete", body=None, options=options))
         still_exists = not options.get("dryRun") and self.server.peek(resource.name, namespace, target.name) is not None
+        # As upstream, only a client that sets the deprecated option orphanDependents=false gets 202 for an unfinished deletion.
         is_cascading = options.get("orphanDependents") is False
         status = 202 if still_exists and is_cascading else 200
         if obj.get("kind") == "Status":

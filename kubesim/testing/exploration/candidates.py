@@ -1,7 +1,8 @@
 """Lists the fault plans that ``explore`` tries, given the trace of an earlier run. Each plan describes faults that a real cluster can have.
 
 A plan is the tuple of faults for one run. The scenario is the user's test function, and a step is one of its ``run_*`` calls. A fault point
-is a request or a watch event of a controller in the trace.
+is a request or a watch event of a controller in the trace. Its ``number`` is its position among all of these, its ``after`` counts the
+earlier points with the same user, verb and resource, and its ``events`` the earlier watch events with the same user and resource.
 
 A fault is an ``Injection``. It begins ``after`` a number of matching requests or events or, if it has no verb, after a number of steps. It
 lasts for ``seconds``, or ``through`` the given step. ``lag`` is how many revisions the apiserver is behind when the controller restarts.
@@ -25,16 +26,16 @@ LONG_FAULT_SECONDS = 60  # outlasts the start of a Pod, a short Job and the defa
 
 def candidates(trace: Trace, controllers: Mapping[str, Controller]) -> list[Plan]:
     """Return the fault plans for the part of a run after its last fault, the simplest first."""
-    writes = [point for point in trace.points if point.request.verb in api.WRITES]
+    write_points = [point for point in trace.points if point.request.verb in api.WRITES]
     writes_by_step: dict[int, list[Write]] = {}
     for write in trace.scenario_writes:
         writes_by_step.setdefault(write.step, []).append(write)
-    plans = [plan for point in writes for plan in _plans_at_write(trace, point)]
+    plans = [plan for point in write_points for plan in _plans_at_write(trace, point)]
     plans += [(_injection_at(point, api.INTERNAL),) for point in trace.points if point.request.verb in api.READS]
     plans += [plan for point in trace.points if point.request.verb == "event" for plan in _plans_at_event(point)]
-    plans += [plan for point in writes for plan in _plans_with_stale_own_write(trace, point)]
+    plans += [plan for point in write_points for plan in _plans_with_stale_own_write(trace, point)]
     for name, controller in controllers.items():
-        controller_points = [point for point in writes if point.request.user == name]
+        controller_points = [point for point in write_points if point.request.user == name]
         # The steps after the last fault in which the scenario wrote something and the controller had already started.
         later_steps = [step for step in writes_by_step if step > trace.last_fault_step and step >= trace.first_steps.get(name, trace.step)]
         plans += [(Injection("crash", name, after=step, seconds=LONG_FAULT_SECONDS),) for step in later_steps]
@@ -88,14 +89,14 @@ def _plans_with_stale_restart(trace: Trace, writes: list[FaultPoint], step: int,
 
     States before a finalized deletion are skipped: any controller would then provision again for the deleted object.
     """
-    finalized = [
+    finalized_deletion_revisions = [
         deletion.revision
         for each in trace.controller_writes
         if each.verb != "delete" and (deletion := trace.deletions.get(each.uid))
         if deletion.revision <= min(each.revision, trace.step_revisions[step])
     ]
     for point in writes:
-        if max(finalized, default=0) <= point.revision < trace.step_revisions[step]:
+        if max(finalized_deletion_revisions, default=0) <= point.revision < trace.step_revisions[step]:
             unseen_revisions = range(point.revision + 1, trace.step_revisions[step] + 1)
             # For an external process, count only ``trace.revisions``. They leave out Leases and Events, whose number varies between runs.
             lag = sum(revision in unseen_revisions for revision in trace.revisions) if is_external else len(unseen_revisions)
@@ -118,6 +119,7 @@ def _plans_with_unseen_edit(trace: Trace, name: str, writes_by_step: dict[int, l
     written = {(each.step, each.object_key) for each in trace.controller_writes if each.user == name}
     for step, step_writes in writes_by_step.items():
         edited = {each.resource for each in step_writes if each.verb != "create" and (step + 1, each.object_key) in written}
+        # Leave out the resources that the scenario writes again in the next step, or all of them if it writes nothing in that step.
         for resource in sorted(edited - {each.resource for each in writes_by_step.get(step + 1, step_writes)}):
             events = (
                 each for each in trace.points if each.step == step and (each.request.verb, each.request.resource) == ("event", resource)

@@ -235,7 +235,7 @@ class _Run:
         if operation.get("steadyState") and "duration" not in operation:
             raise ValueError("steadyState needs a duration")
         if operation.get("collectMetrics"):
-            self._collector.start(_selector([namespace], {}))
+            self._collector.start(_selector([namespace], operation={}))
         end_ns = testbed.kernel.now_ns + operation.get("duration", 0)
         while True:
             pods = {pod["metadata"]["uid"]: pod for pod in self._submit(operation, namespace)}
@@ -297,6 +297,7 @@ class _Run:
 
 
 def _selector(namespaces: Collection[str], operation: Object) -> PodPredicate:
+    """Return a test for whether a Pod is in one of ``namespaces`` (any, if empty) and matches the operation's ``labelSelector``."""
     matches = from_labels(operation.get("labelSelector", {})).matches
     return lambda pod: (not namespaces or pod["metadata"]["namespace"] in namespaces) and matches(pod["metadata"].get("labels") or {})
 

@@ -147,6 +147,7 @@ def _format_module(content: Content, name: str | None) -> Any:
     if name is not None and ALIASES.get(name, name) not in FORMATS:
         raise ValueError(f"the trace format is {name!r}; expected one of {known}")
     module = None if name is None else FORMATS[ALIASES.get(name, name)]
+    # These three formats are SQLite or JSON rather than tables, so a file that does not match cannot be read at all.
     if module is not None and module in (FORMATS["azure-packing"], FORMATS["batsim"], philly) and not module.matches(content):
         raise ValueError(f"{content.name}:1: this is not in the format {name}")
     module = module or next((each for each in FORMATS.values() if each.matches(content)), None)

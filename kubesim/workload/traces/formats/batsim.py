@@ -41,10 +41,10 @@ def read(content: Content, context: ReadContext) -> ParsedJobs:
     # Each Pod requests all the CPUs of one machine.
     if context.needs_nodes:  # the nodes are made from this file too
         millicores = context.machine.get("cpu", 1000)
-    else:
-        millicores = context.size("cpu", content.name, "res counts machines")
+    else:  # take the size of the user's machines; ``where`` and ``what`` go into the error message if that is unknown
+        millicores = context.size("cpu", where=content.name, what="res counts machines")
     frame.set("cpu", millicores, "m")
-    frame.set("gang", 1)
+    frame.set("gang", 1)  # true for every job
     machine_count = content.json.get("nb_res")
     node_size = NodeSize(millicores, context.machine.get("memory", 0))
     nodes = make_nodes({node_size: machine_count}, content.name) if context.needs_nodes and isinstance(machine_count, int) else ()
