@@ -1,8 +1,9 @@
 """Run the scheduler's filters for an autoscaler: find the nodes that accept a Pod, and the reasons of those that do not.
 
 A Pod is *plain* if only resource requests, GPU shares and its node rules (node selector, node affinity and tolerations) decide where it
-fits. Plain Pods with equal rules share one *mask*, the set of nodes that those rules allow, so a search only has to compare resources. All
-other Pods go through every filter. A plain Pod is also *simple* if it has no preferred node affinity and at most one required term.
+fits. Plain Pods with equal rules share one *mask* (a ``NodeVerdicts``), the set of nodes that those rules allow, so a search only has to
+compare resources. All other Pods go through every filter. A plain Pod is also *simple* if it has no preferred node affinity and at most one
+required term.
 
 A *row* is a node's index in the scheduler's node table, and an array with the suffix ``_N`` has one entry per row. ``pod.facts`` is the
 parsed Pod spec, and its ``features`` is a bit mask of the features that need more filters, such as Pod affinity.
@@ -40,10 +41,11 @@ class Filters:
         self._feasible_cache: dict[Hashable, Any] = {}
         self._cache_version: object = None
         self.checks_all_resources = all(map(_checks_all_resources, engine.frameworks.values()))
-        gpu_sharing_settings = {each.gpu_devices is not None for each in engine.frameworks.values()}
-        has_standard_filters = len(gpu_sharing_settings) == 1 and not any(map(_has_custom_filter, engine.frameworks.values()))
+        shares_gpus = [each.gpu_devices is not None for each in engine.frameworks.values()]  # for each profile
+        profiles_agree_on_gpus = all(shares_gpus) or not any(shares_gpus)
+        has_standard_filters = profiles_agree_on_gpus and not any(map(_has_custom_filter, engine.frameworks.values()))
         self.allows_plain_pods = self.checks_all_resources and has_standard_filters
-        self.gpu_checker = GpuFitChecker(engine.table) if gpu_sharing_settings == {True} and has_standard_filters else None
+        self.gpu_checker = GpuFitChecker(engine.table) if all(shares_gpus) and has_standard_filters else None
 
     def _framework(self, pod: Pod) -> Framework:
         return self._engine.frameworks.get(pod.facts.scheduler_name, self._default)

@@ -87,7 +87,7 @@ class _Reader(Checker):
             if found := self.record(at, value, Record({"random": dict}, ("random",))):
                 self._read_random(join(at, "random"), found["random"])
         else:
-            self.read_fault(at, value, seed + len(self._faults))
+            self.read_fault(at, value, seed + len(self._faults))  # each fault gets a different default seed
 
     def _read_random(self, at: str, options: Mapping[str, Any]) -> None:
         """Expand a ``random`` entry into one API fault of each kind, all with the same options."""
@@ -105,7 +105,8 @@ class _Reader(Checker):
             expected = choices(value.get(kind_field), list(self._kinds))
             self.invalid(join(at, kind_field), value.get(kind_field), f"there is no such fault; expected {expected}")
             return
-        # A "rule" is the short form of an API fault: ``{kind: ...}`` without times. For a rule, a failed ``kind.check`` is only a warning.
+        # A "rule" is the short form of an API fault: ``{kind: ...}`` without "at" or "duration". ``kind.check`` below validates the
+        # parameters in combination; what it finds is only a warning for a rule, and an error for any other fault.
         is_rule = kind_field == "kind" and kind.name in api.KINDS and value.keys().isdisjoint(("at", "duration"))
         entry = self.record(at, self._with_legacy_delay(at, value) if is_rule else value, self._schema(kind_field, kind))
         if self.document:  # in a file, an empty value is a mistake: the fault would begin at once, or never end

@@ -69,8 +69,8 @@ class Pool:
         allocatable = {**base_allocatable, **{name: str(amount) for name, amount in self.allocatable.items()}}
         if not allocatable.keys() >= {"cpu", "memory"}:
             raise ValueError(f"pool {self.name!r} has no existing node to copy; give it allocatable cpu and memory, or another selector")
-        selected = dict(selectors.parse(self.selector).pairs)
-        labels = {**labels_of(base_node), **selected, **self.labels, POOL_LABEL: self.name, **({ZONE: zone} if zone else {})}
+        selector_labels = dict(selectors.parse(self.selector).pairs)  # the label values that the selector requires
+        labels = {**labels_of(base_node), **selector_labels, **self.labels, POOL_LABEL: self.name, **({ZONE: zone} if zone else {})}
         labels = instance_types.node_labels(labels.get(INSTANCE_TYPE, self.name), zone) | labels
         metadata = {"labels": labels, "annotations": {PRICE_ANNOTATION: str(self.price)}}
         spec = base_node.get("spec", {}) if self.taints is None else {"taints": list(self.taints)}
@@ -87,10 +87,10 @@ class Pool:
         drivers = () if members else templates.typical_drivers(templates.nodes)
         by_zone = {}
         for zone in zones or [""]:
-            existing = templates.of(members, zone)
-            node = self.template(zone, existing.node)
-            node["status"]["capacity"] = {} if self.allocatable else existing.node["status"]["capacity"]
-            by_zone[zone] = replace(existing, node=node, drivers=existing.drivers or drivers)
+            member_template = templates.of(members, zone)
+            node = self.template(zone, member_template.node)
+            node["status"]["capacity"] = {} if self.allocatable else member_template.node["status"]["capacity"]
+            by_zone[zone] = replace(member_template, node=node, drivers=member_template.drivers or drivers)
         return by_zone
 
 

@@ -21,7 +21,7 @@ from functools import partial
 
 
 cdef class Moves:
-    """Moves Pods between rows, and finds the first row on which a Pod fits. ``filters`` is the autoscaler's ``Filters``."""
+    """Moves Pods between the rows of the node table ``table``, and finds where a Pod fits. ``filters`` is the autoscaler's ``Filters``."""
 
     cdef UndoLog log
     cdef ChangeLog node_log  # the log of changes to Nodes
@@ -68,14 +68,14 @@ cdef class Moves:
         # it was computed, and no Pod on a node has affinity terms (``counts_by_term`` is empty).
         cdef bint has_current_mask = pod.mask is not None and pod.mask.position == self.node_log.end
         if has_current_mask and not self.index_of_pods.counts_by_term:
-            return search.first(pod, pod.mask, pod.demand)
+            return search.first(pod, pod.mask, pod.demand)  # the C-level form of ``search.find``
         mask = self.filters.node_rule_verdicts(pod)  # None unless only resources, selectors and taints decide where the Pod fits
         if mask is not None:
             return search.find(pod, mask)
         # Slow path: run all filters, unless no row has enough free resources anyway.
         if self.filters.checks_all_resources and not search.has_resources_for(pod):
             return -1
-        return search.find(pod, Mask(self.feasible_N(pod)), False)  # False: do not check resources, which is up to the filters
+        return search.find(pod, Mask(self.feasible_N(pod)), checks_amounts=False)  # resources are up to the filters
 
     cpdef feasible_N(self, PodBase pod):
         """Return the rows where a Pod passes all filters: a bool array (row_count,)."""

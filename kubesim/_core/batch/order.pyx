@@ -6,10 +6,10 @@ A queue may be long while the cluster is nearly full, so testing every job on ev
 - ``JobFilter`` compares them, and the remaining quota, with a job's *profile*. That is a vector of the job's *size* (its estimated run time
   and its requests), followed by its demand for quota.
 - An ``Order`` yields its *members* (the jobs that are currently in it) that pass the filter. ``IndexedOrder`` is for priorities that are
-  known in advance, and ``RankedOrder`` for priorities that are recomputed for each *decision* (pass over the queue).
+  known in advance, and ``RankedOrder`` for priorities that are recomputed for each *decision* (one scheduling round of the queue).
 
 Array suffixes give the dimensions: J jobs, Q members, O quota owners, K resources with a quota, X columns of a job's size, R resources,
-F points of a Pareto front, T nodes of a tree.
+F points of a Pareto front, T tree nodes. In ``IndexedOrder``, a "node" is always a node of its binary tree, never a Kubernetes node.
 """
 
 cimport cython
@@ -107,7 +107,7 @@ cdef class JobFilter:
         self.generation = 1  # an owner's jobs are skipped while its entry in ``skipped_O`` equals this number
 
     cdef void reset(self, bint checks_quota, bint may_borrow) noexcept:
-        """Start a new pass: stop checking free resources, and stop skipping the owners in ``skipped_O``."""
+        """Reset the conditions: stop checking free resources, and stop skipping the owners in ``skipped_O``."""
         self.generation += 1
         self.checks_resources = False
         self.checks_quota = checks_quota and self.quota is not None
@@ -229,7 +229,7 @@ cdef class IndexedOrder(Order):
             job = self.taken[self.taken_count]
             self.is_taken_J[job] = False
             if self.is_member_J[job]:
-                self.set_leaf(job, True)
+                self.set_leaf(job, is_shown=True)
         return 0
 
     cdef Py_ssize_t peek(self) except -2:
@@ -243,7 +243,7 @@ cdef class IndexedOrder(Order):
             self.is_taken_J[job] = True
             self.taken[self.taken_count] = job
             self.taken_count += 1
-            self.set_leaf(job, False)
+            self.set_leaf(job, is_shown=False)
         return job
 
     cdef void search(self, Py_ssize_t node) noexcept:

@@ -10,8 +10,10 @@ row (node) of the node table. A verdict is a set of the bits that fits.pxd lists
 Only rows that changed since the last use are evaluated again. The rows are also counted per bit, so a message such as
 "3 Insufficient cpu" needs no pass over the nodes. The reference implementations are ``Nominations.diagnosis`` and ``DefaultPreemption``.
 
-Array suffixes give the dimensions: N rows, W resource columns. The last two columns are the largest GPU request that may fit
-(GPU_FROM_END) and the number of further Pods that fit (SLOTS_FROM_END).
+``available`` has the resources that each node has left for Pods of one priority. ``availability`` is the cache that keeps those amounts up
+to date for all priorities. ``available.amounts_N2W`` is indexed by row (N), by plane (FREE_PLANE for now, PREEMPTED_PLANE for after
+preemption), and by resource column (W). The last two columns are the largest GPU request that may fit (GPU_FROM_END) and the number of
+further Pods that fit (SLOTS_FROM_END).
 """
 
 cimport cython

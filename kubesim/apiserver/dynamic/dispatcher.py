@@ -28,7 +28,7 @@ GROUP = "admissionregistration.k8s.io"
 VALIDATING_POLICIES, VALIDATING_BINDINGS = f"validatingadmissionpolicies.{GROUP}", f"validatingadmissionpolicybindings.{GROUP}"
 MUTATING_POLICIES, MUTATING_BINDINGS = f"mutatingadmissionpolicies.{GROUP}", f"mutatingadmissionpolicybindings.{GROUP}"
 VALIDATING_HOOKS, MUTATING_HOOKS = f"validatingwebhookconfigurations.{GROUP}", f"mutatingwebhookconfigurations.{GROUP}"
-PLUGINS = {
+PLUGINS = {  # configuration resource -> the admission plugin that uses it, which may be disabled
     MUTATING_HOOKS: "MutatingAdmissionWebhook",
     MUTATING_POLICIES: "MutatingAdmissionPolicy",
     VALIDATING_HOOKS: "ValidatingAdmissionWebhook",
@@ -48,7 +48,7 @@ class DynamicAdmission:
         self._uids = storage.kernel.rng(f"{storage.name}/admission-review")
         self.is_on = False  # whether any policy or webhook may be configured
         # Backs the CEL variable ``authorizer``. It allows everything until the HTTP server installs its authorizer here.
-        self.decide: Callable[..., Decision] = lambda user, attributes: Decision(True)
+        self.decide: Callable[..., Decision] = lambda user, attributes: Decision(allowed=True)
         self._is_stale = True
         self._validating: tuple[Policy, ...] = ()
         self._mutating: tuple[Policy, ...] = ()
@@ -170,11 +170,11 @@ class DynamicAdmission:
             return ""
         if hook.conditions:
             yield from self._converter.prepare(operation, version)
-            bindings = bindings_of(
+            cel_variables = bindings_of(
                 operation.external_form(operation.obj, version), operation.external_form(operation.old, version),
                 operation.admission_request(version), authorizer=self._authorizer(operation),
             )  # fmt: skip
-            if not webhooks.meets_conditions(hook, operation, bindings):
+            if not webhooks.meets_conditions(hook, operation, cel_variables):
                 return ""
         if self.skips(webhooks.http_request_of(hook, {})):
             return ""

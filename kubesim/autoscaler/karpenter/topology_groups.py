@@ -103,7 +103,11 @@ class HostGroup:
 
 
 class DomainGroup:
-    """A group over any label other than the hostname. ``counts`` includes known domains in which Karpenter cannot launch."""
+    """A group over any label other than the hostname.
+
+    ``column`` has each node's value of that label, and ``domains`` are its known values. ``counts`` maps each domain to its number of
+    selected Pods, including domains in which Karpenter cannot launch.
+    """
 
     def __init__(self, rule: Rule, count_N: Counts, is_counted_N: Flags, column: LabelColumn, domains: Iterable[str]) -> None:
         self.rule, self._is_counted_N, self._values = rule, is_counted_N, column.values

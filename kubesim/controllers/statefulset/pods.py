@@ -78,7 +78,7 @@ def claim_name(stateful_set: Object, template: Object, ordinal: int) -> str:
 
 
 def new_pod(stateful_set: Object, template: Object, revision: str, ordinal: int) -> Object:
-    """Build the Pod for an ordinal from the template of the named revision."""
+    """Build the Pod for an ordinal from ``template``, the Pod template of the ControllerRevision named ``revision``."""
     name, namespace = name_of(stateful_set, ordinal), stateful_set["metadata"]["namespace"]
     template_metadata = template.get("metadata") or {}
     labels = {**(template_metadata.get("labels") or {}), NAME_LABEL: name, INDEX_LABEL: str(ordinal), REVISION_HASH_LABEL: revision}
@@ -90,14 +90,14 @@ def new_pod(stateful_set: Object, template: Object, revision: str, ordinal: int)
     spec = {**template["spec"], "hostname": name}
     if stateful_set["spec"].get("serviceName"):
         spec["subdomain"] = stateful_set["spec"]["serviceName"]
-    templates = stateful_set["spec"].get("volumeClaimTemplates") or ()
-    if templates:
-        names = {each["metadata"]["name"] for each in templates}
+    claim_templates = stateful_set["spec"].get("volumeClaimTemplates") or ()
+    if claim_templates:
+        claim_volume_names = {each["metadata"]["name"] for each in claim_templates}
         volumes = [
             {"name": each["metadata"]["name"], "persistentVolumeClaim": {"claimName": claim_name(stateful_set, each, ordinal)}}
-            for each in templates
+            for each in claim_templates
         ]
-        spec["volumes"] = volumes + [volume for volume in spec.get("volumes") or () if volume["name"] not in names]
+        spec["volumes"] = volumes + [volume for volume in spec.get("volumes") or () if volume["name"] not in claim_volume_names]
     return {"kind": "Pod", "apiVersion": "v1", "metadata": metadata, "spec": spec}
 
 

@@ -41,7 +41,7 @@ class _Unit:
     def __init__(self, target: Target, parameters: Parameters, fault: Fault, stream: Stream, exists: Callable[[], bool]) -> None:
         self._target, self._parameters, self._fault, self._stream, self._exists = target, parameters, fault, stream, exists
         self._fault_number = 0  # the injector's number of the active fault; 0 while the unit works
-        self._timer = 0
+        self._timer = 0  # the id of the timer for the next failure or repair; 0 if there is none
         self._schedule()
         target.kernel.on_reseed.append(self._redraw)
 
@@ -157,4 +157,4 @@ TIMES = (Parameter("mtbf", duration, required=True), Parameter("mttr", duration,
 REPAIR_TIMES = ("exponential", "fixed")
 REPAIR = Parameter("repair", ignoring_target(checker.satisfying(REPAIR_TIMES.__contains__, '"exponential" or "fixed"')), "exponential")
 PARAMETERS = (*TIMES, REPAIR, Parameter("of", _read_recurring_fault), Parameter("each", text), *NODE_SET_PARAMETERS)
-FAULTS = (Kind(KIND, "a fault recurs at random, and is repaired each time", _begin, PARAMETERS, check=_check),)
+FAULTS = (Kind(KIND, summary="a fault recurs at random, and is repaired each time", begin=_begin, parameters=PARAMETERS, check=_check),)

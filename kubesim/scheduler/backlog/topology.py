@@ -33,6 +33,12 @@ def _hard_spread_constraints(pod: PodInfo) -> tuple[Constraint, ...]:
 class TopologyFilter:
     """The constraints between one Pod and other Pods. Pods with an equal ``key``, tolerations and node selectors get the same open rows.
 
+    Args:
+        pod: The Pod that stands for its class.
+        filters: The filter plugins of the Pod's scheduler profile.
+        handle: Gives access to the scheduler's node table, API objects and nominated Pods.
+        preempts: Whether the Pod may preempt others.
+
     Attributes:
         selectors: The label selectors of those constraints. Another Pod matters only if it matches one of them, or has a
             term of ``existing_anti_affinity``.
@@ -44,7 +50,7 @@ class TopologyFilter:
         self._handle = handle
         self._preempts = preempts
 
-        # Collect the constraints. ``filters.topology`` has those of the two plugins that the profile enables, by name.
+        # Collect the constraints. ``filters.topology`` has PodTopologySpread and InterPodAffinity by name, if the profile enables them.
         self._is_affinity_enabled = POD_AFFINITY in filters.topology
         spread = _hard_spread_constraints(pod) if SPREAD in filters.topology else ()
         self._plugins: list[Plugin] = [plugin for name, plugin in filters.topology.items() if spread or name != SPREAD]
@@ -97,7 +103,8 @@ class TopologyFilter:
         """
         table = self._handle.table
         if self._constraints_key not in filter_cache:
-            filter_cache[self._constraints_key] = passes(self._plugins, self._pod, table.index(None))
+            all_rows = table.index(None)
+            filter_cache[self._constraints_key] = passes(self._plugins, self._pod, all_rows)
         open_N = filter_cache[self._constraints_key].copy()
         if self._preempts and table.has_pods_below(self._pod.facts.priority):
             closed = np.flatnonzero(~open_N)

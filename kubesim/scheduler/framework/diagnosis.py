@@ -105,27 +105,27 @@ class Diagnosis:
     def changed(self, verdicts: Mapping[int, tuple[int, int]]) -> "Diagnosis":
         """Return a copy in which some rows have the given ``verdicts``. No plugin is called. O(nodes) if any verdict differs."""
         counts = self._counts
-        after = Diagnosis.__new__(Diagnosis)
-        after.memo, after._rejection_counts = {}, None
-        after._table, after._filters = self._table, self._filters
-        after._restricting_plugins, after.pre_filter = self._restricting_plugins, self.pre_filter
+        copy = Diagnosis.__new__(Diagnosis)
+        copy.memo, copy._rejection_counts = {}, None
+        copy._table, copy._filters = self._table, self._filters
+        copy._restricting_plugins, copy.pre_filter = self._restricting_plugins, self.pre_filter
         verdicts = {row: verdict for row, verdict in verdicts.items() if verdict != (self.filter_N[row], self.code_N[row])}
         if not verdicts:  # nothing differs, so the copy shares the arrays and the cached results
-            after._messages, after._plugins, after._resolvable, after._counts = self._messages, self._plugins, self._resolvable, counts
-            after.filter_N, after.code_N = self.filter_N, self.code_N
-            return after
-        after._messages, after._plugins, after._resolvable = {}, None, None
-        after.filter_N, after.code_N = self.filter_N.copy(), self.code_N.copy()
+            copy._messages, copy._plugins, copy._resolvable, copy._counts = self._messages, self._plugins, self._resolvable, counts
+            copy.filter_N, copy.code_N = self.filter_N, self.code_N
+            return copy
+        copy._messages, copy._plugins, copy._resolvable = {}, None, None
+        copy.filter_N, copy.code_N = self.filter_N.copy(), self.code_N.copy()
         new_counts = dict(counts)
         for row, (index, code) in verdicts.items():
-            before = (int(self.filter_N[row]), int(self.code_N[row]))
-            after.filter_N[row], after.code_N[row] = index, code
-            if before in new_counts:
-                new_counts[before] -= 1
+            old_verdict = (int(self.filter_N[row]), int(self.code_N[row]))
+            copy.filter_N[row], copy.code_N[row] = index, code
+            if old_verdict in new_counts:
+                new_counts[old_verdict] -= 1
             if index != FITS:
                 new_counts[(index, code)] = new_counts.get((index, code), 0) + 1
-        after._counts = {key: new_counts[key] for key in sorted(new_counts) if new_counts[key]}
-        return after
+        copy._counts = {key: new_counts[key] for key in sorted(new_counts) if new_counts[key]}
+        return copy
 
     @property
     def unschedulable_plugins(self) -> tuple[str, ...]:
@@ -166,7 +166,8 @@ class Diagnosis:
             if index >= 0 and (rejection := self._rejection_of(index, code)).code == ERROR:
                 plugin = self._filters[index][0]
                 message = f'running "{plugin.name}" filter plugin: {", ".join(rejection.reasons)}'
-                return CycleError(message, (plugin.name,) if plugin.repeats_errors else ())
+                # If a retry would only repeat the error, the Pod waits for one of the plugin's events instead of a back-off.
+                return CycleError(message, plugins=(plugin.name,) if plugin.repeats_errors else ())
         return None
 
     def resolvable_rows(self) -> Ints:

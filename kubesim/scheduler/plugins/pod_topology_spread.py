@@ -5,8 +5,8 @@ table counts the matching Pods on each *row* (a node's index), and this plugin s
 [a, a, b] have [1, 1, 1] matching Pods, so a=2 and b=1. One more Pod in zone a would make the skew 3 - 1 = 2, so ``maxSkew: 1`` allows only
 the third node.
 
-The logic exists three times, with equal results: ``filter`` and ``score`` use numpy; ``group_filters`` and ``group_scores`` return compiled
-steps for the fast path; and the ``*_row`` and ``_reference_*`` methods are plain Python, for reference.
+The logic exists three times, with equal results: ``filter`` and ``score`` use numpy; ``group_filters`` and ``group_scores`` return ``Step``
+objects, which are the same filter and score in Cython; and the ``*_row`` and ``_reference_*`` methods are plain Python, for reference.
 
 Array suffixes name the index: N rows, C constraints, V domain ids (the values of a topology key; 0 means that the label is absent).
 ``pod.facts`` is a Pod's parsed spec. Upstream: plugins/podtopologyspread/{filtering,scoring,common}.go.
@@ -108,11 +108,11 @@ class PodTopologySpread(Plugin):
 
     name = "PodTopologySpread"
     extends = frozenset({"preFilter", "filter", "preScore", "score"})
-    feature = SPREAD
-    filter_scope = Scope.CLUSTER
+    feature = SPREAD  # the flag of the Pods that this plugin applies to
+    filter_scope = Scope.CLUSTER  # a node's result depends on the Pods of other nodes
     score_scope = Scope.CLUSTER
-    normalization = Normalization.CUSTOM
-    score_reads_feasible = True
+    normalization = Normalization.CUSTOM  # see ``normalize``
+    score_reads_feasible = True  # the scores depend on which nodes passed the filters
 
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
         super().__init__(arguments, handle)
@@ -222,6 +222,7 @@ class PodTopologySpread(Plugin):
         return codes
 
     def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step]:
+        """Return the filter as compiled steps. ``domains`` is the profile's cache of topology domains."""
         hard, _, _ = self._constraints_of(pod)
         return filter_steps(hard, pod, domains) if hard.constraints else ()
 

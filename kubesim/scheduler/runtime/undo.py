@@ -60,10 +60,10 @@ class UndoRecorder:
         self._log.record(self._restore_nomination, pod.uid, self._nominator.nomination(pod.uid))
         cached = self._cache.get(pod.uid)
         if cached is not None:
-            self._table.save_pods(cached.row)
+            self._table.save_pods(cached.row)  # records the order of the node's Pods
             is_assumed = self._cache.is_assumed(pod.uid)
             self._log.record(self._restore_placement, _Placement(cached, cached.obj, cached.node_name, cached.row, cached.gpus, is_assumed))
-        self._log.record(self._remove_from_cache, pod.uid)
+        self._log.record(self._remove_from_cache, pod.uid)  # recorded last, so a rollback removes the Pod before it restores the above
 
     def _restore_nomination(self, uid: str, nomination: tuple[PodInfo, str] | None) -> None:
         if nomination is None:
@@ -93,9 +93,8 @@ class UndoRecorder:
 
     def after_reserve(self, pod: PodInfo) -> None:
         """Record that a Pod was assumed and has passed Reserve."""
-        if self._frameworks[pod.facts.scheduler_name].has_post_selection_plugins(
-            pod
-        ):  # some plugin acts on it at Reserve, Permit or PreBind
+        framework = self._frameworks[pod.facts.scheduler_name]
+        if framework.has_post_selection_plugins(pod):  # some plugin acts on the Pod at Reserve, Permit or PreBind
             self._reserved[pod.uid] = pod
             self._log.record(self._unreserve, pod)
 

@@ -6,7 +6,8 @@ There are three kinds of count, each with one value per row (a node's index in t
 - A ``Counter`` counts the Pods that match a ``PodQuery``. Each group lists the counters whose query it matches.
 - A ``TermCounts`` counts the Pods that have one affinity or anti-affinity term. ``PodIndex.counts_by_term`` maps each term to these counts.
 
-Counts are sparse (``_core/scheduler/counts``). They equal those that upstream computes in each PreFilter.
+Counts are stored sparsely (``_core/scheduler/counts``), and their ``size`` is 0 when they count no Pod. They equal those that upstream
+computes in each PreFilter.
 """
 
 from collections.abc import Mapping

@@ -142,7 +142,7 @@ class Process:
         """The supervisor that runs the user's controllers. If the cluster lacks components, it has access only to the apiserver."""
         server = self.app.server
         apiserver_only: Any = SimpleNamespace(kernel=server.kernel, apiserver=server, controller_names=(), hosts=None)
-        control_plane = self._config_and_plane[1] if self._config_and_plane else apiserver_only
+        _, control_plane = self._config_and_plane or (None, apiserver_only)
         return Supervisor(control_plane, self.app.faults)
 
     def listen(self) -> None:
@@ -185,9 +185,9 @@ class Process:
             authorizer = AlwaysDeny(server)
         self._issuer = Issuer(server, flags.service_account_issuer, self._files.token_keys)
         kubelets = self._start_components(config, etcd, server, authorizer)
-        has_storage = any(item.object.get("kind") == "StorageClass" for item in manifest.items)
-        has_storage |= snapshot is not None and not snapshot.may_omit_kind("StorageClass")
-        if flags.default_storage_class and self._config_and_plane is not None and saved is None and not has_storage:
+        brings_storage_classes = any(item.object.get("kind") == "StorageClass" for item in manifest.items)
+        brings_storage_classes |= snapshot is not None and not snapshot.may_omit_kind("StorageClass")
+        if flags.default_storage_class and self._config_and_plane is not None and saved is None and not brings_storage_classes:
             add_storage(config, kernel, server)
         is_stepped = flags.time == "stepped"
         if remote is None:
@@ -220,7 +220,8 @@ class Process:
     def _start_store(self, saved: SavedState | None) -> tuple[Kernel, LocalEtcd]:
         """Create the kernel and the in-process etcd, and restore ``saved`` if the data directory has an earlier run.
 
-        The clock never goes back. After a restart, or with an external etcd, a revision is mixed into the seed so that no UID is reused.
+        The clock never goes back. After a restart, or with an external etcd, a revision is mixed into the seed, because the same seed would
+        generate the UIDs of the stored objects again.
         """
         seed, is_stepped = self.flags.seed, self.flags.time == "stepped"
         if saved is not None:
@@ -251,7 +252,7 @@ class Process:
         server = ApiServer(kernel, etcd, **options) if remote is None else await self._start_remote_apiserver(kernel, loop, remote, options)
         server.admission.disabled = flags.disabled_plugins()
         server.dynamic.mark_stale()  # compile the stored admission webhooks and policies before the next request
-        if "kubelet" in flags.chosen_components():  # a webhook that has only simulated Pods may be skipped, with a warning
+        if "kubelet" in flags.chosen_components():  # print the warnings about skipped webhooks, whose Pods are only simulated
             server.outbound_client.functions.simulated.listeners.append(lambda warning: _warn([str(warning)]))
         if remote is None:  # admission is configured first, because stored webhooks and policies see these writes
             _warn(bootstrap(server, self._served_bootstrap_requests(server)))
@@ -312,7 +313,8 @@ class Process:
         pod_functions = None  # Python functions that respond in place of simulated Pods, such as metrics-server
         if runs_kubelets:
             pod_functions = FunctionWebhooks(server.kernel)
-            usage = self._config_and_plane[1].usage if self._config_and_plane else None
+            _, plane = self._config_and_plane or (None, None)
+            usage = plane.usage if plane is not None else None
             pod_functions.register(metrics_api.PATH, metrics_api.MetricsApi(server, usage))
         client_certificate = self.certificates.pair_files(certificates.FRONT_PROXY)
         client = server.outbound_client = HttpOutboundClient(server, self.driver.wake, client_certificate, pod_functions)
@@ -418,7 +420,7 @@ class Process:
         embedded server passes ``on_ready``, which is called once the port accepts connections.
         """
         self.flags.check()
-        _warn(self.flags.warnings(bool(self._sources)))
+        _warn(self.flags.warnings(has_manifests=bool(self._sources)))
         try:
             await self._run(on_ready)
         finally:

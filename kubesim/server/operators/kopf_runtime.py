@@ -60,11 +60,11 @@ class KopfRuntime(Runtime):
         ready: kopf sets this event once the operator has started.
         stopping: Setting this event asks kopf to shut down.
         exit: Why the operator has ended; None while it runs.
-        on_output: Gets each text that the operator logs or prints, with its level.
+        on_output: Called with each text that the operator logs or prints, and its ``logging`` level (NOTSET for a print).
         is_stalled: A function that returns whether to stop waiting for a handler that is blocked on something outside the simulation.
     """
 
-    # Threads that the operator starts run on the real clock, since a library may reuse them for the next operator or for the test.
+    # Threads that the operator starts run on the real clock, since a library may keep using them after this operator has ended.
     adopts_threads = False
 
     def __init__(
@@ -84,7 +84,7 @@ class KopfRuntime(Runtime):
         self.ready, self.stopping = asyncio.Event(), asyncio.Event()
         self._settings = settings
         self.loop = ProcessLoop(self)
-        self.after_close.callback(self.loop.close)  # in case it is killed before ``_main`` runs
+        self.after_close.callback(self.loop.close)  # in case the operator is killed before ``_main`` runs
         self.main = self.start_thread(self._main)
 
     def _main(self) -> None:

@@ -43,7 +43,7 @@ DOUBLINGS_MAX = 32
 
 
 class ServedKopf(KopfOperator):
-    """A kopf operator with short default back-offs. Its clock is the cluster's, plus the real time for which that clock has been paused.
+    """A kopf operator with short default back-offs. Its clock follows the cluster's, and follows real time while the cluster's is paused.
 
     Normally it runs in lockstep with the cluster: its requests are served inside simulation events. That is impossible if the server
     follows the wall clock or has a data directory. The requests are then passed to the server's event loop, and the cluster's clock does
@@ -73,7 +73,7 @@ class ServedKopf(KopfOperator):
         runtime = super()._new_runtime()
         runtime.is_stalled = self._is_stalled
         if not self.is_in_lockstep:
-            runtime.poll_seconds = 0.001
+            runtime.poll_seconds = 0.001  # the real time between checks of whether to stop waiting for a busy thread
         return runtime
 
     def _settings(self) -> kopf.OperatorSettings:

@@ -2,7 +2,7 @@
 
 Values that a cluster generates differ between correct runs: random names, uids, times, addresses and the node of a Pod. They are replaced
 with placeholders (normalized) before a comparison. The run's ``Trace`` lists the writes of the controllers and of the scenario, which is
-the user's test function.
+the user's test function. A *step* is one of the scenario's ``run_*`` calls.
 """
 
 import re
@@ -49,7 +49,7 @@ class NamePattern(NamedTuple):
     prefix: str
     middle: str
     suffix: str
-    fixed: frozenset[str]  # names that fit it only by chance
+    fixed: frozenset[str]  # names that occurred in every run, so they are not random even if they match the pattern
 
     def random_part(self, resource: str, name: str) -> str:
         """The random part of a name; empty if it does not have this form."""
@@ -82,7 +82,7 @@ class State:
         return self._states_by_patterns.get(patterns, self)
 
     def written_after(self, step: int, trace: Trace) -> "State":
-        """Return a State of every version of an object that the controllers wrote in ``trace`` after ``step``."""
+        """Return a State of every version of an object that the controllers wrote in ``trace`` after the step number ``step``."""
         versions: dict[str, list[Object]] = {resource: [] for resource in self.objects}
         for write in trace.controller_writes:
             if write.step > step and write.resource in versions:
@@ -187,9 +187,12 @@ class State:
             expected_by_name, found_by_name = self._objects_by_name(resource), other._objects_by_name(resource)
             for name in sorted({*expected_by_name, *found_by_name}):
                 expected, found = expected_by_name.get(name, []), found_by_name.get(name, [])
-                old, new = (Counter(_masked(name, fields, mask) if mask else fields for fields, _ in side) for side in (expected, found))
-                if old != new:
-                    changed = _changed_fields(old - new, new - old) if old.total() == new.total() else []
+                expected_fields, found_fields = (
+                    Counter(_masked(name, fields, mask) if mask else fields for fields, _ in side) for side in (expected, found)
+                )
+                if expected_fields != found_fields:
+                    has_same_count = expected_fields.total() == found_fields.total()
+                    changed = _changed_fields(expected_fields - found_fields, found_fields - expected_fields) if has_same_count else []
                     result.append(Difference(name, [obj for _, obj in expected], [obj for _, obj in found], changed))
         return result
 

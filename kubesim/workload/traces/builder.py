@@ -61,7 +61,8 @@ def build(frame: Frame, context: ReadContext, selection: Selection, with_share_r
         "row_J": np.arange(len(frame)) if frame.original_rows is None else frame.original_rows,
         "name_J": _names(frame, size_J, [template.namespace for template in templates], template_J),
     }
-    wait_J = _recorded_waits(frame, raw_arrival_J, selection.warm_start)
+    # A warm start includes the jobs that were running or waiting when the time window began, so it needs the recorded waits.
+    wait_J = _recorded_waits(frame, raw_arrival_J, is_needed=selection.warm_start)
     times = Times(arrival_J, wait_J, duration_J, _time_limits(frame), done_ns_J=np.zeros(len(frame), np.int64))  # no job has run yet
     gpu_milli_J = amounts.get(GPU, 0) * WHOLE + share_J
     work = _work(frame, amounts["cpu"], gpu_milli_J, size_J, duration_J)
@@ -87,7 +88,8 @@ def build(frame: Frame, context: ReadContext, selection: Selection, with_share_r
         resources=tuple(amounts),
         requests_PR=np.stack(requests_RP, axis=1),
         others=frame.extra_columns,
-        read=add_totals(reason="", parts=[work.totals(reason=""), *skipped]),  # only rows that are left out have a reason
+        # The total work in the file. ``reason`` says why rows were left out, so it is empty here.
+        read=add_totals(reason="", parts=[work.totals(reason=""), *skipped]),
         left_out=(*skipped, *selected.left_out),
     )
 
@@ -255,7 +257,7 @@ def _disambiguate_names(frame: Frame, names: list[str]) -> None:
     for row, (name, text) in enumerate(zip(names, frame.cells["name"].texts())):
         first = original_by_name.setdefault(name, text)
         if first != text and not (first.isascii() and text.isascii()):
-            names[row] = f"{name:.50}-{row + 1}"
+            names[row] = f"{name[:50]}-{row + 1}"
 
 
 def _recorded_waits(frame: Frame, arrival_J: Any, is_needed: bool) -> Any:

@@ -73,14 +73,14 @@ def attach_queue(
         raise ValueError("suspend needs durations, and the Pods of this trace are deleted at recorded times; read it with read_trace")
     # If resource amounts alone do not determine whether a job fits, the queue must dry-run the scheduler. That is called a trial.
     needs_scheduler = interference.has_other_pods or _has_other_filters(player, config)
-    may_change = any(interference) or config.autoscaler is not None
+    nodes_may_change = any(interference) or config.autoscaler is not None
     # The queue's own record of the nodes' free resources. If only amounts matter, it may treat several nodes as one pool.
     nodes = QueueNodes(
-        player, columns, may_change=may_change, has_other_pods=interference.has_other_pods, may_merge_nodes=not needs_scheduler
+        player, columns, may_change=nodes_may_change, has_other_pods=interference.has_other_pods, may_merge_nodes=not needs_scheduler
     )
     keys = SortKeys(queue, columns)
-    # Without ``needs_scheduler``, only a gang whose Pods have different requests may need a trial. The other jobs get 0, for never.
-    # TRIAL_IF_TIGHT asks for a trial only if the gang would not fit with every Pod as large as its largest.
+    # ``trial_J`` says when each job gets a trial. Without ``needs_scheduler`` it is 0 (never), except for a gang whose Pods have different
+    # requests. That gets TRIAL_IF_TIGHT: a trial only if the gang would not fit with every Pod as large as its largest.
     is_uneven_gang_J = nodes.has_unequal_pods_J & player.trace.gang_J
     trial_J = np.where(needs_scheduler, TRIAL_ALWAYS, TRIAL_IF_TIGHT * is_uneven_gang_J).astype(np.uint8)
     resource_count = nodes.smallest_pod_JR.shape[1]
@@ -96,8 +96,8 @@ def attach_queue(
         strategy = InOrderStrategy(
             node_resources, order, SchedulerTrials(player), trial_J, queue.blocking, timeline, reserves_for_all, _may_preempt(player)
         )
-    dispatcher = Dispatcher(player, strategy, quota, nodes, _timing(player, queue, config, keys, may_change))
-    if may_change:
+    dispatcher = Dispatcher(player, strategy, quota, nodes, _timing(player, queue, config, keys, nodes_may_change))
+    if nodes_may_change:
         _watch_nodes(player, nodes, dispatcher, config.watch_latency_ns)
     return dispatcher
 
@@ -125,7 +125,7 @@ def _job_sizes(queue: BatchQueue, columns: JobColumns, nodes: QueueNodes) -> Int
     if queue.suspend or (queue.blocking and not queue.backfill):
         return np.zeros((len(nodes.smallest_pod_JR), 0), np.int64)
     parts = [columns.estimate_ns_J[:, None], nodes.smallest_pod_JR]
-    if (nodes.count_J > 1).any():
+    if (nodes.count_J > 1).any():  # ``count_J`` is the number of Pods of a gang, and 1 for any other job
         is_huge_JR = nodes.smallest_pod_JR.astype(float) * nodes.count_J[:, None] > TOTAL_MAX
         parts.append(np.where(is_huge_JR, int(TOTAL_MAX), nodes.smallest_pod_JR * nodes.count_J[:, None]))
     return np.ascontiguousarray(np.hstack(parts))

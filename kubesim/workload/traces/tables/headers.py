@@ -2,6 +2,7 @@
 
 ``to_frame`` turns a ``Grid`` (columns by position) into a ``Frame`` (columns by field). It applies the user's column mapping first, and
 then the headers that the format's ``Layout`` lists. Unknown columns cause a warning, or an error if they look like resource requests.
+Headers are compared by their ``header_key``, which ignores case and punctuation.
 """
 
 import re
@@ -76,7 +77,8 @@ def to_frame(grid: Grid, layout: Layout, warn: Warn, mapping: ColumnMapping = Co
         warn(f"{where}: ignoring columns without a header, at these positions: {', '.join(map(str, unnamed))}")
     cells = {field: grid.columns[index] for field, (index, _) in found.items()}
     headers = {field: (grid.header[index], column.unit) for field, (index, column) in found.items()}
-    frame = Frame(grid.source, grid.lines, cells, headers, _decimal_mark(cells, grid.separator), grid.separator == ";")
+    dot_may_separate_thousands = grid.separator == ";"
+    frame = Frame(grid.source, grid.lines, cells, headers, _decimal_mark(cells, grid.separator), dot_may_separate_thousands)
     modelled = {index for field, (index, _) in found.items() if field in MODELLED_FIELDS}
     others = {title: grid.columns[index] for index, title in enumerate(grid.header) if title and index not in modelled}
     frame.extra_columns = replace(frame, cells=others, headers={title: (title, "") for title in others}, skipped=[])
@@ -88,15 +90,15 @@ def to_frame(grid: Grid, layout: Layout, warn: Warn, mapping: ColumnMapping = Co
 
 def drop_ignored_column_warnings(warnings: Iterable[str], used: Collection[str]) -> list[str]:
     """Return the warnings, with the ``used`` columns removed from each list of ignored columns. A list left empty is dropped."""
-    found = []
+    kept = []
     for warning in warnings:
-        where, mark, column_list = warning.partition(UNKNOWN_COLUMNS)
-        rest = f"{column_list}, "
+        where, marker, column_list = warning.partition(UNKNOWN_COLUMNS)
+        remaining_columns = f"{column_list}, "
         for title in used:
-            rest = rest.replace(f"{title!r}, ", "")
-        if rest or not mark:
-            found.append(where + mark + rest.removesuffix(", "))
-    return found
+            remaining_columns = remaining_columns.replace(f"{title!r}, ", "")
+        if remaining_columns or not marker:
+            kept.append(where + marker + remaining_columns.removesuffix(", "))
+    return kept
 
 
 def _is_unnamed_data(grid: Grid, index: int) -> bool:
