@@ -67,8 +67,8 @@ def _uses_quota(pod: Object, now_ns: int) -> bool:
 
 def counted_until_ns(pod: Object) -> int | None:
     """The time until which a terminating Pod uses quota; None if it is not terminating."""
-    deleted, grace = pod["metadata"].get("deletionTimestamp"), pod["metadata"].get("deletionGracePeriodSeconds")
-    return parse_time(deleted) + grace * SECOND if deleted and grace is not None else None
+    deletion_time, grace_seconds = pod["metadata"].get("deletionTimestamp"), pod["metadata"].get("deletionGracePeriodSeconds")
+    return parse_time(deletion_time) + grace_seconds * SECOND if deletion_time and grace_seconds is not None else None
 
 
 def _pod_usage(pod: Object) -> Usage:
@@ -76,7 +76,7 @@ def _pod_usage(pod: Object) -> Usage:
     usage: Usage = {"pods": "1"}
     for prefix, amounts in (("requests.", resources.pod_requests(spec)), ("limits.", resources.pod_limits(spec))):
         for name, amount in amounts.items():
-            format_ = _format_of(spec, prefix[:-1], name)
+            format_ = _format_of(spec, section=prefix[:-1], name=name)  # the prefix without its dot
             text = quantity.from_milli(amount, format_) if name == "cpu" else quantity.from_value(amount, format_)
             if name in COMPUTE_RESOURCES or name.startswith("hugepages-"):
                 usage[f"{prefix}{name}"] = text
@@ -102,8 +102,8 @@ def _service_usage(service: Object) -> Usage:
     if spec.get("type") == "NodePort":
         return {"services.nodeports": str(len(ports))}
     if spec.get("type") == "LoadBalancer":
-        has_ports = spec.get("allocateLoadBalancerNodePorts") is not False
-        count = len(ports) if has_ports else sum(1 for port in ports if port.get("nodePort"))
+        allocates_node_ports = spec.get("allocateLoadBalancerNodePorts") is not False
+        count = len(ports) if allocates_node_ports else sum(1 for port in ports if port.get("nodePort"))
         return {"services.loadbalancers": "1", "services.nodeports": str(count)}
     return {}
 
@@ -241,10 +241,10 @@ def _check_specified(resource: Resource, pod: Object, name: str, hard: Mapping[s
         return
     missing: dict[str, list[str]] = {}
     for container in (*(pod["spec"].get("containers") or ()), *(pod["spec"].get("initContainers") or ())):
-        requested = container.get("resources") or {}
+        container_resources = container.get("resources") or {}
         for key in MUST_BE_SPECIFIED & hard.keys():
             section, _, resource_name = key.rpartition(".")
-            if resource_name not in (requested.get(section or "requests") or {}):
+            if resource_name not in (container_resources.get(section or "requests") or {}):
                 missing.setdefault(key, []).append(container["name"])
     if missing:
         texts = [f"{key} for: {','.join(sorted(containers))}" for key, containers in sorted(missing.items())]

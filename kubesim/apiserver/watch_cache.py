@@ -159,7 +159,8 @@ class WatchCache:
         self._policy_hooks: dict[Resource, Callable[[Any], object]] = {
             each: partial(_notify_policy_change, on_policy_change, each) for each in policies
         }
-        # ``drain`` passes each change to its resource's hook, if there is one: a policy hook, ``_on_first_change`` or ``_feed_indexed``.
+        # ``drain`` passes each change to its resource's hook, if there is one. That is ``_on_first_change`` for a deferred resource,
+        # ``_feed_indexed`` for one with indexed selections, and otherwise the resource's entry in ``_policy_hooks``.
         self._change_hooks: dict[Resource, Callable[[Any], object]] = dict(self._policy_hooks)
         self._wakeup = Wakeup(kernel, self.drain)
         # The store notifies listeners before the writer has set the object's resourceVersion, so ``drain`` is scheduled, not called.
@@ -359,7 +360,10 @@ def _event_of(change: Any, matches: Matches | None, tombstone: Object | None) ->
 def _event_between(
     obj: Object | None, old: Object | None, revision: int, matches: Matches | None, tombstone: Object | None
 ) -> WatchEvent | None:
-    """Return the event for a change from ``old`` to ``obj``, or None. ``tombstone`` is a ready-made object for a DELETED event."""
+    """Return the event for a change from ``old`` to ``obj``, or None.
+
+    ``tombstone`` is the object for a DELETED event, if the caller has built it already. Otherwise it is built from ``old``.
+    """
     if matches is not None:
         if obj is not None and not matches(obj):
             obj = None

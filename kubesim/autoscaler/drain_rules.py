@@ -91,7 +91,7 @@ def drain_blocker(
     """Return why Cluster Autoscaler cannot evict a Pod. The first rule that applies decides."""
     if not pod.is_movable or (pod.is_freely_evictable and not view.budgets):
         return None
-    kind, owner = pod.owner
+    kind, owner = pod.owner  # the kind and name of its controller; both are empty if it has none
     pod_label = f"Pod {pod.info.key}"
     safe_to_evict = pod.annotations.get(SAFE_TO_EVICT)
     if kind in REPLICATING_KINDS and options.skip_nodes_with_custom_controller_pods and not view.has_controller(pod):
@@ -143,8 +143,8 @@ def _exhausted_budget_blocker(pod_label: str, budgets: dict[str, int]) -> KeepRe
     name = next((name for name, allowed in budgets.items() if allowed < 1), None)
     if not name:
         return None
-    setting = f"PodDisruptionBudget {name}"
-    return KeepReason("NotEnoughPdb", f"{pod_label} is covered by {setting}, which allows no more disruptions", setting=setting)
+    budget_label = f"PodDisruptionBudget {name}"
+    return KeepReason("NotEnoughPdb", f"{pod_label} is covered by {budget_label}, which allows no more disruptions", setting=budget_label)
 
 
 def do_not_disrupt(pod: Pod, now_ns: int) -> KeepReason | None:

@@ -160,13 +160,13 @@ class Fleet:
     # ---- removing ------------------------------------------------------------------------------------------------------------
 
     def mark_for_removal(self, node: Node, taint: Object, cordons: bool | None = None) -> None:
-        """Mark a node for removal by adding ``taint``. Also cordon it if ``cordons`` is true."""
+        """Mark a node for removal by adding ``taint``. ``cordons`` is its new ``spec.unschedulable``; None leaves that unchanged."""
         self.version += 1
         self.view.columns.phase_N[node.row] = DELETING
         self.environment.update_node(node, add=[taint], cordoned=cordons)
 
     def unmark_for_removal(self, node: Node, taint_key: str, cordoned: bool | None = None) -> None:
-        """Undo ``mark_for_removal``."""
+        """Undo ``mark_for_removal``. ``cordoned`` is the node's new ``spec.unschedulable``; None leaves that unchanged."""
         self.version += 1
         self.view.columns.phase_N[node.row] = READY if node.is_ready else UNREADY
         self.environment.update_node(node, remove=[taint_key], cordoned=cordoned)

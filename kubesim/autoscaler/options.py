@@ -190,6 +190,7 @@ READERS_BY_NAME: dict[str, Any] = {
 
 
 def _fields_by_flag(name: str) -> dict[str, Field[Any]]:
+    """Return the option fields of the autoscaler ``name``, by flag."""
     return {each.name.removesuffix("_ns").replace("_", "-"): each for each in fields(OPTION_CLASSES[name])}
 
 
@@ -198,7 +199,7 @@ def _normalize_flag(name: object) -> str:
 
 
 def no_effect_flags(given: Mapping[str, Any]) -> tuple[str, ...]:
-    """Return those of the given flags that upstream accepts but that affect no decision."""
+    """Return the flags in ``given``, the user's values by flag, that upstream accepts but that affect no decision."""
     return tuple(flag for flag in map(_normalize_flag, given) if flag in NO_EFFECT_FLAGS or flag.startswith(NO_EFFECT_PREFIXES))
 
 

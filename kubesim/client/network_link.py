@@ -177,6 +177,7 @@ class NetworkLink:
         If the component has also skipped periodic requests, such as Lease renewals, ``skipped_ns`` is the duration that they cover.
         """
         if skipped_ns is None:
+            # An idle connection repeats a cycle: it pings, checks for the pong after the short interval, and then waits for the long one.
             period_ns = self.settings.idle_ping_ns + self.settings.busy_ping_ns
             skipped_ns = len(self._ping_timer.missed(period_ns)) * period_ns
         self._ping_timer.resume_later(skipped_ns)
@@ -225,7 +226,7 @@ class NetworkLink:
         """Write a Lease once, and have it count as renewed every ``period_ns`` until it is cancelled, without further requests."""
         return LazyLease(self, request, period_ns)
 
-    # -- crashes and pauses
+    # -- crashes and pauses; ``announce_fault`` first lets idle components account for the periodic messages that they have skipped
 
     def close(self) -> None:
         """Stop sending and receiving permanently, as when the component crashes."""
@@ -263,7 +264,7 @@ class NetworkLink:
         self._outgoing_frames.append(frame)
         flush = self._flush
         if not flush.is_set:
-            flush.delay_ns = self._network.linger_ns(self.host, self._resolve())
+            flush.delay_ns = self._network.linger_ns(self.host, self._resolve())  # the longest wait that does not delay the arrival
             flush.set()
 
     def _send_frames(self) -> None:
@@ -352,7 +353,8 @@ class NetworkLink:
         if isinstance(outcome, ApiError) and _is_transient(outcome) and not pending.is_single_attempt:
             self.retried_count += 1
             pending.attempt_count += 1
-            self.kernel.after(self.settings.backoff_ns_max // 4, self._retry_request, number, pending.attempt_count)
+            retry_delay_ns = self.settings.backoff_ns_max // 4  # the same for every attempt
+            self.kernel.after(retry_delay_ns, self._retry_request, number, pending.attempt_count)
             return
         del self._requests[number]
         if pending.done is not None:

@@ -5,7 +5,8 @@ from collections.abc import Callable
 from kubesim.cluster.control_plane import ControlPlane
 from kubesim.kernel.time import DAY, HOUR, MINUTE, SECOND
 
-# Runs the cluster until a time, or until a predicate is true. Returns True if it stopped before that time.
+# ``run_cluster(deadline_ns, should_stop)`` runs the cluster until the deadline, or until ``should_stop()`` is true.
+# It returns True if the run ended before the deadline.
 RunCluster = Callable[[int, Callable[[], bool]], bool]
 # Polling schedules, as (limit, interval) pairs. An interval applies until the time waited reaches its limit; after the last, it is an hour.
 # A condition that reads the clock is polled more often than other conditions.
@@ -47,6 +48,6 @@ def run_until(
         waited_ns = kernel.now_ns - start_ns
         step_ns = next((interval_ns for limit_ns, interval_ns in intervals if waited_ns < limit_ns), HOUR)
         next_poll_ns = until_ns if clock_reads is None else min(kernel.now_ns + step_ns, until_ns)
-        is_stopped = run_cluster(next_poll_ns, check_after_write)
-        if is_met or check() or is_stopped or kernel.now_ns >= until_ns:
+        stopped_early = run_cluster(next_poll_ns, check_after_write)
+        if is_met or check() or stopped_early or kernel.now_ns >= until_ns:
             return is_met

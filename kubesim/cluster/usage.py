@@ -36,9 +36,9 @@ class KubeletUsage(Usage):
 
     def connect(self, manager: ControllerManager) -> None:
         """Make this the source of a controller manager's HPA controller."""
-        for worker in manager.workers:
-            if isinstance(worker.controller, HorizontalController):
-                worker.controller.set_metrics_source(self, worker.enqueue_batched)
+        for controller_worker in manager.workers:
+            if isinstance(controller_worker.controller, HorizontalController):
+                controller_worker.controller.set_metrics_source(self, controller_worker.enqueue_batched)
 
     def _on_reachability(self, node: str) -> None:
         """Report a usage change for every Pod of a node that has become reachable or unreachable."""
@@ -55,7 +55,8 @@ class KubeletUsage(Usage):
             demand = self.demands[group.key, metric] = Demand(self._kubelets.kernel, group, metric)
             if metric == MEMORY:
                 # The Wakeup merges all changes of one instant into one call.
-                redistribute = Wakeup(self._kubelets.kernel, partial(self._distribute_memory, demand, {}))
+                previous_pods: dict[str, Object] = {}  # by uid; each call updates it for the next one
+                redistribute = Wakeup(self._kubelets.kernel, partial(self._distribute_memory, demand, previous_pods))
                 demand.on_change.append(redistribute.set)
         return self.demands[group.key, metric]
 

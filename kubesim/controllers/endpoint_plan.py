@@ -39,9 +39,9 @@ def plan(family: FamilyEndpoints, orphaned_slices: frozenset[str] = frozenset())
     contents = _changed_slice_contents(family, orphaned_slices)
     delete = [key for key, slice_ in family.slices.items() if key in orphaned_slices or _is_obsolete(family, slice_, contents.get(key))]
     added: dict[PortsKey, list[Object]] = {}
-    for key in family.out_of_sync:
-        desired_endpoint = family.desired.get(key)
-        if desired_endpoint is not None and not _can_update_in_place(family, key, orphaned_slices):
+    for pod_key in family.out_of_sync:
+        desired_endpoint = family.desired.get(pod_key)
+        if desired_endpoint is not None and not _can_update_in_place(family, pod_key, orphaned_slices):
             added.setdefault(desired_endpoint.ports, []).append(desired_endpoint.value)
     changed_slices = {key: slice_endpoints for key, slice_endpoints in contents.items() if key not in delete}
     create: list[tuple[PortsKey, list[Object]]] = []
@@ -56,7 +56,7 @@ def plan(family: FamilyEndpoints, orphaned_slices: frozenset[str] = frozenset())
 
 
 def _can_update_in_place(family: FamilyEndpoints, key: str, orphaned_slices: frozenset[str]) -> bool:
-    """Whether the Pod's endpoint is already in a slice with the right ports and can be updated in place."""
+    """Whether the endpoint of the Pod ``key`` is already in a slice with the right ports and can be updated in place."""
     actual, desired = family.actual.get(key), family.desired.get(key)
     if actual is None or desired is None:
         return False
@@ -66,15 +66,15 @@ def _can_update_in_place(family: FamilyEndpoints, key: str, orphaned_slices: fro
 
 def _changed_slice_contents(family: FamilyEndpoints, orphaned_slices: frozenset[str]) -> dict[str, list[Object]]:
     """Return the new endpoints of each slice that contains a changed Pod, before additions."""
-    changed_slices = dict(family.irregular_slices)  # slices with duplicate or non-Pod endpoints are always rewritten
-    for key in family.out_of_sync:
-        actual = family.actual.get(key)
+    keys_to_rewrite = dict(family.irregular_slices)  # slices with duplicate or non-Pod endpoints are always rewritten
+    for pod_key in family.out_of_sync:
+        actual = family.actual.get(pod_key)
         if actual is not None:
             slice_key, _ = actual
-            changed_slices[slice_key] = None
+            keys_to_rewrite[slice_key] = None
     contents: dict[str, list[Object]] = {}
     for slice_key in family.slices:  # in the order of the slices, as upstream fills them
-        if slice_key in changed_slices and slice_key not in orphaned_slices:
+        if slice_key in keys_to_rewrite and slice_key not in orphaned_slices:
             contents[slice_key] = _remaining_endpoints(family, slice_key)
     return contents
 
@@ -83,8 +83,8 @@ def _remaining_endpoints(family: FamilyEndpoints, slice_key: str) -> list[Object
     """Return the desired versions of the endpoints that remain in a slice."""
     kept = []
     for endpoint in family.slices[slice_key].get("endpoints") or ():
-        key = pod_key_of(endpoint)
-        actual, desired = family.actual.get(key), family.desired.get(key)
+        pod_key = pod_key_of(endpoint)
+        actual, desired = family.actual.get(pod_key), family.desired.get(pod_key)
         if actual is None or desired is None:
             continue
         published_in, published = actual
@@ -113,13 +113,13 @@ def _distribute_endpoints(
             position += max(count, 0)
     created: list[tuple[PortsKey, list[Object]]] = []
     while position < len(endpoints):
-        rest = endpoints[position : position + ENDPOINTS_MAX]
-        slice_with_space = _slice_to_fill(family, ports, len(rest), changed_slices, delete) if len(rest) < ENDPOINTS_MAX else None
+        batch = endpoints[position : position + ENDPOINTS_MAX]
+        slice_with_space = _slice_to_fill(family, ports, len(batch), changed_slices, delete) if len(batch) < ENDPOINTS_MAX else None
         if slice_with_space is None:
-            created.append((ports, rest))
+            created.append((ports, batch))
         else:
-            changed_slices[slice_with_space] = [*(family.slices[slice_with_space].get("endpoints") or ()), *rest]
-        position += len(rest)
+            changed_slices[slice_with_space] = [*(family.slices[slice_with_space].get("endpoints") or ()), *batch]
+        position += len(batch)
     return created
 
 

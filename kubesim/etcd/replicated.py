@@ -19,9 +19,9 @@ from kubesim.etcd.wire import records
 from kubesim.etcd.wire.codec import Fields
 
 REFUSED_WHEN_CORRUPT = frozenset(("range", "put", "delete_range", "txn", "compaction", "lease_grant", "lease_revoke"))
-PARSED_REQUEST_KEY = (
-    "_record"  # the key under which a put or txn message caches its parsed form (a named tuple); the wire encoding omits it
-)
+# The module ``records`` parses a message into a named tuple (a "record"), and converts results back into messages.
+# A put or txn message may cache its record under this key, which the wire encoding omits.
+PARSED_REQUEST_KEY = "_record"
 
 Handler = Callable[[State, int, Fields, Caller], Fields]
 
@@ -69,11 +69,11 @@ def _check_alarms(state: State, kind: str, message: Fields) -> None:
 
 
 def _execute_with_quota(state: State, cost_bytes: int, execute: Callable[[], Fields]) -> Fields:
-    fits = state.backend.fits_quota(cost_bytes)
+    is_within_quota = state.backend.fits_quota(cost_bytes)
     revision_before = state.store.revision
     response = execute()
     _grow_backend(state, revision_before)
-    if not fits:
+    if not is_within_quota:
         raise NoSpace
     return response
 
@@ -121,8 +121,8 @@ def _header(state: State) -> Fields:
 def _put(state: State, now_ns: int, message: Fields, caller: Caller) -> Fields:
     if state.auth.enabled:
         rules.check_put(state.auth, state.leases, caller, message)
-    record = message.get(PARSED_REQUEST_KEY) or records.put_record(message)
-    return records.put_message(kv.execute_put(state, record), message)
+    parsed_request = message.get(PARSED_REQUEST_KEY) or records.put_record(message)
+    return records.put_message(kv.execute_put(state, parsed_request), message)
 
 
 def _delete_range(state: State, now_ns: int, message: Fields, caller: Caller) -> Fields:
@@ -132,12 +132,12 @@ def _delete_range(state: State, now_ns: int, message: Fields, caller: Caller) ->
 
 def _txn(state: State, now_ns: int, message: Fields, caller: Caller) -> Fields:
     rules.check_txn(state.auth, state.leases, caller, message)
-    record = message.get(PARSED_REQUEST_KEY) or records.txn_record(message)
-    return records.txn_message(execute_txn(state, record), message)
+    parsed_request = message.get(PARSED_REQUEST_KEY) or records.txn_record(message)
+    return records.txn_message(execute_txn(state, parsed_request), message)
 
 
 def _compact(state: State, now_ns: int, message: Fields, caller: Caller) -> Fields:
-    state.hashes.compact(state.store, message.get("revision", 0))
+    state.hashes.compact(state.store, message.get("revision", 0))  # compacts the store, and caches its hash at that revision
     state.backend.recount(state.store.dump())
     return {"header": _header(state)}
 

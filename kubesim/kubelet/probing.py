@@ -6,6 +6,7 @@ Pod whose probes always succeed costs nothing. Unlike upstream, the first probe 
 
 An action is a tuple. ``(SCHEDULE_PROBE, container index, attempt, kind, time_ns)`` runs a probe at that time, where ``attempt`` identifies
 the container's current run. ``(RECORD, type, reason, message, container index)`` records an Event.
+The attribute ``parsed`` of a Pod's state, a container or a probe is its parsed spec.
 
 Upstream: pkg/kubelet/prober/worker.go.
 """
@@ -44,16 +45,17 @@ def _after_startup(container: Container, now_ns: int, calls: list[Call]) -> None
 
 
 def _start_probe(container: Container, kind: int, now_ns: int, calls: list[Call]) -> None:
-    parsed = container.parsed.probes[kind]
-    assert parsed is not None and container.probes is not None
-    base_ns = max(now_ns, container.started_ns + parsed.initial_delay_ns)
-    container.probes[kind] = Probe(parsed, base_ns)
+    probe_spec = container.parsed.probes[kind]
+    assert probe_spec is not None and container.probes is not None
+    base_ns = max(now_ns, container.started_ns + probe_spec.initial_delay_ns)
+    container.probes[kind] = Probe(probe_spec, base_ns)
     calls.append((SCHEDULE_PROBE, container.parsed.index, container.attempt, kind, base_ns))
 
 
 def handle_result(state: PodState, container: Container, event: Event, now_ns: int, calls: list[Call]) -> None:
     """Count a probe's result, act if it reaches its threshold, and schedule the next probe that could change anything."""
-    _, index, _, kind, success, message, until_ns = event  # the result stays the same until ``until_ns``, or for ever if that is None
+    # ``index`` is the container's. The result stays the same until ``until_ns``, or for ever if that is None.
+    _, index, _, kind, success, message, until_ns = event
     probe = container.probes[kind] if container.probes is not None else None
     if probe is None:
         return
@@ -94,17 +96,17 @@ def _apply_result(state: PodState, container: Container, kind: int, success: boo
             probes[STARTUP] = None
             _after_startup(container, now_ns, calls)
         return kind == STARTUP
-    parsed = container.parsed.probes[kind]
-    assert parsed is not None
+    probe_spec = container.parsed.probes[kind]
+    assert probe_spec is not None
     name = PROBE_NAMES[kind].lower()
-    grace_ns = state.parsed.grace_ns if parsed.grace_ns is None else parsed.grace_ns
+    grace_ns = state.parsed.grace_ns if probe_spec.grace_ns is None else probe_spec.grace_ns
     container.probes = None
     termination.stop_container(container, grace_ns, _killing_message(container.parsed, name), calls)
     return True
 
 
 def _killing_message(parsed: ParsedContainerSpec, probe: str) -> str:
-    """Return the message of the Killing Event. For a sidecar it does not say whether the container will be restarted."""
+    """Return the Killing Event's message for the probe named ``probe``. For a sidecar it does not mention a restart."""
     if parsed.kind == SIDECAR:
         return f"Init container {parsed.name} failed {probe} probe"
     return f"Container {parsed.name} failed {probe} probe{'' if parsed.restart == 'Never' else ', will be restarted'}"

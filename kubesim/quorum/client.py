@@ -84,7 +84,8 @@ def raise_user_error(request: Request, error: Exception) -> None:
     if not isinstance(error, ClusterError) or not _is_transient(error):
         raise copy(error)  # the original stays in the history, without a traceback
     description = describe(request)
-    if error.is_outcome_unknown and not is_read(request) and request[0] != "time_to_live":
+    operation = request[0]  # "time_to_live" only queries a lease, so it has no effect either way
+    if error.is_outcome_unknown and not is_read(request) and operation != "time_to_live":
         raise OutcomeUnknown(f"{description}: the outcome is unknown ({error}). It may have taken effect, or may do so later") from error
     raise Unavailable(f"{description}: the quorum is unavailable ({error}). The request had no effect") from error
 
@@ -150,7 +151,10 @@ class _ClientFeed:
         return environment.to_user_form(events)
 
     def _wait(self, timeout_ns: int | None) -> None:
-        """Wait for events or for the timeout. A TimeoutError before the deadline comes from a spawned function, and is re-raised."""
+        """Wait for events or for the timeout.
+
+        Spawned functions run meanwhile, and may raise a TimeoutError of their own. So one that comes before the deadline is re-raised.
+        """
         kernel = self._environment.kernel
         start_ns = kernel.now_ns
         try:

@@ -29,7 +29,10 @@ STALL_TIMEOUT_NS = 2 * HOUR  # how long to wait without progress in a cluster th
 
 @dataclass(kw_only=True)
 class Drain(Impact, Answer):
-    """The result of a drain. It inherits from ``Impact`` the effects on Pods, workloads and Services, such as ``moved`` and ``pending``.
+    """The result of a drain.
+
+    It inherits its effects from ``Impact``: Pods that were ``moved``, are ``pending``, or are ``lost`` because they have no controller,
+    and workloads that are ``degraded`` (have fewer ready Pods) or whose replacement Pods admission has ``refused``.
 
     Attributes:
         nodes: The nodes to drain.
@@ -37,7 +40,7 @@ class Drain(Impact, Answer):
         blocked: The Pods that could not be evicted, each with its budgets.
         terminating: Pods that stay terminating, so that kubectl would keep waiting.
         slow: The nodes that were emptied, but took longer than the timeout, with their seconds.
-        steps: The batches of a rolling upgrade: ``nodes``, ``replacements``, ``evicted``, ``seconds`` and ``completed``.
+        steps: One entry for each batch of a rolling upgrade: ``nodes``, ``replacements``, ``evicted``, ``seconds`` and ``completed``.
         strict: Whether lost Pods, interruptions and delays also count as ``harmful``.
     """
 
@@ -110,10 +113,11 @@ class Drains(Answer):
         return bool(self.harmful_nodes)
 
     def __str__(self) -> str:
-        harmless = len(self.scenarios) - len(self.harmful_nodes)
-        blocked = sum(bool(each.blocked) for each in self.scenarios)
-        harm_summary = f"; {blocked:,} blocked, and {len(self.harmful_nodes) - blocked:,} harmful in another way" if self.harmful else ""
-        return f"{harmless:,} of {format_count(len(self.scenarios), 'node')} can be drained{harm_summary}."
+        harmless_count = len(self.scenarios) - len(self.harmful_nodes)
+        blocked_count = sum(bool(each.blocked) for each in self.scenarios)
+        other_count = len(self.harmful_nodes) - blocked_count
+        harm_summary = f"; {blocked_count:,} blocked, and {other_count:,} harmful in another way" if self.harmful else ""
+        return f"{harmless_count:,} of {format_count(len(self.scenarios), 'node')} can be drained{harm_summary}."
 
     def sections(self) -> Sequence[Section]:
         """The tables of what makes each node's drain harmful."""
@@ -251,17 +255,17 @@ def _rolling_upgrade(
     cluster: Cluster, templates: dict[str, NodeTemplate], size: int, show_progress: Progress
 ) -> tuple[Drained, list[Object]]:
     """Replace the nodes in batches of ``size``, until one is blocked. Return the last drain with all timings, and a row per batch."""
-    names, steps, total = list(templates), [], Drained()
+    names, steps, last_drain = list(templates), [], Drained()
     for start in range(0, len(names), size):
         show_progress(f"replacing node {start + 1} of {len(names)}")
         batch = names[start : start + size]
         replacements = join(cluster, [(templates[name], "replacement-", 1) for name in batch])  # (template, name prefix, count)
         drained = drain_until_stalled(cluster, batch)
-        total = Drained(drained.evicted, drained.blocked, drained.terminating, total.seconds | drained.seconds)
+        last_drain = Drained(drained.evicted, drained.blocked, drained.terminating, last_drain.seconds | drained.seconds)
         outcome = {"evicted": len(drained.evicted), "seconds": round(sum(drained.seconds.values())), "completed": not drained.blocked}
         steps.append({"nodes": batch, "replacements": replacements, **outcome})
         if drained.blocked:
             break
         for name in batch:
             cluster.remove_node(name)
-    return total, steps
+    return last_drain, steps

@@ -33,7 +33,7 @@ import numpy as np
 from kubesim._core.support.memo import evict_if_full
 
 cdef enum:
-    NOMINAL_COLUMNS = 2    # cpu and memory
+    NOMINAL_COLUMNS = 2    # the table's first resources, cpu and memory, which alone have a ``Resource.nominal``
     FIXED_COLUMNS = 3      # cpu, memory and ephemeral storage, which are scored even if the Pod does not request them
     RECENT_MAX = 128       # the size of the caches ``cached_totals`` and ``bases``
     RECURRING = 2          # requests get their own column of totals once they have recurred this often
@@ -87,11 +87,11 @@ cdef class ResourceScores:
 
     Args:
         rows: the table's amounts.
-        allocated: (column, weight) of each resource that NodeResourcesFit scores.
+        allocated: (index in the table, weight) of each resource that NodeResourcesFit scores.
         allocation_weight: that plugin's weight.
         strategy: LEAST, MOST or RATIO.
         shape: for RATIO, the score of each utilization from 0 to 100.
-        balanced: the columns that NodeResourcesBalancedAllocation scores.
+        balanced: the indexes of the resources that NodeResourcesBalancedAllocation scores.
         balance_weight: that plugin's weight.
         is_portable: use the fallback kernels on any processor.
     """
@@ -169,7 +169,7 @@ cdef class ResourceScores:
 
         For cpu and memory, they hold the used percentage of the node, and the percentage that one unit of the resource amounts to.
         """
-        if not self.search.bounds:
+        if not self.search.bounds:  # NULL until ``can_search`` allocates the arrays
             return
         cdef Py_ssize_t column
         cdef bint accepts_pods = self.slots.values[row] >= 1
@@ -308,7 +308,7 @@ cdef class ResourceScores:
         cdef uint32_t fingerprint = demand.fingerprint()
         # A small hash table of fingerprints detects new requests cheaply, before a dictionary key is built for them.
         cdef bint is_new = self.recent_fingerprints[fingerprint % FINGERPRINTS_MAX] != fingerprint
-        cdef bint repeats = fingerprint == self.last_fingerprint
+        cdef bint equals_previous_pod = fingerprint == self.last_fingerprint
         self.last_fingerprint = self.recent_fingerprints[fingerprint % FINGERPRINTS_MAX] = fingerprint
         if is_new and fallback is not None:
             fallback.position = -1
@@ -326,7 +326,7 @@ cdef class ResourceScores:
         self.cached_totals[key] = cached + 1
         self.scratch_key = key
         self.scratch.position = -1  # -1 makes ``update_column`` compute all rows
-        if fallback is None or repeats:
+        if fallback is None or equals_previous_pod:
             return self.scratch
         fallback.position = -1
         return fallback

@@ -106,7 +106,7 @@ class _Compiler:
         if node.kind == "literal" or not _is_constant(node):
             return run
         try:
-            value = run({"": [0]})
+            value = run({"": [0]})  # fold the constant, in a scope without variables whose cost is discarded
         except CelError:
             return run  # the error is raised at evaluation
         return lambda scope: value
@@ -281,7 +281,8 @@ class _Compiler:
             branches = [self._attribute(branch, names, base_cost=0)[0] for branch in arguments[1:]]  # only the closures
             return _conditional(condition, *branches)
         if function in ("&&", "||"):
-            return _logical_operator(function == "||", [self.compile(argument, names) for argument in arguments])
+            short_circuit_value = function == "||"
+            return _logical_operator(short_circuit_value, [self.compile(argument, names) for argument in arguments])
         function, receiver = resolve_callee(node, names)
         operands = [self.compile(argument, names) for argument in arguments]
         registry = FUNCTIONS if receiver is None else METHODS
@@ -290,9 +291,10 @@ class _Compiler:
         if receiver is not None:
             operands.insert(0, self.compile(receiver, names))
             if function in ("or", "orValue") and len(operands) == 2:
-                return _optional_fallback(function == "or", *operands)
-        is_free = function == "in" and len(arguments) == 2 and _is_constant_set(arguments[1])
-        return _function_call(registry[function], operands, (lambda *_: 0) if is_free else COST_FUNCTIONS.get(function))
+                returns_optional = function == "or"
+                return _optional_fallback(returns_optional, *operands)
+        costs_nothing = function == "in" and len(arguments) == 2 and _is_constant_set(arguments[1])
+        return _function_call(registry[function], operands, (lambda *_: 0) if costs_nothing else COST_FUNCTIONS.get(function))
 
 
 def _optional_contents(value: Any) -> Sequence[Any]:

@@ -109,7 +109,10 @@ def _parse_pointer(text: Any) -> list[str]:
 
 
 def _index(items: list[Any], key: str, size: int) -> int:
-    """Parse a list index and check that it is below ``size``. A negative index counts from the end."""
+    """Parse ``key`` as an index into the list ``items``. A negative index counts from the end.
+
+    The index must be below ``size``, which is the length of the list, or one more for an insertion.
+    """
     try:
         index = int(key)
     except ValueError:
@@ -181,5 +184,5 @@ def _remove(parent: Any, key: str) -> Any:
 def _test(value: Any, wanted: Any) -> None:
     if value is _MISSING:
         value = None
-    if value != wanted or isinstance(value, bool) is not isinstance(wanted, bool):
+    if value != wanted or isinstance(value, bool) is not isinstance(wanted, bool):  # True equals 1 in Python, but not in JSON
         raise _NotApplicable

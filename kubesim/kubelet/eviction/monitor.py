@@ -116,16 +116,16 @@ class NodeMonitor:
         if self._evicted is not None:
             return
         applicable = self._applicable_thresholds()
-        current = thresholds.met(applicable, self.observe(now_ns))
+        met_now = thresholds.met(applicable, self.observe(now_ns))
         # A check is needed when a threshold is crossed, a grace period ends, a condition expires, or a Pod exceeds a storage limit.
-        times = [self._threshold_crossing_ns(each, now_ns) for each in applicable if each not in current]
-        in_grace_period = (each for each in current if each in self._met_since and each not in self._due_thresholds)
+        times = [self._threshold_crossing_ns(each, now_ns) for each in applicable if each not in met_now]
+        in_grace_period = (each for each in met_now if each in self._met_since and each not in self._due_thresholds)
         times += [self._met_since[each] + each.grace_ns for each in in_grace_period]
-        observed = {thresholds.CONDITIONS[each.signal] for each in current}
+        observed = {thresholds.CONDITIONS[each.signal] for each in met_now}
         period_ns = self.config.eviction_transition_ns
         times += [last_ns + period_ns for name, last_ns in self._last_observed_ns.items() if name not in observed]
         times += [self._limit_crossing_ns(uid, now_ns) for uid in self._tracked_pod_uids()]
-        if set(current) != set(self._met_since):
+        if set(met_now) != set(self._met_since):
             times.append(now_ns)
         soonest_ns = min(times, default=NEVER_NS)
         if soonest_ns < NEVER_NS:
@@ -236,17 +236,17 @@ class NodeMonitor:
         return candidates
 
     def _used_bytes(self, worker: Worker, index: int, resource: str, now_ns: int) -> int:
-        running = self.usage.running[worker.uid, index]
-        return running.used(resource, now_ns) + (running.in_volumes(now_ns) if resource == DISK else 0)
+        container = self.usage.running[worker.uid, index]
+        return container.used(resource, now_ns) + (container.in_volumes(now_ns) if resource == DISK else 0)
 
     # Limits of local storage
 
     def _evict_by_limit(self, now_ns: int) -> Worker | None:
         """Evict the first Pod that exceeds a limit on its ephemeral storage, and return it; None if there is none."""
         for uid in self._tracked_pod_uids():
-            running = self.usage.of_pod(uid)
-            worker = running[0].worker
-            text = "" if worker.state.terminating or worker.is_static else exceeded_limit_message(worker, running, now_ns)
+            containers = self.usage.of_pod(uid)
+            worker = containers[0].worker
+            text = "" if worker.state.terminating or worker.is_static else exceeded_limit_message(worker, containers, now_ns)
             if text:
                 worker.evict(text, HARD_GRACE_NS, disruption="")  # without a DisruptionTarget condition
                 return worker
@@ -254,14 +254,14 @@ class NodeMonitor:
 
     def _limit_crossing_ns(self, uid: str, now_ns: int) -> int:
         """When a Pod will first exceed a limit on ephemeral storage; now if it does already."""
-        running = self.usage.of_pod(uid)
-        worker = running[0].worker
+        containers = self.usage.of_pod(uid)
+        worker = containers[0].worker
         if worker.state.terminating or worker.is_static or not has_limits(worker):
             return NEVER_NS
-        slope_change_times = self.usage.breaks(DISK, now_ns)
+        slope_change_times = self.usage.breaks(DISK, from_ns=now_ns)  # the breakpoints of the usage curves
 
         def exceeds_limit(time_ns: int) -> int:
-            return 1 if exceeded_limit_message(worker, running, time_ns) else 0
+            return 1 if exceeded_limit_message(worker, containers, time_ns) else 0
 
         return first_at_least(exceeds_limit, slope_change_times, now_ns, 1)  # the first time at which the function reaches 1
 
@@ -287,13 +287,13 @@ class NodeMonitor:
         now_ns = self.kernel.now_ns
         capacity, config = self.capacity(DISK), self.config
         available = capacity - self.usage.total(DISK, now_ns)
-        wanted = image_gc.bytes_to_free(capacity, available, config.image_gc_high_percent, config.image_gc_low_percent)
-        freed = self._remove_images(wanted, now_ns) if wanted > 0 else 0
-        failed = freed < wanted
+        wanted_bytes = image_gc.bytes_to_free(capacity, available, config.image_gc_high_percent, config.image_gc_low_percent)
+        freed_bytes = self._remove_images(wanted_bytes, now_ns) if wanted_bytes > 0 else 0
+        failed = freed_bytes < wanted_bytes
         if failed:
-            self.agent.event("Warning", "FreeDiskSpaceFailed", IMAGE_GC_FAILED_MESSAGE % (wanted, freed))
+            self.agent.event("Warning", "FreeDiskSpaceFailed", IMAGE_GC_FAILED_MESSAGE % (wanted_bytes, freed_bytes))
             if self._image_gc_failed:
-                self.agent.event("Warning", "ImageGCFailed", IMAGE_GC_FAILED_MESSAGE % (wanted, freed))
+                self.agent.event("Warning", "ImageGCFailed", IMAGE_GC_FAILED_MESSAGE % (wanted_bytes, freed_bytes))
         self._image_gc_failed = failed
         self.reschedule()
 
@@ -303,13 +303,14 @@ class NodeMonitor:
         return [image for image in self.agent.images.gc_candidates(self.kernel.now_ns) if image.name not in used]
 
     def _remove_images(self, wanted: int | None, now_ns: int) -> int:
-        names, freed = image_gc.choose_for_removal(self._unused_images(), wanted, now_ns, self.config.image_gc_age_ns_min)
+        """Remove unused images to free ``wanted`` bytes, or as many as possible if it is None. Return the bytes freed."""
+        names, freed_bytes = image_gc.choose_for_removal(self._unused_images(), wanted, now_ns, self.config.image_gc_age_ns_min)
         for name in names:
             self.agent.images.remove_image(name)
         if names:
             self.agent.images_changed(now_ns)
         self.usage.images_bytes = self.agent.images.total_bytes
-        return freed
+        return freed_bytes
 
     # Out of memory
 

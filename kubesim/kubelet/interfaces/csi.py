@@ -48,7 +48,8 @@ class CsiPlugin:
     def set_up(self, pod: Object, volume: Object, node_name: str, done: Callable[[], None]) -> str:
         """Try to mount a volume, and return "" if it is mounted.
 
-        Otherwise return an error, or a phrase that completes "The Pod waits for ...". Call ``done()`` once when it is worth trying again.
+        Otherwise return the driver's error message, or a phrase that completes "The Pod waits for ...". In both cases, ``done()`` is
+        called once when it is worth trying again.
         """
         self._start_informers()
         resolved = self._resolve_attached(pod, volume, node_name, done)
@@ -59,7 +60,7 @@ class CsiPlugin:
     def adopt(self, pod: Object, volume: Object, node_name: str) -> None:
         """Record a volume that a running Pod has mounted already, so that it is released when the Pod ends."""
         self._start_informers()
-        resolved = self._resolve_volume(pod, volume, lambda: None)
+        resolved = self._resolve_volume(pod, volume, done=lambda: None)  # there is no mount to retry
         uid = pod["metadata"]["uid"]
         if isinstance(resolved, CsiVolume):
             self._in_use.add_user(node_name, unique_name(resolved), uid, is_reported=True)  # the Node's status lists the volume already
@@ -77,10 +78,10 @@ class CsiPlugin:
             if claim is None or (claim.get("status") or {}).get("phase") != "Bound":
                 return self._retry_on_change(CLAIMS, key, done, f'its volume "{name}": the claim "{claim_name}" is not bound')
             volume_name = claim["spec"]["volumeName"]
-            persistent = self._factory.informer(VOLUMES).objects.get(volume_name)
-            if persistent is None:
+            persistent_volume = self._factory.informer(VOLUMES).objects.get(volume_name)
+            if persistent_volume is None:
                 return self._retry_on_change(VOLUMES, volume_name, done, f'its volume "{name}": the volume {volume_name} does not exist')
-            spec = persistent["spec"]
+            spec = persistent_volume["spec"]
         return csi_volume(spec)
 
     def _resolve_attached(self, pod: Object, volume: Object, node_name: str, done: Callable[[], None]) -> CsiVolume | str | None:

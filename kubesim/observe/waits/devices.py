@@ -62,17 +62,17 @@ class DeviceCauses:
 
     def _explain_request(self, body: Object) -> str:
         """Return the first reason why too few devices suit ``body``, an exact request or a subrequest, or ""."""
-        name, count = body.get("deviceClassName"), body.get("count") or 1
-        of_class = _matching(self._devices, self._classes.get(name, {}).get("spec", {}))
+        class_name, needed_count = body.get("deviceClassName"), body.get("count") or 1
+        of_class = _matching(self._devices, self._classes.get(class_name, {}).get("spec", {}))
         if not of_class:
-            return f'no device is of the class "{name}"'
+            return f'no device is of the class "{class_name}"'
         remaining = matching = _matching(of_class, body)
-        if len(matching) < count:
-            return f'{len(matching):,} of the {len(of_class):,} devices of the class "{name}" match, and it needs {count}'
+        if len(matching) < needed_count:
+            return f'{len(matching):,} of the {len(of_class):,} devices of the class "{class_name}" match, and it needs {needed_count}'
         for device_filter in self._filters(body):
             reasons = [device_filter(device) for device in remaining]
             remaining = [device for device, reason in zip(remaining, reasons) if not reason]
-            if len(remaining) < count:
+            if len(remaining) < needed_count:
                 return f"{len(remaining):,} of {len(matching):,} matching devices can be had, because {next(filter(None, reasons))}"
         return ""
 
@@ -140,6 +140,7 @@ def _matching(devices: list[Device], body: Object) -> list[Device]:
     """Return the devices that satisfy the CEL selectors of ``body``, which may also be the spec of a DeviceClass."""
     def matches(device: Device) -> bool:
         try:
+            # Without a ``cel_value``, one is built from the device. ``owner`` appears only in the error message, which is dropped.
             return matches_selectors(device, cel_value=None, selectors=body.get("selectors") or (), owner="")
         except DeviceError:  # a selector may fail on a device that the scheduler never evaluated
             return False

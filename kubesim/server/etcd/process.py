@@ -49,6 +49,7 @@ VERSION_MONITOR_NS = 5_000_000_000  # as in etcd, a member that has just joined 
 # Thresholds of the garbage collector. They are high because requests leave no cycles, and each collection pauses for milliseconds.
 GC_GENERATION_0_THRESHOLD = 20_000
 GC_GENERATION_1_THRESHOLD = 250
+GC_GENERATION_2_THRESHOLD = 100
 
 
 class CannotStart(Exception):
@@ -150,11 +151,12 @@ class Process:
             self.context.old_storage_version_until_ns = self.clock.now_ns() + VERSION_MONITOR_NS
         compaction = flags.compaction()
         if compaction is not None:
-            Compactor(self.context, *compaction)
+            mode, retention = compaction
+            Compactor(self.context, mode, retention)  # runs on its own timers from now on
         self.front = ClientListener(self.loop, self.context, self.clock)
         await self._listen_clients()
         gc.freeze()
-        gc.set_threshold(GC_GENERATION_0_THRESHOLD, GC_GENERATION_1_THRESHOLD, 100)
+        gc.set_threshold(GC_GENERATION_0_THRESHOLD, GC_GENERATION_1_THRESHOLD, GC_GENERATION_2_THRESHOLD)
 
     async def _publish(self, service: Service) -> None:
         """Publish this member's name and client URLs, and wait until that is applied.
@@ -193,7 +195,7 @@ class Process:
         self.member.report_member_down(host)
 
     def _sync_peer_connections(self) -> None:
-        """Connect to the current members and disconnect from former ones. This repeats every five heartbeats."""
+        """Connect to the current members and disconnect from former ones. A timer repeats this every five heartbeats."""
         self.peers.keep({info.host for info in self.member.members.by_id.values()})
         self.member.after_background(self.member.settings.heartbeat_ns * 5, self._sync_peer_connections)
 
@@ -249,7 +251,7 @@ class Process:
             self.loop.add_signal_handler(number, self.stopped.set)
         await self.stopped.wait()
         self.stop()
-        await asyncio.sleep(0)
+        await asyncio.sleep(0)  # let the loop run the callbacks that closing the connections has scheduled
 
     def stop(self) -> None:
         """Close all connections and files. The leadership is not transferred."""

@@ -30,6 +30,7 @@ COMPRESSION_ERROR, ENHANCE_YOUR_CALM = 9, 11
 INITIAL_WINDOW_SIZE, MAX_CONCURRENT_STREAMS, MAX_FRAME_SIZE, MAX_HEADER_LIST_SIZE = 4, 3, 5, 6  # the ids of settings
 WINDOW_DEFAULT = 65535
 WINDOW_MAX = (1 << 31) - 1
+WITHOUT_RESERVED_BIT = (1 << 31) - 1  # masks a stream id or a window increment
 STREAM_WINDOW = 4 << 20  # receive window per stream
 CONNECTION_WINDOW = 64 << 20
 FRAME_BYTES_MAX = 16384
@@ -181,15 +182,16 @@ class Stream:
             return
         connection.window -= size
         # Three frames: HEADERS, DATA and the trailers. The last two frame headers are built inline, as a 3-byte length, type and flags.
-        stream = _U32.pack(number)
+        # The high bytes of the lengths are written as 0, so ``headers`` and ``trailers`` must each be shorter than 256 bytes.
+        stream_id_bytes = _U32.pack(number)
         connection.write(
             _FRAME_HEADER.pack(0, len(headers), HEADERS, END_HEADERS, number)
             + headers
             + bytes((0, size >> 8, size & 0xFF, DATA, NO_FLAGS))
-            + stream
+            + stream_id_bytes
             + data
             + bytes((0, 0, len(trailers), HEADERS, END_HEADERS | END_STREAM))
-            + stream
+            + stream_id_bytes
             + trailers
         )
         self.close()
@@ -234,7 +236,7 @@ class Stream:
             if size == len(data):
                 queue.popleft()
             else:
-                queue[0] = (data[size:], False)
+                queue[0] = (data[size:], is_trailers)
         connection.waiting.pop(self, None)
         self.notify_writable()
 
@@ -297,7 +299,7 @@ class Connection:
                 if size - offset - _FRAME_HEADER_BYTES < length:
                     break
                 offset += _FRAME_HEADER_BYTES
-                self._on_frame(kind, flags, number & WINDOW_MAX, buffer[offset : offset + length])  # the mask clears the id's reserved bit
+                self._on_frame(kind, flags, number & WITHOUT_RESERVED_BIT, buffer[offset : offset + length])
                 offset += length
         except ConnectionError_ as error:
             self.go_away(error.code, str(error))
@@ -449,7 +451,7 @@ class Connection:
     def _on_window_update(self, number: int, payload: bytes) -> None:
         if len(payload) != 4:
             raise ConnectionError_(FRAME_SIZE_ERROR, "a window update of a bad size")
-        increment = _U32.unpack(payload)[0] & WINDOW_MAX
+        increment = _U32.unpack(payload)[0] & WITHOUT_RESERVED_BIT
         if number == CONNECTION_STREAM:
             self.window += increment
             if self.window > WINDOW_MAX or not increment:
@@ -457,13 +459,13 @@ class Connection:
             for stream in list(self.waiting):
                 stream.flush()
             return
-        found = self.streams.get(number)
-        if found is not None:
-            found.window += increment
-            if found.window > WINDOW_MAX:
-                found.reset(FLOW_CONTROL_ERROR)
-            elif found in self.waiting:
-                found.flush()
+        target_stream = self.streams.get(number)
+        if target_stream is not None:
+            target_stream.window += increment
+            if target_stream.window > WINDOW_MAX:
+                target_stream.reset(FLOW_CONTROL_ERROR)
+            elif target_stream in self.waiting:
+                target_stream.flush()
 
 
 def _without_padding(payload: bytes) -> bytes:

@@ -116,7 +116,7 @@ class KopfOperator(Operator):
         gateway.release()  # serve the collected requests
         if gateway.is_open and not self.run_round(runtime):
             raise self.timeout_failure(" of real time")  # the text follows the timeout in the error message
-        if not gateway.is_open:
+        if not gateway.is_open:  # the operator has been killed
             return
         if runtime.exit is not None:
             self._on_output("".join(traceback.format_exception(runtime.exit, limit=-3)), logging.ERROR)
@@ -124,7 +124,7 @@ class KopfOperator(Operator):
         elif not runtime.ready.is_set() and self.kernel.now_ns >= self._start_ns + AWAITED_TIMER_NS_MAX:
             raise self.failure("did not start: its startup handlers have not succeeded in 10 minutes of the cluster's time")
         elif gateway.waiting or gateway.is_awaiting_webhook:  # requests are still unserved, or wait for a webhook
-            gateway.loop.run_until_idle(0 if gateway.waiting else WEBHOOK_POLL_SECONDS)
+            gateway.loop.run_until_idle(wait_seconds=0 if gateway.waiting else WEBHOOK_POLL_SECONDS)
             self.wakeup.set()
         else:
             self._schedule_next_timer(runtime)
@@ -152,6 +152,7 @@ class KopfOperator(Operator):
             operator_timers.append(self._start_ns + AWAITED_TIMER_NS_MAX)
         self.set_timer(min((*operator_timers, *server_timers), default=None), self.wakeup.set)
         changes = self.supervisor.progress  # the number of changes in the cluster, and the time of the last one
+        # After a change, and in every further round at the same instant, record the last timer for which convergence must wait.
         if self._seen_change_count != changes.count or changes.time_ns == self.kernel.now_ns:
             self._seen_change_count = changes.count
             self._last_awaited_timer_ns = max(

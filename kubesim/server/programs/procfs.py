@@ -15,11 +15,13 @@ IS_AVAILABLE = os.path.exists(f"/proc/{os.getpid()}/task")
 TCP_LISTEN_STATE = "0A"
 PROCESS_CPU_CLOCK = 2  # CPUCLOCK_SCHED
 WAKING_DESCRIPTORS = {"anon_inode:[timerfd]", "anon_inode:inotify", "anon_inode:[signalfd]"}
+SIGALRM_BIT = 1 << (signal.SIGALRM - 1)  # in a signal mask
+NO_TIMEOUT_ARGUMENT = 0
 NULL_POINTER = (0,)
 MINUS_ONE = (2**32 - 1, 2**64 - 1)  # as an unsigned 32-bit or 64-bit value
-# System call number on x86-64 -> the position of its timeout argument (0 if it has none), and the values that mean "no timeout".
+# System call number on x86-64 -> the position of its timeout argument (counted from 1), and the values that mean "no timeout".
 BLOCKING_CALLS: dict[int, tuple[int, tuple[int, ...]]] = {
-    **dict.fromkeys((0, 43, 45, 61, 288), (0, ())),  # read, accept, recvfrom, wait4, accept4
+    **dict.fromkeys((0, 43, 45, 61, 288), (NO_TIMEOUT_ARGUMENT, ())),  # read, accept, recvfrom, wait4, accept4
     7: (3, MINUS_ONE),  # poll
     202: (4, NULL_POINTER),  # futex
     232: (4, MINUS_ONE),  # epoll_wait
@@ -47,7 +49,8 @@ class ProcessTree:
         The threads' states alone are not enough: one may wake another and go to sleep while they are read.
         """
         tasks = (task for pid in self.pids for task in _list_paths(f"/proc/{pid}/task"))
-        if any(_read(f"{task}/stat").rpartition(b") ")[2][:1] in (b"R", b"D") for task in tasks):
+        states = (_read(f"{task}/stat").rpartition(b") ")[2][:1] for task in tasks)  # the letter after "pid (name) "
+        if any(state in (b"R", b"D") for state in states):  # runnable, or waiting for the disk
             return False
         self.find_pids()
         return self.cpu_times() == cpu_times
@@ -58,8 +61,8 @@ class ProcessTree:
             descriptors = {_link_target(path) for path in _list_paths(f"/proc/{pid}/fd")}
             # SigCgt is the bit mask of the signals that have a handler. A SIGALRM handler or a POSIX timer could wake the process.
             caught = re.search(rb"SigCgt:\s*(\w+)", _read(f"/proc/{pid}/status"))
-            has_alarm = caught is None or int(caught[1], 16) >> signal.SIGALRM - 1 & 1 or _read(f"/proc/{pid}/timers")
-            if has_alarm or descriptors & WAKING_DESCRIPTORS:
+            may_catch_alarm = caught is None or int(caught[1], 16) & SIGALRM_BIT
+            if may_catch_alarm or _read(f"/proc/{pid}/timers") or descriptors & WAKING_DESCRIPTORS:
                 return False
             if not all(_has_no_timeout(_read(f"{task}/syscall").split()) for task in _list_paths(f"/proc/{pid}/task")):
                 return False
@@ -90,7 +93,7 @@ def _has_no_timeout(call: list[bytes]) -> bool:
     if not call or not call[0].isdigit() or int(call[0]) not in BLOCKING_CALLS:
         return False
     position, no_timeout_values = BLOCKING_CALLS[int(call[0])]
-    return not position or int(call[position], 16) in no_timeout_values
+    return position == NO_TIMEOUT_ARGUMENT or int(call[position], 16) in no_timeout_values
 
 
 def _tcp_rows() -> Iterator[list[str]]:

@@ -119,14 +119,15 @@ class ClusterPlayer(Player):
         """Retry the rejected Pods in order. Skip a Pod that requests at least as much as a just-rejected Pod of the same template."""
         trace = self.trace
         waiting, self._quota_rejected = self._quota_rejected, []
-        refused_requests: dict[int, list[list[int]]] = {}  # by template
-        for pod, template, requests in zip(waiting, trace.template_P[waiting].tolist(), trace.requests_PR[waiting].tolist()):
-            if any(all(map(int.__ge__, requests, other)) for other in refused_requests.get(template, ())):
+        rejected_amounts: dict[int, list[list[int]]] = {}  # template -> the resource requests of each Pod that was rejected again
+        for pod, template, amounts in zip(waiting, trace.template_P[waiting].tolist(), trace.requests_PR[waiting].tolist()):
+            # ``int.__ge__`` compares the two Pods' requests resource by resource.
+            if any(all(map(int.__ge__, amounts, rejected)) for rejected in rejected_amounts.get(template, ())):
                 self._quota_rejected.append(pod)
                 continue
             self._create(pod)
             if self._quota_rejected[-1:] == [pod]:  # it was rejected again
-                refused_requests.setdefault(template, []).append(requests)
+                rejected_amounts.setdefault(template, []).append(amounts)
 
     def _interrupt(self, pod: int, state: int) -> None:
         """End a Pod now, if it exists. ``state`` is the ``State`` that is recorded as the reason."""

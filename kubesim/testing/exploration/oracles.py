@@ -38,7 +38,9 @@ def find_leaked(state: State) -> Finding | None:
     scenario_objects = {write.uid: write.obj for write in trace.scenario_writes}
     remaining_names = [meta.name_of(obj) for uid, obj in scenario_objects.items() if uid in state.objects_by_uid]
     deletions = [write for write in trace.scenario_writes if write.verb == "delete" and write.uid not in state.objects_by_uid]
-    for uid, last_write in {write.uid: write for write in trace.controller_writes}.items():
+    last_write_by_uid = {write.uid: write for write in trace.controller_writes}
+    # Consider only the existing objects whose last writer among the controllers is also their creator.
+    for uid, last_write in last_write_by_uid.items():
         obj, creation = state.objects_by_uid.get(uid), trace.creations.get(uid)
         if (
             obj is None

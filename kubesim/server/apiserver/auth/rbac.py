@@ -17,6 +17,7 @@ GROUP = "rbac.authorization.k8s.io"
 ROLES, CLUSTER_ROLES = f"roles.{GROUP}", f"clusterroles.{GROUP}"
 BINDINGS, CLUSTER_BINDINGS = f"rolebindings.{GROUP}", f"clusterrolebindings.{GROUP}"
 RESOURCES = frozenset((ROLES, CLUSTER_ROLES, BINDINGS, CLUSTER_BINDINGS))
+CACHED_USERS_MAX = 10_000
 
 
 class Attributes(NamedTuple):
@@ -75,7 +76,7 @@ class Rbac:
     def watch_other_servers(self) -> None:
         """Also invalidate the cache when another API server on the same etcd changes a role or binding."""
         for resource in sorted(RESOURCES):
-            Reflector(self._server, resource, lambda obj: self._grants.clear(), lambda obj: self._grants.clear()).start()
+            Reflector(self._server, resource, on_update=lambda _: self._grants.clear(), on_delete=lambda _: self._grants.clear()).start()
 
     def _on_write(self, time_ns: int, request: Any, obj: Object, revision: int) -> None:
         if request.resource in RESOURCES:
@@ -111,7 +112,7 @@ class Rbac:
         key = (user.name, user.groups)
         found = self._grants.get(key)
         if found is None:
-            if len(self._grants) > 10_000:
+            if len(self._grants) > CACHED_USERS_MAX:
                 self._grants.clear()
             found = self._grants[key] = list(self._find_grants(user))
         return found

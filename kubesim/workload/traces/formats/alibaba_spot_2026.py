@@ -18,15 +18,16 @@ from kubesim.workload.traces.tables.content import Content
 from kubesim.workload.traces.tables.headers import Layout, headers_for, to_frame
 
 FILES, NODE_FILES = ("job_info_df",), ("node_info_df",)  # the usual file names, without suffixes
-# ``headers_for(field, header)`` maps a header of the file to a standard field. A ``Layout`` is such a mapping with the required fields.
+# ``headers_for(field, header)`` maps a header of the file to a standard field. The header defaults to the field's name.
 COLUMNS = {
     **headers_for("name", "job_name"),
     **headers_for("owner", "organization"),
     **headers_for("instances", "worker_num"),
     **headers_for("job_type"),
 }
-# The layouts of the jobs and of the nodes extend the generic ones, PODS and NODES. A fallback is a header that is used only if no other
-# supplies its field. ``required`` has groups of fields, of which one each must be present. The user's mapping does not apply to nodes.
+# A ``Layout`` describes a table's columns. LAYOUT (the jobs) and MACHINES (the nodes) extend the generic layouts PODS and NODES.
+# A table must have at least one field from each tuple in ``required``. ``fallbacks`` are headers that are used only if no other header
+# supplies their field. ``can_map=False`` means that the user's ``mapping`` does not apply.
 LAYOUT = Layout({**PODS.columns, **COLUMNS}, PODS.required, PODS.fallbacks)
 MACHINES = Layout(
     {**NODES.columns, **headers_for("gpu", "gpu_capacity_num")}, required=(("cpu",),), fallbacks=NODES.fallbacks, can_map=False
