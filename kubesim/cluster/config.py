@@ -182,37 +182,33 @@ def configure(
 
 
 def _nodes_and_autoscaler(
-    nodes: Nodes | None,
-    snapshot: Snapshot | None,
-    autoscaler: str | None,
-    pool_source: PoolSource | None,
-    options: Any,
-    warnings: list[Problem],
+    nodes: Nodes | None, dump: Snapshot | None, name: str | None, source: PoolSource | None, options: Any, warnings: list[Problem]
 ) -> tuple[list[Object], AutoscalerSettings | None]:
-    """Return the initial Node objects, and the settings of the named autoscaler with its ``options``.
+    """Return the initial Node objects and the settings of the autoscaler called ``name``, configured with ``options``.
 
-    Each node pool of ``pool_source`` adds its ``count`` of nodes, unless a node in ``nodes`` or ``snapshot`` belongs to it.
+    ``source`` describes the node pools, and ``dump`` is the snapshot that the cluster starts from. Each pool adds its ``count`` of nodes,
+    unless a node in ``nodes`` or ``dump`` belongs to it.
     """
 
     def warn(text: str) -> None:
         warnings.append(Problem("nodes", text.removeprefix("nodes: ")))
 
-    if autoscaler is not None and pool_source is None and describes_pools(nodes):
-        nodes, pool_source = None, cast("PoolSource", nodes)  # the user has passed the pools as ``nodes``
-    pools = [] if pool_source is None else read_pools(pool_source)
+    if name is not None and source is None and describes_pools(nodes):
+        nodes, source = None, cast("PoolSource", nodes)  # the user has passed the pools as ``nodes``
+    pools = [] if source is None else read_pools(source)
     if nodes is None:
         nodes = 0 if pools else DEFAULT_NODES
     if type(nodes) is int and nodes <= SHARED_NODES_MAX:
         node_objects = list(_default_nodes(nodes))
     else:
         node_objects = make_nodes(nodes, warn)
-    snapshot_nodes = snapshot.all("nodes") if snapshot else ()
-    groups = pool_groups(pools_without_nodes(pools, [*node_objects, *snapshot_nodes])) if pools else []
+    dump_nodes = dump.all("nodes") if dump else ()
+    groups = pool_groups(pools_without_nodes(pools, [*node_objects, *dump_nodes])) if pools else []
     node_objects += make_nodes(groups, warn) if groups else []
-    if autoscaler is not None:
-        settings = configure_autoscaler(autoscaler, options, pools)
+    if name is not None:
+        settings = configure_autoscaler(name, options, pools)
         # Build the cloud provider once now, so that a pool without a node size is rejected early.
-        settings.cloud(lambda resource: [*node_objects, *snapshot_nodes] if resource == "nodes" else (), warnings=[])
+        settings.cloud(lambda resource: [*node_objects, *dump_nodes] if resource == "nodes" else (), warnings=[])
         return node_objects, settings
     unused = {"pools": pools and not groups, "autoscaler_options": options}
     warnings += (Problem(option, "has no effect without an autoscaler") for option, is_unused in unused.items() if is_unused)
