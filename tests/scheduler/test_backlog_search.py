@@ -59,9 +59,9 @@ def test_the_room_follows_pods_and_nominations():
     for step in range(200):
         disturb(engine, rng, f"p{step}")
         row = rng.randrange(NODES)
-        assert np.delete(engine.rooms.of(5, [row])[0], GPU_COLUMN, axis=1).tolist() == plain_room(engine, row, 5).tolist()
+        assert np.delete(engine.availability.of(5, [row])[0], GPU_COLUMN, axis=1).tolist() == plain_room(engine, row, 5).tolist()
     with pytest.raises(IndexError, match="row 99"):
-        engine.rooms.of(5, [99])
+        engine.availability.of(5, [99])
 
 
 def test_changed_rows_are_listed_once_and_the_latest_first():
@@ -88,7 +88,7 @@ def plain_passes(backlog, rooms, since, record):
 @pytest.mark.parametrize("seed", range(3))
 def test_a_sequence_is_cut_where_a_plain_search_stops(seed):
     rng, engine = Random(seed), new_engine()
-    backlog = Backlog(engine.rooms, FixedClasses(), "GpuDevices")
+    backlog = Backlog(engine.availability, FixedClasses(), "GpuDevices")
     for plane in (FREE, FREE, AFTER_PREEMPTION):
         backlog.masks_C.append(bytes(rng.random() < 0.7 for _ in range(NODES)))
         backlog.counts_C.append(0)
