@@ -46,7 +46,7 @@ class ScheduleResult:
         self.diagnosis: Diagnosis | None = None  # when it was unschedulable
         self.post_filter: PostFilterResult | None = None
         self.unschedulable_plugins: tuple[str, ...] = ()
-        self.awaited_plugins: tuple[str, ...] = ()  # after an error, a retry is futile until an event that these plugins watch
+        self.awaited_plugins: tuple[str, ...] = ()  # after an error, the Pod is retried only when one of these plugins' events occurs
 
     def of(self, pod: PodInfo) -> "ScheduleResult":
         """Return a copy of this result for another Pod."""

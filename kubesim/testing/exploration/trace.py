@@ -90,7 +90,7 @@ class Trace:
         self.split_patches = frameworks.SplitPatches()  # finds the intervals in which kopf has patched an object but not yet its status
         self.log_lengths: dict[str, int] = {}
         self.known_kopf_failure = ""
-        self._kopf_patch_faults: dict[str, str] = {}  # user -> the fault of its last write request, if kopf itself sent that
+        self._kopf_patch_faults: dict[str, str] = {}  # user -> the fault of its last write request, if kopf itself sent the request
         self._latest_objects: dict[str, Object] = {}  # by uid
         self.first_request_fault: tuple[int, int] | None = None
         self.fault_count = 0  # how many faults have been injected
@@ -184,7 +184,7 @@ class Trace:
         is_by_controller = request.user in self._cluster.supervisor.controllers
         self.burst_count += is_by_controller
         if (repeat := self._omitted_writes.pop((request.user, request.resource), None)) and is_change:
-            self.points.append(repeat)  # it only looked like a repeat: a create has no name in its path
+            self.points.append(repeat)  # a create's path has no name, so two different creates compare equal
         if verb == "create" or (request.options.get("patchType") == "apply" and write.uid not in self.creations):
             self.creations[write.uid] = write
         elif verb.startswith("delete"):

@@ -87,7 +87,7 @@ class Trace:
     left_out: Sequence[WorkTotals]  # the work in the file that is not in the trace, by reason
     name_J: Any  # strings, ASCII bytes, or the numbers N of the default names "pod-N"
     objects: list[Object] | None  # the Pods as they were given to the constructor; None if the trace was read from a table
-    is_pod_per_core: bool  # each Pod takes one core, so a node must allow as many Pods as it has cores
+    is_pod_per_core: bool  # whether a job has one Pod per core; nodes then need a Pod limit of at least their core count
     deletion_ns_P: Any  # when each Pod is deleted, or None if all are left to finish
 
     def __init__(self, nodes: list[Object], stays: list[TracePod]) -> None:
