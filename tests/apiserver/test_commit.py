@@ -16,12 +16,12 @@ class Reference:
     def __init__(self, server):
         self.server = server
 
-    def committed(self, request, resource, key, obj, revision, is_gone):
+    def committed(self, request, resource, key, obj, revision, is_deleted):
         server, kernel = self.server, self.server.kernel
-        if not is_gone:
+        if not is_deleted:
             dict.__setitem__(obj["metadata"], "resourceVersion", str(revision))
         kernel.trace.record(kernel.now_ns, request.user, request.verb, resource.name, key.decode(), revision)
-        if resource.name == "events" and not is_gone:
+        if resource.name == "events" and not is_deleted:
             kernel.trace.add(obj)
         if resource.affects_admission:
             server.pipeline.policy_changed(resource, revision)
