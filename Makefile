@@ -17,7 +17,7 @@ LINK := KUBESIM_BUILT=1 $(BIN)/$(PIP) --no-build-isolation -e
 export CGO_ENABLED := 0
 export GOFLAGS := $(shell go env GOFLAGS 2>/dev/null) '-gcflags=all=-l -dwarf=false'
 
-.PHONY: docs diagrams package lower-bounds run test soak check bench debug clean data help
+.PHONY: docs diagrams package lower-bounds run test soak check check-python check-go bench debug clean data help
 
 help:                   ## this list
 	@grep -E '^[a-z-]+:.*##' Makefile | sed 's/:.*## /\t/'
@@ -70,11 +70,16 @@ soak: $(STAMPS)/dev   ## the long tests, SOAK seconds each: fault schedules, pro
 	@$(BIN)/python -m tests.server.etcd.crashes --kills 1000
 	@$(BIN)/python -m tests.scheduler.twins --pairs 20000 --recordings
 
-check: $(STAMPS)/dev docs  ## ruff, mypy, import layers, compiler warnings, go vet and the manual
+check: check-python check-go  ## ruff, mypy, import layers, compiler warnings, go vet and the manual
+
+check-python: $(STAMPS)/dev docs
 	@$(BIN)/ruff check kubesim tests bench examples tools setup.py
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports --no-logo 2>/dev/null || $(BIN)/lint-imports
 	@$(BIN)/python tools/check_build_log.py $(STAMPS)/build.log
+
+# It waits for the build, which uses all cores. With -j2 it then runs beside pip, mkdocs and mypy, which use one.
+check-go: $(STAMPS)/build
 	@tools/check_go.sh
 
 bench: $(STAMPS)/dev  ## print the table of docs/performance.md; BENCH="NAME... OPTIONS" selects (bench/README.md)
