@@ -13,7 +13,7 @@ import sys
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from kubesim._moved import MovedModules, MovedNames
+from kubesim._moved import MovedModules
 from kubesim.version import VERSION as __version__
 
 if TYPE_CHECKING:
@@ -52,8 +52,8 @@ if TYPE_CHECKING:
     from kubesim.workload.manifests import ManifestError as ManifestError
     from kubesim.workload.traces.reading import read_trace as read_trace
 
-# These import hooks keep the module paths and names of earlier releases working.
-sys.meta_path[:0] = [MovedModules(), MovedNames()]
+# This import hook keeps the module paths of earlier releases working.
+sys.meta_path.insert(0, MovedModules())
 
 # The module that defines each public name, for ``__getattr__``.
 _MODULE_BY_NAME = {

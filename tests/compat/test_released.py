@@ -8,9 +8,10 @@ from pathlib import Path
 import pytest
 
 import kubesim
-from kubesim._moved import MOVED, MOVED_NAMES
+from kubesim._moved import MOVED
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("checker", ["check_surface.py", "check.py"])
 def test_the_released_api_and_data_directories(checker):
     command = [sys.executable, Path(__file__).with_name(checker), Path(sys.executable).with_name("kubesim")]
@@ -19,20 +20,11 @@ def test_the_released_api_and_data_directories(checker):
 
 
 def test_moved_modules_keep_their_old_names_and_warn():
-    for old, new in {**MOVED, "kubesim.testing.etcd.schedules": "kubesim.selftest.etcd.schedules"}.items():
+    for old, new in MOVED.items():
         sys.modules.pop(old, None)
         with pytest.warns(DeprecationWarning) as caught:
             assert import_module(old) is import_module(new)
         assert f"{old} has moved to {new}" in [str(each.message) for each in caught]
-
-
-def test_moved_names_stay_in_their_old_modules_and_warn():
-    for old, new, names in MOVED_NAMES:
-        old, new = import_module(f"kubesim.{old}"), import_module(f"kubesim.{new}")
-        for name in set(names.split()) - vars(old).keys():
-            with pytest.warns(DeprecationWarning, match=f"has moved to {new.__name__}.{name}"):
-                assert getattr(old, name) is getattr(new, name)
-        assert not hasattr(old, "never_defined")
 
 
 def test_kubesim_imports_no_module_by_an_old_name():

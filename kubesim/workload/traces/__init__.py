@@ -1,8 +1,11 @@
 """Read traces: tables of recorded jobs with arrival times, durations and requests. ``reading.read_trace`` is the entry point."""
 
-from functools import partial
+from importlib import import_module
+from importlib.util import find_spec
 
-from kubesim._moved import forward
 
-# For compatibility, the public names of ``reading`` can also be imported from this package.
-__getattr__ = partial(forward, "kubesim.workload.traces.reading")
+def __getattr__(name: str) -> object:
+    """Return a public name of ``reading``, which released manuals import from this package."""
+    if name.startswith("_") or find_spec(f"{__name__}.{name}"):  # a submodule is left to the import system
+        raise AttributeError(name)
+    return getattr(import_module(f"{__name__}.reading"), name)
