@@ -9,6 +9,8 @@ from collections.abc import Iterator
 from importlib import import_module
 from typing import Any
 
+from kubesim.extras import advice
+
 CHUNK_BYTES = 1 << 20
 CODECS = {b"\x1f\x8b": "gzip", b"BZh": "bz2", b"\xfd7zXZ\0": "lzma", b"\x28\xb5\x2f\xfd": "zstd"}  # magic bytes -> codec
 MAGIC = tuple(CODECS)
@@ -49,8 +51,8 @@ def _open(codec: str, file: Any) -> tuple[Any, tuple[type[Exception], ...]]:
     try:
         module = import_module("pyarrow" if codec == "zstd" else codec)
     except ImportError:
-        advice = 'run pip install ".[tables]" in the kubesim checkout' if codec == "zstd" else "unpack it first"
-        raise Unreadable(f"it is compressed with {codec}, and the module for that is not installed; {advice}") from None
+        remedy = advice("tables") if codec == "zstd" else "unpack it first"
+        raise Unreadable(f"it is compressed with {codec}, and the module for that is not installed; {remedy}") from None
     if codec == "zstd":
         return module.CompressedInputStream(module.BufferReader(file.read()), "zstd"), (OSError, module.ArrowException)
     return module.open(file), (OSError, EOFError, zlib.error, getattr(module, "LZMAError", OSError))

@@ -8,6 +8,7 @@ import click
 from kubesim.cli.errors import BadInput
 from kubesim.cli.main import entry
 from kubesim.cli.reporting import print_json
+from kubesim.extras import advice
 
 CLEANUP_CONTROLLERS = (
     "garbage-collector-controller",
@@ -58,7 +59,7 @@ def _check_server_extra() -> None:
 
     for package in ("uvicorn", "cryptography", "jwt"):
         if find_spec(package) is None:
-            raise BadInput(f'kubesim envtest needs the package {package}; run pip install ".[server]" in the checkout')
+            raise BadInput(f"kubesim envtest needs the package {package}; {advice('server')}")
 
 
 def _run_as_kube_apiserver() -> None:

@@ -11,6 +11,7 @@ from kubesim.cli import options as shared
 from kubesim.cli.dumps import from_option
 from kubesim.cli.main import EXIT_BAD_INPUT
 from kubesim.cli.reporting import print_error
+from kubesim.extras import advice
 from kubesim.server.apiserver.flags import BadFlags, Flags
 
 DEFAULTS = Flags()
@@ -95,7 +96,7 @@ def serve(manifests: tuple[str, ...], nodes_file: str | None, as_json: bool, **f
     except ImportError as error:
         if (error.name or "").startswith("kubesim"):
             raise
-        print(f'kubesim serve needs the package {error.name}; run pip install ".[server]" in the checkout', file=sys.stderr)
+        print(f"kubesim serve needs the package {error.name}; {advice('server')}", file=sys.stderr)
         raise SystemExit(EXIT_BAD_INPUT) from None
     if click.get_current_context().get_parameter_source("nodes") is click.core.ParameterSource.DEFAULT:
         default_nodes = "0" if flag_values["dumps"] else flag_values["nodes"]  # a cluster dump (--from) has its own nodes

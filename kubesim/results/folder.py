@@ -9,8 +9,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from kubesim.extras import require
 from kubesim.output import is_staging, staged_folder, write_file
-from kubesim.results.table import Table, require
+from kubesim.results.table import Table
 from kubesim.version import VERSION
 
 MANIFEST = "kubesim.json"

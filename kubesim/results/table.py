@@ -2,12 +2,12 @@
 
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from importlib import import_module
 from pathlib import Path
 from typing import Any, Self
 
 import numpy as np
 
+from kubesim.extras import require
 from kubesim.output import replacing
 from kubesim.results.columns import Column, DictEncoded, as_array, as_list, csv_cell, csv_cells, csv_column, take_rows
 
@@ -17,14 +17,6 @@ CSV_ROWS_AT_ONCE = 4096
 TEXT_COLUMNS = frozenset(
     ("name", "namespace", "owner", "node", "job", "zone", "pool", "kind", "phase", "reason", "wait_reason", "labels", "state", "error")
 )
-
-
-def require(module: str, extra: str) -> Any:
-    """Import an optional dependency; the ImportError names the extra that installs it."""
-    try:
-        return import_module(module)
-    except ImportError as error:
-        raise ImportError(f'{module} is not installed; run pip install ".[{extra}]" in the kubesim checkout') from error
 
 
 class Table:

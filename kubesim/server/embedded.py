@@ -24,6 +24,7 @@ from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.cluster.config import OPTIONS, Duration, Nodes, duration_ns, make_nodes
 from kubesim.cluster.custom.spawned import calling_process
 from kubesim.drive.stepped import SteppedDriver
+from kubesim.extras import require
 from kubesim.kernel.time import format_duration
 from kubesim.process.current import current
 from kubesim.server.apiserver.auth import kubeconfig
@@ -192,8 +193,7 @@ class Embedded:
     def api_client(self) -> Any:
         """The official client, as the administrator. Raises ImportError when the package ``kubernetes`` is not installed."""
         if not hasattr(self, "_api_client"):
-            from kubernetes import config
-
+            config = require("kubernetes.config", "clients")
             self._api_client = config.new_client_from_config(str(self.kubeconfig))
             self._forbid_in_server_thread(self._api_client, "call_api")
             self._clients.append(self._api_client.close)

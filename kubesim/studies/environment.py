@@ -9,8 +9,8 @@ from typing import Any, Literal, Unpack
 
 import numpy as np
 
+from kubesim.extras import require
 from kubesim.kernel.time import HOUR, SECOND
-from kubesim.results.table import require
 from kubesim.scheduler.state import Bools
 from kubesim.studies.replay.observations import JobChoice, NodeChoice, Observation
 from kubesim.studies.replay.options import SteppingOptions

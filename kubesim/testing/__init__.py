@@ -35,4 +35,8 @@ def __getattr__(name: str) -> Any:
     """Import a public name at its first use."""
     if name not in _MODULE_BY_NAME:
         raise AttributeError(f"module 'kubesim.testing' has no attribute {name!r}")
+    if name.endswith("Machine"):
+        from kubesim.extras import require
+
+        require("hypothesis", "hypothesis")
     return getattr(import_module(_MODULE_BY_NAME[name]), name)

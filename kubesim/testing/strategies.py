@@ -1,12 +1,15 @@
 """Hypothesis strategies for nodes, Pods, workloads, custom resources, faults and histories.
 
-Needs ``pip install ".[hypothesis]"`` in the checkout. A history is a list of steps; ``play`` performs one on a cluster.
+Needs the extra ``hypothesis``. A history is a list of steps; ``play`` performs one on a cluster.
 """
 
 from dataclasses import dataclass
 from typing import Any
 
-from hypothesis import strategies as st
+from kubesim.extras import needs
+
+with needs("hypothesis"):
+    from hypothesis import strategies as st
 
 from kubesim.api.errors import ApiError
 from kubesim.cluster.cluster import Cluster

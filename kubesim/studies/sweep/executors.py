@@ -11,7 +11,7 @@ from typing import Any
 import loky  # type: ignore[import-untyped]
 
 from kubesim.drive.child_process import end_with_parent
-from kubesim.results.table import require
+from kubesim.extras import require
 
 SERIAL = "serial"
 WORKERS_MAX = 1024

@@ -17,6 +17,7 @@ from kubesim.api.errors import ApiError
 from kubesim.api.plain import copy
 from kubesim.apiserver.requests import create
 from kubesim.cluster.cluster import Cluster
+from kubesim.extras import require
 from kubesim.testing.generate.objects import NAMES, Names, Objects
 from kubesim.types import Object
 from kubesim.workload import manifests
@@ -175,7 +176,7 @@ def _size_limits(schema: Object, keyword_suffix: str) -> dict[str, Any]:
 
 
 def _scalars(schema: Object) -> st.SearchStrategy[Any]:
-    from hypothesis_jsonschema import from_schema  # the other strategies work with hypothesis alone
+    from_schema = require("hypothesis_jsonschema", "hypothesis").from_schema  # the other strategies work with hypothesis alone
 
     if schema.get("format") in FORMATS:
         return FORMATS[schema["format"]]

@@ -20,6 +20,7 @@ import orjson
 
 from kubesim import compression
 from kubesim.api.files import STDIN, decode, source_name
+from kubesim.extras import advice
 from kubesim.workload.traces.csv_rows import ROWS_MAX, Source
 from kubesim.workload.traces.tables.cells import JOINER
 from kubesim.workload.traces.tables.grid import Grid, from_memory, split_csv, text_lines
@@ -237,7 +238,7 @@ def _import_arrow(module: str, name: str) -> Any:
     try:
         return import_module(module)
     except ImportError:
-        raise ValueError(f'{name}: this file needs pyarrow; run pip install ".[tables]" in the kubesim checkout') from None
+        raise ValueError(f"{name}: this file needs pyarrow; {advice('tables')}") from None
 
 
 def _parquet(source: bytes | list[Path], name: str) -> Grid:

@@ -1,0 +1,37 @@
+"""Without an extra, the error names it and the command that installs it."""
+
+import subprocess
+import sys
+
+import pytest
+
+from kubesim.extras import require
+
+SERVER = ("uvicorn", "httptools", "uvloop", "cryptography", "jwt")
+FIXTURE = "import pytest; sys.exit(pytest.main('-q --tb=line --assert=plain -p kubesim.testing.plugin test_first.py'.split()))"
+COMMAND = "from kubesim.cli.main import entry; sys.argv[1:] = {!r}.split(); entry()"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("extra", "packages", "program"),
+    [
+        ("server", SERVER, FIXTURE),
+        ("server", SERVER, COMMAND.format("serve")),
+        ("hypothesis", ["hypothesis"], "from kubesim.testing import QuorumMachine"),
+        ("hypothesis", ["hypothesis"], "from kubesim.testing.strategies import pods"),
+        ("gym", ["gymnasium"], "import kubesim.studies.environment"),
+    ],
+    ids=["fixture", "serve", "machine", "strategies", "environment"],
+)
+def test_the_error_names_the_command(extra, packages, program, tmp_path, monkeypatch):
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    (tmp_path / "test_first.py").write_text("def test_first(kubesim):\n    pass\n")
+    hide = f"import sys; sys.modules.update(dict.fromkeys({packages!r}))\n"
+    done = subprocess.run([sys.executable, "-c", hide + program], cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert done.returncode and f'-m pip install "kubesim[{extra}]"' in done.stdout + done.stderr
+
+
+def test_a_missing_module_of_our_own_is_not_blamed_on_an_extra():
+    with pytest.raises(ModuleNotFoundError, match=r"^No module named 'kubesim.absent'$"):
+        require("kubesim.absent", "server")
