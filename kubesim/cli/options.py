@@ -128,7 +128,11 @@ output_options = option_group(
 trace_options = option_group(
     click.option("--trace-format", metavar="NAME", help="The trace's format, such as swf, sacct or table.  [default: recognised]"),
     click.option(
-        "--column", "columns", multiple=True, metavar="FIELD=HEADER[:UNIT]", help="Map a column of the trace, or ignore=HEADER. Repeatable."
+        "--column",
+        "columns",
+        multiple=True,
+        metavar="FIELD=HEADER[:UNIT]",
+        help="Map a column of the trace. Also FIELD=const:VALUE, ignore=HEADER, and after=true for its dependencies. Repeatable.",
     ),
     click.option("--machine", multiple=True, metavar="cpu=N,memory=SIZE", help="The machine that the trace's amounts are fractions of."),
     click.option("--window", metavar="FROM..TO", help="Use only the jobs that arrive in this time, such as 2d..3d."),

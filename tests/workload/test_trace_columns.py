@@ -126,3 +126,35 @@ def test_a_trace_is_still_a_pair_of_nodes_and_pods_that_a_caller_may_change():
     assert (stays[0].arrival_ns, stays[0].deletion_ns) == (stays[0].come_ns, stays[0].gone_ns) == (2 * 10**9, None)
     stays.append(Stay(0, None, {**stays[0].pod, "metadata": {"name": "early", "namespace": "default"}}))
     assert read_trace(trace).pod_names() == ["early", "pod-1"]
+
+
+@pytest.mark.parametrize(
+    ("columns", "requests"),
+    [
+        ("cpu=const:3,memory=const:4Gi", [3000, 4 * 2**30]),
+        ("cpu=500m,memory=4GB", [500, 4 * 10**9]),
+        ({"cpu": 0.5}, [500, 0]),
+        ({"cpu": 1}, [1000, 0]),  # the first column has the arrivals
+        ({"cpu": 3}, [7000, 0]),
+    ],
+)
+def test_a_log_without_requests_takes_constants(columns, requests):
+    trace = read_trace([{"arrival": 5, "duration": 9, "procs": 7}] * 2, columns=columns, warn=lambda _: None)
+    assert trace.requests_PR.tolist() == [requests] * 2
+
+
+def test_a_number_that_may_be_a_position_or_a_constant_is_explained():
+    notes, rows = [], [{"id": 8, "arrival": 5, "duration": 9}]
+    assert [read_trace(rows, warn=notes.append, columns=f"cpu={number}").requests_PR[0, 0] for number in (1, 4)] == [8000, 4000]
+    assert "cpu=1 is the column 'id'; for a constant, write cpu=const:1" in notes[0] and "cpu=4 is a constant" in notes[1]
+    with pytest.raises(ValueError, match="cpu=const:1"):
+        read_trace(rows)
+
+
+def test_large_integers_beside_a_null_stay_distinct(tmp_path):
+    arrow, parquet, pandas = map(pytest.importorskip, ("pyarrow", "pyarrow.parquet", "pandas"))
+    owners = [2**62 + 1, 2**62 + 2, None]
+    columns = {"arrival": [0, 1, 2], "duration": [1, 1, 1], "cpu": [1, 1, 1]}
+    parquet.write_table(arrow.table({**columns, "owner": owners}), tmp_path / "jobs.parquet")
+    for source in (tmp_path / "jobs.parquet", pandas.DataFrame({**columns, "owner": pandas.array(owners, "Int64")})):
+        assert read_trace(source).owners == [str(owners[0]), str(owners[1]), ""]

@@ -6,8 +6,7 @@ parses each column into an array, applies the user's ``Selection`` (such as a ti
 A job's number of Pods is in one of two fields. With instances=2 and cpu=5, each of two Pods requests 5 cores. With nodes=2 and cpu=5, the 5
 cores are the job's total, and are split into 3 and 2.
 
-The suffix of an array names its axes: J jobs, P Pods, R resources. Times are in nanoseconds; MISSING marks an empty cell, and NEVER an
-unlimited time.
+Times are in nanoseconds; MISSING marks an empty cell, and NEVER an unlimited time.
 """
 
 from collections.abc import Collection
@@ -22,6 +21,7 @@ from kubesim.workload.traces import cells as trace_cells
 from kubesim.workload.traces import rows as trace_rows
 from kubesim.workload.traces.accounting import Work, WorkTotals, add_totals
 from kubesim.workload.traces.csv_rows import Warn
+from kubesim.workload.traces.dependencies import Edges, read_edges, selected_edges
 from kubesim.workload.traces.options import MACHINE_FRACTION, ReadContext
 from kubesim.workload.traces.selection import SPAN_NS_MAX, Selection, Times, select
 from kubesim.workload.traces.tables import values
@@ -66,6 +66,7 @@ def build(frame: Frame, context: ReadContext, selection: Selection, with_share_r
     times = Times(arrival_J, wait_J, duration_J, _time_limits(frame), done_ns_J=np.zeros(len(frame), np.int64))  # no job has run yet
     gpu_milli_J = amounts.get(GPU, 0) * WHOLE + share_J
     work = _work(frame, amounts["cpu"], gpu_milli_J, size_J, duration_J)
+    after_E2 = _dependencies(frame, columns["name_J"], templates, template_J)
 
     # Select the jobs. ``selected.jobs`` has their row numbers, in order of arrival.
     selected = select(selection, times, size_J, work, origin_ns, frame.source)
@@ -87,11 +88,19 @@ def build(frame: Frame, context: ReadContext, selection: Selection, with_share_r
         owners=owners,
         resources=tuple(amounts),
         requests_PR=np.stack(requests_RP, axis=1),
+        after_E2=selected_edges(after_E2, selected.jobs, len(frame), selected.times.done_ns_J > 0, context.warn),
         others=frame.extra_columns,
         # The total work in the file. ``reason`` says why rows were left out, so it is empty here.
         read=add_totals(reason="", parts=[work.totals(reason=""), *skipped]),
         left_out=(*skipped, *selected.left_out),
     )
+
+
+def _dependencies(frame: Frame, name_J: Any, templates: list[Template], template_J: Any) -> Edges:
+    if "after" not in frame:
+        return None
+    names = [name.decode() if isinstance(name, bytes) else f"pod-{name}" for name in name_J.tolist()]
+    return read_edges(frame, names, [templates[template].namespace for template in template_J.tolist()])
 
 
 def _owners(frame: Frame) -> tuple[Any, list[str]]:

@@ -18,7 +18,8 @@ from kubesim.workload.nodes import from_count
 from kubesim.workload.traces import cells
 from kubesim.workload.traces.csv_rows import Column, Row, Warn
 from kubesim.workload.traces.rows import POD_FIELDS, TIME_FIELDS
-from kubesim.workload.traces.tables.headers import ColumnMapping
+from kubesim.workload.traces.tables.content import header_key
+from kubesim.workload.traces.tables.headers import CONSTANT_PREFIX, REQUEST_FIELDS, ColumnMapping, Constant
 from kubesim.workload.traces.trace import memory_text
 
 MACHINE_FRACTION = "machine"  # the unit of an amount that is a fraction of a machine
@@ -27,6 +28,7 @@ Pairs = Mapping[str, Any] | Iterable[str] | str  # a dict, or KEY=VALUE texts
 # the default size. None means that the user has given no nodes.
 Target = Callable[[], Sequence[Object]] | int | None
 _UNIT = re.compile(r"([\d.]+(?:e-?\d+)?)?\s*([a-zA-Zµ%]*)")
+_AMOUNT = re.compile(r"(\d*\.?\d+) ?([a-zA-Z]*)")
 _UNITS = {
     **dict.fromkeys(TIME_FIELDS, (*cells.TIME_UNITS,)),
     "cpu": ("m", "cores", MACHINE_FRACTION),
@@ -45,22 +47,36 @@ def _parse_pairs(given: Pairs, what: str, example: str) -> list[tuple[str, Any]]
     return [(key.strip(), value.strip()) for key, _, value in (text.partition("=") for text in texts if text)]
 
 
-def read_mapping(columns: Pairs) -> tuple[ColumnMapping, bool | None]:
-    """Parse ``FIELD=HEADER[:UNIT]`` and ``ignore=HEADER`` pairs. Also return the value of ``gang=true|false``, or None."""
-    mapping, ignored = [], []
-    gang = None
+def read_mapping(columns: Pairs) -> ColumnMapping:
+    """Parse the pairs ``FIELD=HEADER[:UNIT]``, ``FIELD=const:VALUE``, ``ignore=HEADER``, and ``gang`` or ``after`` with true or false."""
+    mapping, ignored, constants = [], [], {}
+    reads_dependencies = None
     for name, value in _parse_pairs(columns, "a column mapping", "arrival=submitted:ms"):
         text = str(value)
         if name == "ignore":
             ignored.append(text)
+        elif name not in POD_FIELDS and "/" not in name:  # a qualified name is that of an extended resource
+            raise ValueError(f"the column mapping has the field {name!r}; expected FIELD=HEADER with ignore, {', '.join(POD_FIELDS)}")
+        elif name == "after" and text.lower() in ("true", "false"):
+            reads_dependencies = text.lower() == "true"
         elif name == "gang" and text.lower() in ("true", "false"):
-            gang = text.lower() == "true"
-        elif name in POD_FIELDS or "/" in name:  # a standard field, or a qualified name such as that of an extended resource
+            constants[name] = Constant(int(text.lower() == "true"))
+        elif text.startswith(CONSTANT_PREFIX) or (name in REQUEST_FIELDS and _AMOUNT.fullmatch(text) and not text.isdecimal()):
+            constants[name] = _constant(name, text.removeprefix(CONSTANT_PREFIX).strip())
+        else:
             header, _, unit = text.rpartition(":") if ":" in text else (text, "", "")
             mapping.append((header, _column_with_unit(name, unit)))
-        else:
-            raise ValueError(f"the column mapping has the field {name!r}; expected FIELD=HEADER with ignore, {', '.join(POD_FIELDS)}")
-    return ColumnMapping(mapping, ignored), gang
+    return ColumnMapping(mapping, ignored, constants, reads_dependencies)
+
+
+def _constant(name: str, text: str) -> Constant:
+    """Parse a constant. A number is split from its unit, since the readers of some formats compute with their columns."""
+    if not text or name in ("name", "after"):
+        raise ValueError(f"the constant for {name} is {text!r}; expected a value, for a field other than name and after")
+    parts = _AMOUNT.fullmatch(text)
+    if parts is None or (name not in _UNITS and name != "instances") or parts[2].lower() not in ("", *map(str.lower, _UNITS.get(name, ()))):
+        return Constant(text)
+    return Constant(float(parts[1]), _column_with_unit(name, parts[2]).unit)
 
 
 def _column_with_unit(name: str, text: str) -> Column:
@@ -131,6 +147,14 @@ class ReadContext:
     def needs_nodes(self) -> bool:
         """Whether the reader should return the nodes that the trace describes, because the user has given no others."""
         return not callable(self.target)
+
+    def dependency_request(self, header: str) -> tuple[ColumnMapping, bool]:
+        """For a format that encodes dependencies in the column ``header``, return the mapping to read it with, and whether they are wanted.
+
+        ``after=HEADER`` with that header is the same request as ``after=true``.
+        """
+        kept = [(title, each) for title, each in self.mapping.columns if (each.field, header_key(title)) != ("after", header_key(header))]
+        return self.mapping._replace(columns=kept), bool(self.mapping.reads_dependencies) or len(kept) < len(self.mapping.columns)
 
     def sizes(self, resource: str) -> list[int]:
         """Return the amount of cpu, memory or gpu in ``machine``, or else the distinct amounts of the target nodes, ascending."""

@@ -2,8 +2,6 @@
 
 ``read_trace`` loads the file, detects its format, lets that format's module parse it into a table with standard fields, and builds a
 ``Trace`` from the table. docs/reference/trace-formats.md describes the formats.
-
-A ``Trace`` stores its data in arrays. The suffix ``_J`` marks an array with one entry per job, and ``_P`` one with an entry per Pod.
 """
 
 import heapq
@@ -23,6 +21,7 @@ from kubesim.workload.traces import folder as trace_folder
 from kubesim.workload.traces import rows as trace_rows
 from kubesim.workload.traces.builder import build
 from kubesim.workload.traces.csv_rows import Source, Warn
+from kubesim.workload.traces.dependencies import selected_edges
 from kubesim.workload.traces.folder import is_trace
 from kubesim.workload.traces.formats import ALIASES, FORMATS, alibaba_spot_2026, philly, plain
 from kubesim.workload.traces.nodes import nodes_from_frame
@@ -30,7 +29,7 @@ from kubesim.workload.traces.options import Pairs, ReadContext, Target, check_lo
 from kubesim.workload.traces.selection import SPAN_NS_MAX, Selection, Times, select
 from kubesim.workload.traces.tables import values
 from kubesim.workload.traces.tables.content import Content
-from kubesim.workload.traces.tables.headers import reject_totals_row, to_frame
+from kubesim.workload.traces.tables.headers import reject_totals_row, set_constants, to_frame
 from kubesim.workload.traces.trace import NEVER, RUN_FOR, Stay, Trace, TracePod
 
 __all__ = [
@@ -73,7 +72,8 @@ def read_trace(
         nodes: A table of nodes; by default the nodes that the trace or its folder describes.
         warn: Called with a sentence about whatever is ignored or assumed.
         trace_format: One of ``formats.FORMATS``; by default it is recognised.
-        columns: The header and unit of each field, as in ``{"arrival": "submitted:ms", "ignore": ["gpus_used"]}``.
+        columns: The header and unit of each field, as in ``{"arrival": "submitted:ms", "ignore": ["gpus_used"]}``. ``{"cpu": "const:2"}``
+            is a constant. ``{"after": True}`` reads the dependencies of an SWF log or of Alibaba's tasks.
         machine: For amounts that are fractions of a machine, its size, as in ``{"cpu": 64, "memory": "256Gi"}``.
         window: Read only the jobs that arrive in this half-open interval: "2d..3d", or a pair of times. Its start becomes time 0.
         warm_start: Also include the jobs that were running or waiting when the window began, with their remaining duration.
@@ -97,11 +97,11 @@ def read_trace(
     if isinstance(pods, Trace):  # ``refreshed`` below takes in any edits that the caller has made to the trace's list of Pods
         if trace_format or columns or machine:
             raise ValueError("trace_format, columns and machine apply to reading a table, and this Trace has been read")
-        trace = _select_jobs(pods.refreshed(), selection)
+        trace = _select_jobs(pods.refreshed(), selection, warn)
     else:
-        mapping, gang = read_mapping(columns)
+        mapping = read_mapping(columns)
         context = ReadContext(warn, mapping, read_machine(machine), target if given_nodes is None else lambda: given_nodes, needs_times)
-        trace = _read(pods, trace_format, context, selection, gang)
+        trace = _read(pods, trace_format, context, selection)
     last_arrival_ns_max = 5 * SPAN_NS_MAX  # 50 years
     if trace.job_count and trace.arrival_ns_J[-1] / load > last_arrival_ns_max:
         raise ValueError(f"load is {load:g}; expected one that keeps the arrivals within 50 years")
@@ -109,7 +109,7 @@ def read_trace(
     return trace if given_nodes is None else trace.with_nodes(given_nodes)
 
 
-def _select_jobs(trace: Trace, selection: Selection) -> Trace:
+def _select_jobs(trace: Trace, selection: Selection, warn: Warn) -> Trace:
     """Apply the window and the limit to a trace that has already been read."""
     if selection == Selection() or not trace.job_count:
         return trace
@@ -120,11 +120,12 @@ def _select_jobs(trace: Trace, selection: Selection) -> Trace:
     selected = select(selection, times, trace.size_J, work, origin_ns=0, source=trace.source)
     # Keep account of how much work the file contained, and how much of it the selections have left out.
     totals = {"read": trace.read or work.totals(reason=""), "left_out": (*trace.left_out, *selected.left_out)}
-    return trace.take(selected.jobs).with_times(**selected.times._asdict(), **totals)
+    after_E2 = selected_edges(trace.after_E2, selected.jobs, trace.job_count, selected.times.done_ns_J > 0, warn)
+    return trace.take(selected.jobs).with_times(**selected.times._asdict(), **totals, after_E2=after_E2)
 
 
-def _read(source: Source, name: str | None, context: ReadContext, selection: Selection, gang: bool | None) -> Trace:
-    """Read a file, folder or table in the format ``name``. Unless ``gang`` is None, it sets whether each job's Pods must start together."""
+def _read(source: Source, name: str | None, context: ReadContext, selection: Selection) -> Trace:
+    """Read a file, folder or table in the format ``name``."""
     folder = Path(source).expanduser() if isinstance(source, str | Path) and Path(source).expanduser().is_dir() else None
     content = Content(source if folder is None else trace_folder.pod_file(folder))
     module = _format_module(content, name)
@@ -134,8 +135,11 @@ def _read(source: Source, name: str | None, context: ReadContext, selection: Sel
     # ``frame`` is the table with standard fields. With ``is_pod_per_core``, a node must allow as many Pods as it has cores.
     frame, nodes, is_pod_per_core = module.read(content, context)
     del content  # free the file's text before the arrays are built
-    if gang is not None:
-        frame.set("gang", int(gang))
+    set_constants(frame, context.mapping.constants)  # they also replace what the format has derived
+    if context.mapping.reads_dependencies and "after" not in frame:
+        raise ValueError(f"{frame.source}: after=true, but the trace has no dependencies; expected after=HEADER, a column of job names")
+    if context.mapping.reads_dependencies is False:
+        frame.drop("after")
     trace = build(frame, context, selection)
     trace.nodes, trace.is_pod_per_core = folder_nodes or list(nodes), is_pod_per_core
     return trace

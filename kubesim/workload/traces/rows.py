@@ -18,7 +18,7 @@ GPUS_MAX = 1024
 PRIORITY_MAX = 1_000_000_000
 TIME_FIELDS = ("arrival", "duration", "start", "end", "time_limit")
 TEMPLATE_FIELDS = ("namespace", "labels", "priority", "node_selector", "gpu_model")
-POD_FIELDS = ("name", *TIME_FIELDS, "cpu", "memory", "gpu", "gpu_milli", "instances", "nodes", "gang", "owner", *TEMPLATE_FIELDS)
+POD_FIELDS = ("name", *TIME_FIELDS, "cpu", "memory", "gpu", "gpu_milli", "instances", "nodes", "gang", "owner", "after", *TEMPLATE_FIELDS)
 
 _COMMON = {
     **headers_for("cpu", "cpu", "cpus", "cores", "cpu_cores", "cpu_request"),
@@ -47,7 +47,7 @@ POD_COLUMNS = {
     **{header: Column(field) for field, headers in _TIME_HEADERS.items() for header in headers},
     **{f"{field}_{suffix}": Column(field, unit) for field in ("arrival", "duration") for suffix, unit in _TIME_SUFFIXES.items()},
     **_COMMON,
-    **{field: Column(field) for field in ("namespace", "priority", "node_selector", "gpu_milli", "instances", "gang", "owner")},
+    **{field: Column(field) for field in ("namespace", "priority", "node_selector", "gpu_milli", "instances", "gang", "owner", "after")},
     **headers_for("nodes", "split_over_nodes"),
     **ignored_headers(("qos", "pod_phase")),
 }

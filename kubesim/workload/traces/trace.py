@@ -2,8 +2,7 @@
 
 A job has one or more Pods. The trace stores numpy arrays rather than objects, so that millions of Pods fit in memory, and builds a Pod
 object only on demand. Jobs and Pods are identified by their indices.
-
-The suffix of an array's name gives its dimensions: J jobs in order of arrival; P Pods, with those of a job adjacent; R resources.
+Jobs are in order of arrival, and the Pods of a job are adjacent.
 """
 
 from collections.abc import Iterator, Sequence
@@ -19,6 +18,7 @@ from kubesim.api.resources import CPU, MEMORY, PODS, pod_requests
 from kubesim.kernel.time import format_duration, read_duration
 from kubesim.types import Object
 from kubesim.workload.traces.accounting import Work, WorkTotals
+from kubesim.workload.traces.dependencies import Edges, edges_among
 from kubesim.workload.traces.tables.frame import Frame
 
 NEVER = -1  # in an array of times: there is no such time
@@ -89,6 +89,7 @@ class Trace:
     objects: list[Object] | None  # the Pods as they were given to the constructor; None if the trace was read from a table
     is_pod_per_core: bool  # whether a job has one Pod per core; nodes then need a Pod limit of at least their core count
     deletion_ns_P: Any  # when each Pod is deleted, or None if all are left to finish
+    after_E2: Edges = None  # a row (job, job that must end before it starts) for each dependency, or None if there are none
 
     def __init__(self, nodes: list[Object], stays: list[TracePod]) -> None:
         by_arrival = sorted(stays, key=lambda trace_pod: trace_pod[0])  # by index, since ``stays`` may contain ordinary tuples
@@ -240,6 +241,7 @@ class Trace:
         pods = np.repeat(self.first_pod_J[jobs] - (size_J.cumsum() - size_J), size_J) + np.arange(size_J.sum())
         changes["requests_PR"] = self.requests_PR[pods]
         changes["deletion_ns_P"] = None if self.deletion_ns_P is None or duration_ns is not None else self.deletion_ns_P[pods]
+        changes["after_E2"] = edges_among(self.after_E2, jobs, self.job_count) if duration_ns is None else None
         if arrival_ns is not None:
             changes["arrival_ns_J"] = np.asarray(arrival_ns, np.int64)
             changes["done_ns_J"] = np.zeros(len(jobs), np.int64)
@@ -332,7 +334,8 @@ class Trace:
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, Trace) or tuple(self) != tuple(other):
             return False
-        return all(np.array_equal(getattr(self, name), getattr(other, name)) for name in ("size_J", "gang_J", "time_limit_ns_J"))
+        compared = ("size_J", "gang_J", "time_limit_ns_J", "after_E2")
+        return all(np.array_equal(getattr(self, name), getattr(other, name)) for name in compared)
 
     __hash__ = None  # type: ignore[assignment]
 

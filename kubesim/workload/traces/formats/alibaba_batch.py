@@ -10,10 +10,11 @@ import re
 from collections.abc import Sequence
 
 import numpy as np
+from numpy.typing import NDArray
 
 from kubesim.types import Object
 from kubesim.workload.traces.csv_rows import Column
-from kubesim.workload.traces.formats.common import ParsedJobs, deduplicate_names, nodes_from_machines
+from kubesim.workload.traces.formats.common import ParsedJobs, deduplicate_names, nodes_from_machines, set_dependencies
 from kubesim.workload.traces.options import MACHINE_FRACTION, ReadContext
 from kubesim.workload.traces.tables.content import Content
 from kubesim.workload.traces.tables.frame import Frame
@@ -83,19 +84,51 @@ def read(content: Content, context: ReadContext) -> ParsedJobs:
     grid = _grid(content, context)
     # The 2018 trace, which has "task_name", gives memory in percent of a machine.
     columns = {**COLUMNS, "plan_mem": Column("memory", MACHINE_FRACTION, factor=0.01)} if "task_name" in grid.header else COLUMNS
-    frame = to_frame(grid, Layout(columns, REQUIRED), context.warn, context.mapping)
+    mapping, reads_dependencies = context.dependency_request("task_name")
+    frame = to_frame(grid, Layout(columns, REQUIRED), context.warn, mapping)
     if "end" in frame:
         _drop_incomplete(frame, context)
     frame.warn_about_rows(frame.numbers("disk") > 0, "disk requests are not modelled", context.warn)
     tasks = list(frame.cells["task"].texts())
-    has_dependencies = np.array([bool(re.match(r"[A-Z]\d+_\d", task)) for task in tasks])  # "M3_1_2" depends on tasks 1 and 2
-    frame.warn_about_rows(has_dependencies, "the task's dependencies are not modelled", context.warn)
     if "name" not in frame:
         # Name each job "JOB-TASK", as a DNS label of at most 63 characters. An ID may be written as a float, such as "12.0".
         names = (f"{job.removesuffix('.0')}-{task.removesuffix('.0')}".lower() for job, task in zip(frame.texts("job"), tasks))
         frame.set("name", [re.sub(r"[^a-z0-9]+", "-", name)[:63].strip("-") for name in names])
     deduplicate_names(frame)
+    has_dependencies = frame.convert(["task"], lambda row: bool(_parse_task(row.cells.get("task", ""))[1]), bool)
+    if reads_dependencies and has_dependencies.any():
+        _read_task_graphs(frame, has_dependencies, context)
+    else:
+        frame.warn_about_rows(has_dependencies, "the task's dependencies are not modelled without --column after=true", context.warn)
     return ParsedJobs(frame)
+
+
+def _parse_task(task: str) -> tuple[int | None, list[int]]:
+    """Return a task's number in the graph of its job, and the numbers that it depends on: "M3_1_2" is task 3, after tasks 1 and 2."""
+    parts = re.match(r"[A-Z](\d{1,9})((?:_\d{1,9})*)(?:_|$)", task)
+    if parts is None:
+        return None, []
+    number, *earlier = map(int, (parts[1] + parts[2]).split("_"))
+    return number, [each for each in earlier if each != number]
+
+
+def _read_task_graphs(frame: Frame, has_dependencies: NDArray[np.bool_], context: ReadContext) -> None:
+    """Fill "after". A task that depends on others arrives with the first task of its job, since its recorded start includes that wait."""
+    job_codes = frame.cells["job"].factorized[0]
+    task_codes, tasks = frame.distinct(["task"], lambda row: _parse_task(row.cells.get("task", "")))
+    rows = list(zip(job_codes.tolist(), task_codes.tolist()))
+    row_by_task = {(job, tasks[task][0]): row for row, (job, task) in enumerate(rows)}
+    earlier_rows = {
+        row: [row_by_task.get((job, each)) for each in tasks[task][1]] for row, (job, task) in enumerate(rows) if tasks[task][1]
+    }
+    set_dependencies(frame, earlier_rows, context.warn)
+    if "end" in frame:
+        start, unit = frame.numbers("arrival"), frame.headers["arrival"][1]
+        first_start = np.full(job_codes.max() + 1, np.inf)
+        np.minimum.at(first_start, job_codes, start)
+        if "start" not in frame:
+            frame.set("start", start, unit)
+        frame.set("arrival", np.where(has_dependencies, first_start[job_codes], start), unit)
 
 
 def _drop_incomplete(frame: Frame, context: ReadContext) -> None:

@@ -15,7 +15,7 @@ from kubesim.api import quantity
 from kubesim.api.gpus import GPU
 from kubesim.types import Object
 from kubesim.workload.nodes import CAPACITY, NODES_MAX, from_count
-from kubesim.workload.traces.csv_rows import Row
+from kubesim.workload.traces.csv_rows import Row, Warn
 from kubesim.workload.traces.tables import values
 from kubesim.workload.traces.tables.cells import Cells
 from kubesim.workload.traces.tables.frame import Frame
@@ -98,6 +98,17 @@ def deduplicate_names(frame: Frame) -> None:
             seen[name] += 1
             names[row] = name if seen[name] == 1 else f"{name:.48}-again-{seen[name] - 1}"
         frame.set("name", names)
+
+
+def set_dependencies(frame: Frame, earlier_rows: Mapping[int, Sequence[int | None]], warn: Warn) -> None:
+    """Set the field "after" from the rows that each row depends on, once the names are final. None is a job that is not in the table."""
+    names = values.names(frame, "name")
+    after, lacks_job = [""] * len(frame), np.zeros(len(frame), bool)
+    for row, earlier in earlier_rows.items():
+        after[row] = " ".join(names[each] for each in earlier if each is not None)
+        lacks_job[row] = None in earlier
+    frame.warn_about_rows(lacks_job, "the job depends on one that is missing or left out, which counts as ended", warn)
+    frame.set("after", after)
 
 
 def set_time_limits(frame: Frame, run_seconds: Any, limit_seconds: Any, warn: Any) -> None:

@@ -14,7 +14,15 @@ import numpy as np
 
 from kubesim.types import Object
 from kubesim.workload.traces.csv_rows import Column, Warn
-from kubesim.workload.traces.formats.common import NodeSize, ParsedJobs, deduplicate_names, make_nodes, set_labels, set_time_limits
+from kubesim.workload.traces.formats.common import (
+    NodeSize,
+    ParsedJobs,
+    deduplicate_names,
+    make_nodes,
+    set_dependencies,
+    set_labels,
+    set_time_limits,
+)
 from kubesim.workload.traces.options import MACHINE_FRACTION, ReadContext
 from kubesim.workload.traces.tables import values
 from kubesim.workload.traces.tables.content import Content
@@ -41,7 +49,7 @@ FIELDS = {  # SWF's 18 columns in order, and the field that each fills; None if 
     "queue": "queue",
     "partition": "partition",
     "preceding job": "preceding",
-    "think time": None,
+    "think time": "think_time",
 }
 # Maps each column title to the ``Column`` of its field, or to None if the column is ignored.
 LAYOUT = Layout({title: field and Column(field) for title, field in FIELDS.items()})  # type: ignore[misc]
@@ -75,8 +83,10 @@ def _rows(content: Content, warn: Warn) -> Iterator[tuple[int, list[str]]]:
 def read(content: Content, context: ReadContext) -> ParsedJobs:
     """Read the jobs, and derive the nodes from the header comments."""
     grid = from_chunks(chunked(_rows(content, context.warn)), content.name, " ", list(FIELDS))
-    frame = to_frame(grid, LAYOUT, context.warn, context.mapping)
-    frame.set("cpu", 1)
+    mapping, reads_dependencies = context.dependency_request("preceding job")
+    frame = to_frame(grid, LAYOUT, context.warn, mapping)
+    if "cpu" not in frame:
+        frame.set("cpu", 1)
     _merge_partial_runs(frame, context.warn)
     allocated, status = frame.numbers("instances"), frame.numbers("status")
     frame.set("instances", np.where(allocated > 0, allocated, frame.numbers("asked")))
@@ -84,13 +94,31 @@ def read(content: Content, context: ReadContext) -> ParsedJobs:
     frame.skip(never_started, "jobs that never started", context.warn)
     has_run = (frame.numbers("duration") >= 0) & (frame.numbers("instances") > 0) & (frame.numbers("arrival") >= 0)
     frame.skip(~has_run, "jobs without a submit time, a run time or processors", context.warn)
-    frame.warn_about_rows(frame.numbers("preceding") > 0, "the job's dependency on another is not modelled", context.warn)
     set_time_limits(frame, frame.numbers("duration"), frame.numbers("time_limit"), context.warn)
     frame.set("memory", np.maximum(np.nan_to_num(frame.numbers("memory")), 0), frame.headers["memory"][1] or "kib")
     frame.set("gang", 1)  # 1 is true: every job is a gang
     set_labels(frame, ("group", "queue", "partition"))
+    preceding_rows = _preceding_rows(frame) if reads_dependencies else None
     deduplicate_names(frame)
+    if preceding_rows is not None:
+        set_dependencies(frame, preceding_rows, context.warn)
+        has_think_time = (frame.numbers("preceding") > 0) & (frame.numbers("think_time") > 0)
+        frame.warn_about_rows(has_think_time, "the think time is not modelled; the job arrives at its submit time", context.warn)
+    else:
+        what = "the job's dependency on another is not modelled without --column after=true"
+        frame.warn_about_rows(frame.numbers("preceding") > 0, what, context.warn)
     return ParsedJobs(frame, _nodes(content.text, frame, context) if context.needs_nodes else (), is_pod_per_core=True)
+
+
+def _preceding_rows(frame: Frame) -> dict[int, list[int | None]]:
+    """Return the row of each job's preceding job, which is the last earlier one with that number."""
+    row_by_number: dict[str, int] = {}
+    found = {}
+    for row, (number, preceding) in enumerate(zip(frame.texts("name"), frame.numbers("preceding").tolist())):
+        if preceding > 0:
+            found[row] = [row_by_number.get(str(int(preceding)))]
+        row_by_number[number.removesuffix(".0").lstrip("0")] = row
+    return found
 
 
 def _merge_partial_runs(frame: Frame, warn: Warn) -> None:

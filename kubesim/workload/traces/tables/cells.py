@@ -114,6 +114,8 @@ def _text(value: Any) -> str:
         return value.decode(errors="replace").replace(JOINER, " ")
     if isinstance(value, Mapping):
         return " ".join(f"{key}={item}" for key, item in value.items())
+    if isinstance(value, list | tuple | np.ndarray):
+        return " ".join(map(_text, value))
     return "" if value is None else str(value)
 
 

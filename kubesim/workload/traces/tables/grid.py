@@ -245,12 +245,12 @@ def from_memory(table: Any, source: str = "<rows>") -> Grid:
 def _named_columns(table: Any, source: str) -> list[tuple[Any, Any]]:
     """Return (name, values) for each column. Libraries are recognized by their attributes, so that none has to be imported."""
     if hasattr(table, "column_names"):  # pyarrow
-        return [(name, column.to_numpy()) for name, column in zip(table.column_names, table.columns)]
+        return [(name, _exact(column, column.to_numpy())) for name, column in zip(table.column_names, table.columns)]
     if hasattr(table, "iloc"):  # pandas
-        return [(name, column.to_numpy()) for name, column in table.items()]
+        return [(name, _exact(column, column.to_numpy())) for name, column in table.items()]
     if hasattr(table, "to_dict") or _is_dict_of_columns(table):
         columns = table if isinstance(table, Mapping) else table.to_dict()
-        return [(name, np.asarray(values) if hasattr(values, "dtype") else values) for name, values in columns.items()]
+        return [(name, _exact(values, np.asarray(values)) if hasattr(values, "dtype") else values) for name, values in columns.items()]
     rows = list(table) if isinstance(table, Iterable) else [table]
     if not all(isinstance(row, Mapping) for row in rows):
         raise ValueError(f"{source}: expected a path, a DataFrame, or dicts from column name to value")
@@ -258,5 +258,14 @@ def _named_columns(table: Any, source: str) -> list[tuple[Any, Any]]:
     return [(name, [row.get(name) for row in rows]) for name in names]
 
 
+def _exact(column: Any, array: Any) -> Any:
+    """Return ``array``, the column as numpy has it, or the column's own values if a null has made floats of integers that are too large."""
+    is_arrow = hasattr(column, "to_pylist")
+    is_integer = "int" in str(column.type if is_arrow else column.dtype).lower()
+    if not is_integer or array.dtype.kind != "f" or not (np.abs(array) >= 2**53).any():
+        return array
+    return column.to_pylist() if is_arrow else list(column)
+
+
 def _is_dict_of_columns(table: Any) -> bool:
-    return isinstance(table, Mapping) and all(np.ndim(values) == 1 for values in table.values())
+    return isinstance(table, Mapping) and all(isinstance(values, list | tuple) or np.ndim(values) == 1 for values in table.values())

@@ -6,11 +6,11 @@ Headers are compared by their ``header_key``, which ignores case and punctuation
 """
 
 import re
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence, Set
 from dataclasses import replace
 from math import isclose
 from types import MappingProxyType
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 
@@ -23,6 +23,10 @@ from kubesim.workload.traces.tables.grid import Grid
 Columns = Mapping[str, Column | None]  # by header; None is a column to skip without a warning
 # The fields that the simulation itself uses. All other columns of a file are also kept by header, in ``Frame.extra_columns``.
 MODELLED_FIELDS = frozenset(("name", "arrival", "duration", "time_limit", "cpu", "memory", "gpu", "instances", "nodes", "owner"))
+REQUEST_FIELDS = ("cpu", "memory", "gpu")
+NON_AMOUNT_FIELDS = frozenset(("name", "arrival", "duration", "start", "end", "time_limit", "owner"))
+NAME_FIELDS = ("name", "after")  # their cells are never numbers, whatever they look like
+CONSTANT_PREFIX = "const:"
 UNKNOWN_COLUMNS = "ignoring unknown columns: "
 _EXTENDED_RESOURCE = re.compile(r"\S+\.\S+/\S+")  # such as "nvidia.com/gpu"
 _TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d")
@@ -51,26 +55,37 @@ class Layout(NamedTuple):
         return [*self.columns, *self.fallbacks]
 
 
+class Constant(NamedTuple):
+    """A value that a field has in every row."""
+
+    value: float | str
+    unit: str = ""
+
+
 class ColumnMapping(NamedTuple):
     """A user's column mapping. Columns are identified by header, or by position counted from 1."""
 
     columns: Sequence[tuple[str, Column]] = ()
     ignored: Sequence[str] = ()  # the columns to skip without a warning
+    constants: Mapping[str, Constant] = MappingProxyType({})  # by field
+    reads_dependencies: bool | None = None  # the value of ``after=true|false``
 
 
 def to_frame(grid: Grid, layout: Layout, warn: Warn, mapping: ColumnMapping = ColumnMapping()) -> Frame:  # noqa: B008
     """Return the columns of a grid by field. Raises ValueError, with the header's line, for missing, duplicate or suspect columns."""
     where = f"{grid.source}:{grid.header_line}"
+    mapping = _with_numbers_resolved(grid, layout, mapping, warn, where)
     user_columns = {column.field: (_column_index(grid, title, where), column) for title, column in mapping.columns}
     claimed_indexes = {index for index, _ in user_columns.values()} | {_column_index(grid, title, where) for title in mapping.ignored}
     found = user_columns | _match_layout(grid.header, layout, claimed_indexes, set(user_columns), where)  # field -> (index, Column)
-    _check_required(found, layout, grid, where)
+    supplied = found.keys() | mapping.constants.keys()
+    _check_required(supplied, layout, grid, where)
     ignored_keys = {header_key(title) for title, column in layout.columns.items() if column is None}
     used = claimed_indexes | {index for index, _ in found.values()}
     unknown = [index for index, title in enumerate(grid.header) if title and index not in used and header_key(title) not in ignored_keys]
     if unknown:
         for index in unknown:
-            _reject_unknown_request(grid.header[index], grid.columns[index], found, layout, where)
+            _reject_unknown_request(grid.header[index], grid.columns[index], supplied, layout, where)
         warn(f"{where}: {UNKNOWN_COLUMNS}{', '.join(repr(grid.header[index]) for index in unknown)}")
     unnamed = [index + 1 for index in range(1, len(grid.header)) if index not in used and _is_unnamed_data(grid, index)]
     if unnamed:
@@ -85,7 +100,42 @@ def to_frame(grid: Grid, layout: Layout, warn: Warn, mapping: ColumnMapping = Co
     for field, (_, column) in found.items():
         if column.factor != 1:
             frame.set(field, frame.numbers(field) * column.factor, column.unit)
+    set_constants(frame, mapping.constants)
     return frame
+
+
+def set_constants(frame: Frame, constants: Mapping[str, Constant]) -> None:
+    """Give each of these fields its value in every row."""
+    for field, (value, unit) in constants.items():
+        frame.drop(field)
+        frame.set(field, value, unit)
+
+
+def _with_numbers_resolved(grid: Grid, layout: Layout, mapping: ColumnMapping, warn: Warn, where: str) -> ColumnMapping:
+    """Decide whether a request that is mapped to a whole number, as in ``cpu=2``, is a position or a constant.
+
+    It is a constant if there is no such column, or if that column has times or names.
+    """
+    numbered = [(title, each) for title, each in mapping.columns if each.field in REQUEST_FIELDS and title.isdecimal()]
+    if not numbered:
+        return mapping
+    columns, constants = [pair for pair in mapping.columns if pair not in numbered], dict(mapping.constants)
+    mapped = {column.field: (_column_index(grid, title, where), column) for title, column in columns}
+    taken = {index for index, _ in mapped.values()}
+    found = mapped | _match_layout(grid.header, layout, taken, {*mapped, *REQUEST_FIELDS}, where)
+    non_amounts = {index for field, (index, _) in found.items() if field in NON_AMOUNT_FIELDS}
+    for title, column in numbered:
+        index = grid.header.index(title) if title in grid.header else int(title) - 1
+        is_column, hint = 0 <= index < len(grid.header), f"{column.field}={CONSTANT_PREFIX}{title}"
+        if is_column and index not in non_amounts:
+            columns.append((title, column))
+            if grid.header[index] != title and not re.search(_REQUEST_HEADERS[column.field], header_key(grid.header[index])):
+                warn(f"{where}: {column.field}={title} is the column {grid.header[index]!r}; for a constant, write {hint}")
+            continue
+        constants[column.field] = Constant(int(title) * column.factor, column.unit)
+        if not is_column:
+            warn(f"{where}: there is no column {title}, so {column.field}={title} is a constant; {hint} says so")
+    return mapping._replace(columns=columns, constants=constants)
 
 
 def drop_ignored_column_warnings(warnings: Iterable[str], used: Collection[str]) -> list[str]:
@@ -134,9 +184,9 @@ def _match_layout(header: Sequence[str], layout: Layout, taken: set[int], given:
     return found
 
 
-def _check_required(found: Mapping[str, Any], layout: Layout, grid: Grid, where: str) -> None:
+def _check_required(found: Set[str], layout: Layout, grid: Grid, where: str) -> None:
     for group in layout.required:
-        if found.keys().isdisjoint(group):
+        if found.isdisjoint(group):
             if any(_TIMESTAMP.search(title) for title in grid.header):
                 hint = ", or columns by position, such as --column arrival=4" if layout.can_map else ""
                 raise ValueError(f"{where}: this row has a timestamp; expected a header first (for sacct, leave out --noheader){hint}")
@@ -144,6 +194,7 @@ def _check_required(found: Mapping[str, Any], layout: Layout, grid: Grid, where:
             hint = ""
             if layout.can_map:
                 hint = f". If this is no known format, name the column: --column {group[0]}=HEADER (columns= in Python)"
+                hint += f", or give a constant: --column {group[0]}={CONSTANT_PREFIX}1" if group[0] in REQUEST_FIELDS else ""
             raise ValueError(f"{where}: column {group[0]!r} is missing from {', '.join(grid.header)!r:.200}; expected one of {names}{hint}")
 
 
@@ -151,7 +202,7 @@ def _titles(columns: Columns, fields: Sequence[str]) -> list[str]:
     return [title for title, column in columns.items() if column and column.field in fields]
 
 
-def _reject_unknown_request(title: str, cells: Cells, found: Mapping[str, Any], layout: Layout, where: str) -> None:
+def _reject_unknown_request(title: str, cells: Cells, found: Set[str], layout: Layout, where: str) -> None:
     """Raise ValueError if an unknown column looks like a resource request or a number of Pods that no other column supplies.
 
     Ignoring such a column would give results that are wrong but look plausible.
@@ -161,7 +212,7 @@ def _reject_unknown_request(title: str, cells: Cells, found: Mapping[str, Any], 
     field = next((field for field, words in _REQUEST_HEADERS.items() if re.fullmatch(pattern.format(words), header_key(title))), None)
     if field is None or field in found or header_key(title) in _IDENTIFIER_HEADERS:
         return
-    if field == "instances" and found.keys() & {"nodes", "count"}:
+    if field == "instances" and found & {"nodes", "count"}:
         return
     harmless = ("", "0", "0.0", *(("1", "1.0") if field == "instances" else ()))
     _, distinct_texts = cells.factorized
@@ -179,7 +230,7 @@ def _reject_unknown_request(title: str, cells: Cells, found: Mapping[str, Any], 
 
 def _decimal_mark(cells: Mapping[str, Cells], separator: str) -> str:
     """Guess whether the table's numbers use "." or "," as the decimal mark."""
-    columns = [column for field, column in cells.items() if field != "name"]
+    columns = [column for field, column in cells.items() if field not in NAME_FIELDS]
     may_use_commas = separator == ";" or any(column.has(",") or _has_dots_as_thousands_separators(column) for column in columns)
     if not may_use_commas:
         return "."
@@ -195,7 +246,7 @@ def _has_dots_as_thousands_separators(column: Cells) -> bool:
 def reject_totals_row(frame: Frame) -> None:
     """Raise ValueError if the last row is an unlabelled totals row, in which each number is the sum of the cells above it."""
     last = frame.row(len(frame) - 1)
-    totals = {field: float(total) for field in last.cells if field != "name" and (total := last.number(field))}
+    totals = {field: float(total) for field in last.cells if field not in NAME_FIELDS and (total := last.number(field))}
     # The sum of a whole column includes the last row, so it is twice the total.
     if len(frame) > 3 and len(totals) > 1 and all(isclose(_sum(frame, field), 2 * total, rel_tol=1e-12) for field, total in totals.items()):
         raise ValueError(f"{last.location}: this looks like a totals row, since each number is the sum of its column; remove it")
