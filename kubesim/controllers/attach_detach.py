@@ -21,7 +21,7 @@ from kubesim.client.informer import IndexFunction, only_while_any, reads_fields,
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_nothing
 from kubesim.controllers.owned_pods import TERMINAL_PHASES
 from kubesim.controllers.volume import CLAIMS, VOLUMES, claims_of_pod
-from kubesim.kernel.time import MINUTE
+from kubesim.kernel.time import MINUTE, SECOND
 from kubesim.types import Object
 
 # The prefix of a work queue key selects the task.
@@ -132,6 +132,7 @@ class AttachDetachController(ControllerBase):
         "pods": {"claim": claims_of_pod, "volumes-on-node": node_needing_volumes},
         ATTACHMENTS: {"node": node_of_attachment, "volume": volume_of_attachment},
     }
+    back_off_ns = (SECOND // 2, 122 * SECOND)  # that of upstream's volume operations
 
     def __init__(self) -> None:
         self._unused_since: dict[str, int] = {}  # attachment name -> when it began to wait for the unmount
@@ -160,7 +161,7 @@ class AttachDetachController(ControllerBase):
                 events.append(RecordEvent(pod, "Warning", "FailedAttachVolume", text))
             else:
                 requests.append(create(ATTACHMENTS, "", new_attachment(name, volume, source, node)))
-        return Result([*events, RequestBatch(requests, expected=("AlreadyExists",))]) if requests or events else DONE
+        return Result([*events, RequestBatch(requests, expected=("AlreadyExists",), slow_start=False)]) if requests or events else DONE
 
     def _detach(self, name: str, view: View, now_ns: int) -> Result:
         attachment = view.get(ATTACHMENTS, name)

@@ -14,6 +14,7 @@ from kubesim.api.meta import key_of
 from kubesim.api.selectors import Selector
 from kubesim.apiserver.requests import Request
 from kubesim.client.informer import IndexFunction, reads_fields
+from kubesim.client.workqueue import RETRY_NS_MAX, RETRY_NS_MIN
 from kubesim.types import Object
 
 Derived = TypeVar("Derived")
@@ -33,11 +34,14 @@ class RecordEvent(NamedTuple):
 class RequestBatch(NamedTuple):
     """An action that sends requests in slow-start batches (1, 2, 4, ...) and skips the remaining batches after a failure.
 
+    Without ``slow_start``, all requests are sent at once, so none depends on another.
+
     ``event`` is recorded for each successful request, with the object's name appended to its message. The callbacks return follow-up
     actions: ``on_success(response)`` and ``on_failure(error)`` run per request, and ``after(first error or None)`` runs at the end.
+    ``on_response(request, response or error)`` is for callers that must know which request was answered; responses arrive in any order.
 
     A failure drops the reconcile's remaining actions, except those from the callbacks, and requeues the key with back-off. An error whose
-    reason is in ``expected`` goes to ``on_failure`` but does not count as a failure.
+    reason is in ``expected`` does not count as a failure. ``on_failure`` gets both kinds, so it must look at the reason.
     """
 
     requests: Sequence[Request]
@@ -46,6 +50,20 @@ class RequestBatch(NamedTuple):
     after: Callable[[ApiError | None], Sequence["Action"]] | None = None
     expected: tuple[str, ...] = ()
     event: RecordEvent | None = None
+    slow_start: bool = True
+    on_response: Callable[[Request, Object | ApiError], Sequence["Action"]] | None = None
+
+
+class Attempt(NamedTuple):
+    """An action that contains failures, like a ``try`` block: a failure among ``actions`` drops only the rest of them.
+
+    The reconcile then goes on with ``after(first error or None)`` and its other actions. The key is still requeued with back-off, unless
+    ``retries`` is false, which is for errors that upstream only logs.
+    """
+
+    actions: Sequence["Action"]
+    after: Callable[[ApiError | None], Sequence["Action"]] | None = None
+    retries: bool = True
 
 
 class Requeue(NamedTuple):
@@ -58,7 +76,7 @@ class Requeue(NamedTuple):
     is_background: bool = False
 
 
-Action = Request | RecordEvent | RequestBatch | Requeue
+Action = Request | RecordEvent | RequestBatch | Attempt | Requeue
 
 
 class Result(NamedTuple):
@@ -108,6 +126,7 @@ class Controller(Protocol):
     batch_period_ns: int
     rate_limited_resources: frozenset[str]  # resources whose updates by this controller are rate-limited
     defers_status: bool  # if true, a status update over the rate limit is dropped, and the key is requeued until the limit allows it
+    back_off_ns: tuple[int, int]  # the delay before the first retry of a failed key, and the longest; it doubles in between
 
     def custom_resource_mapper(self, resource: str) -> Mapper | None:
         """Return the mapper for a newly established custom resource, or None to not watch it."""
@@ -130,6 +149,7 @@ class ControllerBase:
     batch_period_ns: int = 0
     rate_limited_resources: frozenset[str] = frozenset()
     defers_status = False
+    back_off_ns = (RETRY_NS_MIN, RETRY_NS_MAX)
     activated_by: tuple[str, ...] = ()  # if not empty, the controller gets no events until one of these resources has an object
 
     def custom_resource_mapper(self, resource: str) -> Mapper | None:

@@ -18,7 +18,7 @@ from kubesim.api import quantity
 from kubesim.api.storage_driver import CAPACITIES, DRIVERS, TOTAL, storage_driver
 from kubesim.apiserver.requests import create, delete, update
 from kubesim.client.informer import reads_fields
-from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RequestBatch, Result, View, enqueue_nothing
+from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RequestBatch, Result, View, enqueue_nothing
 from kubesim.controllers.volume import CLASSES, PROVISIONED_BY, VOLUMES, annotations_of
 from kubesim.controllers.volume.drivers import ProvisionedStorage, TopologySegments
 from kubesim.kernel.time import SECOND
@@ -76,24 +76,25 @@ class CsiCapacity(ControllerBase):
         classes = {each["metadata"]["name"] for each in view.list(CLASSES) if each["provisioner"] == key}
         supplied = [each for each in view.list(CAPACITIES) if each["storageClassName"] in classes and TOTAL in annotations_of(each)]
         if supplied:
-            updates: list[Action] = []
+            updates = []
             for capacity in supplied:
                 free_bytes = view.derived(ProvisionedStorage).free_bytes_of(capacity)
                 if free_bytes != quantity.value(capacity["capacity"]):
                     updates.append(update(CAPACITIES, _with_capacity(capacity, free_bytes)))
-            return Result(updates)
+            return Result([RequestBatch(updates, slow_start=False)]) if updates else DONE
         existing = {
             each["metadata"]["name"]: each
             for each in view.list(CAPACITIES)
             if (each["metadata"].get("labels") or {}).get(DRIVER_LABEL) == key
         }
         desired = {each["metadata"]["name"]: each for each in _desired_capacities(key, view)}
-        actions: list[Action] = [delete(CAPACITIES, NAMESPACE, name) for name in existing if name not in desired]
+        requests = [delete(CAPACITIES, NAMESPACE, name) for name in existing if name not in desired]
         creates = [create(CAPACITIES, NAMESPACE, each) for name, each in desired.items() if name not in existing]
         for name, each in desired.items():
             if name in existing and existing[name].get("capacity") != each["capacity"]:
-                actions.append(update(CAPACITIES, {**existing[name], "capacity": each["capacity"]}))
-        return Result([*actions, RequestBatch(creates, expected=("AlreadyExists",))]) if actions or creates else DONE
+                requests.append(update(CAPACITIES, {**existing[name], "capacity": each["capacity"]}))
+        requests += creates
+        return Result([RequestBatch(requests, expected=("AlreadyExists",), slow_start=False)]) if requests else DONE
 
 
 def _with_capacity(capacity: Object, free_bytes: int) -> Object:

@@ -13,7 +13,7 @@ from typing import Any
 from kubesim.api.meta import controller_reference
 from kubesim.apiserver.requests import Request, create, delete, update
 from kubesim.client.informer import triggered_by
-from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View
+from kubesim.controllers.contract import DONE, Attempt, ControllerBase, Mapper, Result, View
 from kubesim.controllers.endpoint_plan import plan
 from kubesim.controllers.owned_pods import ready_condition
 from kubesim.controllers.service_endpoints import (
@@ -61,14 +61,13 @@ class EndpointSliceController(ControllerBase):
             return DONE
         service = state.service
         trigger_time = self._triggers.take_earliest(key, state, view)
-        requests: list[Request] = []
-        for family in state.families.values():
-            requests += _family_requests(service, family, trigger_time)
+        groups = [_family_requests(service, family, trigger_time) for family in state.families.values()]
         for slice_key in state.unsupported_slice_keys:  # slices whose address type is not one of the Service's IP families
-            requests.append(delete(SLICES, service["metadata"]["namespace"], slice_key.partition("/")[2]))
+            groups.append([delete(SLICES, service["metadata"]["namespace"], slice_key.partition("/")[2])])
         if service["metadata"].get("deletionTimestamp"):
-            requests = [request for request in requests if request.verb != "create"]
-        return Result(requests)
+            groups = [[request for request in requests if request.verb != "create"] for requests in groups]
+        # A failure ends the writes of its own address type only.
+        return Result(groups[0] if len(groups) == 1 else [Attempt(requests) for requests in groups if requests])
 
 
 def _family_requests(service: Object, family: FamilyEndpoints, trigger_time: str) -> list[Request]:

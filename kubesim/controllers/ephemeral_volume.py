@@ -4,7 +4,9 @@ Upstream: pkg/controller/volume/ephemeral/controller.go.
 """
 
 from collections.abc import Iterable, Mapping
+from functools import partial
 
+from kubesim.api.errors import ApiError
 from kubesim.api.meta import controller_reference, is_controlled_by, key_of
 from kubesim.apiserver.requests import Request, create
 from kubesim.client.informer import IndexFunction, reads_fields, requires_spec_field
@@ -42,7 +44,7 @@ class EphemeralVolumeController(ControllerBase):
         if pod is None or pod["metadata"].get("deletionTimestamp"):
             return DONE
         namespace = pod["metadata"]["namespace"]
-        requests: list[Request] = []
+        creations: list[Action] = []
         actions: list[Action] = []
         for volume in pod["spec"].get("volumes") or ():
             if "ephemeral" not in volume:
@@ -50,11 +52,16 @@ class EphemeralVolumeController(ControllerBase):
             name = f"{pod['metadata']['name']}-{volume['name']}"
             existing = view.get(CLAIMS, f"{namespace}/{name}")
             if existing is None:
-                requests.append(_create_claim_request(pod, name, volume["ephemeral"]["volumeClaimTemplate"]))
+                request = _create_claim_request(pod, name, volume["ephemeral"]["volumeClaimTemplate"])
+                creations.append(RequestBatch([request], on_failure=partial(_creation_failed_events, pod, volume["name"], name)))
             elif not is_controlled_by(existing, pod):
                 text = f"PVC {namespace}/{name} was not created for pod {key} (pod is not owner)"
                 actions.append(RecordEvent(pod, "Warning", "EphemeralVolumeNotOwned", text))
-        return Result([*actions, RequestBatch(requests)]) if requests else Result(actions)
+        return Result([*actions, *creations])
+
+
+def _creation_failed_events(pod: Object, volume: str, claim: str, error: ApiError) -> list[Action]:
+    return [RecordEvent(pod, "Warning", "FailedBinding", f"ephemeral volume {volume}: create PVC {claim}: {error.message}")]
 
 
 def _create_claim_request(pod: Object, name: str, template: Object) -> Request:

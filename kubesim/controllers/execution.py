@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING
 from kubesim.api import meta
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request
-from kubesim.controllers.contract import Action, RecordEvent, RequestBatch, Requeue, Result
+from kubesim.controllers.contract import Action, Attempt, RecordEvent, RequestBatch, Requeue, Result
 from kubesim.kernel import MILLISECOND
 from kubesim.types import Object
 
@@ -44,6 +44,7 @@ class Execution:
 
     __slots__ = (
         "actions",
+        "attempts",
         "batch",
         "batch_error",
         "error",
@@ -66,6 +67,8 @@ class Execution:
         self.key = key
         self.requeue = Requeue(result.requeue_after_ns, result.is_background) if result.requeue_after_ns is not None else None
         self.actions: deque[Action] = deque(result.actions)
+        # The open attempts, innermost last. Each has the actions that follow it, and the ``error`` from before it began.
+        self.attempts: tuple[tuple[Attempt, deque[Action], ApiError | None], ...] = ()
         self.pending_responses = 0
         self.has_written = False
         self.written_revisions: dict[str, int] = {}  # resource -> the highest resourceVersion that a write returned
@@ -73,7 +76,7 @@ class Execution:
         self.has_reserved_token = has_reserved_token
         self.uncharged_updates = 0  # rate-limited updates that are not yet charged to the rate limiter
         self.token_wait_ns = 0  # if a status update was dropped, the time until its token is available
-        self.error: ApiError | None = None  # the first failure; if set, the key is retried
+        self.error: ApiError | None = None  # the first failure, in the innermost attempt if one is open; if set, the key is retried
         self.is_stepping = False  # guards against re-entering ``step`` from a synchronous response
         self.batch: RequestBatch | None = None  # the batch of requests in progress
         self.batch_error: ApiError | None = None  # the first failure in that batch
@@ -90,6 +93,8 @@ class Execution:
                 self._send_next_round(self.batch)
             elif self.actions:
                 self._start_action(self.actions.popleft())
+            elif self.attempts:
+                self._end_attempt()
             else:
                 self.is_stepping = False
                 self._finish()
@@ -106,11 +111,23 @@ class Execution:
             self.worker.recorder.event(action.regarding, action.type, action.reason, action.message)
         elif isinstance(action, Requeue):
             self.requeue = action
+        elif isinstance(action, Attempt):
+            self.attempts += ((action, self.actions, self.error),)
+            self.actions = deque(action.actions)
+            self.error = None
         else:
             self.batch = action
             self.batch_error = None
             self.sent_count = 0
-            self.round_size = 1
+            self.round_size = 1 if action.slow_start else len(action.requests)
+
+    def _end_attempt(self) -> None:
+        attempt, self.actions, earlier_error = self.attempts[-1]
+        self.attempts = self.attempts[:-1]
+        error = self.error
+        self.error = earlier_error or (error if attempt.retries else None)
+        if attempt.after is not None:
+            self.actions.extendleft(reversed(attempt.after(error)))
 
     def _defer_status_update(self, request: Request) -> bool:
         """Take a rate-limiter token if ``request`` is the status update that ends the reconcile.
@@ -118,7 +135,7 @@ class Execution:
         If the token is not available yet, requeue the key and return True: the caller then drops the request.
         """
         worker = self.worker
-        if self.has_reserved_token or self.actions or self.error is not None or request.subresource != "status":
+        if self.has_reserved_token or self.actions or self.attempts or self.error is not None or request.subresource != "status":
             return False
         cached = worker.manager.caches.get(request.resource, self.key)
         if cached is None or cached["metadata"] is not request.obj["metadata"]:  # the request changes metadata too
@@ -171,6 +188,8 @@ class Execution:
                     self._add_follow_ups(batch.on_success(outcome))
         elif not _is_harmless(request, outcome):
             self._on_failure(batch, outcome)
+        if batch is not None and batch.on_response is not None:
+            self._add_follow_ups(batch.on_response(request, outcome))
         if not (self.pending_responses or self.is_stepping):
             self.step()
 
@@ -238,7 +257,9 @@ class Execution:
         requeue = self.requeue
         wants_back_off = requeue is not None and requeue.delay_ns is None
         if self.error is not None or wants_back_off:
-            queue.add_rate_limited(key)
+            queue.add_rate_limited(key, *worker.controller.back_off_ns)
+            if requeue is not None and requeue.delay_ns and not requeue.is_background:
+                queue.add_after(key, requeue.delay_ns)  # a long back-off must not postpone a deadline
         else:
             queue.forget(key)
             # This reconcile's delay replaces that of the one before.

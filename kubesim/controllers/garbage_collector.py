@@ -107,7 +107,9 @@ class GarbageCollector(ControllerBase):
                 return [Requeue(delay_ns=0)]
             return [Requeue()]  # the cache is stale: retry with back-off
 
-        def on_not_found(_: ApiError) -> Sequence[Action]:
+        def on_not_found(error: ApiError) -> Sequence[Action]:
+            if error.reason != "NotFound":
+                return ()
             self._mark_absent(uid)
             return [Requeue(delay_ns=0)]
 
@@ -197,7 +199,7 @@ def _orphan(resource: str, obj: Object, graph: OwnerGraph, view: View) -> Result
     def after(error: ApiError | None) -> Sequence[Action]:
         return () if error is not None else [_remove_finalizer_patch(resource, obj, ORPHAN)]
 
-    return Result([RequestBatch(requests, after=after)])
+    return Result([RequestBatch(requests, after=after, expected=("NotFound",), slow_start=False)])
 
 
 CONTROLLER = GarbageCollector

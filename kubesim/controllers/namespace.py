@@ -2,7 +2,7 @@
 
 Five seconds after seeing the deletion, it deletes all Pods and, once they are gone, everything else. Objects that remain are reported in
 the status conditions. The controller estimates how long they will take to go (the Pods' grace period, or 15 s for finalizers), and checks
-again after half of that time plus one second.
+again after half of that time plus one second. A resource whose deletion fails is reported there too, and holds up no other.
 
 Upstream: pkg/controller/namespace (namespace_controller.go, deletion/namespaced_resources_deleter.go, deletion/status_condition_utils.go).
 """
@@ -14,16 +14,16 @@ from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
 from kubesim.apiserver.requests import Request, list_, update
-from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RequestBatch, Requeue, Result, View, enqueue_own_key
+from kubesim.controllers.contract import DONE, Action, Attempt, ControllerBase, Mapper, RequestBatch, Requeue, Result, View, enqueue_own_key
 from kubesim.controllers.discovery import Discovery, ServedKind
 from kubesim.controllers.owned_pods import TERMINAL_PHASES
-from kubesim.kernel.time import SECOND, format_time, parse_time
+from kubesim.kernel.time import MILLISECOND, MINUTE, SECOND, format_time, parse_time
 from kubesim.types import Object
 
 GRACE_NS = 5 * SECOND  # the delay before a deletion pass; unrelated to the Pods' grace periods
 FINALIZER_ESTIMATE_SECONDS = 15
 PODS = "pods"
-NOT_FOUND = ("NotFound",)  # as ``expected`` of a ``RequestBatch``: this error does not fail the reconcile
+NOT_FOUND = ("NotFound",)  # the error for a custom resource whose CRD was deleted meanwhile; it counts as empty
 # The (type, reason, message) of each deletion condition when its status is False, which means that there is no problem.
 OK_CONDITIONS = (
     ("NamespaceDeletionDiscoveryFailure", "ResourcesDiscovered", "All resources successfully discovered"),
@@ -55,6 +55,7 @@ class NamespaceController(ControllerBase):
     resource = "namespaces"
     watches: Mapping[str, Mapper] = {"namespaces": enqueue_own_key}
     derived_views: Sequence[Callable[[Any], Any]] = (Discovery,)  # the served custom kinds, read with ``view.derived(Discovery)``
+    back_off_ns = (5 * MILLISECOND, MINUTE)
 
     def __init__(self) -> None:
         self._seen: dict[str, tuple[str, int]] = {}  # name -> the version last seen, and when the next pass is due
@@ -77,7 +78,7 @@ class NamespaceController(ControllerBase):
             self._seen[key] = (version, now_ns + (delay_ns or 0))
             return Requeue(delay_ns)
 
-        return Result([_DeletionPass(namespace, now_ns, schedule_next_pass, namespaced_kinds(view)).delete_pods()])
+        return Result([_DeletionPass(namespace, now_ns, schedule_next_pass, namespaced_kinds(view)).start()])
 
 
 def _delete_collection(resource: str, namespace: str) -> Request:
@@ -95,45 +96,50 @@ class _DeletionPass:
         self.now_ns = now_ns
         self.schedule_next_pass = schedule_next_pass
         self.kinds = kinds
-        self.list_responses: list[Object] = []
+        self.items: dict[str, list[Object]] = {}  # resource -> the objects that remain after their deletion
+        self.errors: dict[str, str] = {}  # resource -> the message of its failed request
         self.estimate_seconds = 0
 
-    def delete_pods(self) -> Action:
+    def start(self) -> Action:
         """Delete the Pods."""
-        return RequestBatch([_delete_collection(PODS, self.name)], on_success=self.on_pods_deleted)
+        return self.delete_and_list([PODS], then=self.after_pods)
 
-    def on_pods_deleted(self, deleted: Object) -> Sequence[Action]:
-        """List the Pods that remain after the deletion."""
-        grace = _grace_seconds(deleted["items"])
-        elapsed_ns = self.now_ns - parse_time(self.namespace["metadata"]["deletionTimestamp"])
-        self.estimate_seconds = 0 if elapsed_ns >= grace * SECOND else grace
-        return [RequestBatch([list_(PODS, self.name)], on_success=self.on_pods_listed)]
+    def delete_and_list(self, resources: Sequence[str], then: Callable[[], Sequence[Action]]) -> Action:
+        """Delete all objects of these resources, list what remains of each unless its deletion failed, and go on with ``then``."""
 
-    def on_pods_listed(self, list_response: Object) -> Sequence[Action]:
-        """Report the remaining Pods if there are any. Otherwise delete all other objects, and list what remains of them."""
-        if list_response["items"]:
-            return self.finish(_count_remaining([(KINDS.by_resource(PODS), list_response)], self.name, self.estimate_seconds))
-        deletions = RequestBatch([_delete_collection(kind.resource, self.name) for kind in self.kinds], expected=NOT_FOUND)
-        return [
-            deletions,
-            RequestBatch(
-                [list_(kind.resource, self.name) for kind in self.kinds],
-                on_success=self.on_resource_listed,
-                on_failure=self.on_resource_not_found,
-                expected=NOT_FOUND,
-            ),
-        ]
+        def list_remaining(error: ApiError | None) -> Sequence[Action]:
+            lists = [list_(resource, self.name) for resource in resources if resource not in self.errors]
+            return [RequestBatch(lists, expected=NOT_FOUND, slow_start=False, on_response=self.on_response)]
 
-    def on_resource_not_found(self, error: ApiError) -> Sequence[Action]:
-        """Treat a custom resource whose CRD was deleted meanwhile as empty."""
-        return self.on_resource_listed({"items": []})
+        deletes = [_delete_collection(resource, self.name) for resource in resources]
+        batch = RequestBatch(deletes, after=list_remaining, expected=NOT_FOUND, slow_start=False, on_response=self.on_response)
+        return Attempt([batch], after=lambda error: then())
 
-    def on_resource_listed(self, list_response: Object) -> Sequence[Action]:
-        """Collect one list response, and report after the last."""
-        self.list_responses.append(list_response)
-        if len(self.list_responses) < len(self.kinds):
-            return ()
-        return self.finish(_count_remaining(list(zip(self.kinds, self.list_responses, strict=True)), self.name, wait_seconds=0))
+    def on_response(self, request: Request, outcome: Object | ApiError) -> Sequence[Action]:
+        """Note an error, the objects that remain, or how long the deleted Pods may take to end."""
+        if isinstance(outcome, ApiError):
+            if outcome.reason not in NOT_FOUND:
+                self.errors[request.resource] = outcome.message
+        elif request.verb == "list":
+            self.items[request.resource] = outcome["items"]
+        elif request.resource == PODS:
+            grace = _grace_seconds(outcome["items"])
+            elapsed_ns = self.now_ns - parse_time(self.namespace["metadata"]["deletionTimestamp"])
+            self.estimate_seconds = 0 if elapsed_ns >= grace * SECOND else grace
+        return ()
+
+    def after_pods(self) -> Sequence[Action]:
+        """Report the remaining Pods if there are any. Otherwise, or if that is unknown after an error, delete all other objects."""
+        if self.items.get(PODS):
+            return self.report([KINDS.by_resource(PODS)], self.estimate_seconds)
+        resources = [kind.resource for kind in self.kinds]
+        return [self.delete_and_list(resources, then=lambda: self.report(self.kinds, wait_seconds=0))]
+
+    def report(self, kinds: Sequence[Kind | ServedKind], wait_seconds: int) -> Sequence[Action]:
+        """Finish the pass with the errors so far, and what remains of these kinds."""
+        remaining = _count_remaining([(kind, self.items.get(kind.resource, [])) for kind in kinds], self.name, wait_seconds)
+        remaining.errors.extend(self.errors.values())
+        return self.finish(remaining)
 
     def finish(self, remaining: Remaining) -> Sequence[Action]:
         """Update the conditions, then finalize the namespace or requeue it."""
@@ -146,7 +152,7 @@ class _DeletionPass:
         if status == self.namespace.get("status"):
             return [_finalize(self.namespace)] if done else requeue_actions
         write = update("namespaces", {**self.namespace, "status": status}, "status")
-        return [RequestBatch([write], on_success=lambda updated: [_finalize(updated)] if done else []), *requeue_actions]
+        return [*requeue_actions, RequestBatch([write], on_success=lambda updated: [_finalize(updated)] if done else [])]
 
 
 def _grace_seconds(pods: Sequence[Object]) -> int:
@@ -155,7 +161,7 @@ def _grace_seconds(pods: Sequence[Object]) -> int:
     return max((pod["spec"].get("terminationGracePeriodSeconds") or 0 for pod in running), default=0)
 
 
-def _count_remaining(lists: Sequence[tuple[Kind | ServedKind, Object]], namespace: str, wait_seconds: int) -> Remaining:
+def _count_remaining(lists: Sequence[tuple[Kind | ServedKind, list[Object]]], namespace: str, wait_seconds: int) -> Remaining:
     """Count the objects that remain in a namespace. ``wait_seconds`` is the grace period that they may still need.
 
     If it is 0, objects of a kind that remain without any finalizer are an error.
@@ -163,8 +169,7 @@ def _count_remaining(lists: Sequence[tuple[Kind | ServedKind, Object]], namespac
     resources: dict[str, int] = {}
     finalizers: dict[str, int] = {}
     errors = []
-    for kind, list_response in lists:
-        items = list_response["items"]
+    for kind, items in lists:
         item_finalizers = [finalizer for item in items for finalizer in item["metadata"].get("finalizers") or ()]
         if items and not wait_seconds and not item_finalizers:
             gvr = f"{kind.group}/{kind.version}, Resource={kind.plural}"

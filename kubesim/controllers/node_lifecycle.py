@@ -19,9 +19,11 @@ from kubesim.api.node_labels import BETA_LABELS
 from kubesim.apiserver.requests import Request, patch, update
 from kubesim.client.informer import reads_fields
 from kubesim.client.link import LAZY_RENEWAL_ANNOTATION
+from kubesim.client.workqueue import RETRY_NS_MIN
 from kubesim.controllers.contract import (
     DONE,
     Action,
+    Attempt,
     ControllerBase,
     Mapper,
     RecordEvent,
@@ -124,10 +126,12 @@ class NodeLifecycleController(ControllerBase):
     component = "node-controller"  # the source of its Events
     resource = "nodes"
     derived_views: Sequence[Callable[[Any], Any]] = (PodsByNode,)  # the indexes that it reads through ``view.derived``
+    back_off_ns = (RETRY_NS_MIN, MONITOR_PERIOD_NS)  # upstream looks at every node in every period
 
     def __init__(self) -> None:
         self._zones = Zones()
         self._ready: dict[str, str] = {}  # node -> last observed status of Ready
+        self._unmarked: set[str] = set()  # nodes that are not Ready, with a Pod that could not be marked unready
         self._last_seen: dict[str, Object] = {}  # node -> last observed object
         self._halted: dict[str, None] = {}  # nodes in zones where evictions have stopped; any node event enqueues them again
         self.watches: Mapping[str, Mapper] = {"nodes": self._node_to_keys, LEASES: lease_to_node}
@@ -143,6 +147,7 @@ class NodeLifecycleController(ControllerBase):
         if node is None:
             self._zones.forget(key)
             self._ready.pop(key, None)
+            self._unmarked.discard(key)
             last_seen = self._last_seen.pop(key, None)
             text = f"Node {key} event: Removing Node {key} from Controller"
             return DONE if last_seen is None else Result([RecordEvent(last_seen, "Normal", "RemovingNode", text)])
@@ -155,9 +160,9 @@ class NodeLifecycleController(ControllerBase):
         actions = self._on_ready_status(key, node, status, view, now_ns)
         self._zones.update_node(key, node, status == "True")
         taints, wait_ns = self._desired_taints(key, node, health, now_ns)
-        if taints is not None:
-            actions.append(_taint_request(node, taints))
         labels = beta_label_updates(node)
+        if taints is not None:
+            actions.append(Attempt([_taint_request(node, taints)]) if labels else _taint_request(node, taints))
         if labels:
             actions.append(patch("nodes", "", key, {"metadata": {"labels": labels}}, "strategic"))
         # While evictions are stopped, retry on a background timer, which does not keep the simulation from becoming idle.
@@ -174,10 +179,11 @@ class NodeLifecycleController(ControllerBase):
         self._ready[key] = status
         if old_status is None:
             return [RecordEvent(node, "Normal", "RegisteredNode", f"Node {key} event: Registered Node {key} in Controller")]
-        if old_status != "True" or status == "True":
+        is_retry = key in self._unmarked
+        self._unmarked.discard(key)
+        if status == "True" or (old_status != "True" and not is_retry):
             return []
-        message = f"Node {key} status is now: NodeNotReady"
-        actions: list[Action] = [RecordEvent(node, "Normal", "NodeNotReady", message)]
+        actions: list[Action] = [] if is_retry else [RecordEvent(node, "Normal", "NodeNotReady", f"Node {key} status is now: NodeNotReady")]
         requests = []
         for pod_key in view.derived(PodsByNode).on(key):
             pod = view.get("pods", pod_key)
@@ -188,10 +194,10 @@ class NodeLifecycleController(ControllerBase):
 
         def after(error: ApiError | None) -> Sequence[Action]:
             if error is not None:
-                self._ready[key] = "True"  # so that the retry sees the transition again
+                self._unmarked.add(key)
             return ()
 
-        return [RequestBatch(requests, after=after), *actions] if requests else actions
+        return [Attempt([RequestBatch(requests, slow_start=False)], after), *actions] if requests else actions
 
     def _desired_taints(self, key: str, node: Object, health: Health, now_ns: int) -> tuple[list[Object] | None, int | None]:
         """Return the node's desired taints (None if unchanged), and the delay before retrying a rate-limited NoExecute taint."""

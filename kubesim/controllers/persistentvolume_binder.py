@@ -18,6 +18,7 @@ from kubesim.api.kinds.storageclass import default_storage_class, is_default
 from kubesim.api.meta import key_of
 from kubesim.apiserver.requests import Request, delete, update
 from kubesim.client.informer import IndexFunction
+from kubesim.client.workqueue import RETRY_NS_MIN
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View
 from kubesim.controllers.volume import (
     BETA_CLASS,
@@ -39,6 +40,7 @@ from kubesim.controllers.volume import (
     mismatch,
     waits_for_consumer,
 )
+from kubesim.kernel.time import SECOND
 from kubesim.types import Object
 
 CLAIM, VOLUME = "claim ", "volume "  # the prefixes of work queue keys
@@ -101,6 +103,7 @@ class PersistentVolumeBinder(ControllerBase):
     name = "persistentvolume-binder-controller"
     component = "persistentvolume-controller"  # the source named in its Events
     resource = CLAIMS
+    back_off_ns = (RETRY_NS_MIN, 15 * SECOND)  # upstream syncs everything again after --pvclaimbinder-sync-period
     activated_by = ("persistentvolumeclaims", "persistentvolumes")  # it gets no watch events until an object of one of these exists
     watches: Mapping[str, Mapper] = {CLAIMS: claim_to_keys, VOLUMES: volume_to_keys, CLASSES: class_to_claims}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {

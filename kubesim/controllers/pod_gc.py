@@ -16,7 +16,7 @@ from kubesim.api.conditions import is_true
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import delete, get
 from kubesim.client.informer import reads_fields, triggered_by
-from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RequestBatch, Requeue, Result, View
+from kubesim.controllers.contract import DONE, Action, Attempt, ControllerBase, Mapper, RequestBatch, Requeue, Result, View
 from kubesim.controllers.pod_disruption import disruption_requests
 from kubesim.controllers.pods_by_node import TERMINAL_PODS_MAX, PodsByNode
 from kubesim.controllers.view import PODS_BY_NODE
@@ -107,14 +107,16 @@ class PodGarbageCollector(ControllerBase):
     def _collect_orphaned(self, node: str, view: View, now_ns: int) -> Action:
         """GET the node and, if it is NotFound, fail and delete its Pods."""
 
-        def on_not_found(_: ApiError) -> Sequence[Action]:
+        def on_not_found(error: ApiError) -> Sequence[Action]:
+            if error.reason != "NotFound":
+                return ()
             self._missing_since_ns.pop(node, None)  # if more Pods are bound to this node later, the quarantine starts again
             actions: list[Action] = []
             for key in view.derived(PodsByNode).on(node):
                 pod = view.get("pods", key)
                 if pod is not None:
                     message = "PodGC: node no longer exists"
-                    actions += disruption_requests(pod, "DeletionByPodGC", message, now_ns, fail=True, gracePeriodSeconds=0)
+                    actions.append(Attempt(disruption_requests(pod, "DeletionByPodGC", message, now_ns, fail=True, gracePeriodSeconds=0)))
             return actions
 
         def on_found(_: Object) -> Sequence[Action]:
@@ -133,7 +135,8 @@ def _collect_terminal(view: View) -> list[Action]:
     """Delete the terminal Pods above the threshold: evicted ones first, then the oldest."""
     pods = [pod for key in view.derived(PodsByNode).terminal_pod_keys if (pod := view.get("pods", key)) is not None]
     chosen = sorted(pods, key=_deletion_order)[: max(len(pods) - TERMINAL_PODS_MAX, 0)]
-    return [delete("pods", pod["metadata"]["namespace"], pod["metadata"]["name"], gracePeriodSeconds=0) for pod in chosen]
+    deletes = [delete("pods", pod["metadata"]["namespace"], pod["metadata"]["name"], gracePeriodSeconds=0) for pod in chosen]
+    return [RequestBatch(deletes, slow_start=False)]
 
 
 def _collect_unscheduled(key: str, view: View, now_ns: int) -> list[Action]:
@@ -151,9 +154,8 @@ def _collect_out_of_service(node: str, view: View, now_ns: int) -> list[Action]:
     pods = [view.get("pods", key) for key in view.derived(PodsByNode).on(node)]
     terminating = [pod for pod in pods if pod is not None and pod["metadata"].get("deletionTimestamp")]
     return [
-        each
+        Attempt(disruption_requests(pod, reason="", message="", now_ns=now_ns, fail=True, gracePeriodSeconds=0))
         for pod in sorted(terminating, key=_deletion_order)
-        for each in disruption_requests(pod, reason="", message="", now_ns=now_ns, fail=True, gracePeriodSeconds=0)
     ]
 
 

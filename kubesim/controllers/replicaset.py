@@ -20,12 +20,13 @@ from kubesim.api.errors import ApiError
 from kubesim.api.memo import evict_if_full
 from kubesim.api.meta import controller_reference, key_of
 from kubesim.api.selectors import Selector, from_object
-from kubesim.apiserver.requests import Request, create, delete, get, update
+from kubesim.apiserver.requests import Request, create, delete, update
 from kubesim.client.informer import IndexFunction, reads_fields, triggered_by
 from kubesim.client.owners import adopt_request, controller_uid_of, release_request
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_own_key
 from kubesim.controllers.deletion_order import pods_to_delete
 from kubesim.controllers.owned_pods import ACTIVE, OwnedPods, PodGroup
+from kubesim.controllers.ownership import ownership_actions
 from kubesim.controllers.view import OWNED_PODS
 from kubesim.kernel.time import format_time
 from kubesim.types import Object
@@ -118,7 +119,7 @@ class ReplicaSetController(ControllerBase):
         def after(error: ApiError | None) -> Sequence[Action]:
             return _status_update(self.resource, replica_set, status, error, surplus, now_ns)
 
-        return Result([RequestBatch(requests, on_failure=on_failure, after=after, event=event)], wait_ns)
+        return Result([RequestBatch(requests, on_failure=on_failure, after=after, event=event, slow_start=surplus < 0)], wait_ns)
 
     def _create_request(self, replica_set: Object) -> Request:
         """Return the Pod create request, which is cached and reused for every Pod of the template."""
@@ -148,27 +149,15 @@ def _adopt_and_release(
 ) -> list[Action]:
     """Return the actions that adopt matching orphans and release the Pods that no longer match the selector."""
     orphans = owned.orphans_matching(replica_set["metadata"]["namespace"], selector.matches)
-    actions = _adoptions(resource, replica_set, orphans) if orphans else []
+    adoptions = [adopt_request(replica_set, "pods", pod) for pod in orphans if state_of(pod) in ACTIVE] if orphans else []
+    releases = []
     # ``count_by_labels`` has the distinct label sets of the group's Pods. The Pods are scanned only if one of the sets does not match.
     if group is not None and not all(map(selector.matches, map(dict, group.count_by_labels))):
         for key, state in group.states.items():
             pod = view.get("pods", key)
             if pod is not None and state in ACTIVE and not selector.matches(pod["metadata"].get("labels") or {}):
-                actions.append(release_request(replica_set, "pods", pod))
-    return actions
-
-
-def _adoptions(resource: str, replica_set: Object, orphans: list[Object]) -> list[Action]:
-    """Adopt the active orphans, after an uncached read shows that the ReplicaSet still exists."""
-    metadata = replica_set["metadata"]
-    active = [pod for pod in orphans if state_of(pod) in ACTIVE]
-
-    def adopt(live: Object) -> Sequence[Action]:
-        if live["metadata"]["uid"] != metadata["uid"] or live["metadata"].get("deletionTimestamp"):
-            return ()
-        return [adopt_request(replica_set, "pods", pod) for pod in active]
-
-    return [RequestBatch([get(resource, metadata["namespace"], metadata["name"])], on_success=adopt)] if active else []
+                releases.append(release_request(replica_set, "pods", pod))
+    return ownership_actions(resource, replica_set, releases, adoptions) if releases or adoptions else []
 
 
 def _delete_requests(replica_set: Object, group: PodGroup, view: View, count: int, now_ns: int) -> list[Request]:

@@ -13,6 +13,7 @@ from kubesim.apiserver.requests import update
 from kubesim.client.informer import reads_fields
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View
 from kubesim.controllers.volume_protection import with_finalizer
+from kubesim.kernel.time import MINUTE, SECOND
 from kubesim.types import Object
 
 FINALIZER = "service.kubernetes.io/load-balancer-cleanup"
@@ -35,12 +36,6 @@ def addresses_of(service: Object) -> list[str]:
     return [each["ip"] for each in ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or () if each.get("ip")]
 
 
-@reads_fields("spec", "metadata.deletionTimestamp", "metadata.finalizers")
-def service_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """Enqueue a Service that needs a load balancer or still has one."""
-    return (key_of(new),) if new is not None and (wants_balancer(new) or has_cleanup_finalizer(new)) else ()
-
-
 class ServiceLoadBalancer(ControllerBase):
     """Reconciles Services by ``namespace/name``."""
 
@@ -48,13 +43,28 @@ class ServiceLoadBalancer(ControllerBase):
     name = "service-lb-controller"
     component = "service-controller"  # the source of its Events
     resource = "services"
-    watches: Mapping[str, Mapper] = {"services": service_to_key}
+    back_off_ns = (5 * SECOND, 5 * MINUTE)
 
     def __init__(self, pool: str = LOAD_BALANCER_CIDR) -> None:
         self._pool = network_of(pool)
         self._next_address_index = 1  # where in the pool the search for a free address starts
         self._service_by_address: dict[str, str] | None = None  # address -> Service key, initialized from the cache
         self._address_by_service: dict[str, str] = {}  # Service key -> address
+        self._waiting: dict[str, None] = {}  # the Services whose address was not free, as an ordered set
+        self.watches: Mapping[str, Mapper] = {"services": self._service_to_keys}
+
+    @reads_fields("spec", "status", "metadata.deletionTimestamp", "metadata.finalizers")
+    def _service_to_keys(self, view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+        """Enqueue a Service that needs or has a load balancer, and those that wait for an address, which it may have given up.
+
+        Upstream polls instead, which would keep a cluster with a waiting Service from ever becoming idle.
+        """
+        if not any(each is not None and (wants_balancer(each) or has_cleanup_finalizer(each)) for each in (old, new)):
+            return ()
+        if new is None and old is not None:  # there was no clean-up if a user removed the finalizer
+            self._free(key_of(old))
+        waiting, self._waiting = self._waiting, {}
+        return [*waiting] if new is None else [key_of(new), *waiting]
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Give the Service a load balancer address if it needs one, or release the address if it no longer does."""
@@ -65,13 +75,16 @@ class ServiceLoadBalancer(ControllerBase):
         if service is None:
             return DONE
         if not wants_balancer(service):
+            self._free(key)
             return Result(self._release(service)) if has_cleanup_finalizer(service) else DONE
-        if has_cleanup_finalizer(service) and addresses_of(service):
+        requested, published = service["spec"].get("loadBalancerIP") or "", addresses_of(service)
+        if has_cleanup_finalizer(service) and published and (not requested or requested in published):
             return DONE
         start_event = RecordEvent(service, "Normal", "EnsuringLoadBalancer", "Ensuring load balancer")
-        address = self._allocate(key, service["spec"].get("loadBalancerIP") or "")
+        address = self._allocate(key, requested)
         if not address:
             text = "Error syncing load balancer: failed to ensure load balancer: the pool has no such address left"
+            self._waiting[key] = None
             return Result([start_event, RecordEvent(service, "Warning", "SyncLoadBalancerFailed", text)])
         done_event = RecordEvent(service, "Normal", "EnsuredLoadBalancer", "Ensured load balancer")
 
@@ -84,9 +97,11 @@ class ServiceLoadBalancer(ControllerBase):
             return Result([start_event, *write_status(service)])
         return Result([start_event, RequestBatch([update("services", with_cleanup_finalizer)], on_success=write_status)])
 
+    def _free(self, key: str) -> None:
+        if self._service_by_address is not None:
+            self._service_by_address.pop(self._address_by_service.pop(key, ""), None)
+
     def _release(self, service: Object) -> Sequence[Action]:
-        assert self._service_by_address is not None
-        self._service_by_address.pop(self._address_by_service.pop(key_of(service), ""), None)
         start_event = RecordEvent(service, "Normal", "DeletingLoadBalancer", "Deleting load balancer")
         done_event = RecordEvent(service, "Normal", "DeletedLoadBalancer", "Deleted load balancer")
 
@@ -111,6 +126,7 @@ class ServiceLoadBalancer(ControllerBase):
         chosen = requested or self._next_free_address(self._service_by_address)
         if not chosen or self._service_by_address.get(chosen, key) != key:
             return ""
+        self._free(key)
         self._service_by_address[chosen] = key
         self._address_by_service[key] = chosen
         return chosen

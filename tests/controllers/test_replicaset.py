@@ -124,7 +124,8 @@ def test_orphans_are_adopted_only_after_a_live_look() -> None:
     view = make_view(WEB, stored(pod("orphan", {"app": "web"}), "o"), stored(pod("other", {"app": "db"}), "p"))
     (burst,), _ = decide(view)
     assert [request.verb for request in burst.requests] == ["get"] and burst.on_success is not None
-    (adoption,) = burst.on_success(WEB)
+    (adoptions,) = burst.on_success(WEB)
+    (adoption,) = adoptions.requests
     assert (adoption.verb, adoption.name) == ("patch", "orphan")
     assert list(burst.on_success(stored(replica_set("web", 3), "another"))) == []
     assert list(burst.on_success(stored(replica_set("web", 3), "rs", deletionTimestamp="2026-01-01T00:00:00Z"))) == []
@@ -132,7 +133,8 @@ def test_orphans_are_adopted_only_after_a_live_look() -> None:
 
 def test_a_pod_that_no_longer_matches_is_released() -> None:
     view = make_view(WEB, owned("a", WEB), owned("b", WEB, labels={"app": "other"}))
-    (release,), _ = decide(view)
+    (attempt,), _ = decide(view)
+    (release,) = attempt.actions[0].requests
     assert release.name == "b" and release.obj["metadata"]["ownerReferences"][0]["$patch"] == "delete"
 
 

@@ -10,7 +10,7 @@ from world import World
 from kubesim.api.errors import ApiError, already_exists, conflict
 from kubesim.apiserver.requests import Request, create, update
 from kubesim.client.link import DirectLink
-from kubesim.controllers.contract import DONE, ControllerBase, RecordEvent, RequestBatch, Requeue, Result, View, enqueue_own_key
+from kubesim.controllers.contract import DONE, Attempt, ControllerBase, RecordEvent, RequestBatch, Requeue, Result, View, enqueue_own_key
 from kubesim.controllers.runner import ControllerManager
 from kubesim.kernel import MILLISECOND, SECOND
 from kubesim.types import Object
@@ -111,6 +111,33 @@ def test_slow_start_drops_the_rest_at_the_first_failure_and_tries_again(late_ns:
     assert link.sent[:7] == NAMES[:7], "batches of 1, 2 and 4: the third one has the failure, and is finished"
     assert link.sent[7:] == ["c4", *NAMES[7:]], "the rest comes in the next try"
     assert after == ["AlreadyExists", "ok"]
+
+
+@LATE
+def test_without_slow_start_every_request_is_sent_and_answered_by_name(late_ns: int) -> None:
+    failed: list[str] = []
+
+    def on_response(request: Request, outcome: Object | ApiError) -> tuple[()]:
+        failed.extend([request.name] if isinstance(outcome, ApiError) else [])
+        return ()
+
+    world, _, link = make(children(NAMES, slow_start=False, on_response=on_response), late_ns, {"c0": [already_exists("configmaps", "")]})
+    world.create("configmaps", config_map("parent"))
+    world.run(5)
+    assert link.sent == [*NAMES, "c0"] and failed == ["c0"]
+
+
+@LATE
+@pytest.mark.parametrize("retries", [True, False])
+def test_a_failure_ends_only_its_own_attempt(late_ns: int, retries: bool) -> None:
+    a, b, c, d = (create("configmaps", "default", config_map(name)) for name in "abcd")
+    plan = [Result([Attempt([Attempt([a, b], after=lambda error: [c] if error else [])], retries=retries), d])]
+    failures = {"a": [already_exists("configmaps", "a")]}
+    world, controller, link = make(lambda key, *_: plan.pop() if plan and key == "default/parent" else DONE, late_ns, failures)
+    world.create("configmaps", config_map("parent"))
+    world.run(5)
+    assert link.sent == ["a", "c", "d"]
+    assert [key for _, key in controller.calls].count("default/parent") == 1 + retries
 
 
 def test_hooks_speak_about_every_outcome() -> None:

@@ -91,11 +91,11 @@ cdef class WorkQueue:
         if delay_ns is not None:
             self.add_after(key, delay_ns, is_background)
 
-    def add_rate_limited(self, key):
-        """Add a key after its back-off: 5 ms, doubled by each call until ``forget``, at most 1000 s."""
+    def add_rate_limited(self, key, first_ns=RETRY_NS_MIN, longest_ns=RETRY_NS_MAX):
+        """Add a key after its back-off: ``first_ns``, doubled by each call until ``forget``, at most ``longest_ns``."""
         failures = self.failures.get(key, 0)
         self.failures[key] = failures + 1
-        self.add_after(key, min(RETRY_NS_MIN << min(failures, 40), RETRY_NS_MAX))  # 40 only keeps the shifted number small
+        self.add_after(key, min(first_ns << min(failures, 40), longest_ns))  # 40 only keeps the shifted number small
 
     def forget(self, key):
         """Reset the back-off of a key."""

@@ -19,7 +19,19 @@ from kubesim.api.meta import controller_of, controller_reference
 from kubesim.api.zones import Zone, rfc1123, rfc3339, zone
 from kubesim.apiserver.requests import Request, create, delete, get, update
 from kubesim.client.informer import IndexFunction, reads_fields
-from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_own_key
+from kubesim.controllers.contract import (
+    DONE,
+    Action,
+    Attempt,
+    ControllerBase,
+    Mapper,
+    RecordEvent,
+    RequestBatch,
+    Requeue,
+    Result,
+    View,
+    enqueue_own_key,
+)
 from kubesim.controllers.cronjob.schedule import MISSED_RUNS_WARNING_THRESHOLD, Due, first_due, most_recent, next_time
 from kubesim.controllers.job.sync import finished_type
 from kubesim.controllers.replicaset import by_controller
@@ -88,16 +100,35 @@ class _Sync:
         self.requeue_after_ns: int | None = None
 
     def result(self) -> Result:
-        """Run the sync and return its actions, with the status update last."""
+        """Run the sync and return its actions. The status is updated last, whether the other requests succeed or fail."""
         job_lookups = self.sync_active_jobs()
         if job_lookups:
-            return Result(job_lookups)
+            return Result([Attempt(job_lookups, after=lambda error: self.finish(error) if error else self.start_and_trim())])
+        start_actions = self.plan()
+        if start_actions:
+            return Result([*self.take_actions(), Attempt(start_actions, after=self.finish)])
+        return Result([*self.take_actions(), *self.status_update()], self.requeue_after_ns)
+
+    def start_and_trim(self) -> list[Action]:
+        """Return the rest of the sync, after the Jobs that the cache lacks have been looked up."""
+        start_actions = self.plan()
+        return [*self.take_actions(), Attempt(start_actions, after=self.finish)]
+
+    def plan(self) -> list[Action]:
+        """Trim the history, and return the actions that start the due Job, if there is one."""
         start_actions = None if self.cronjob["metadata"].get("deletionTimestamp") else self.schedule_next_job()
         self.trim_history()
-        actions, self.actions = self.actions, []  # callbacks in the list refer to this sync, so keeping it would form a reference cycle
-        # If a Job is started, the callback of its creation writes the status.
-        final_actions = self.status_update() if start_actions is None else start_actions
-        return Result([*actions, *final_actions], self.requeue_after_ns)
+        return start_actions or []
+
+    def take_actions(self) -> list[Action]:
+        """Remove and return the collected actions. Their callbacks refer to this sync, so keeping them would form a reference cycle."""
+        actions, self.actions = self.actions, []
+        return actions
+
+    def finish(self, error: ApiError | None) -> list[Action]:
+        """Write the status, and requeue for the next scheduled time. After an ``error``, only the back-off applies, as upstream."""
+        requeue = [Requeue(self.requeue_after_ns)] if error is None and self.requeue_after_ns is not None else []
+        return [*self.take_actions(), *self.status_update(), *requeue]
 
     def result_after_schedule_change(self) -> Result:
         """Handle a changed schedule: skip missed runs and requeue for the next scheduled time."""
@@ -142,10 +173,9 @@ class _Sync:
         def on_error(error: ApiError) -> Sequence[Action]:
             if error.reason != "NotFound":
                 return ()
-            remaining = [other for other in self.active if other["uid"] != reference["uid"]]
-            status = {**self.status, "active": remaining} if remaining else {k: v for k, v in self.status.items() if k != "active"}
-            event = RecordEvent(self.cronjob, "Normal", "MissingJob", f"Active job went missing: {reference['name']}")
-            return [event, update(RESOURCE, {**self.cronjob, "status": status}, "status")]
+            self.active = [other for other in self.active if other["uid"] != reference["uid"]]
+            self.record_event("Normal", "MissingJob", f"Active job went missing: {reference['name']}")
+            return ()
 
         return RequestBatch([get(JOBS, reference["namespace"], reference["name"])], on_failure=on_error, expected=("NotFound",))
 
@@ -230,10 +260,8 @@ class _Sync:
             text = "Not starting job because prior execution is running and concurrency policy is Forbid"
             self.record_event("Normal", "JobAlreadyActive", text)
             return None
-        if policy == "Replace" and self.active:
-            self.delete_jobs([(reference["namespace"], reference["name"]) for reference in self.active])
-            self.active = []
-        return [self.create_job(job, scheduled)]
+        replaced = self.active if policy == "Replace" else []
+        return [*(self.delete_job(reference["name"]) for reference in replaced), self.create_job(job, scheduled)]
 
     def create_job(self, job: Object, scheduled: str) -> Action:
         """Return the action that creates the Job and adds it to the active list, even if an earlier attempt already created it."""
@@ -244,7 +272,7 @@ class _Sync:
             reference = {"kind": "Job", "namespace": metadata["namespace"], "name": metadata["name"], "uid": metadata["uid"]}
             self.active.append({**reference, "apiVersion": "batch/v1", "resourceVersion": metadata["resourceVersion"]})
             self.status["lastScheduleTime"] = scheduled
-            return self.status_update()
+            return ()
 
         def on_created(stored: Object) -> Sequence[Action]:
             return [
@@ -289,26 +317,20 @@ class _Sync:
                 continue
             finished.sort(key=lambda job: ((job.get("status") or {}).get("startTime", ""), job["metadata"]["name"]))
             excess_jobs = finished[: len(finished) - limit]
-            self.delete_jobs([(job["metadata"]["namespace"], job["metadata"]["name"]) for job in excess_jobs])
-            deleted_uids = {job["metadata"]["uid"] for job in excess_jobs}
-            self.active = [reference for reference in self.active if reference["uid"] not in deleted_uids]
+            # Upstream reports a failure here, and tries again only in the next sync.
+            self.actions += [Attempt([self.delete_job(job["metadata"]["name"])], retries=False) for job in excess_jobs]
 
-    def delete_jobs(self, jobs: Sequence[tuple[str, str]]) -> None:
-        """Delete Jobs and their Pods."""
-        requests: list[Request] = [delete(JOBS, namespace, name, propagationPolicy="Background") for namespace, name in jobs]
-        names = iter([name for _, name in jobs])  # the callbacks run in the order of the requests
+    def delete_job(self, name: str) -> Action:
+        """Return the action that deletes a Job and its Pods, and removes the Job from the active list."""
 
-        def on_deleted(_: Object) -> Sequence[Action]:
-            return [RecordEvent(self.cronjob, "Normal", "SuccessfulDelete", f"Deleted job {next(names)}")]
+        def on_response(request: Request, outcome: Object | ApiError) -> Sequence[Action]:
+            if isinstance(outcome, ApiError) and outcome.reason != "NotFound":
+                return [RecordEvent(self.cronjob, "Warning", "FailedDelete", f"Deleted job: {outcome.message}")]
+            self.active = [reference for reference in self.active if reference["name"] != name]
+            return () if isinstance(outcome, ApiError) else [RecordEvent(self.cronjob, "Normal", "SuccessfulDelete", f"Deleted job {name}")]
 
-        def on_error(error: ApiError) -> Sequence[Action]:
-            if error.reason == "NotFound":
-                next(names)
-                return ()
-            return [RecordEvent(self.cronjob, "Warning", "FailedDelete", f"Deleted job: {error.message}")]
-
-        if requests:
-            self.actions.append(RequestBatch(requests, on_deleted, on_error, expected=("NotFound",)))
+        request = delete(JOBS, self.cronjob["metadata"]["namespace"], name, propagationPolicy="Background")
+        return RequestBatch([request], on_response=on_response)
 
 
 CONTROLLER = CronJobController

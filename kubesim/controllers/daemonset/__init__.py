@@ -25,12 +25,13 @@ from typing import Any
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import key_of
 from kubesim.api.selectors import Selector, from_object
-from kubesim.apiserver.requests import Request, create, delete, get, update
+from kubesim.apiserver.requests import Request, create, delete, update
 from kubesim.client.informer import IndexFunction, only_while_any, triggered_by
 from kubesim.client.owners import adopt_request, claim, release_request
 from kubesim.controllers.contract import (
     DONE,
     Action,
+    Attempt,
     ControllerBase,
     Mapper,
     RecordEvent,
@@ -58,6 +59,7 @@ from kubesim.controllers.daemonset.state import (
 )
 from kubesim.controllers.daemonset.template import Template
 from kubesim.controllers.owned_pods import OwnedPods, is_ready, ready_since_ns
+from kubesim.controllers.ownership import ownership_actions
 from kubesim.controllers.replicaset import by_controller, pod_mapper
 from kubesim.controllers.revision_history import RESOURCE as REVISIONS
 from kubesim.controllers.revision_history import (
@@ -208,22 +210,16 @@ def _adopt_and_release(daemon_set: Object, view: View) -> list[Action]:
     candidates = owned.orphans_matching(namespace, selector.matches)
     if own_pods is not None and any(not selector.matches(dict(labels)) for labels in own_pods.count_by_labels):
         candidates += _existing_pods(view, own_pods.states)  # some of them no longer match, and must be released
-    actions: list[Action] = []
+    releases: list[Request] = []
     adoptions: list[Request] = []
     if candidates:
         claim_result = claim(daemon_set, candidates, selector.matches)
-        actions += [release_request(daemon_set, "pods", pod) for pod in claim_result.release]
+        releases += [release_request(daemon_set, "pods", pod) for pod in claim_result.release]
         adoptions += [adopt_request(daemon_set, "pods", pod) for pod in claim_result.adopt]
     for revision in view.indexed(REVISIONS, "orphan", namespace).values():
         if selector.matches(revision["metadata"].get("labels") or {}) and not revision["metadata"].get("deletionTimestamp"):
             adoptions.append(adopt_request(daemon_set, REVISIONS, revision))
-
-    def adopt_if_still_live(live: Object) -> Sequence[Action]:
-        return adoptions if live["metadata"]["uid"] == uid and not live["metadata"].get("deletionTimestamp") else ()
-
-    if adoptions:
-        actions.append(RequestBatch([get(RESOURCE, namespace, metadata["name"])], on_success=adopt_if_still_live))
-    return actions
+    return ownership_actions(RESOURCE, daemon_set, releases, adoptions)
 
 
 class _Sync:
@@ -445,26 +441,30 @@ class _Sync:
     def create_and_delete_pods(self, nodes: Sequence[str], keys_to_delete: Sequence[str]) -> list[Action]:
         """Create and delete Pods. The status is written now on a failure, else by the reconcile that observes the changes."""
         actions: list[Action] = []
-
-        def update_status_on_error(error: ApiError | None) -> Sequence[Action]:
-            return self.status_update() if error is not None else ()
-
         if nodes:
-            requests = [create("pods", self.namespace, self.template.pod_for(node)) for node in nodes]
-            on_failure = self.failure_callback("Create", "creating")
-            event = self.success_event("Create", "Created")
-            actions.append(RequestBatch(requests, on_failure=on_failure, after=update_status_on_error, event=event))
-        if keys_to_delete:
-            deletes: list[Request] = []
-            for key in keys_to_delete:
-                namespace, _, name = key.partition("/")
-                pod = self.view.get("pods", key)
-                options = {"preconditions": {"uid": pod["metadata"]["uid"]}} if pod is not None else {}
-                deletes.append(delete("pods", namespace, name, **options))
-            on_failure = self.failure_callback("Delete", "deleting")
-            event = self.success_event("Delete", "Deleted")
-            actions.append(RequestBatch(deletes, on_failure=on_failure, after=update_status_on_error, event=event))
-        return actions
+            creates = {create("pods", self.namespace, self.template.pod_for(node)): node for node in nodes}
+            actions.append(Attempt([self.pod_batch(creates, "Create", "Created", "creating")]))
+        pods = _existing_pods(self.view, keys_to_delete)
+        if pods:
+            deletes = {_delete_request(pod): pod["spec"].get("nodeName", "") for pod in pods}
+            actions.append(self.pod_batch(deletes, "Delete", "Deleted", "deleting"))
+        return [Attempt(actions, after=lambda error: self.status_update() if error is not None else ())]
+
+    def pod_batch(self, node_by_request: Mapping[Request, str], verb: str, past_tense: str, gerund: str) -> RequestBatch:
+        """Return the batch that creates or deletes Pods, with its Events."""
+
+        def on_response(request: Request, outcome: Object | ApiError) -> Sequence[Action]:
+            if isinstance(outcome, ApiError):
+                self.state.try_last(node_by_request[request])
+            return ()
+
+        return RequestBatch(
+            list(node_by_request),
+            on_failure=self.failure_callback(verb, gerund),
+            event=self.success_event(verb, past_tense),
+            slow_start=verb == "Create",
+            on_response=on_response,
+        )
 
     def success_event(self, verb: str, past_tense: str) -> RecordEvent:
         """Return the Event for a successful request. The Pod's name is appended later."""
@@ -502,6 +502,11 @@ class _Sync:
 def _existing_pods(view: View, keys: Iterable[str]) -> list[Object]:
     """Return the Pods with these keys that are in the informer cache."""
     return [pod for key in keys if (pod := view.get("pods", key)) is not None]
+
+
+def _delete_request(pod: Object) -> Request:
+    metadata = pod["metadata"]
+    return delete("pods", metadata["namespace"], metadata["name"], preconditions={"uid": metadata["uid"]})
 
 
 def _phase(pod: Object) -> str:

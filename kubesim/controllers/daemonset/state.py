@@ -85,6 +85,10 @@ class DaemonState:
         if new is not NO_POD_NEEDED:
             self.node_states[node] = new
 
+    def try_last(self, node: str) -> None:
+        """Move a node whose request failed behind the others. Upstream visits nodes in random order, so one node never blocks the rest."""
+        self.set(node, self.node_states.get(node, NO_POD_NEEDED))
+
     def check(self) -> None:
         """Verify the totals against the per-node states. Raises AssertionError."""
         for index in range(6):

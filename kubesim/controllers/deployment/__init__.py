@@ -16,7 +16,7 @@ from typing import Any
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import controller_of, key_of
 from kubesim.api.selectors import from_object
-from kubesim.apiserver.requests import create, get, update
+from kubesim.apiserver.requests import create, update
 from kubesim.client.informer import IndexFunction
 from kubesim.client.owners import adopt_request, claim, release_request
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_own_key
@@ -57,6 +57,7 @@ from kubesim.controllers.deployment.status import (
     with_condition,
 )
 from kubesim.controllers.owned_pods import OwnedPods
+from kubesim.controllers.ownership import ownership_actions
 from kubesim.controllers.replicaset import by_controller
 from kubesim.controllers.revision_history import orphans_by_namespace
 from kubesim.types import Object
@@ -277,16 +278,9 @@ def _adopt_and_release(deployment: Object, owned: Sequence[Object], view: View) 
     claim_result = claim(deployment, candidates, from_object(deployment["spec"]["selector"]).matches)
     if not claim_result.release and not claim_result.adopt:
         return []
-    actions: list[Action] = [release_request(deployment, REPLICA_SETS, replica_set) for replica_set in claim_result.release]
-
-    def adopt(live: Object) -> Sequence[Action]:
-        if live["metadata"]["uid"] != metadata["uid"] or live["metadata"].get("deletionTimestamp"):
-            return ()
-        return [adopt_request(deployment, REPLICA_SETS, replica_set) for replica_set in claim_result.adopt]
-
-    if claim_result.adopt:
-        actions.append(RequestBatch([get(DEPLOYMENTS, metadata["namespace"], metadata["name"])], on_success=adopt))
-    return actions
+    releases = [release_request(deployment, REPLICA_SETS, replica_set) for replica_set in claim_result.release]
+    adoptions = [adopt_request(deployment, REPLICA_SETS, replica_set) for replica_set in claim_result.adopt]
+    return ownership_actions(DEPLOYMENTS, deployment, releases, adoptions)
 
 
 def _reject_empty_selector(deployment: Object) -> Result:

@@ -60,6 +60,7 @@ class HorizontalController(ControllerBase):
     watches: Mapping[str, Mapper] = {}  # all are in ``batched_watches``, whose keys are enqueued ``batch_period_ns`` after the event
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {RESOURCE: {"target": by_target, "ambiguous": namespace_if_ambiguous}}
     batch_period_ns = PERIOD_NS
+    back_off_ns = (PERIOD_NS, PERIOD_NS)
 
     def __init__(self) -> None:
         self.usage = Usage()

@@ -16,7 +16,7 @@ from typing import Any
 from kubesim._core.support.pod_counts import state_of
 from kubesim.api.meta import controller_of, key_of
 from kubesim.api.selectors import from_object
-from kubesim.apiserver.requests import get, patch
+from kubesim.apiserver.requests import patch
 from kubesim.client.informer import reads_fields, triggered_by
 from kubesim.client.owners import adopt_request, release_request
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RequestBatch, Result, View
@@ -24,8 +24,9 @@ from kubesim.controllers.job.pod_index import PodIndex
 from kubesim.controllers.job.pods import FINALIZER, PodBuilder, is_tracked
 from kubesim.controllers.job.sync import RESOURCE, BackoffState, Sync, finished_type
 from kubesim.controllers.owned_pods import OwnedPods
+from kubesim.controllers.ownership import ownership_actions
 from kubesim.controllers.view import OWNED_PODS
-from kubesim.kernel.time import SECOND
+from kubesim.kernel.time import MINUTE, SECOND
 from kubesim.types import Object
 
 ORPHAN = "orphan "
@@ -117,6 +118,7 @@ class JobController(ControllerBase):
     watches: Mapping[str, Mapper] = {RESOURCE: job_to_keys}
     batched_watches: Mapping[str, Mapper] = {RESOURCE: status_change_to_keys, "pods": pod_to_jobs}
     batch_period_ns = SECOND  # upstream's SyncJobBatchPeriod
+    back_off_ns = (SECOND, MINUTE)  # upstream's DefaultJobApiBackOff and MaxJobApiBackOff
     derived_views: Sequence[Callable[[Any], Any]] = (OwnedPods,)
 
     def __init__(self) -> None:
@@ -179,25 +181,16 @@ def _adopt_and_release(job: Object, pod_index: PodIndex, view: View) -> list[Act
     metadata = job["metadata"]
     selector = from_object(job["spec"]["selector"])
     owned = view.derived(OwnedPods)
-    actions: list[Action] = []
     if metadata.get("deletionTimestamp"):
-        return actions
-    adoptable_pods = [
-        pod for pod in owned.orphans_matching(metadata["namespace"], selector.matches) if not pod["metadata"].get("deletionTimestamp")
-    ]
-    if adoptable_pods:
-
-        def adopt(live: Object) -> Sequence[Action]:
-            if live["metadata"]["uid"] != metadata["uid"] or live["metadata"].get("deletionTimestamp"):
-                return ()
-            return [_with_finalizer(adopt_request(job, "pods", pod)) for pod in adoptable_pods]
-
-        actions.append(RequestBatch([get(RESOURCE, metadata["namespace"], metadata["name"])], on_success=adopt))
+        return []
+    orphans = owned.orphans_matching(metadata["namespace"], selector.matches)
+    adoptions = [_with_finalizer(adopt_request(job, "pods", pod)) for pod in orphans if not pod["metadata"].get("deletionTimestamp")]
+    releases = []
     for pod in pod_index.mismatched.values():  # the Job's Pods that no longer match its selector
         request = release_request(job, "pods", pod)
         request.obj["metadata"]["$deleteFromPrimitiveList/finalizers"] = [FINALIZER]
-        actions.append(request)
-    return actions
+        releases.append(request)
+    return ownership_actions(RESOURCE, job, releases, adoptions)
 
 
 def _with_finalizer(request: Any) -> Any:

@@ -17,7 +17,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request, create, delete, patch, update
-from kubesim.controllers.contract import Action, RecordEvent, RequestBatch, Result
+from kubesim.controllers.contract import Action, Attempt, RecordEvent, RequestBatch, Result
 from kubesim.controllers.deletion_order import pods_to_delete
 from kubesim.controllers.job import indexes as index_sets
 from kubesim.controllers.job.indexes import UNKNOWN, index_of
@@ -50,6 +50,7 @@ STATUS_ORDER = (
     "uncountedTerminatedPods", "ready",
 )  # fmt: skip
 OMITTED_IF_EMPTY = ("active", "succeeded", "failed", "completedIndexes", "conditions", "startTime", "completionTime")  # status fields
+NOT_FOUND = ("NotFound",)
 BackoffState = tuple[int, int]  # (consecutive Pod failures, finish time in ns of the last failed Pod)
 NO_BACKOFF: BackoffState = (0, 0)
 
@@ -69,6 +70,11 @@ def finished_type(job: Object) -> str:
             name: str = condition["type"]
             return name
     return ""
+
+
+def _has_failed(outcome: Object | ApiError) -> bool:
+    """Whether a request to delete a Pod, or to remove its finalizer, has failed. It has not if the Pod is gone."""
+    return isinstance(outcome, ApiError) and outcome.reason != "NotFound"
 
 
 def _attempt_order(pod: Object) -> tuple[int, int]:
@@ -119,8 +125,8 @@ class Sync:
         self.pod_actions: list[Action] = []  # the requests that create or delete Pods
         self.pending_events: list[Action] = []  # Events recorded after those requests
         self.pending_creations = 0  # Pod creations that have not succeeded yet
+        self.undeleted: dict[str, Object] = {}  # by name: the Pods that were to be deleted, and are not yet
         self.pods_to_release: list[Object] = []  # the Pods whose finalizer is to be removed
-        self.error: ApiError | None = None
         # For an Indexed Job only:
         self.succeeded_before: set[int] = set()  # the indexes that were in ``status.completedIndexes`` before this sync
         self.succeeded_indexes: set[int] = set()
@@ -150,11 +156,23 @@ class Sync:
             self.delete_active_pods()
         else:
             self.manage_pods(succeeded_count)
-        self.update_pod_counts()
+        if not self.pod_actions:
+            return Result(self.report(None), self.requeue_ns)
 
         # The actions' callbacks refer to this object, so it must not keep the actions, which would be a reference cycle.
         pod_actions, self.pod_actions = self.pod_actions, []
-        return Result([*pod_actions, *self.pending_events, *self.track_status_and_remove_finalizers()], self.requeue_ns)
+        return Result([Attempt(pod_actions, after=self.report)], self.requeue_ns)
+
+    def report(self, error: ApiError | None) -> list[Action]:
+        """Return the Events and the accounting that follow the Pod requests. After an ``error``, count only those that succeeded."""
+        if error is not None:
+            self.active_count += len(self.undeleted) - self.pending_creations
+            self.terminating_count -= len(self.undeleted)
+            self.ready_count += sum(1 for pod in self.undeleted.values() if is_ready(pod))
+            if self.undeleted:
+                self.interim_condition = None  # as upstream, the Job cannot end while it has an active Pod
+        self.update_pod_counts()
+        return [*self.pending_events, *self.track_status_and_remove_finalizers()]
 
     def update_pod_counts(self) -> None:
         """Put the numbers of active, ready and terminating Pods into the status."""
@@ -382,7 +400,7 @@ class Sync:
             return [RecordEvent(self.job, "Normal", "SuccessfulCreate", f"Created pod: {outcome['metadata']['name']}")]
 
         on_failure = self.failure_callback("FailedCreate", "Error creating")
-        self.pod_actions.append(RequestBatch(requests, on_success=created, on_failure=on_failure, after=self.after_creating))
+        self.pod_actions.append(RequestBatch(requests, on_success=created, on_failure=on_failure))
 
     def indexes_past_backoff(self, indexes: Sequence[int]) -> list[int]:
         """Return the indexes whose per-index back-off has expired. If there are none, requeue for the earliest."""
@@ -415,20 +433,29 @@ class Sync:
         """Delete Pods. With ``remove_finalizers``, remove their finalizers first, so that they are not counted as failed."""
         if not pods:
             return
-        deletes = [delete("pods", self.namespace, pod["metadata"]["name"]) for pod in pods]
+        self.undeleted = {pod["metadata"]["name"]: pod for pod in pods}
+        deletes = {name: delete("pods", self.namespace, name) for name in self.undeleted}
         self.active_count -= len(pods)
         self.terminating_count += len(pods)
         self.ready_count -= sum(1 for pod in pods if is_ready(pod))
 
-        def deleted(outcome: Object) -> Sequence[Action]:
-            name = outcome["metadata"].get("name") or outcome.get("details", {}).get("name", "")
-            return [RecordEvent(self.job, "Normal", "SuccessfulDelete", f"Deleted pod: {name}")]
+        def on_released(request: Request, outcome: Object | ApiError) -> Sequence[Action]:
+            if _has_failed(outcome):
+                del deletes[request.name]
+            return ()
 
-        if remove_finalizers:
-            self.pod_actions.append(
-                RequestBatch([self.remove_finalizer_request(pod) for pod in pods if is_tracked(pod)], expected=("NotFound",))
-            )
-        self.pod_actions.append(RequestBatch(deletes, deleted, self.failure_callback("FailedDelete", "Error deleting")))
+        def on_deleted(request: Request, outcome: Object | ApiError) -> Sequence[Action]:
+            if not _has_failed(outcome):
+                del self.undeleted[request.name]
+            return ()
+
+        def send_deletes(error: ApiError | None) -> Sequence[Action]:
+            event = RecordEvent(self.job, "Normal", "SuccessfulDelete", "Deleted pod: ")
+            on_failure = self.failure_callback("FailedDelete", "Error deleting")
+            return [RequestBatch(list(deletes.values()), on_failure=on_failure, event=event, slow_start=False, on_response=on_deleted)]
+
+        releases = [self.remove_finalizer_request(pod) for pod in pods if remove_finalizers and is_tracked(pod)]
+        self.pod_actions.append(RequestBatch(releases, after=send_deletes, expected=NOT_FOUND, slow_start=False, on_response=on_released))
 
     def remove_finalizer_request(self, pod: Object) -> Request:
         """Return the request that removes the tracking finalizer from a Pod."""
@@ -439,13 +466,6 @@ class Sync:
     def failure_callback(self, reason: str, prefix: str) -> Callable[[ApiError], Sequence[Action]]:
         """Return the callback that records the Event for a failed request."""
         return lambda error: [RecordEvent(self.job, "Warning", reason, f"{prefix}: {error.message}")]
-
-    def after_creating(self, error: ApiError | None) -> Sequence[Action]:
-        """After a failed creation, still write the status with the Pods that were created. The Job is then requeued."""
-        if error is None:
-            return ()
-        self.status["active"] = self.active_count - self.pending_creations
-        return [*self.pending_events, *self.write_status(final=None)]
 
     # -- counting --
 
@@ -475,15 +495,21 @@ class Sync:
         ``final`` is the terminal condition to add at the end, if the Job's outcome is decided.
         """
         job, status, pods_to_release = self.job, self.canonical_status(self.status), self.pods_to_release
+        released_uids = {pod["metadata"]["uid"] for pod in pods_to_release}
 
-        def finish(updated_job: Object, error: ApiError | None) -> Sequence[Action]:
-            return self.finish_accounting(updated_job, pods_to_release, final, error)
+        def on_released(request: Request, outcome: Object | ApiError) -> Sequence[Action]:
+            if _has_failed(outcome):
+                released_uids.discard(request.obj["metadata"]["uid"])
+            return ()
 
         def on_status_written(updated_job: Object) -> Sequence[Action]:
+            def finish(error: ApiError | None) -> Sequence[Action]:
+                return self.finish_accounting(updated_job, released_uids, final if error is None else None)
+
             if not pods_to_release:
-                return () if final is None else finish(updated_job, None)
+                return () if final is None else finish(None)
             requests = [self.remove_finalizer_request(pod) for pod in pods_to_release]
-            return [RequestBatch(requests, after=lambda error: finish(updated_job, error), expected=("NotFound",))]
+            return [RequestBatch(requests, after=finish, expected=NOT_FOUND, slow_start=False, on_response=on_released)]
 
         if self.needs_flush and status != (job.get("status") or {}):
             return [RequestBatch([update(RESOURCE, {**job, "status": status}, "status")], on_success=on_status_written)]
@@ -572,20 +598,17 @@ class Sync:
                 self.status["failedIndexes"] = failed_text
                 self.needs_flush = True
 
-    def finish_accounting(
-        self, updated_job: Object, removed: Sequence[Object], final: Object | None, error: ApiError | None
-    ) -> Sequence[Action]:
-        """Return the actions that follow the removal of the finalizers, which may have failed with ``error``.
+    def finish_accounting(self, updated_job: Object, released_uids: Collection[str], final: Object | None) -> Sequence[Action]:
+        """Return the actions that follow the removal of the finalizers from the Pods with ``released_uids``.
 
         They update the counters, and add the ``final`` condition if no Pod is uncounted or terminating any more.
         """
         status: Object = {**(updated_job.get("status") or {})}
-        if error is None:
-            self.move_to_counters(status, {pod["metadata"]["uid"] for pod in removed})
-            status["uncountedTerminatedPods"] = self.uncounted_field()
+        self.move_to_counters(status, released_uids)
+        status["uncountedTerminatedPods"] = self.uncounted_field()
         events: list[Action] = []
         uncounted = status.get("uncountedTerminatedPods") or {}
-        if final is not None and error is None and not uncounted and not status.get("terminating"):
+        if final is not None and not uncounted and not status.get("terminating"):
             status["conditions"] = [*(status.get("conditions") or ()), final]
             if final["type"] == "Complete":
                 status["completionTime"] = final["lastTransitionTime"]

@@ -15,18 +15,20 @@ for the controller manager to perform.
 Upstream: pkg/controller/statefulset (stateful_set.go, stateful_set_control.go, stateful_set_status_updater.go).
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import groupby
 from typing import Any
 
 from kubesim.api.errors import ApiError
 from kubesim.api.selectors import Selector, from_object
-from kubesim.apiserver.requests import Request, create, delete, get, patch, update
+from kubesim.apiserver.requests import Request, create, delete, patch, update
 from kubesim.client.informer import IndexFunction
 from kubesim.client.owners import adopt_request, release_request
 from kubesim.client.owners import claim as plan_ownership
 from kubesim.controllers.contract import (
     DONE,
     Action,
+    Attempt,
     ControllerBase,
     Mapper,
     RecordEvent,
@@ -38,6 +40,7 @@ from kubesim.controllers.contract import (
     enqueue_own_key,
 )
 from kubesim.controllers.owned_pods import OwnedPods
+from kubesim.controllers.ownership import ownership_actions
 from kubesim.controllers.replicaset import by_controller, pod_mapper
 from kubesim.controllers.revision_history import RESOURCE as REVISIONS
 from kubesim.controllers.revision_history import (
@@ -160,28 +163,20 @@ def _pod_index_of(stateful_set: Object, view: View) -> PodIndex:
 def _adopt_and_release(stateful_set: Object, pod_index: PodIndex, view: View) -> list[Action]:
     """Adopt and release Pods and revisions. Before adopting, check with an uncached GET that the StatefulSet still exists."""
     metadata = stateful_set["metadata"]
-    uid, namespace = metadata["uid"], metadata["namespace"]
+    namespace = metadata["namespace"]
     selector = selector_of(stateful_set)
     orphans = view.derived(OwnedPods).orphans_matching(namespace, selector.matches)
     candidates = [pod for pod in orphans if ordinal_of(stateful_set, pod) >= 0]
     # Add the owned Pods that no longer match the selector, which must be released.
     candidates += [pod for key in pod_index.mismatched if (pod := view.get("pods", key)) is not None]
     ownership = plan_ownership(stateful_set, candidates, selector.matches) if candidates else None
-    actions: list[Action] = [release_request(stateful_set, "pods", pod) for pod in ownership.release] if ownership is not None else []
+    releases = [release_request(stateful_set, "pods", pod) for pod in ownership.release] if ownership is not None else []
     adoptions = [adopt_request(stateful_set, "pods", pod) for pod in ownership.adopt] if ownership is not None else []
     if not metadata.get("deletionTimestamp"):
         for revision in view.indexed(REVISIONS, "orphan", namespace).values():
             if selector.matches(revision["metadata"].get("labels") or {}) and not revision["metadata"].get("deletionTimestamp"):
                 adoptions.append(adopt_request(stateful_set, REVISIONS, revision))
-
-    def adopt_if_still_live(live: Object) -> Sequence[Action]:
-        if live["metadata"]["uid"] != uid or live["metadata"].get("deletionTimestamp"):
-            return ()
-        return adoptions
-
-    if adoptions:
-        actions.append(RequestBatch([get(RESOURCE, namespace, metadata["name"])], on_success=adopt_if_still_live))
-    return actions
+    return ownership_actions(RESOURCE, stateful_set, releases, adoptions)
 
 
 class _Sync:
@@ -219,58 +214,51 @@ class _Sync:
 
     def plan_requests(self, pod_plan: Plan, status: Object) -> list[Action]:
         """Return the plan's requests, followed by a status update whether they succeed or fail."""
-        claim_creates, pod_creates, blocked_events = self.create_requests(pod_plan)
-        repairs = [action for pod in pod_plan.repair for action in self.repair_pod(pod)]
+        actions: list[Action] = []
         if templates_of(self.stateful_set):
-            repairs += [request for pod in pod_plan.pending for request in ownership_updates(self.stateful_set, pod, self.view)]
-        deletes = [
-            delete("pods", self.namespace, pod["metadata"]["name"], preconditions={"uid": pod["metadata"]["uid"]})
-            for pod in pod_plan.delete
-        ]
-        if not (claim_creates or pod_creates or repairs or deletes or blocked_events):
-            return []
-        actions: list[Action] = [*blocked_events, Requeue()] if blocked_events else []  # without a delay, it requeues with back-off
+            claims = [claim for pod in pod_plan.pending for claim in missing_claims(self.stateful_set, pod, self.view)]
+            if claims:
+                actions.append(RequestBatch(claims, slow_start=False, on_response=self.claim_events))
+            actions += [request for pod in pod_plan.pending for request in ownership_updates(self.stateful_set, pod, self.view)]
+        actions += [action for pod in pod_plan.repair for action in self.repair_pod(pod)]
+        # Upstream's slow start runs over all ordinals, also those that need nothing: the first, the next two, the next four, and so on.
+        start = first_ordinal(self.stateful_set)
+        for _, ordinals in groupby(pod_plan.create, key=lambda ordinal: (ordinal - start + 1).bit_length()):
+            actions += self.create_pods(ordinals)
+        if pod_plan.delete:
+            deletes = [
+                delete("pods", self.namespace, pod["metadata"]["name"], preconditions={"uid": pod["metadata"]["uid"]})
+                for pod in pod_plan.delete
+            ]
+            actions.append(RequestBatch(deletes, on_response=self.pod_events))
+        return [Attempt(actions, after=lambda error: self.status_update(status))] if actions else []
 
-        def write_status(error: ApiError | None) -> Sequence[Action]:
-            return self.status_update(status)
-
-        if claim_creates:
-            # A failed batch drops the actions after it, so in that case this batch must write the status itself.
-            actions.append(
-                RequestBatch(
-                    claim_creates, self.on_claim_created, self.on_claim_failed, after=lambda error: write_status(error) if error else ()
-                )
-            )
-        actions += repairs
-        if pod_creates:
-            on_created, on_failed = self.success_callback("Create"), self.failure_callback("Create", pod_creates)
-            actions.append(RequestBatch(pod_creates, on_created, on_failed, after=None if deletes else write_status))
-        if deletes:
-            on_deleted, on_failed = self.success_callback("Delete"), self.failure_callback("Delete", deletes)
-            actions.append(RequestBatch(deletes, on_deleted, on_failed, after=write_status))
-        elif not pod_creates:
-            actions += self.status_update(status)
-        return actions
-
-    def create_requests(self, pod_plan: Plan) -> tuple[list[Request], list[Request], list[Action]]:
-        """Return the PVC creates, the Pod creates, and Events for Pods that are blocked by a terminating PVC."""
+    def create_pods(self, ordinals: Iterable[int]) -> list[Action]:
+        """Create the Pods of one round of slow start, each after its PVCs. A refused or terminating PVC holds back only its own Pod."""
         claims: list[Request] = []
-        pods: list[Request] = []
-        blocked_events: list[Action] = []
-        if templates_of(self.stateful_set):
-            for pod in pod_plan.pending:
-                claims += missing_claims(self.stateful_set, pod, self.view)
-        for ordinal in pod_plan.create:
+        creates: dict[str, Request] = {}  # by Pod name
+        actions: list[Action] = []
+        for ordinal in ordinals:
             pod = self.new_pod(ordinal)
+            name = pod["metadata"]["name"]
             claims += missing_claims(self.stateful_set, pod, self.view)
             blocking_claim = terminating_claim(self.stateful_set, ordinal, self.view)
-            if blocking_claim:
-                blocked_events.append(
-                    self.event("Warning", "Create", pod["metadata"]["name"], f"failed error: pvc {blocking_claim} is being deleted")
-                )
+            if blocking_claim:  # without a delay, ``Requeue`` backs off
+                actions += [self.event("Warning", "Create", name, f"failed error: pvc {blocking_claim} is being deleted"), Requeue()]
             else:
-                pods.append(create("pods", self.namespace, pod))
-        return claims, pods, blocked_events
+                creates[name] = create("pods", self.namespace, pod)
+
+        def on_claim_response(request: Request, outcome: Object | ApiError) -> Sequence[Action]:
+            if isinstance(outcome, ApiError):
+                creates.pop(self.pod_name_of_claim(request.name), None)
+            return self.claim_events(request, outcome)
+
+        def send_creates(error: ApiError | None) -> Sequence[Action]:
+            return [RequestBatch(list(creates.values()), slow_start=False, on_response=self.pod_events)]
+
+        if claims:
+            return [*actions, RequestBatch(claims, after=send_creates, slow_start=False, on_response=on_claim_response)]
+        return [*actions, *send_creates(None)]
 
     def new_pod(self, ordinal: int) -> Object:
         """Build the Pod for an ordinal: from the current revision if it is below the partition, and otherwise from the update revision."""
@@ -324,41 +312,26 @@ class _Sync:
             (claim.removeprefix(f"{name}-") for name in names if claim.startswith(f"{name}-{self.stateful_set['metadata']['name']}-")), ""
         )
 
-    def on_claim_created(self, claim: Object) -> Sequence[Action]:
-        """Return the Event for a created PVC."""
-        name = claim["metadata"]["name"]
-        return [self.event("Normal", "Create", self.pod_name_of_claim(name), "success", f"Claim {name} ")]
-
-    def on_claim_failed(self, error: ApiError) -> Sequence[Action]:
-        """Return the Events for a failed PVC creation and for the Pod that it blocks."""
-        if error.reason == "AlreadyExists":
+    def claim_events(self, request: Request, outcome: Object | ApiError) -> Sequence[Action]:
+        """Return the Event for a created PVC, or those for a failed creation and for the Pod that it blocks."""
+        name, pod = request.name, self.pod_name_of_claim(request.name)
+        if not isinstance(outcome, ApiError):
+            return [self.event("Normal", "Create", pod, "success", f"Claim {name} ")]
+        if outcome.reason == "AlreadyExists":
             return ()
-        name = (error.details or {}).get("name", "")
-        pod = self.pod_name_of_claim(name)
-        events = [self.event("Warning", "Create", pod, f"failed error: {error.message}", f"Claim {name} for ")]
+        events = [self.event("Warning", "Create", pod, f"failed error: {outcome.message}", f"Claim {name} for ")]
         if self.view.get("pods", f"{self.namespace}/{pod}") is None:
-            events.append(self.event("Warning", "Create", pod, f"failed error: failed to create PVC {name}: {error.message}"))
+            events.append(self.event("Warning", "Create", pod, f"failed error: failed to create PVC {name}: {outcome.message}"))
         return events
 
-    def success_callback(self, verb: str) -> Callable[[Object], Sequence[Action]]:
-        """Return the callback that records the Event for a created or deleted Pod."""
-
-        def on_success(outcome: Object) -> Sequence[Action]:
-            name = outcome["metadata"].get("name") or outcome.get("details", {}).get("name", "")
-            return [self.event("Normal", verb, name, "successful")]
-
-        return on_success
-
-    def failure_callback(self, verb: str, requests: Sequence[Request]) -> Callable[[ApiError], Sequence[Action]]:
-        """Return the callback that records the Event for a failed Pod request. AlreadyExists is retried without an Event."""
-
-        def on_failure(error: ApiError) -> Sequence[Action]:
-            if error.reason == "AlreadyExists":
-                return ()
-            name = (error.details or {}).get("name") or requests[0].name
-            return [self.event("Warning", verb, name, f"failed error: {error.message}")]
-
-        return on_failure
+    def pod_events(self, request: Request, outcome: Object | ApiError) -> Sequence[Action]:
+        """Return the Event for the creation or deletion of a Pod. There is none if the Pod already exists, or is already gone."""
+        verb = request.verb.capitalize()
+        if not isinstance(outcome, ApiError):
+            return [self.event("Normal", verb, request.name, "successful")]
+        if outcome.reason == ("AlreadyExists" if verb == "Create" else "NotFound"):
+            return ()
+        return [self.event("Warning", verb, request.name, f"failed error: {outcome.message}")]
 
     def compute_status(self) -> Object:
         """Compute the status from the Pods. Fields are in upstream's order."""

@@ -36,7 +36,7 @@ class CsiPlugin:
         self._expander = VolumeExpander(kernel, factory, agents)
         self._in_use = VolumesInUse(factory, agents)  # which Pods use each volume, for the Nodes' ``status.volumesInUse``
         self._waiters: dict[tuple[str, str], list[Callable[[], None]]] = {}  # (resource, object key) -> what to call on a change
-        self._staged: dict[tuple[str, str], int] = {}  # (node, volume handle) -> when staging is complete
+        self._staged: dict[str, int] = {}  # the name of a volume's attachment to a node -> when staging is complete
         self._published: dict[tuple[str, str], int] = {}  # (Pod uid, volume name) -> when publishing is complete
         self._started = False
 
@@ -64,7 +64,7 @@ class CsiPlugin:
         uid = pod["metadata"]["uid"]
         if isinstance(resolved, CsiVolume):
             self._in_use.add_user(node_name, unique_name(resolved), uid, is_reported=True)  # the Node's status lists the volume already
-            self._staged[node_name, resolved.handle] = self._published[uid, volume["name"]] = self._kernel.now_ns
+            self._staged[attachment_name(resolved, node_name)] = self._published[uid, volume["name"]] = self._kernel.now_ns
             self._expander.add_mount(pod, volume, node_name)
 
     def _resolve_volume(self, pod: Object, volume: Object, done: Callable[[], None]) -> CsiVolume | str | None:
@@ -111,7 +111,7 @@ class CsiPlugin:
                 return self._retry_on_change(DRIVERS, resolved.driver, done, message)
         if key not in self._published:
             self._in_use.add_user(node_name, unique_name(resolved), uid)
-        staged_ns = self._staged.setdefault((node_name, resolved.handle), now_ns + driver.times_ns["stage"])
+        staged_ns = self._staged.setdefault(attachment_name(resolved, node_name), now_ns + driver.times_ns["stage"])
         due_ns = self._published.setdefault(key, max(staged_ns, now_ns) + driver.times_ns["publish"])
         if due_ns <= now_ns:
             self._expander.add_mount(pod, volume, node_name)
@@ -141,9 +141,7 @@ class CsiPlugin:
         def on_change(key: str, old: Object | None, new: Object | None) -> None:
             if resource == ATTACHMENTS and new is None and old is not None:
                 # The volume was detached from the node, so the next mount there must stage it again.
-                source = (old["spec"]["source"].get("inlineVolumeSpec") or {}).get("csi") or {}
-                name = old["spec"]["source"].get("persistentVolumeName", "")
-                self._staged.pop((old["spec"]["nodeName"], source.get("volumeHandle", name)), None)
+                self._staged.pop(key, None)
             for done in self._waiters.pop((resource, key), ()):
                 done()
 

@@ -1,0 +1,25 @@
+"""The actions with which a workload controller adopts and releases objects.
+
+Upstream: pkg/controller/controller_ref_manager.go.
+"""
+
+from collections.abc import Sequence
+
+from kubesim.apiserver.requests import Request, get
+from kubesim.controllers.contract import Action, Attempt, RequestBatch
+from kubesim.types import Object
+
+
+def ownership_actions(resource: str, owner: Object, releases: Sequence[Request], adoptions: Sequence[Request]) -> list[Action]:
+    """Send the patches, each whatever becomes of the others. Before adopting, check with an uncached GET that the owner still exists."""
+    actions: list[Action] = [Attempt([RequestBatch(releases, slow_start=False)])] if releases else []
+    if not adoptions:
+        return actions
+    metadata = owner["metadata"]
+
+    def adopt(live: Object) -> Sequence[Action]:
+        if live["metadata"]["uid"] != metadata["uid"] or live["metadata"].get("deletionTimestamp"):
+            return ()
+        return [RequestBatch(adoptions, slow_start=False)]
+
+    return [*actions, RequestBatch([get(resource, metadata["namespace"], metadata["name"])], on_success=adopt)]
