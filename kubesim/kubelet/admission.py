@@ -61,7 +61,7 @@ class NodeResources:
             self.ports[port] = self.ports.get(port, 0) + 1
 
     def release(self, parsed: ParsedPodSpec) -> None:
-        """Undo ``allocate``, once the Pod's containers have stopped."""
+        """Undo ``allocate``, once the Pod's containers have stopped or the Pod has left the API."""
         self.pods_used -= 1
         self.cpu_used -= parsed.cpu
         self.memory_used -= parsed.memory

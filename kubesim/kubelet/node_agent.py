@@ -113,6 +113,7 @@ class NodeAgent:
         worker = self.workers.get(uid)
         if worker is not None:
             if new is None:
+                self._release(worker)  # as upstream, admission ignores a Pod that has left the API, even while its containers stop
                 worker.handle((GONE,))  # a worker's events are tuples of a type and its arguments
             else:
                 worker.observe(new)
@@ -183,6 +184,7 @@ class NodeAgent:
         key = (namespace, f"{name}-{self.name}")
         if key not in self.static:
             raise ValueError(f"static Pod {name!r}: node {self.name!r} has no such static Pod")
+        self._release(self.static[key])
         self.static.pop(key).remove()
 
     def _pressure_rejection(self, conditions: tuple[str, ...], parsed: ParsedPodSpec, worker: PodWorker) -> Rejection | None:
@@ -231,6 +233,9 @@ class NodeAgent:
             self.monitor.on_pod_terminated(worker)
         if self.shutdown is not None:
             self.shutdown.on_pod_terminated(worker)
+        self._release(worker)
+
+    def _release(self, worker: Worker) -> None:
         if worker.allocated is not None:
             self.resources.release(worker.allocated)
             worker.allocated = None
@@ -539,7 +544,7 @@ class NodeAgent:
         return {**status, "conditions": [pressure.get(each["type"], each) for each in status["conditions"]]}
 
     def _handle_inbox(self, inbox: dict[str, Object | None]) -> None:
-        for uid, pod in inbox.items():
+        for uid, pod in sorted(inbox.items(), key=lambda item: item[1] is not None):  # as upstream, deletions free their resources first
             self.observe(uid, pod)
 
     def stop(self) -> None:

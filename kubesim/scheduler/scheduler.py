@@ -70,7 +70,7 @@ class Scheduler(SchedulingLoop):
     ) -> None:
         plugins = tuple(plugins)
         self._has_custom_plugins = bool(plugins)
-        publisher = ApiPublisher(kernel, link)
+        publisher = ApiPublisher(kernel, link, self._on_eviction_failed)
         super().__init__(kernel, link, publisher, config, plugins=plugins, transport=extender_transport or door, name=name)
         self.link: Link = link
         self._factory = InformerFactory(link)
@@ -109,6 +109,14 @@ class Scheduler(SchedulingLoop):
         if short_name in SIGNATURE_RESOURCES and not self._has_custom_plugins:
             handler = reads_fields("metadata.labels", "spec")(handler)
         informer.add_handler(handler)
+
+    def _on_eviction_failed(self, preemptor: PodInfo) -> None:
+        """Retry a preemptor. Upstream does so at once, which here would never let time pass while the apiserver fails."""
+        self.kernel.after(self.config.backoff_initial_ns, self._activate, preemptor.uid)
+
+    def _activate(self, uid: str) -> None:
+        self.queue.activate((uid,))
+        self.wakeup.set()
 
     # ---- informer handlers ---------------------------------------------------------------------------------------------------
 
@@ -194,9 +202,12 @@ class Scheduler(SchedulingLoop):
         if info.facts.scheduler_name not in self.engine.frameworks:
             return
         self.outcomes.adopt_nomination(info)  # take over its ``status.nominatedNodeName``
-        if self.queue.get(info.uid) is not None:
+        if (queued := self.queue.get(info.uid)) is not None:
+            before = queued.info
             changes = pending_pod_changes(old, new) if old is not None else []
             self.queue.update(info, changes, old, self.kernel.now_ns)
+            if before.nominated_node not in ("", info.nominated_node):
+                self.on_nomination_changed(before, info)
         elif not self.engine.cache.is_assumed(info.uid):
             self.engine.gangs.add_member(info)
             self.queue.add(info, self.kernel.now_ns)

@@ -230,7 +230,7 @@ def test_a_pod_deleted_by_force_is_stopped_on_its_node() -> None:
     world.delete(gracePeriodSeconds=0)
     world.run(1)
     agent = world.kubelets.nodes["node-0"]
-    assert not world.has() and agent.resources.pods_used == 1
+    assert not world.has() and len(agent.workers) == 1 and agent.resources.pods_used == 0
     world.run(10)
     assert agent.resources.pods_used == 0 and not agent.workers and not agent.network.in_use
 
@@ -243,7 +243,7 @@ def test_a_namesake_is_another_pod() -> None:
     world.place(pod())
     world.run(1)
     assert world.status()["phase"] == "Running"
-    assert world.kubelets.nodes["node-0"].resources.pods_used == 2
+    assert len(world.kubelets.nodes["node-0"].workers) == 2
     world.run(20)
     assert world.kubelets.nodes["node-0"].resources.pods_used == 1
 

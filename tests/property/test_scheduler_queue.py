@@ -46,7 +46,7 @@ class Record:
     @property
     def backoff_end_ns(self) -> int:
         seconds = min(10, 2 ** ((self.errors or self.failures) - 1))
-        return (self.time_ns + seconds * SECOND) // SECOND * SECOND
+        return (self.time_ns // SECOND + seconds + 1) * SECOND
 
     @property
     def flush_ns(self) -> int:

@@ -49,9 +49,11 @@ cdef class SchedulerWatcher:
     cdef PodInfo on_status_changed(self, PodInfo info, nominated):
         """Handle a change of the condition or the nominated node of a pending Pod. Return the Pod's current record."""
         if nominated != (info.nominated_name() or "") and info.uid in self.queue.pods:
-            info = info.nominated_to(nominated)
+            before, info = info, info.nominated_to(nominated)
             self.outcomes.adopt_nomination(info)
             self.queue.update(info, (), None, self.kernel.now_ns)  # no cluster events describe this update, so no old object is needed
+            if (<PodInfo> before).nominated_name():
+                self.scheduler.on_nomination_changed(before, info)
         elif nominated:
             self.outcomes.adopt_nomination(info)
         self.wakeup.set()

@@ -368,6 +368,8 @@ cdef str run_post_filter(CompiledCycle cycle, PodInfo info, NodeFits fits, Failu
     """Set the failure's nomination and victims, and return PostFilter's message; None if the Python cycle must handle the Pod."""
     cdef PostFilter post_filter = cycle.post_filter
     if post_filter.preemption is None:
+        if not post_filter.before:  # as upstream, a profile without PostFilter plugins clears the nomination
+            failure.nominated = ""
         return post_filter.message(None)
     if not fits.preempts:
         return post_filter.message("not eligible due to preemptionPolicy=Never.")

@@ -1,9 +1,8 @@
 """Act on the outcome of a scheduling cycle: bind the Pod, or requeue it and preempt for it. Every scheduling attempt ends here.
 
-A ``PodInfo`` is the scheduler's record of a Pod, and its ``facts`` are the parsed spec. The ``Backlog`` tracks unschedulable Pods, so that
-retries which would certainly fail can be skipped.
+The ``Backlog`` tracks unschedulable Pods, so that retries which would certainly fail can be skipped.
 
-Upstream: pkg/scheduler/schedule_one.go (handleSchedulingFailure), framework/preemption/executor.go (prepareCandidate).
+Upstream: pkg/scheduler/schedule_one.go (handleSchedulingFailure), framework/preemption/executor.go (prepareCandidateAsync).
 """
 
 cimport cython
@@ -89,8 +88,8 @@ cdef class Outcomes:
     cpdef int reject(self, QueuedPod queued, Failure failure, int64_t copies=1) except -1:
         """Requeue and report a popped Pod, and preempt for it if the failure nominates a node.
 
-        The backlog skips the Pod's retries until ``copies`` identical Pods would fit, which is more than one for a gang. With ``copies=0``
-        it skips none, and the plugins' queueing hints alone decide when the Pod is retried.
+        The backlog skips the Pod's retries until ``copies`` identical Pods would fit. With ``copies=0`` it skips none, and the plugins'
+        queueing hints alone decide when the Pod is retried.
         """
         # ``failure.nominated`` is a node name, "" to clear the Pod's nomination, or None to keep it.
         if failure.nominated == "" and not failure.is_error and len(self.assumptions.nominator):
@@ -104,6 +103,24 @@ cdef class Outcomes:
             self.preempt(queued.info, failure.nominated, failure.victims)
         return 0
 
+    def reject_gang(self, dict failures not None, QueuedPod representative not None, int64_t copies):
+        """Reject the popped Pods of a gang, each with its ``Failure``, and then preempt for those that have a nominated node.
+
+        Only ``representative`` is requeued. The others are parked until it is retried. ``copies`` is as for ``reject``.
+        """
+        cdef QueuedPod queued
+        cdef Failure failure = failures[representative]
+        self.queue.fail(representative, failure.plugins, self.kernel.now_ns, copies)
+        for queued, failure in failures.items():
+            if queued is not representative:
+                self.queue.park(queued)
+            if failure.nominated == "":
+                self.assumptions.nominator.remove(queued.info.uid)
+            self.report(queued, failure)
+        for queued, failure in failures.items():
+            if failure.nominated:
+                self.preempt(queued.info, failure.nominated, failure.victims)
+
     cpdef int report(self, QueuedPod queued, Failure failure) except -1:
         """Count and publish a failure."""
         self.failed_count += 1
@@ -112,16 +129,21 @@ cdef class Outcomes:
         return 0
 
     cpdef int preempt(self, PodInfo info, node_name, tuple victims) except -1:
-        """Nominate a Pod to a node, clear the nominations of lower priority on that node, and evict the victims."""
+        """Nominate a Pod to a node, and evict the victims that are not terminating yet.
+
+        If there is such a victim, the Pods of lower priority lose their nominations to that node.
+        """
         cdef Nominator nominator = self.assumptions.nominator
         cdef PodInfo other
-        for other in nominator.on(node_name):
+        cdef list running = [other for other in victims if not other.is_being_deleted()]
+        for other in nominator.on(node_name) if running else ():
             if other.facts.priority < info.facts.priority and other.uid != info.uid:
                 nominator.remove(other.uid)
                 self.publisher.clear_nomination(other)
         nominator.add(info, node_name)
-        for other in victims:
-            self.publisher.evict(info, other, node_name)
+        for other in running:
+            if not (other.uid in self.assumptions.cache.assumed and self.bindings.preempt(other.uid)):
+                self.publisher.evict(info, other, node_name)
         return 0
 
     cpdef int adopt_nomination(self, PodInfo info) except -1:

@@ -17,7 +17,7 @@ Setting ``ticket`` to 0 therefore removes the entry from its heap.
 The reference implementation is in tests/property/test_scheduler_queue.py.
 """
 
-from libc.stdint cimport int64_t
+from libc.stdint cimport INT64_MAX, int64_t
 
 from kubesim._core.scheduler.backlog cimport EMPTY
 from kubesim._core.scheduler.heap cimport PodHeap
@@ -220,28 +220,11 @@ cdef class Queue:
 
     cpdef Py_ssize_t event(self, event, old, new, int64_t now_ns, except_uid="") except -1:
         """Requeue the waiting Pods that an event may help, except the one with the uid ``except_uid``; return how many entries moved."""
-        cdef QueuedPod queued
-        cdef Py_ssize_t moved = 0
-        if self.waiting.members or self.waiting.size:  # there are Pods in cohorts, or waiting entries
-            for queued in self.waiting.helped_by(event, old, new, except_uid):
-                self.waiting.remove(queued)
-                self.requeue(queued, now_ns)
-                moved += 1
-        if not (self.in_flight or self.gated):
-            return moved
-        if self.hinted_events is None:
-            self.hinted_events = self.hints.events()
-        if event not in self.hinted_events:
-            return moved
-        event_record = (event, old, new)
-        if self.in_flight:
-            self.flight_events.append(("", event_record))
-        # O(gated Pods). Pods under the key None are skipped, because only their own update can ungate them.
-        for pods in [pods for plugin, pods in self.gated.items() if plugin is not None]:
-            for queued in [each for each in pods.values() if self.hints.may_help(each, event_record)]:
-                self.enqueue_active(queued)
-                moved += queued.place is ACTIVE
-        return moved
+        return apply_event(self, event, old, new, now_ns, except_uid, INT64_MAX)
+
+    def event_up_to(self, int64_t priority_max, event, old, new, int64_t now_ns):
+        """Like ``event``, but leave the waiting Pods above a priority where they are."""
+        return apply_event(self, event, old, new, now_ns, "", priority_max)
 
     def activate(self, uids):
         """Move these Pods to the active queue if they are unschedulable, backing off or parked. Other Pods are ignored."""
@@ -318,13 +301,40 @@ cdef class Queue:
         return (self.backoff if place is BACKOFF else self.error_backoff).push(queued, self.backoff_end_ns(queued))
 
     cdef int64_t backoff_end_ns(self, QueuedPod queued) noexcept:
-        """Return when an entry's back-off ends, rounded down to a whole second as upstream does."""
-        return (queued.timestamp_ns + self.ordering.backoff_ns(queued)) // SECOND * SECOND
+        """Return when an entry's back-off ends. As upstream, it lasts through the whole second in which it expires."""
+        cdef int64_t backoff_ns = self.ordering.backoff_ns(queued)
+        return ((queued.timestamp_ns + backoff_ns) // SECOND + 1) * SECOND if backoff_ns else 0
 
     cdef int64_t flush_ns(self, QueuedPod queued) noexcept:
         """Return the time of the first periodic flush after an entry has been unschedulable for longer than the maximum."""
         cdef int64_t limit_since_start_ns = queued.timestamp_ns + self.waiting_max_ns - self.start_ns
         return self.start_ns + (limit_since_start_ns // self.flush_period_ns + 1) * self.flush_period_ns
+
+
+cdef Py_ssize_t apply_event(Queue queue, event, old, new, int64_t now_ns, except_uid, int64_t priority_max) except -1:
+    cdef QueuedPod queued
+    cdef Py_ssize_t moved = 0
+    if queue.waiting.members or queue.waiting.size:  # there are Pods in cohorts, or waiting entries
+        for queued in queue.waiting.helped_by(event, old, new, except_uid):
+            if queued.info.facts.priority <= priority_max:
+                queue.waiting.remove(queued)
+                queue.requeue(queued, now_ns)
+                moved += 1
+    if not (queue.in_flight or queue.gated):
+        return moved
+    if queue.hinted_events is None:
+        queue.hinted_events = queue.hints.events()
+    if event not in queue.hinted_events:
+        return moved
+    event_record = (event, old, new)
+    if queue.in_flight:
+        queue.flight_events.append(("", event_record))
+    # O(gated Pods). Pods under the key None are skipped, because only their own update can ungate them.
+    for pods in [pods for plugin, pods in queue.gated.items() if plugin is not None]:
+        for queued in [each for each in pods.values() if queue.hints.may_help(each, event_record)]:
+            queue.enqueue_active(queued)
+            moved += queued.place is ACTIVE
+    return moved
 
 
 cdef inline int64_t earlier_ns(PodHeap heap, int64_t time_ns) except -2:

@@ -202,6 +202,16 @@ class BindingCycles:
             self._stop_waiting(binding)
             binding.framework.run_unreserve(binding.info, binding.row)
 
+    def preempt(self, uid: str) -> bool:
+        """Send a victim that waits in Permit or PreBind back to the queue, which spares its deletion. Return False for any other Pod."""
+        binding = self._bindings_by_uid.pop(uid, None)
+        if binding is None:
+            return False
+        self._engine.waiting.remove(uid)
+        self._stop_waiting(binding)
+        self._undo(binding, point="", plugin="", rejection=Rejection(ERROR, ("preempted by DefaultPreemption",)))
+        return True
+
     def _undo(self, binding: Binding, point: str, plugin: str, rejection: Rejection) -> None:
         """Unreserve and forget the Pod, and report why."""
         self._engine.assumptions.forget(binding.info, binding.row)

@@ -12,9 +12,7 @@ REASON = "PreemptionByScheduler"
 
 
 def eviction_requests(preemptor: PodInfo, victim: PodInfo, now_ns: int) -> tuple[Request, ...]:
-    """Return the requests that set a victim's DisruptionTarget condition and delete it; none if it is already terminating."""
-    if victim.is_terminating:
-        return ()
+    """Return the requests that set a victim's DisruptionTarget condition and delete it."""
     metadata = victim.obj["metadata"]
     namespace, name = victim.namespace, metadata["name"]
     condition: Object = {

@@ -3,10 +3,14 @@
 Upstream: pkg/scheduler/schedule_one.go (handleSchedulingFailure), framework/preemption/executor.go.
 """
 
+from collections.abc import Callable
+from functools import partial
+
 from kubesim._core.scheduler.failure import Failure
 from kubesim._core.scheduler.outcomes import Publisher
 from kubesim.api.conditions import FALSE, get_condition
-from kubesim.apiserver.requests import patch
+from kubesim.api.errors import ApiError
+from kubesim.apiserver.requests import Request, patch
 from kubesim.client.contract import Link
 from kubesim.client.events import SeriesRecorder
 from kubesim.kernel.loop import Kernel
@@ -20,9 +24,13 @@ ELLIPSIS = " ..."
 
 
 class ApiPublisher(Publisher):
-    """Publishes through the API client ``link``. ``Scheduler`` sets ``recorders``, the Event recorder of each scheduler name."""
+    """Publishes through the API client ``link``. ``Scheduler`` sets ``recorders``, the Event recorder of each scheduler name.
 
-    def __init__(self, kernel: Kernel, link: Link) -> None:
+    ``on_eviction_failed`` is called with the preemptor if the apiserver refuses to mark or to delete one of its victims.
+    """
+
+    def __init__(self, kernel: Kernel, link: Link, on_eviction_failed: Callable[[PodInfo], object]) -> None:
+        self.on_eviction_failed = on_eviction_failed
         self._kernel = kernel
         self._client = link
         self.recorders: dict[str, SeriesRecorder] = {}
@@ -47,9 +55,19 @@ class ApiPublisher(Publisher):
 
     def evict(self, preemptor: PodInfo, victim: PodInfo, node_name: str) -> None:
         """Mark a victim of preemption as disrupted, delete it, and record the Event Preempted."""
-        for request in eviction_requests(preemptor, victim, self._kernel.now_ns):
-            self._client.send(request)
-        self._recorder(preemptor).event(victim.obj, "Normal", "Preempted", preempted_message(preemptor, node_name), "Preempting")
+        self._continue_eviction(preemptor, victim, node_name, eviction_requests(preemptor, victim, self._kernel.now_ns), outcome={})
+
+    def _continue_eviction(
+        self, preemptor: PodInfo, victim: PodInfo, node_name: str, requests: tuple[Request, ...], outcome: Object | ApiError
+    ) -> None:
+        """Send the next of the remaining ``requests``, unless the previous one has failed."""
+        if isinstance(outcome, ApiError):
+            if outcome.reason != "NotFound":  # the victim stays, so no event would wake the preemptor
+                self.on_eviction_failed(preemptor)
+        elif requests:
+            self._client.send(requests[0], partial(self._continue_eviction, preemptor, victim, node_name, requests[1:]))
+        else:
+            self._recorder(preemptor).event(victim.obj, "Normal", "Preempted", preempted_message(preemptor, node_name), "Preempting")
 
     def _patch_status(self, info: PodInfo, failure: Failure) -> None:
         status: Object = {}

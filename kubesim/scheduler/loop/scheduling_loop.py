@@ -156,6 +156,22 @@ class SchedulingLoop:
         assumed = engine.cache.remove(info.uid)
         if assumed is not None:  # it was deleted while its binding was under way
             self.on_cluster_event(ASSIGNED_POD_DELETE, assumed.obj, None)
+        elif info.nominated_node:
+            self._wake_after_nomination(info)
+
+    def on_nomination_changed(self, old: PodInfo, new: PodInfo) -> None:
+        """Handle a queued Pod whose nominated node was cleared or replaced. The queue must have the new state already."""
+        if self.engine.cache.is_assumed(new.uid):
+            return
+        if self.engine.nominator.node_of(new.uid) == old.nominated_node:  # another component has changed the status
+            self.engine.nominator.remove(new.uid)
+            self.outcomes.adopt_nomination(new)
+        self._wake_after_nomination(old)
+
+    def _wake_after_nomination(self, old: PodInfo) -> None:
+        """Treat the end of a nomination as the deletion of a bound Pod. It kept no Pod of higher priority off the node."""
+        if self.queue.event_up_to(old.facts.priority, ASSIGNED_POD_DELETE, old.obj, None, self.kernel.now_ns):
+            self.wakeup.set()
 
     def on_cluster_event(self, event: ClusterEvent, old: Object | None, new: Object | None) -> None:
         """Pass a cluster event to the queue, and wake the loop if that requeued a Pod."""
@@ -262,7 +278,7 @@ class SchedulingLoop:
         if outcome is not None and outcome.preemption is not None:
             chosen = outcome.preemption.chosen
             failure.nominated, failure.victims = chosen.node_name, tuple(chosen.victims)
-        elif outcome is not None and outcome.clears_nomination:
+        elif outcome is None or outcome.clears_nomination:
             failure.nominated = ""  # the empty name clears the Pod's nominated node
         return failure
 
@@ -315,19 +331,11 @@ class SchedulingLoop:
         return len(members)
 
     def _reject_gang(self, members: list[QueuedPod], trial: GangTrial) -> None:
-        """Requeue one member on behalf of the whole gang, and set the others aside (park them) until that member is retried.
-
-        If preemption frees enough resources for the required members, nominate them and evict the victims.
-        """
+        """Reject all members. If preemption frees enough resources for the required ones, they are nominated and their victims evicted."""
         representative, decision = trial.rejection()
-        # If ``trial.copies`` is not 0, the retry is delayed until that many Pods like the representative fit.
-        self.queue.fail(representative, decision.unschedulable_plugins, self.kernel.now_ns, trial.copies)
+        failures = {}
         for queued in members:
-            if queued is not representative:
-                self.queue.park(queued)
-            nominated = trial.nomination(queued)  # a node's name, "" to clear the nomination, or None to keep it
-            if nominated == "":
-                self.engine.nominator.remove(queued.info.uid)
-            self.outcomes.report(queued, Failure(decision.message, decision.unschedulable_plugins, decision.result == FAILED, nominated))
-        for queued, placement in trial.placements.items():
-            self.outcomes.preempt(queued.info, placement.node_name, tuple(placement.victims))
+            victims = tuple(trial.placements[queued].victims) if queued in trial.placements else ()
+            is_error = decision.result == FAILED
+            failures[queued] = Failure(decision.message, decision.unschedulable_plugins, is_error, trial.nomination(queued), victims)
+        self.outcomes.reject_gang(failures, representative, trial.copies)

@@ -402,18 +402,18 @@ class InterPodAffinity(Plugin):
         """Queueing hint: return whether to retry ``pod`` after another Pod was added (no ``old``), relabelled or deleted (no ``new``)."""
         affinity_terms, anti_terms = _required_terms(pod)
         # The other Pod has begun to satisfy the affinity of ``pod``.
-        if affinity_terms and _selected_by_all(affinity_terms, new) and not _selected_by_all(affinity_terms, old):
+        if _selected_by_all(affinity_terms, new) and not _selected_by_all(affinity_terms, old):
             return True
         if old is None:
             return False
-        # It no longer violates the anti-affinity of ``pod``.
-        if _selected_by_any(anti_terms, old) and not _selected_by_any(anti_terms, new):
+        # It no longer violates the anti-affinity of ``pod``. As upstream, that counts only if it matched every term.
+        if _selected_by_all(anti_terms, old) and not _selected_by_all(anti_terms, new):
             return True
         if new is not None:
             return False
         # It was deleted, and had anti-affinity against ``pod``.
         deleted_pod_terms = affinity_terms_of(old["spec"], old["metadata"].get("namespace") or "default")
-        return any(term.kind == REQUIRED_ANTI_AFFINITY and _selects(term, pod.obj) for term in deleted_pod_terms)
+        return _selected_by_all([term for term in deleted_pod_terms if term.kind == REQUIRED_ANTI_AFFINITY], pod.obj)
 
     def _hint_for_node(self, pod: PodInfo, old: ReadOnlyObject | None, new: ReadOnlyObject) -> bool:
         """Queueing hint: a node entered a domain of a required affinity term or left one of an anti-affinity term.
@@ -438,11 +438,7 @@ def _required_terms(pod: PodInfo) -> tuple[list[AffinityTerm], list[AffinityTerm
 
 
 def _selected_by_all(terms: list[AffinityTerm], obj: ReadOnlyObject | None) -> bool:
-    return obj is not None and all(_selects(term, obj) for term in terms)
-
-
-def _selected_by_any(terms: list[AffinityTerm], obj: ReadOnlyObject | None) -> bool:
-    return obj is not None and any(_selects(term, obj) for term in terms)
+    return obj is not None and bool(terms) and all(_selects(term, obj) for term in terms)
 
 
 def _selects(term: AffinityTerm, obj: ReadOnlyObject) -> bool:

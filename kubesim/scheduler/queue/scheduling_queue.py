@@ -5,7 +5,7 @@
     fail without a rejecting plugin (an error)    -> error back-off
 
 - The active queue is ordered by priority, highest first, then by the time of entry.
-- A back-off lasts 1 s * 2^(failures - 1), at most 10 s, and ends on a whole second. Errors have a separate count.
+- A back-off lasts 1 s * 2^(failures - 1), at most 10 s, and to the end of the second in which it expires. Errors have a separate count.
 - When no Pod is active, the first one in back-off is popped early, unless it backs off after an error.
 - Events that happen while a Pod is in flight are recorded, and count if it fails.
 - A Pod that has waited for more than five minutes is retried anyway. That is checked every 30 s while any Pod waits.
