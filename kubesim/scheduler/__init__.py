@@ -37,8 +37,8 @@ from kubesim.scheduler.plugins.gpu_devices import GpuDevices
 from kubesim.scheduler.runtime.explanation import Explanation
 from kubesim.scheduler.scheduler import WATCHED, Scheduler
 from kubesim.scheduler.state.node_table import NodeTable
-from kubesim.scheduler.state.pod_facts import PodInfo
-from kubesim.scheduler.trial import Trial
+from kubesim.scheduler.state.pod_facts import PodInfo, without_node
+from kubesim.scheduler.trial import Trial, as_pending
 
 Decision = ScheduleResult  # its name up to 0.3.0
 
@@ -79,10 +79,12 @@ __all__ = [
     "Trial",
     "Until",
     "Wait",
+    "as_pending",
     "configure_scheduler",
     "no_transport",
     "read_configuration",
     "scheduler_config",
     "scheduler_warnings",
     "with_plugin",
+    "without_node",
 ]

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
+from kubesim._core.scheduler.core import EngineCore
 from kubesim.api.plain import Interner
 from kubesim.api.resizes import effective_pod_spec
 from kubesim.scheduler.placement.sampling import Sampler
@@ -15,7 +16,7 @@ from kubesim.scheduler.state.gangs import Gangs
 from kubesim.scheduler.state.node_table import NodeTable
 from kubesim.scheduler.state.nominator import Nominator
 from kubesim.scheduler.state.objects import RESOURCES, Objects
-from kubesim.scheduler.state.pod_facts import PodFactsCache, PodInfo
+from kubesim.scheduler.state.pod_facts import PodFacts, PodFactsCache, PodInfo
 from kubesim.scheduler.state.waiting_pods import WaitingPod, WaitingPods
 from kubesim.types import Object
 
@@ -43,6 +44,7 @@ class EngineState:
         self.memo = PodFactsCache()  # the cache of parsed Pod specs
         self.waiting = WaitingPods()  # the Pods that wait at Permit
         self.gangs = Gangs()  # the groups of Pods that must be scheduled together
+        self.core = EngineCore(self.cache, self.gangs)  # for compiled callers
         self.frameworks: dict[str, Framework] = {}  # by scheduler name
         self.open_trials: list[Trial] = []  # the innermost is last
         self.recorder = UndoRecorder(self.cache, self.objects, self.nominator, self.gangs, self.frameworks)
@@ -60,6 +62,63 @@ class EngineState:
         except (KeyError, ValueError) as error:
             problem = f"field {error} is missing" if isinstance(error, KeyError) else error
             raise ValueError(f"pod {(pod.get('metadata') or _EMPTY).get('name', 'without a name')}: {problem}") from error
+
+    def parse_spec(self, spec: Object) -> PodFacts:
+        """Return the parsed form of a Pod spec, which must not be modified afterwards."""
+        return self.memo.facts(spec)
+
+    # ---- reading, for the other packages of kubesim --------------------------------------------------------------------------
+
+    def node_table(self) -> NodeTable:
+        """Return the nodes as arrays, as plugins see them. Only the code that created the engine may change the table."""
+        return self.table
+
+    @property
+    def node_count(self) -> int:
+        """The number of nodes."""
+        return self.table.node_count
+
+    @property
+    def row_count(self) -> int:
+        """The length of the arrays that have an item per row. It includes the rows of removed nodes."""
+        return self.table.row_count
+
+    @property
+    def node_version(self) -> int:
+        """A number that grows with each change of a node that plugins can see."""
+        return self.table.node_epoch
+
+    def row_of(self, node_name: str) -> int:
+        """Return the row of a node, or -1 if there is no such node."""
+        return self.table.find(node_name)
+
+    def node_name_at(self, row: int) -> str:
+        """Return the name of the node in a row, or "" if the row is free."""
+        return self.table.names[row] or ""
+
+    def pods_at(self, row: int) -> dict[str, PodInfo]:
+        """Return the bound and assumed Pods of a row by uid, oldest first. Do not modify the dict."""
+        return self.table.pods[row]
+
+    def placed_pod(self, uid: str) -> PodInfo | None:
+        """Return a Pod that is bound or assumed, or None."""
+        return self.cache.get(uid)
+
+    def is_assumed(self, uid: str) -> bool:
+        """Return whether a Pod has a node whose binding the watch has not confirmed yet."""
+        return self.cache.is_assumed(uid)
+
+    def has_pods_below(self, priority: int) -> bool:
+        """Return whether any Pod on a node has a lower priority."""
+        return self.table.has_pods_below(priority)
+
+    def resource_column(self, resource: str) -> int:
+        """Return the column of a resource in the node table, and add one if it has none."""
+        return self.table.column(resource)
+
+    def get_object(self, resource: str, key: str) -> Object | None:
+        """Return an object of ``set_object`` by its ``namespace/name``, or by its name if it is cluster-scoped; None if there is none."""
+        return self.objects.get(resource, key)
 
     # ---- the cluster ---------------------------------------------------------------------------------------------------------
 

@@ -15,7 +15,7 @@ index in the node table, which stores the nodes as arrays. An array whose name e
 
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from functools import partial
+from functools import cached_property, partial
 from itertools import takewhile
 from typing import Any
 from warnings import warn
@@ -29,12 +29,12 @@ from kubesim.scheduler.config.profile import SEEDED
 from kubesim.scheduler.config.settings import SchedulerSource, Transport, configure_scheduler, scheduler_warnings
 from kubesim.scheduler.contents import EngineState
 from kubesim.scheduler.framework.contract import CycleError, Handle, Plugin, Rejection
-from kubesim.scheduler.framework.diagnosis import FITS
 from kubesim.scheduler.framework.extender import named_plugin, no_transport
 from kubesim.scheduler.placement.placer import Placer
 from kubesim.scheduler.placement.runs import is_alike
 from kubesim.scheduler.placement.sampling import ALL
 from kubesim.scheduler.preemption.nominations import Nominations
+from kubesim.scheduler.queries import FilterQueries
 from kubesim.scheduler.runtime.cycle import SignatureState, SignatureStateCache
 from kubesim.scheduler.runtime.decision import (
     FAILED,
@@ -50,7 +50,7 @@ from kubesim.scheduler.runtime.decision import (
 from kubesim.scheduler.runtime.explanation import Explanation
 from kubesim.scheduler.runtime.framework import Framework
 from kubesim.scheduler.state.arrays import Bools
-from kubesim.scheduler.state.pod_facts import HOST_PORTS, STORAGE, PodInfo
+from kubesim.scheduler.state.pod_facts import HOST_PORTS, STORAGE, PodInfo, without_node
 from kubesim.scheduler.state.waiting_pods import WaitingPod
 from kubesim.scheduler.trial import Trial
 from kubesim.types import Object
@@ -129,6 +129,11 @@ class SchedulingEngine(EngineState):
             for name, framework in self.frameworks.items()
         }
 
+    @cached_property
+    def filters(self) -> FilterQueries:
+        """Answers the questions of kubesim's other packages about the filters."""
+        return FilterQueries(self.frameworks, self.placers, self._states)
+
     def _create_frameworks(self) -> None:
         """Instantiate the extenders, and the plugins of each profile."""
         handle = Handle(  # the plugins' access to the scheduler's state
@@ -152,6 +157,27 @@ class SchedulingEngine(EngineState):
     def __repr__(self) -> str:
         return f"<SchedulingEngine: {sum(map(bool, self.table.names)):,} nodes, profiles {', '.join(self.frameworks)}>"
 
+    # ---- profiles ------------------------------------------------------------------------------------------------------------
+
+    def has_profile(self, scheduler_name: str) -> bool:
+        """Return whether the engine schedules the Pods with this ``schedulerName``."""
+        return scheduler_name in self.frameworks
+
+    @property
+    def has_custom_plugins(self) -> bool:
+        """Whether any profile has a custom plugin or an extender."""
+        return any(framework.custom for framework in self.frameworks.values())
+
+    @property
+    def has_post_filter(self) -> bool:
+        """Whether any profile has a PostFilter plugin, and so may preempt."""
+        return any(framework.post_filter for framework in self.frameworks.values())
+
+    def plugin_warnings(self) -> list[str]:
+        """Return the distinct warnings about what custom plugins have done so far."""
+        plugins = [plugin for framework in self.frameworks.values() for plugin in framework.plugins]
+        return list(dict.fromkeys(plugin.checks.warning for plugin in plugins if plugin.checks and plugin.checks.warning))
+
     # ---- trials and copies ---------------------------------------------------------------------------------------------------
 
     def trial(self) -> Trial:
@@ -170,6 +196,16 @@ class SchedulingEngine(EngineState):
         other._fill_from(self)
         other.warnings = list(self.warnings)
         other._set_selection_state(*self._selection_state())
+        return other
+
+    def planning_copy(self) -> "SchedulingEngine":
+        """Return a copy in which no unbound Pod holds room, and a Pod that a kept trial has placed releases its claims when it leaves."""
+        other = self.copy()
+        for uid in list(other.nominator):
+            other.nominator.remove(uid)
+        for waiting in other.waiting:
+            other.remove_pod(waiting.info.obj)
+        other.recorder.remembers_reservations = True
         return other
 
     def __copy__(self) -> "SchedulingEngine":
@@ -228,25 +264,34 @@ class SchedulingEngine(EngineState):
         refusal = self.reserve(info, decision.node_name)
         if refusal is not None:
             return refusal_result(info, *refusal)
-        needs_permit = framework.permit and framework.has_post_selection_plugins(info)
-        return self._permit(framework, decision) if needs_permit else decision
+        outcome = self.permit(info, now_ns=0) if framework.permit else None  # the engine has no clock
+        if isinstance(outcome, tuple):
+            return refusal_result(info, *outcome)
+        if outcome is not None:
+            decision.result = WAITING
+        return decision
 
     def reserve(self, info: PodInfo, node_name: str) -> tuple[str, Rejection] | None:
         """Drop a Pod's nomination, assume it on a node and run Reserve. If a plugin refuses, forget it and return (plugin, rejection)."""
         return self.assumptions.assume(info, node_name)
 
-    def _permit(self, framework: Framework, decision: ScheduleResult) -> ScheduleResult:
-        """Run Permit for a reserved Pod. A Pod that must wait stays assumed on its node, and joins ``self.waiting``."""
-        info = decision.pod
-        outcome = framework.run_permit(info, info.row, now_ns=0)  # the engine has no clock
-        if isinstance(outcome, tuple):  # (plugin, rejection)
-            framework.run_unreserve(info, info.row)
-            self.cache.forget(info)
-            return refusal_result(info, *outcome)
-        if outcome:  # the deadline of each plugin that makes the Pod wait
-            decision.result = WAITING
-            self.waiting.add(WaitingPod(info, info.row, outcome))
-        return decision
+    def permit(self, info: PodInfo, now_ns: int) -> WaitingPod | tuple[str, Rejection] | None:
+        """Run Permit for a reserved Pod. Return None if it may be bound, or its entry in ``self.waiting`` if it must wait.
+
+        If a plugin rejects the Pod, unreserve and forget it, and return (plugin, rejection).
+        """
+        framework = self.frameworks[info.facts.scheduler_name]
+        if not (framework.permit and framework.has_post_selection_plugins(info)):
+            return None
+        outcome = framework.run_permit(info, info.row, now_ns)
+        if isinstance(outcome, tuple):
+            self.assumptions.forget(info, info.row)
+            return outcome
+        if not outcome:
+            return None
+        waiting = WaitingPod(info, info.row, outcome)
+        self.waiting.add(waiting)
+        return waiting
 
     @GC_POSTPONEMENT.during_call()  # postpones the slow passes of Python's garbage collector
     def schedule_all(self, pods: Iterable[Object]) -> list[ScheduleResult]:
@@ -375,11 +420,8 @@ class SchedulingEngine(EngineState):
 
     def feasible_N(self, info: PodInfo) -> Bools:
         """Return which rows of the node table pass all filters. Raises ValueError if no profile has the Pod's ``schedulerName``."""
-        framework = self._framework(info)
-        try:
-            return self.placers[framework.profile.scheduler_name].feasible(info)
-        except CycleError:  # a filter failed on some node, which rules out only that one
-            return self._state(info).diagnosis().filter_N == FITS
+        self._framework(info)
+        return self.filters.feasible_N(info)
 
     # ---- explanations --------------------------------------------------------------------------------------------------------
 
@@ -399,7 +441,7 @@ class SchedulingEngine(EngineState):
         cached = self.cache.get(info.uid)
         if cached is None or self.table.find(cached.node_name) < 0:
             return Explanation(info, self.state(pod), "")
-        unbound_info = self.memo.info(_unbound(info.obj))  # ``memo`` builds a ``PodInfo``, and caches parsed specs
+        unbound_info = self.memo.info(without_node(info.obj))  # ``memo`` builds a ``PodInfo``, and caches parsed specs
         with self.table.trial(cached.row):  # takes the Pod off its node only for this block
             self.table.remove_pod(cached)
             state = SignatureState(self._framework(unbound_info), unbound_info, bypasses_caches=True)
@@ -424,7 +466,7 @@ class SchedulingEngine(EngineState):
         self._states.check()
         for cached in self.cache.latest(CHECKED_PODS_MAX):
             name = cached.facts.scheduler_name
-            info = PodInfo(_unbound(cached.obj), cached.facts)
+            info = PodInfo(without_node(cached.obj), cached.facts)
             if name in self.frameworks and not self.frameworks[name].extenders:
                 with suppress(CycleError):
                     self.placers[name].check(info)
@@ -434,11 +476,6 @@ def _is_any_gated(framework: Framework, run: list[PodInfo]) -> bool:
     """Return whether PreEnqueue rejects any Pod of a run. Without custom plugins, the first Pod stands for all."""
     pods = run if framework.custom else run[:1]
     return any(map(framework.gate, pods))
-
-
-def _unbound(pod: Object) -> Object:
-    """Return a shallow copy of a Pod without ``spec.nodeName``."""
-    return {**pod, "spec": {name: value for name, value in pod["spec"].items() if name != "nodeName"}}
 
 
 Decision = ScheduleResult  # its name up to 0.3.0

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Self
 import numpy as np
 
 from kubesim.api.gpus import DEVICES_ANNOTATION
-from kubesim.api.meta import annotations_of, with_annotations, with_field, without_field
+from kubesim.api.meta import annotations_of, with_annotations, with_field
 from kubesim.scheduler.framework.contract import Rejection
 from kubesim.scheduler.runtime.decision import IGNORED, UNSCHEDULABLE, ScheduleResult
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state.pod_facts import PodInfo, without_node
 from kubesim.types import Object
 
 if TYPE_CHECKING:
@@ -205,7 +205,7 @@ def as_pending(pod: Object) -> Object:
     if not pod["spec"].get("nodeName"):
         return pod
     claims = (pod.get("status") or {}).get("resourceClaimStatuses")
-    pod = without_field(pod, ("spec", "nodeName"))
+    pod = without_node(pod)
     if DEVICES_ANNOTATION in annotations_of(pod):
         pod = with_annotations(pod, {DEVICES_ANNOTATION: None})
     return {**pod, "status": {"resourceClaimStatuses": claims} if claims else {}}

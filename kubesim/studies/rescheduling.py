@@ -9,6 +9,7 @@ from dataclasses import replace
 
 from kubesim.api.meta import controller_of, is_terminating, name_of, namespace_of, uid_of
 from kubesim.cluster.cluster import Cluster
+from kubesim.scheduler import without_node
 from kubesim.scheduler.state import is_terminal
 from kubesim.snapshot.model import Snapshot
 from kubesim.snapshot.replacer import template_from
@@ -43,7 +44,7 @@ def with_pods_pending(snapshot: Snapshot, kept_nodes: Collection[str]) -> Snapsh
 
 def _pending(pod: Object) -> Object:
     """Return the Pod without its node and its status, and with the scheduling gate ``GATE``."""
-    spec = {name: value for name, value in pod["spec"].items() if name not in ("nodeName", "readinessGates")}
+    spec = {name: value for name, value in without_node(pod)["spec"].items() if name != "readinessGates"}
     spec["schedulingGates"] = [*spec.get("schedulingGates", ()), GATE]
     status = {"phase": "Pending", **{name: value for name, value in pod["status"].items() if name == "qosClass"}}
     return {**pod, "metadata": {**pod["metadata"], **template_from(pod)["metadata"]}, "spec": spec, "status": status}

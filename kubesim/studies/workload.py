@@ -93,8 +93,7 @@ class Run(NamedTuple):
     def _plugin_warnings(self) -> list[str]:
         """Return the distinct warnings about the behaviour of custom scheduler plugins."""
         engine = self.player.engine if self.player else cast("Cluster", self.cluster).parts.scheduler.engine
-        plugins = [plugin for framework in engine.frameworks.values() for plugin in framework.plugins]
-        return list(dict.fromkeys(plugin.checks.warning for plugin in plugins if plugin.checks and plugin.checks.warning))
+        return engine.plugin_warnings()
 
     def _run(self, progress: Callable[[], object] | None) -> None:
         if self.player is not None:

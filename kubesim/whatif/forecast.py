@@ -5,12 +5,13 @@ cluster, and each attempt can be undone. A *trial* is a block of tentative chang
 """
 
 from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 
-from kubesim.api.meta import name_of, namespace_of, uid_of, with_field
+from kubesim.api.meta import name_of, namespace_of, uid_of, with_field, without_field
 from kubesim.api.node_template import NodeTemplate
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.draining import is_daemon_or_mirror
-from kubesim.scheduler import PodInfo, Trial
+from kubesim.scheduler import PodInfo, Trial, as_pending
 from kubesim.types import Object
 from kubesim.whatif.pods import is_active, without_preemption
 
@@ -22,14 +23,14 @@ class Forecast:
     """A copy of a cluster's scheduling engine. It ignores preemption, admission, quotas and PodDisruptionBudgets."""
 
     def __init__(self, cluster: Cluster) -> None:
-        engine = self._engine = cluster.parts.scheduler.engine.copy()
-        # Free the capacity that unbound Pods have reserved: those that are nominated for a node, and those that wait at Permit.
-        for uid in list(engine.nominator):
-            engine.nominator.remove(uid)
-        for waiting in engine.waiting:
-            engine.remove_pod(waiting.info.obj)
-        # Open a trial and never close it. Outside a trial, a Pod that is moved a second time would not release the claims it has reserved.
-        engine.trial().__enter__()
+        self._engine = cluster.parts.scheduler.engine.planning_copy()
+
+    @contextmanager
+    def _change(self) -> Iterator[Trial]:
+        """Open a trial that is kept. Only in a trial does a Pod release the claims that it reserved when it was last moved."""
+        with Trial(self._engine, restores_selection_state=False) as trial:
+            yield trial
+            trial.keep()
 
     def trial(self) -> Trial:
         """Return a context manager that undoes everything at its end."""
@@ -46,8 +47,7 @@ class Forecast:
 
     def pods(self, node: str) -> list[PodInfo]:
         """Return the Pods on a node."""
-        table = self._engine.table
-        return list(table.pods[table.find(node)].values())
+        return list(self._engine.pods_at(self._engine.row_of(node)).values())
 
     def movable(self, node: str) -> list[Object]:
         """Return the Pods that a drain of a node evicts."""
@@ -55,7 +55,8 @@ class Forecast:
 
     def cordon(self, name: str, is_cordoned: bool = True) -> None:
         """Cordon or uncordon a node."""
-        self._engine.open_trials[-1].cordon(name, is_cordoned)
+        with self._change() as trial:
+            trial.cordon(name, is_cordoned)
 
     def add_node(self, template: NodeTemplate, name: str, daemons: Iterable[Object]) -> None:
         """Add a new node with copies of its DaemonSet Pods, ``daemons``."""
@@ -78,25 +79,28 @@ class Forecast:
 
     def add_pod(self, pod: Object, node: str) -> None:
         """Count a Pod on a node, whether or not it fits."""
-        self._engine.open_trials[-1].add_pod(pod, node)
+        with self._change() as trial:
+            trial.add_pod(pod, node)
 
     def remove_pod(self, pod: Object) -> None:
         """Take a Pod off its node. The claims that were generated for it become unbound."""
-        self._engine.remove_pod(pod)
+        with self._change():
+            self._engine.remove_pod(pod)
         for resource, claim in self._generated_claims(pod):
             self._engine.set_object(resource, _unbound(claim))
 
     def place(self, pods: Iterable[Object], stop_at_first_failure: bool = False) -> UnplacedPods:
         """Schedule Pods in order, and return those that fit nowhere, each with the scheduler's message."""
         unplaced = []
-        for pod in pods:
-            outcome = self._engine.schedule(_as_pending(pod))
-            if outcome.node_name:
-                continue
-            message = without_preemption(outcome.message)
-            unplaced.append((pod, message or f"the scheduler {pod['spec'].get('schedulerName')} is not simulated"))
-            if stop_at_first_failure:
-                break
+        with self._change():
+            for pod in pods:
+                outcome = self._engine.schedule(_alone_and_pending(pod))
+                if outcome.node_name:
+                    continue
+                message = without_preemption(outcome.message)
+                unplaced.append((pod, message or f"the scheduler {pod['spec'].get('schedulerName')} is not simulated"))
+                if stop_at_first_failure:
+                    break
         return unplaced
 
     def drain(self, name: str) -> UnplacedPods:
@@ -116,10 +120,10 @@ class Forecast:
         volumes = []
         for volume in pod["spec"].get("volumes", ()):
             claim_name = volume.get("persistentVolumeClaim", {}).get("claimName", "")
-            claim = self._engine.objects.get(CLAIMS, f"{namespace_of(pod)}/{claim_name}")
+            claim = self._engine.get_object(CLAIMS, f"{namespace_of(pod)}/{claim_name}")
             if claim is not None and claim_name == f"{volume['name']}-{name_of(pod)}":
                 volume = {"name": volume["name"], "persistentVolumeClaim": {"claimName": f"{volume['name']}-{name}"}}
-                if self._engine.objects.get(CLAIMS, f"{namespace_of(pod)}/{volume['name']}-{name}") is None:
+                if self._engine.get_object(CLAIMS, f"{namespace_of(pod)}/{volume['name']}-{name}") is None:
                     self._engine.set_object(CLAIMS, _renamed(_unbound(claim), f"{volume['name']}-{name}"))
             if "ephemeral" not in volume:
                 volumes.append(volume)
@@ -131,13 +135,13 @@ class Forecast:
         names = [(CLAIMS, f"{name_of(pod)}-{each['name']}") for each in pod["spec"].get("volumes", ()) if "ephemeral" in each]
         names += [(DEVICE_CLAIMS, each.get("resourceClaimName")) for each in pod["status"].get("resourceClaimStatuses", ())]
         for resource, name in names:
-            if claim := self._engine.objects.get(resource, f"{namespace_of(pod)}/{name}"):
+            if claim := self._engine.get_object(resource, f"{namespace_of(pod)}/{name}"):
                 yield resource, claim
 
 
-def _as_pending(pod: Object) -> Object:
-    spec = {key: value for key, value in pod["spec"].items() if key not in ("nodeName", "schedulingGroup")}
-    return {**pod, "spec": spec, "status": {"resourceClaimStatuses": pod["status"].get("resourceClaimStatuses", ())}}
+def _alone_and_pending(pod: Object) -> Object:
+    """Return a Pod without its node, its gang and its nomination."""
+    return without_field(without_field(as_pending(pod), ("spec", "schedulingGroup")), ("status", "nominatedNodeName"))
 
 
 def _unbound(claim: Object) -> Object:

@@ -30,7 +30,7 @@ def node_of(pod: Object) -> str:
 
 def has_scheduler(cluster: Cluster, pod: Object) -> bool:
     """Whether the scheduler that a Pod names is simulated."""
-    return pod["spec"].get("schedulerName", DEFAULT_SCHEDULER_NAME) in cluster.parts.scheduler.engine.frameworks
+    return cluster.parts.scheduler.engine.has_profile(pod["spec"].get("schedulerName", DEFAULT_SCHEDULER_NAME))
 
 
 def pods_on(cluster: Cluster, nodes: Iterable[str]) -> list[Object]:

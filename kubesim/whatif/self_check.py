@@ -12,7 +12,7 @@ from kubesim.api.meta import key_of, uid_of, with_field
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.draining import is_daemon_or_mirror
 from kubesim.controllers.daemonset.template import pinned_to
-from kubesim.scheduler import SchedulingEngine
+from kubesim.scheduler import SchedulingEngine, without_node
 from kubesim.snapshot.model import list_briefly
 from kubesim.types import Object
 from kubesim.whatif.pods import has_scheduler, is_active, node_of
@@ -42,18 +42,11 @@ def _rejection(engine: SchedulingEngine, pod: Object) -> str:
 
     The Pod is pinned there by node affinity, so only that node is filtered, and topology skew caused by later Pods does not count.
     """
-    bound_pod, node = engine.cache.get(uid_of(pod)), node_of(pod)
+    bound_pod, node = engine.placed_pod(uid_of(pod)), node_of(pod)
     if bound_pod is None:
         return ""
     pinned = with_field(pod, ("spec", "affinity"), {**(value_at(pod, "spec.affinity") or {}), **pinned_to(node)})
-    unbound = {**pinned, "spec": {key: value for key, value in pinned["spec"].items() if key != "nodeName"}}
-    parsed_pod = engine.memo.info(unbound)  # ``memo`` parses Pod specs and caches them
-    # First a quick test, with the Pod taken off its node for the duration of the block. Only a rejection needs the full explanation.
-    with engine.table.trial(bound_pod.row):
-        engine.table.remove_pod(bound_pod)
-        framework = engine.frameworks[parsed_pod.facts.scheduler_name]
-        passes_filters = framework.pinned_row(parsed_pod) >= 0  # the index of the pinned node, or -1 if a filter rejects it
-        if passes_filters:
-            return ""
+    if engine.filters.passes_on_own_node(bound_pod, engine.parse(without_node(pinned))):  # only a rejection needs the full explanation
+        return ""
     rejections = [(plugin, rejection) for name, plugin, rejection in engine.explanation(pinned).rejected() if name == node]
     return ", ".join(reason for plugin, rejection in rejections if plugin not in WARNED_ON_LOADING for reason in rejection.reasons)

@@ -78,21 +78,18 @@ class BindingCycles:
         if not self._engine.assumptions.has_post_selection_plugins(info):  # no Permit or PreBind plugin applies to this Pod
             self._bind(binding)
             return
-        outcome = framework.run_permit(info, binding.row, self._kernel.now_ns) if framework.permit else {}
+        outcome = self._engine.permit(info, self._kernel.now_ns)
         if isinstance(outcome, tuple):  # (plugin, rejection)
-            self._undo(binding, "Permit", *outcome)
-        elif outcome:  # the deadline of each plugin that makes the Pod wait
+            self.fail(queued, "Permit", *outcome)
+        elif outcome is not None:
             self._wait_for_permit(binding, outcome)
         else:
             self._pre_bind(binding, has_waited=False)
 
     # ---- Permit --------------------------------------------------------------------------------------------------------------
 
-    def _wait_for_permit(self, binding: Binding, plugins: dict[str, int]) -> None:
-        """Make the Pod wait for Permit. ``plugins`` has the deadline of each plugin that has yet to allow it."""
-        pod = WaitingPod(binding.info, binding.row, plugins)
+    def _wait_for_permit(self, binding: Binding, pod: WaitingPod) -> None:
         self._bindings_by_uid[binding.info.uid] = binding
-        self._engine.waiting.add(pod)
         # A background timer does not count as pending work, so the simulation can become idle even if the Pod is never allowed.
         binding.timer = self._kernel.at(pod.deadline_ns, self._on_permit_timeout, binding, pod, priority=PRIORITY_BACKGROUND)
         self._nominate(binding)

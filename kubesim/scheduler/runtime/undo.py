@@ -39,11 +39,13 @@ class UndoRecorder:
         self._gangs = gangs
         self._frameworks = frameworks
         self._reserved: dict[str, PodInfo] = {}  # by uid: the Pods that went through Reserve in the open trials
+        self.remembers_reservations = False  # whether those of kept trials stay in ``_reserved``, instead of counting as bound
 
     def keep_all(self) -> None:
         """Make all recorded changes permanent."""
         self._log.keep_all()
-        self._reserved.clear()
+        if not self.remembers_reservations:
+            self._reserved.clear()
 
     def save_object(self, resource: str, obj: Object) -> None:
         """Record the currently stored state of the object with the same key."""

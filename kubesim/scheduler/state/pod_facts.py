@@ -11,6 +11,7 @@ from kubesim._core.scheduler.placement import Demand
 from kubesim._core.scheduler.pods import Facts, identity_key
 from kubesim._core.scheduler.pods import PodInfo as PodInfo  # noqa: PLC0414 - plugins import it from here
 from kubesim.api.memo import evict_if_full
+from kubesim.api.meta import without_field
 from kubesim.scheduler.state.affinity_terms import NO_TERMS, affinity_terms_of, has_pod_terms
 from kubesim.scheduler.state.node_rules import NO_RULES, NodeRules, rules_of
 from kubesim.scheduler.state.pod_index import AffinityTerm
@@ -140,6 +141,11 @@ class PodFactsCache:
 def _node_rule_fields(spec: Object) -> tuple[Any, Any, Any]:
     affinity = spec.get("affinity")
     return spec.get("tolerations"), spec.get("nodeSelector"), affinity.get("nodeAffinity") if affinity else None
+
+
+def without_node(pod: Object) -> Object:
+    """Return a Pod without ``spec.nodeName``. It shares all other parts with the original."""
+    return without_field(pod, ("spec", "nodeName"))
 
 
 def is_terminal(obj: Object) -> bool:

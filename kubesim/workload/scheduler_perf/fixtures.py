@@ -84,22 +84,17 @@ def create_resource_driver(testbed: Testbed, operation: Object) -> None:
 def allocate_claims(testbed: Testbed, operation: Object) -> None:
     """Allocate devices to the ResourceClaims of a namespace.
 
-    For each claim, the scheduler places a dummy Pod that uses it and runs its Reserve plugins. The resulting allocation is written to the
-    claim's status, and the reservation is undone.
+    For each claim, the scheduler places a dummy Pod that uses it in a trial. The resulting allocation is written to the claim's status.
     """
     engine = testbed.scheduler.engine
-    profile, framework = next(iter(engine.frameworks.items()))
+    profile = engine.config.profiles[0].scheduler_name
     for claim in testbed.list("resourceclaims.resource.k8s.io", operation.get("namespace", "")):
         uses = [{"name": "claim", "resourceClaimName": claim["metadata"]["name"]}]
-        # Parse the dummy Pod into the scheduler's form.
-        pod = engine.memo.info(
-            {"metadata": claim["metadata"], "spec": {"schedulerName": profile, "containers": [], "resourceClaims": uses}}
-        )
-        decision = engine.decide(pod)
-        row = engine.table.find(decision.node_name)  # the node's index in the node table; negative if no node was chosen
-        if row < 0 or framework.run_reserve(pod, row) is not None:  # ``run_reserve`` returns a rejection, or None
-            raise ValueError(f"claim {pod.key} cannot be allocated: {decision.message}")
-        allocated = engine.objects.get("resourceclaims", pod.key) or claim
-        framework.run_unreserve(pod, row)
+        pod = {"metadata": claim["metadata"], "spec": {"schedulerName": profile, "containers": [], "resourceClaims": uses}}
+        with engine.trial():
+            result = engine.schedule(pod)
+            if not result.node_name:
+                raise ValueError(f"claim {result.pod.key} cannot be allocated: {result.message}")
+            allocated = engine.get_object("resourceclaims", result.pod.key) or claim
         testbed.update(allocated, subresource="status")
         testbed.sleep()  # just long enough for the scheduler to see the update

@@ -112,7 +112,7 @@ class Collector:
             self.stop()
         testbed, outcome = self._testbed, self._outcome
         nodes = {uid: testbed.bound_to.get(uid, "") for uid in self.measured if uid in testbed.bound_to or uid in testbed.pending}
-        outcome.node_count = testbed.scheduler.engine.table.node_count
+        outcome.node_count = testbed.scheduler.engine.node_count
         outcome.pod_count, outcome.scheduled_count = len(nodes), sum(map(bool, nodes.values()))
         outcome.unschedulable_count = outcome.pod_count - outcome.scheduled_count
         outcome.latencies_ns = [self.measured[uid] for uid in nodes]

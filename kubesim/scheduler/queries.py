@@ -1,0 +1,92 @@
+"""What other packages may ask about an engine's profiles and filters, as ``engine.filters``. Nothing here changes the engine."""
+
+from collections.abc import Mapping
+
+from kubesim.scheduler.framework.contract import CycleError, Scope
+from kubesim.scheduler.framework.diagnosis import FITS, Diagnosis
+from kubesim.scheduler.placement.placer import Placer
+from kubesim.scheduler.runtime.cycle import SignatureStateCache
+from kubesim.scheduler.runtime.framework import Framework
+from kubesim.scheduler.runtime.node_verdicts import NodeVerdicts
+from kubesim.scheduler.runtime.profile_filters import passes
+from kubesim.scheduler.state.affinity_terms import REQUIRED_ANTI_AFFINITY, IncomingTerm, as_incoming_term, required_incoming_terms
+from kubesim.scheduler.state.arrays import Bools
+from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state.pod_index import AffinityTerm
+from kubesim.types import ReadOnlyObject
+
+# If a plugin of a profile has one of these arguments, comparing all resource requests may not give the filters' result.
+NON_DEFAULT_ARGUMENTS = frozenset(("ignoredResources", "ignoredResourceGroups", "defaultConstraints"))
+
+
+class FilterQueries:
+    """The filters of all profiles. A Pod with an unknown scheduler name is checked with the first profile.
+
+    Attributes:
+        checks_all_resources: Every profile checks every resource request, as the default profile does.
+        has_custom_filter: Some profile has a custom Filter or PreFilter plugin.
+        shares_gpus: For each profile, whether it has the plugin GpuDevices.
+    """
+
+    def __init__(self, frameworks: Mapping[str, Framework], placers: Mapping[str, Placer], states: SignatureStateCache) -> None:
+        self._frameworks, self._placers, self._states = frameworks, placers, states
+        self._first = next(iter(frameworks.values()))
+        self._table, self._objects = self._first.table, self._first.objects
+        self.checks_all_resources = all(map(_checks_all_resources, frameworks.values()))
+        self.has_custom_filter = any(map(_has_custom_filter, frameworks.values()))
+        self.shares_gpus = [each.gpu_devices is not None for each in frameworks.values()]
+
+    def _framework(self, pod: PodInfo) -> Framework:
+        return self._frameworks.get(pod.facts.scheduler_name, self._first)
+
+    def feasible_N(self, pod: PodInfo) -> Bools:
+        """Return which rows pass all filters, with the nominated Pods counted."""
+        try:
+            return self._placers[self._framework(pod).profile.scheduler_name].feasible(pod)
+        except CycleError:  # a filter failed on some node, which rules out only that one
+            return self.diagnosis(pod).filter_N == FITS
+
+    def diagnosis(self, pod: PodInfo) -> Diagnosis:
+        """Return the first rejection on each node, without the nominated Pods."""
+        return self._states.of(self._framework(pod), pod).diagnosis()
+
+    def node_rule_mask(self, pod: PodInfo) -> NodeVerdicts:
+        """Return the nodes that a Pod's node rules allow. Pods with equal rules share the result, which must not select nodes by name."""
+        return self._framework(pod).verdicts.of(pod)
+
+    def allowed_when_empty_N(self, pod: PodInfo) -> Bools:
+        """Return which rows have a node that passes the built-in filters that read only the Node object."""
+        framework, allowed_N = self._framework(pod), self._table.named_N(None)
+        plugins = [plugin for plugin in framework.filter if plugin.filter_scope is Scope.NODE and plugin not in framework.custom]
+        return allowed_N & passes(plugins, pod, self._table.index(None)) if len(allowed_N) else allowed_N
+
+    def is_repelled(self, pod: PodInfo) -> bool:
+        """Return whether the required anti-affinity of a Pod on some node selects this Pod."""
+        index = self._table.index_of_pods
+        if not index.counts_by_term:
+            return False
+        selecting = index.terms_selecting(pod.namespace, pod.labels, self._objects.namespace_labels(pod.namespace))
+        return any(counts.size and counts.term.kind == REQUIRED_ANTI_AFFINITY for counts in selecting)
+
+    def incoming_term(self, term: AffinityTerm) -> IncomingTerm:
+        """Return an affinity term with its namespace selector expanded to the namespaces that exist."""
+        return as_incoming_term(term, self._objects)
+
+    def required_terms(self, spec: ReadOnlyObject, namespace: str, field: str) -> tuple[IncomingTerm, ...]:
+        """Return a spec's required terms, expanded as by ``incoming_term``. ``field`` is "podAffinity" or "podAntiAffinity"."""
+        return required_incoming_terms(spec, namespace, field, self._objects)
+
+    def passes_on_own_node(self, bound: PodInfo, pinned: PodInfo) -> bool:
+        """Return whether ``pinned``, a pending Pod whose node affinity names the node of ``bound``, could take its place. O(plugins)."""
+        with self._table.trial(bound.row):
+            self._table.remove_pod(bound)
+            return self._framework(pinned).pinned_row(pinned) >= 0
+
+
+def _has_custom_filter(framework: Framework) -> bool:
+    return any(plugin in framework.filter or plugin in framework.pre_filter for plugin in framework.custom)
+
+
+def _checks_all_resources(framework: Framework) -> bool:
+    arguments = {name for plugin in framework.profile.plugins for name, value in plugin.arguments.items() if value}
+    return any(plugin.name == "NodeResourcesFit" for plugin in framework.filter) and NON_DEFAULT_ARGUMENTS.isdisjoint(arguments)
