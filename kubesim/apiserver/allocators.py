@@ -5,7 +5,7 @@ upstream's RangeAllocation, updated by compare-and-put.
 
 Both allocators draw at random from a seeded stream. They avoid the low band that upstream reserves for Services that request a specific
 address or port, and fall back to a scan after repeated collisions. Their methods are generators that yield etcd requests and
-are resumed with the responses. ``("put_if", key, value, mod_revision)`` is a compare-and-put, which returns 0 if it fails.
+are resumed with the responses. ``PutIf`` is a compare-and-put, which returns 0 if it fails.
 
 Upstream: pkg/registry/core/service/{ipallocator,portallocator}.
 """
@@ -17,6 +17,7 @@ from typing import Any
 
 from kubesim._core.kernel.random import Stream
 from kubesim.apiserver.metadata import set_resource_version
+from kubesim.etcd.requests import DeleteIf, PutIf
 from kubesim.types import Object
 
 SERVICE_CIDR = "10.96.0.0/12"
@@ -57,7 +58,7 @@ class AddressAllocator:
             inside = False
         if not inside:
             raise AllocationError("the provided network does not match the current range")
-        revision = yield ("put_if", address_key(address), obj, 0)  # mod_revision 0: the key must not exist
+        revision = yield PutIf(address_key(address), obj, mod_revision=0)  # the key must not exist
         if not revision:
             raise AllocationError("provided IP is already allocated")
         set_resource_version(obj, revision)
@@ -79,7 +80,7 @@ class AddressAllocator:
         """Free an address."""
         stored = yield ("get", address_key(address))
         if stored is not None:
-            yield ("delete_if", address_key(address), stored.mod_revision)
+            yield DeleteIf(address_key(address), stored.mod_revision)
 
 
 class PortAllocator:
@@ -111,7 +112,7 @@ class PortAllocator:
             if dry_run:
                 return chosen
             record = {"ports": {**allocated, **dict.fromkeys((*requested, *chosen), owner)}}
-            if (yield ("put_if", PORTS_KEY, record, 0 if stored is None else stored.mod_revision)):
+            if (yield PutIf(PORTS_KEY, record, 0 if stored is None else stored.mod_revision)):
                 return chosen
         raise AllocationError("0:the record of node ports keeps changing")
 
@@ -138,5 +139,5 @@ class PortAllocator:
             if stored is None:
                 return
             remaining = {port: owner for port, owner in stored.value["ports"].items() if port not in freed}
-            if (yield ("put_if", PORTS_KEY, {"ports": remaining}, stored.mod_revision)):
+            if (yield PutIf(PORTS_KEY, {"ports": remaining}, stored.mod_revision)):
                 return

@@ -8,6 +8,7 @@ Upstream: apiserver/pkg/storage/etcd3/compact.go.
 
 from typing import Any
 
+from kubesim.etcd.requests import Compact
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MINUTE
 from kubesim.kernel.timer import Timer
@@ -37,7 +38,7 @@ class Compactor:
         store = self._etcd.store
         head, target = store.revision, self._previous_revision
         if target > max(store.compact_revision, 0):
-            self._etcd.execute(("compact", target))
+            self._etcd.execute(Compact(target))
         self._previous_revision = head
         self.is_armed = head > store.compact_revision
         if self.is_armed:

@@ -9,6 +9,7 @@ from collections.abc import Generator
 from typing import Any
 
 from kubesim._core.support.events import SharedLease
+from kubesim.etcd.requests import Grant
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import SECOND
 
@@ -34,7 +35,7 @@ class EventLeases(SharedLease):
 
     def grant(self) -> Generator[Any, Any, int]:
         """Grant a lease that outlives an Event written now, and return its ID. Concurrent requests may get the same lease."""
-        lease: int = yield ("grant", EVENT_TTL_SECONDS + LEASE_MARGIN_SECONDS)  # an etcd request, which the apiserver executes
+        lease: int = yield Grant(EVENT_TTL_SECONDS + LEASE_MARGIN_SECONDS)  # an etcd request, which the apiserver executes
         if lease == self._newest_lease_id:
             self.current()  # count one more use
         else:

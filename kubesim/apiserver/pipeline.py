@@ -33,6 +33,7 @@ from kubesim.apiserver.requests import Request
 from kubesim.apiserver.services import ServiceExtension
 from kubesim.apiserver.storage import Storage
 from kubesim.apiserver.warnings import warn
+from kubesim.etcd.requests import DeleteIf
 from kubesim.types import Object
 
 GENERATED_NAME_TRIES_MAX = 8
@@ -188,7 +189,7 @@ class Pipeline:
         if write.request.options.get("dryRun"):
             return with_version_of(obj, old)
         if "deletionTimestamp" in obj["metadata"] and is_removable(obj) and not is_removable(old):
-            revision = yield ("delete_if", record.key, record.mod_revision)
+            revision = yield DeleteIf(record.key, record.mod_revision)
             if revision:
                 yield from self.finish_deletion(write.request, resource, record.key, old, revision)
             return with_version_of(obj, old) if revision else None

@@ -39,6 +39,7 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.apiserver.watch_cache import Watch
 from kubesim.etcd.client import EtcdClient
 from kubesim.etcd.client import Watch as EtcdWatch
+from kubesim.etcd.requests import Range
 from kubesim.etcd.write_batcher import WriteBatcher
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.network import Network
@@ -150,7 +151,7 @@ class ApiProcess:
             if epoch == self.epoch:
                 self.call_when_running(self._on_replica_loaded, epoch, response, error)
 
-        self.etcd.submit(("range", *ALL_KEYS), done)
+        self.etcd.submit(Range(*ALL_KEYS), done)
 
     def _on_replica_loaded(self, epoch: int, response: Any, error: Exception | None) -> None:
         """Create the replica and the server from the initial read, and start watching etcd. Retry later after an error."""
@@ -362,7 +363,7 @@ class ApiProcess:
 
         # Read a single key, only to learn etcd's current revision from the response.
         # The request's fields are (kind, key, range end, revision or 0 for the current one, limit).
-        self.etcd.submit(("range", b"\0", None, 0, 1), done)
+        self.etcd.submit(Range(b"\0", limit=1), done)
 
     # -- watches
 

@@ -18,6 +18,7 @@ from kubesim.api.errors import ApiError, forbidden
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.storage import Storage
+from kubesim.etcd.requests import Range
 from kubesim.kernel.time import SECOND, parse_time
 from kubesim.types import Object
 
@@ -175,7 +176,7 @@ def charge(storage: Storage, resource: Resource, request: Request, obj: Object, 
     """Add the usage of ``obj``, minus that of ``old``, to the quotas of its namespace. Raises ApiError 403."""
     quotas = storage.registry.by_name[RESOURCE]
     for _ in range(CHARGE_TRIES_MAX):
-        page = yield ("range", *quotas.range(request.namespace), 0, 0)  # revision 0 is the current one, and limit 0 is no limit
+        page = yield Range(*quotas.range(request.namespace))
         charges = []
         for record in page.kvs:
             used = _new_usage(resource, obj, old, record.value, storage.kernel.now_ns)

@@ -9,7 +9,7 @@ from typing import Any
 
 from kubesim._core.store.records import KeyValue
 from kubesim._core.store.revision_store import RevisionStore
-from kubesim.etcd.requests import READS, Request, execute
+from kubesim.etcd.requests import READS, AnyRequest, Compact, Request, named
 from kubesim.etcd.state import State
 
 UNUSED_TIME_NS = 0  # ``execute`` takes the current time, but reads and compactions do not use it
@@ -33,13 +33,13 @@ class Replica:
         in_write_order = sorted(records, key=lambda record: (record.mod_revision, record.sub))
         self.store.load(in_write_order, revision, compact_revision=revision)
 
-    def execute(self, request: Request) -> Any:
+    def execute(self, request: AnyRequest) -> Any:
         """Serve a read, or compact both the copy and etcd. Raises ValueError for any other write."""
-        operation = request[0]  # a request is a tuple such as ("get", key)
-        if operation in READS:
-            return execute(self.state, UNUSED_TIME_NS, request)
-        if operation != "compact":
-            raise ValueError(f"{operation!r} must go to etcd; a replica serves only {', '.join(sorted(READS))}")
-        execute(self.state, UNUSED_TIME_NS, request)
+        request = named(request)
+        if request.kind in READS:
+            return request.execute(self.state, UNUSED_TIME_NS)
+        if not isinstance(request, Compact):
+            raise ValueError(f"{request.kind!r} must go to etcd; a replica serves only {', '.join(sorted(READS))}")
+        request.execute(self.state, UNUSED_TIME_NS)
         self._forward(request)
         return None

@@ -12,7 +12,7 @@ import orjson
 from kubesim._core.store.records import KeyValue, RangeResult, record_of
 from kubesim.etcd.cluster import EtcdCluster
 from kubesim.etcd.kv import DeleteRequest, PutRequest, RangeResponse
-from kubesim.etcd.requests import Request
+from kubesim.etcd.requests import DeleteRange, Put, Request, Txn
 from kubesim.etcd.txn import TxnRequest, TxnResponse
 from kubesim.faults.hosts import Hosts
 from kubesim.faults.injector import Injector
@@ -98,12 +98,11 @@ def _encoded(record: KeyValue) -> KeyValue:
 
 
 def _writes_registry(request: Request) -> bool:
-    """Return whether an etcd request, a tuple of (operation name, arguments...), writes a key under /registry/."""
-    if request[0] == "txn":
-        return _operation_writes_registry(request[1])
-    if request[0] == "put":
-        return _operation_writes_registry(PutRequest(request[1]))
-    return request[0] == "delete_range" and _operation_writes_registry(DeleteRequest(*request[1:]))
+    if isinstance(request, Txn):
+        return _operation_writes_registry(request.txn)
+    if isinstance(request, Put):
+        return _operation_writes_registry(PutRequest(request.key))
+    return isinstance(request, DeleteRange) and _operation_writes_registry(DeleteRequest(request.key, request.range_end))
 
 
 def _operation_writes_registry(operation: object) -> bool:

@@ -4,7 +4,7 @@ A read that finds a member unavailable is retried at the next member. A write is
 is it certain that the write was not executed. A write that fails with ``DeadlineExceeded`` may have taken effect. When a member fails, its
 watches resume at another member, after the last revision that they received.
 
-Requests are the tuples of ``requests.py``, and watch messages are described in ``streams.py``. All timers of the client are background
+Requests are those of ``requests.py``, and watch messages are described in ``streams.py``. All timers of the client are background
 timers (``PRIORITY_BACKGROUND``), which do not keep a simulation from being idle.
 
 Upstream: etcd ``client/v3/retry_interceptor.go``, ``retry.go``, ``watch.go``.
@@ -17,7 +17,8 @@ from typing import Any
 from kubesim._core.kernel.event_queue import PRIORITY_BACKGROUND
 from kubesim._core.store.records import Change
 from kubesim.etcd.errors import EtcdError, status_of
-from kubesim.etcd.requests import Request
+from kubesim.etcd.member_requests import Status
+from kubesim.etcd.requests import AnyRequest, Request, named
 from kubesim.etcd.unavailable import UNAVAILABLE, ConnectionLost, ConnectionRefused, DeadlineExceeded
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND, SECOND
@@ -29,7 +30,7 @@ BACKOFF_NS = 25 * MILLISECOND  # the pause after a request has failed at every m
 BACKOFF_FACTOR_MAX = 16  # the pause doubles up to this factor while connections are refused
 
 PROBE_INTERVAL_NS = 1 * SECOND  # how often a failed member is probed; gRPC's interval between attempts to reconnect
-PROBE_REQUEST = ("status",)
+PROBE_REQUEST = Status()
 DISCONNECT_ERRORS = (ConnectionRefused, ConnectionLost)
 
 Done = Callable[[Any, Exception | None], object]  # receives a request's (response, error)
@@ -105,12 +106,12 @@ class EtcdClient:
 
     # -- requests
 
-    def submit(self, request: Request, done: Done, serializable: bool = False) -> None:
+    def submit(self, request: AnyRequest, done: Done, serializable: bool = False) -> None:
         """Send a request to a member, and call ``done(response, None)`` or ``done(None, error)`` once.
 
         A ``serializable`` read is answered from the member's local state, which may be stale.
         """
-        call = _Call(request, done, serializable)
+        call = _Call(named(request), done, serializable)
         call.deadline_handle = self.kernel.after(self.timeout_ns, self._time_out, call, priority=PRIORITY_BACKGROUND)
         self._attempt(call)
 
@@ -189,8 +190,8 @@ class EtcdClient:
         """Whether to retry at another member: after a refused connection, and for ``RETRYABLE_REQUEST_KINDS`` after any Unavailable."""
         if isinstance(error, ConnectionRefused):
             return True
-        # The first item of a request is its kind, and the first item of ``status_of`` is the gRPC status code.
-        return request[0] in RETRYABLE_REQUEST_KINDS and status_of(error)[0] == UNAVAILABLE
+        code, _ = status_of(error)
+        return request.kind in RETRYABLE_REQUEST_KINDS and code == UNAVAILABLE
 
     def _finish(self, call: _Call, response: Any, error: Exception | None) -> None:
         self.kernel.cancel(call.deadline_handle)
@@ -310,7 +311,7 @@ class EtcdClient:
             watch.timer.start(self.watch_silence_ns, self._check_silence, watch)
 
 
-def run(handler: Generator[Request, Any, Any], submit: Callable[[Request, Done], object], done: Done) -> None:
+def run(handler: Generator[AnyRequest, Any, Any], submit: Callable[[AnyRequest, Done], object], done: Done) -> None:
     """Run a generator that yields etcd requests, such as a request handler of the apiserver.
 
     Each request goes to ``submit``. Its response is sent into the generator, and its error is thrown into it. ``done`` receives the

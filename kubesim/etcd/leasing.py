@@ -13,7 +13,7 @@ from typing import Any
 
 from kubesim.etcd.member import Member, Proposal
 from kubesim.etcd.raft import NONE
-from kubesim.etcd.requests import Request, execute
+from kubesim.etcd.requests import AnyRequest, KeepAlive, Request, Revoke, named
 from kubesim.etcd.unavailable import ConnectionLost, RequestTimeout
 from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.kernel.timer import Timer
@@ -94,12 +94,12 @@ class LeaseManager:
             leases.check_again(lease_id, now_ns + REVOKE_AGAIN_NS)
             if member.observer is not None:  # the correctness checks of a simulation
                 member.observer.expiring(member, lease_id)
-            member.propose(Proposal(number=None, request=("revoke", lease_id)), size_bytes=0)  # no number, as no client waits for it
+            member.propose(Proposal(number=None, request=Revoke(lease_id)), size_bytes=0)  # no number, as no client waits for it
 
     # -- renewal
 
     def submit(self, request: Request, done: Done) -> None:
-        """Serve ("keep_alive", lease) or ("time_to_live", lease), here or at the leader. It is retried until the request timeout."""
+        """Serve ``KeepAlive`` or ``TimeToLive``, here or at the leader. It is retried until the request timeout."""
         member = self.member
         self._last_request_id += 1
         self._pending[self._last_request_id] = (request, done, member.clock.now_ns + member.settings.request_timeout_ns)
@@ -130,9 +130,9 @@ class LeaseManager:
         def on_confirmed(error: Exception | None) -> None:
             if error is not None or not (self.is_primary and self.member.is_leader):
                 return
-            response = execute(self.member.state, self.member.clock.now_ns, request)
-            if request[0] == "keep_alive" and response and self.member.observer is not None:
-                self.member.observer.renewed(self.member, request[1], response)  # the lease's ID and its new TTL
+            response = request.execute(self.member.state, self.member.clock.now_ns)
+            if isinstance(request, KeepAlive) and response and self.member.observer is not None:
+                self.member.observer.renewed(self.member, request)
             reply(response)
 
         if not (self.is_primary and self.member.is_leader):
@@ -142,8 +142,8 @@ class LeaseManager:
         else:
             self.member.confirm(on_confirmed)
 
-    def _on_forwarded_request(self, source: str, request_id: int, request: Request) -> None:
-        self._serve(request, lambda response: self.member.send(source, ("forwarded", request_id, response)))
+    def _on_forwarded_request(self, source: str, request_id: int, request: AnyRequest) -> None:
+        self._serve(named(request), lambda response: self.member.send(source, ("forwarded", request_id, response)))
 
     def _on_forwarded_response(self, source: str, request_id: int, response: Any) -> None:
         self._complete(request_id, response, None)

@@ -1,6 +1,6 @@
 """A single etcd member without Raft or a network. Requests are executed at once, and leases expire on the simulation kernel's clock.
 
-``LocalEtcd`` wraps ``requests.execute``: it supplies the time, chooses lease IDs and revokes expired leases. One timer, set to the earliest
+``LocalEtcd`` executes requests: it supplies the time, chooses lease IDs and revokes expired leases. One timer, set to the earliest
 deadline, serves all leases. It is a background timer (``PRIORITY_BACKGROUND``), so a lease does not keep a cluster from being idle.
 """
 
@@ -9,7 +9,7 @@ from typing import Any
 from kubesim._core.kernel.event_queue import PRIORITY_BACKGROUND, TIME_NS_MAX
 from kubesim._core.store.revision_store import RevisionStore
 from kubesim.etcd.lease import Leases
-from kubesim.etcd.requests import Request, execute, put_if
+from kubesim.etcd.requests import AnyRequest, Grant, named, put_if
 from kubesim.etcd.state import State
 from kubesim.etcd.watch import WatchHub
 from kubesim.kernel.loop import Kernel
@@ -57,20 +57,21 @@ class LocalEtcd:
         return self._watches
 
     def put_if(self, key: bytes, value: Any, mod_revision: int, lease: int = 0) -> int:
-        """A fast path for ``("put_if", key, value, mod_revision, lease)``, by far the most frequent write."""
+        """A fast path for ``PutIf``, by far the most frequent write."""
         if not lease:
             return self._put_if(key, value, mod_revision)
         return put_if(self._state, key, value, mod_revision, lease)
 
-    def execute(self, request: Request) -> Any:
-        """Execute a request tuple (see ``requests.py``) and return its response. Raises the errors of ``errors.py``."""
-        if request[0] == "grant":
-            return self._grant(*request[1:])
-        return execute(self._state, self._kernel.now_ns, request)
+    def execute(self, request: AnyRequest) -> Any:
+        """Execute a request and return its response. Raises the errors of ``errors.py``."""
+        request = named(request)
+        if type(request) is Grant:
+            return self._grant(request)
+        return request.execute(self._state, self._kernel.now_ns)
 
-    def _grant(self, ttl_seconds: int, lease_id: int = 0) -> int:
+    def _grant(self, request: Grant) -> int:
         """Grant a lease, with a random ID unless one is given, and return its ID."""
-        granted_id = execute(self._state, self._kernel.now_ns, ("grant", ttl_seconds, lease_id or self._free_lease_id()))
+        granted_id = request.with_id(request.lease or self._free_lease_id()).execute(self._state, self._kernel.now_ns)
         self._schedule_expiry()
         return granted_id
 

@@ -17,6 +17,7 @@ from kubesim._core.store.revision_store import Compacted, FutureRevision
 from kubesim.etcd.disk import Disk
 from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.member_process import MemberProcess
+from kubesim.etcd.member_requests import NewMember, Publish, logged_change
 from kubesim.etcd.membership import MemberInfo, Members
 from kubesim.etcd.raft import (
     CONF_CHANGE,
@@ -39,7 +40,7 @@ from kubesim.etcd.raft import (
 )
 from kubesim.etcd.raft.merging import merged
 from kubesim.etcd.reads import LinearizableReads
-from kubesim.etcd.requests import execute
+from kubesim.etcd.requests import AnyRequest, KeepAlive, named
 from kubesim.etcd.state import State, StateDump
 from kubesim.etcd.unavailable import ProposalDropped
 from kubesim.kernel.loop import Kernel
@@ -96,7 +97,7 @@ class Proposal(NamedTuple):
     """The data of a log entry. ``number`` identifies the request that waits for the result, if any."""
 
     number: ProposalNumber | None
-    request: tuple[Any, ...]
+    request: AnyRequest  # a plain tuple if it was read from a file or a socket
 
 
 class SnapshotData(NamedTuple):
@@ -121,7 +122,7 @@ class Observer(Protocol):
     def expiring(self, member: "Member", lease_id: int) -> None:
         """The member proposes to revoke an expired lease."""
 
-    def renewed(self, member: "Member", lease_id: int, ttl_seconds: int) -> None:
+    def renewed(self, member: "Member", request: KeepAlive) -> None:
         """The member has renewed a lease, as the leader."""
 
     def stepped(self, member: "Member") -> None:
@@ -195,7 +196,7 @@ class Member(MemberProcess):
                 term=1,
                 index=index,
                 type=CONF_CHANGE,
-                data=ConfChange((("voter", info.member_id),), context=Proposal(number=None, request=("member_add", info))),
+                data=ConfChange((("voter", info.member_id),), context=Proposal(number=None, request=NewMember(info))),
             )
             for index, info in enumerate(sorted(members), start=1)
         ]
@@ -559,13 +560,13 @@ class Member(MemberProcess):
                 listener()
 
     def _apply_proposal(self, entry: Entry, proposal: Proposal) -> None:
-        request = proposal.request
+        request = named(proposal.request)
         response = error = None
-        if request[0] == "publish":  # a member announces its own attributes to the cluster
-            self.members.publish(*request[1:])
+        if type(request) is Publish:
+            self.members.publish(request.member_id, request.name, request.client_urls)
         else:
             try:
-                response = execute(self.state, self.clock.now_ns, request)
+                response = request.execute(self.state, self.clock.now_ns)
             except (EtcdError, Compacted, FutureRevision) as refusal:
                 error = refusal.with_traceback(None)
         self._report_result(entry, proposal, response, error)
@@ -574,15 +575,16 @@ class Member(MemberProcess):
         """Change the configuration, unless the change has become invalid since it was proposed."""
         change: ConfChange = entry.data
         proposal: Proposal = change.context
+        request = logged_change(proposal.request)
         try:
-            self.members.check_committed(proposal.request)
+            self.members.check_committed(request)
         except EtcdError as error:
             # As in etcd, a rejected change is passed to Raft with the node ID NONE, which changes nothing.
             self._conf_state = self.node.apply_conf_change(ConfChange((("voter", NONE),)))
             self._report_result(entry, proposal, None, error)
             return
         self._conf_state = self.node.apply_conf_change(change)
-        self.members.change(proposal.request)
+        self.members.change(request)
         self._report_result(entry, proposal, list(self.members.by_id.values()), None)
         if self.member_id in self.members.removed and not self.is_removed:
             self.is_removed = True

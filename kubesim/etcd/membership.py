@@ -1,7 +1,6 @@
 """The list of an etcd cluster's members, with their IDs, names and addresses, and the rules for changing it.
 
-Raft keeps a separate configuration of voters, which the same log entries change. A change is one of the tuples ``("member_add", info)``,
-``("member_remove", id)``, ``("member_promote", id)`` and ``("member_update", id, host)``.
+Raft keeps a separate configuration of voters, which the same log entries change. The changes are in ``member_requests.py``.
 
 Upstream: etcd ``server/etcdserver/api/membership/cluster.go``. Differs: in a simulation an address is a host name, and etcd's rule that
 refuses an addition while another member has been connected for less than 5 s is not applied.
@@ -9,8 +8,10 @@ refuses an addition while another member has been connected for less than 5 s is
 
 from collections.abc import Iterable
 from hashlib import sha1
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
+from kubesim.etcd.member_requests import MemberPromote, MemberRemove, MemberUpdate, NewMember
+from kubesim.etcd.requests import Request
 from kubesim.etcd.unavailable import (
     MemberExists,
     MemberNotFound,
@@ -110,37 +111,35 @@ class Members:
         if started_count < (len(voters) + added_count) // 2 + 1:
             raise NotEnoughStarted
 
-    def check_committed(self, request: tuple[Any, ...]) -> None:
+    def check_committed(self, change: Request) -> None:
         """Validate a change again when it is applied, since an earlier entry may have made it invalid. Raises EtcdError."""
-        kind, argument = request[:2]
-        if kind == "member_add":
-            if argument.member_id in self.removed:
+        match change:
+            case NewMember(info=info):
+                if info.member_id in self.removed:
+                    raise MemberNotFound
+                if info.member_id not in self.by_id and any(other.host == info.host for other in self.by_id.values()):
+                    raise PeerExists
+            case MemberUpdate():
+                self.check_update(change.member_id, change.host)
+            case MemberRemove() | MemberPromote() if change.member_id not in self.by_id:
                 raise MemberNotFound
-            if argument.member_id not in self.by_id and any(other.host == argument.host for other in self.by_id.values()):
-                raise PeerExists
-            return
-        member = self.by_id.get(argument)
-        if member is None:
-            raise MemberNotFound
-        if kind == "member_update":
-            self.check_update(argument, request[2])
-        if kind == "member_promote" and not member.is_learner:
-            raise NotLearner
+            case MemberPromote() if not self.by_id[change.member_id].is_learner:
+                raise NotLearner
 
     # -- applying
 
-    def change(self, request: tuple[Any, ...]) -> None:
+    def change(self, change: Request) -> None:
         """Apply a committed change. The ID of a removed member is never used again."""
-        kind, argument = request[:2]
-        if kind == "member_add":
-            self.by_id[argument.member_id] = argument
-        elif kind == "member_promote":
-            self.by_id[argument] = self.by_id[argument]._replace(is_learner=False)
-        elif kind == "member_update":
-            self.by_id[argument] = self.by_id[argument]._replace(host=request[2])
-        else:
-            del self.by_id[argument]
-            self.removed[argument] = None
+        match change:
+            case NewMember(info=info):
+                self.by_id[info.member_id] = info
+            case MemberPromote(member_id=member_id):
+                self.by_id[member_id] = self.by_id[member_id]._replace(is_learner=False)
+            case MemberUpdate(member_id=member_id):
+                self.by_id[member_id] = self.by_id[member_id]._replace(host=change.host)
+            case MemberRemove(member_id=member_id):
+                del self.by_id[member_id]
+                self.removed[member_id] = None
 
     def publish(self, member_id: int, name: str, client_urls: tuple[str, ...] = ()) -> None:
         """Record the name and the client URLs with which a member has started."""

@@ -1,83 +1,135 @@
-"""etcd's requests as plain tuples, and the function that executes them against a state.
+"""etcd's requests, each with the method that executes it against a state. ``member_requests.py`` has those about the members.
 
-The apiserver's handlers are generators that yield these tuples and are sent the responses. ``LocalEtcd`` executes a request at once. In a
-cluster of several members, every member executes a write once it is committed. So ``execute`` must be deterministic, and its caller
-supplies the time and the lease IDs.
+A request is a tuple of its kind and its fields, and the fields have names: ``Put(b"a", 1) == ("put", b"a", 1, 0)``. A caller may pass the
+plain tuple, which ``named`` converts. The apiserver does so for ``("get", key)`` and its conditional put, since a literal costs a tenth.
 
-=============================================  ==========================================================================
-request                                        response
-=============================================  ==========================================================================
-("get", key)                                   KeyValue, or None
-("range", key, range_end, revision, limit)     RangeResult; revision 0 means the current revision
-("count", key, range_end)                      the number of keys in the range
-("put", key, value, lease)                     the new revision
-("put_if", key, value, mod_revision, lease)    the new revision, or 0 if the key's mod revision differs
-("delete_if", key, mod_revision)               the new revision; 0 if the key's mod revision differs, or it is absent
-("delete_range", key, range_end)               DeleteResult
-("txn", TxnRequest)                            TxnResponse; see ``txn.py``
-("compact", revision)                          None
-("grant", ttl_seconds, lease)                  the lease's ID. If ``lease`` is missing or 0, the caller of ``execute``
-                                               fills in a free ID
-("keep_alive", lease)                          the TTL in seconds, or 0 if there is no such lease
-("revoke", lease)                              the revision
-("time_to_live", lease)                        (seconds left, granted TTL, keys), or (-1, 0, []) if there is no such lease
-("put_each", writes)                           a list with the response or error of a ``put_if`` for each
-                                               (key, value, mod_revision, lease) in ``writes``
-("api", message, encoded)                      the response to a message of the gRPC API; see ``replicated.py``
-=============================================  ==========================================================================
+``LocalEtcd`` executes a request at once. In a cluster of several members, every member executes a write once it is committed. So
+``execute`` must be deterministic, and its caller supplies the time and the lease IDs. The errors are in ``errors.py``.
 
 As in etcd, a ``range_end`` of None selects only ``key``, and a single zero byte selects all keys from ``key`` on. An absent key has the mod
-revision 0. Trailing ``revision``, ``limit`` and ``lease`` arguments of 0 may be left out. The errors are in ``errors.py``.
+revision 0.
 """
 
-from collections.abc import Callable
-from typing import Any
+from collections import namedtuple
+from inspect import get_annotations
+from typing import Any, ClassVar, dataclass_transform
 
 from kubesim._core.store.records import DeleteResult, KeyValue, RangeResult
 from kubesim.etcd.errors import KeyNotProvided, LeaseNotFound
 from kubesim.etcd.replicated import apply
 from kubesim.etcd.state import State
 from kubesim.etcd.txn import TxnRequest, TxnResponse, check_txn, execute_txn
+from kubesim.etcd.wire.codec import Fields
 
-Request = tuple[Any, ...]
+AnyRequest = tuple[Any, ...]  # a ``Request``, or the plain tuple with the same items
 READS = frozenset(("get", "range", "count", "time_to_live"))  # the requests that change nothing
+_CLASS_BY_KIND: dict[str, Any] = {}
 
 
-def execute(state: State, now_ns: int, request: Request) -> Any:
+@dataclass_transform(frozen_default=True)
+class Request(tuple[Any, ...]):
+    """A subclass names its ``kind``, and declares its fields like a ``NamedTuple``, which could not supply a constant first item."""
+
+    kind: ClassVar[str]
+
+    def __init_subclass__(cls, kind: str) -> None:
+        names = list(get_annotations(cls))
+        defaults = [vars(cls)[name] for name in names if name in vars(cls)]
+        layout: Any = namedtuple(cls.__name__, ["kind", *names], defaults=defaults)  # type: ignore[misc]
+        build = layout.__new__
+        attributes = {name: getattr(layout, name) for name in names}
+        attributes |= {"kind": kind, "__new__": staticmethod(lambda cls, *values, **fields: build(cls, kind, *values, **fields))}
+        for name, value in attributes.items():
+            setattr(cls, name, value)
+        _CLASS_BY_KIND.setdefault(kind, cls)
+
+    def __getnewargs__(self) -> tuple[Any, ...]:
+        return self[1:]
+
+    def execute(self, state: State, now_ns: int) -> Any:
+        """Execute the request at the time ``now_ns`` and return its response."""
+        raise ValueError(f"the etcd request {self.kind!r} is served only by a member of a cluster")
+
+
+def named(request: AnyRequest) -> Request:
+    """Return a request with named fields. Raises ValueError for an unknown kind."""
+    if isinstance(request, Request):
+        return request
+    if request[0] not in _CLASS_BY_KIND:
+        raise ValueError(f"unknown etcd request {request[0]!r}: expected one of {', '.join(_CLASS_BY_KIND)}")
+    return _CLASS_BY_KIND[request[0]](*request[1:])
+
+
+def execute(state: State, now_ns: int, request: AnyRequest) -> Any:
     """Execute a request at the time ``now_ns`` and return its response.
 
     Raises the errors of ``errors.py``, and ValueError for an unknown kind of request.
     """
-    handler = HANDLERS.get(request[0])
-    if handler is None:
-        raise ValueError(f"unknown etcd request {request[0]!r}: expected one of {', '.join(HANDLERS)}")
-    return handler(state, now_ns, *request[1:])
+    return named(request).execute(state, now_ns)
 
 
-def _get(state: State, now_ns: int, key: bytes) -> KeyValue | None:
-    return state.store.get(key)
+# -- keys
 
 
-def _range(state: State, now_ns: int, key: bytes, range_end: bytes | None = None, revision: int = 0, limit: int = 0) -> RangeResult:
-    _require_key(key)
-    return state.store.range(key, range_end, revision, limit)
+class Get(Request, kind="get"):
+    """Read one key."""
+
+    key: bytes
+
+    def execute(self, state: State, now_ns: int) -> KeyValue | None:
+        """Return its record, or None."""
+        return state.store.get(self.key)
 
 
-def _count(state: State, now_ns: int, key: bytes, range_end: bytes | None = None) -> int:
-    _require_key(key)
-    return state.store.range(key, range_end, count_only=True).count
+class Range(Request, kind="range"):
+    """Read a range. Revision 0 is the current one, and limit 0 is no limit."""
+
+    key: bytes
+    range_end: bytes | None = None
+    revision: int = 0
+    limit: int = 0
+
+    def execute(self, state: State, now_ns: int) -> RangeResult:
+        """Return the records in key order."""
+        return state.store.range(_required(self.key), self.range_end, self.revision, self.limit)
 
 
-def _put(state: State, now_ns: int, key: bytes, value: Any, lease: int = 0) -> int:
-    _require_key(key)
-    return state.put(key, value, lease)
+class Count(Request, kind="count"):
+    """Count the keys of a range."""
+
+    key: bytes
+    range_end: bytes | None = None
+
+    def execute(self, state: State, now_ns: int) -> int:
+        """Return their number."""
+        return state.store.range(_required(self.key), self.range_end, count_only=True).count
 
 
-def _put_if(state: State, now_ns: int, key: bytes, value: Any, mod_revision: int, lease: int = 0) -> int:
-    _require_key(key)
-    if not lease:
-        return state.store.put_if(key, value, mod_revision)
-    return put_if(state, key, value, mod_revision, lease)
+class Put(Request, kind="put"):
+    """Write one key."""
+
+    key: bytes
+    value: Any
+    lease: int = 0
+
+    def execute(self, state: State, now_ns: int) -> int:
+        """Return the new revision."""
+        return state.put(_required(self.key), self.value, self.lease)
+
+
+class PutIf(Request, kind="put_if"):
+    """Write one key if it has this mod revision."""
+
+    key: bytes
+    value: Any
+    mod_revision: int
+    lease: int = 0
+
+    def execute(self, state: State, now_ns: int) -> int:
+        """Return the new revision, or 0 on a mismatch."""
+        if not self.lease:
+            return state.store.put_if(_required(self.key), self.value, self.mod_revision)
+        return put_if(state, _required(self.key), self.value, self.mod_revision, self.lease)
 
 
 def put_if(state: State, key: bytes, value: Any, mod_revision: int, lease_id: int) -> int:
@@ -95,86 +147,139 @@ def put_if(state: State, key: bytes, value: Any, mod_revision: int, lease_id: in
     return revision
 
 
-def _delete_if(state: State, now_ns: int, key: bytes, mod_revision: int) -> int:
-    return state.store.delete_if(key, mod_revision)
+class PutEach(Request, kind="put_each"):
+    """A ``PutIf`` for each (key, value, mod_revision, lease) of ``writes``."""
+
+    writes: tuple[tuple[bytes, Any, int, int], ...]
+
+    def execute(self, state: State, now_ns: int) -> list[int | LeaseNotFound]:
+        """Return the response or the error of each."""
+        put, leases = state.store.put_if, state.leases
+        results: list[int | LeaseNotFound] = []
+        cached_id, cached_lease = 0, None  # the previous write's lease, which is nearly always this one's too
+        for key, value, mod_revision, lease in self.writes:
+            if lease != cached_id:
+                cached_id, cached_lease = lease, leases.get(lease)
+            if cached_lease is not None:
+                revision = put(key, value, mod_revision, lease)
+                if revision:
+                    leases.attach(cached_lease, key)
+                results.append(revision)
+            elif not lease:
+                results.append(put(key, value, mod_revision))
+            else:
+                try:
+                    results.append(put_if(state, key, value, mod_revision, lease))
+                except LeaseNotFound as error:
+                    results.append(error)
+        return results
 
 
-def _delete_range(state: State, now_ns: int, key: bytes, range_end: bytes | None = None) -> DeleteResult:
-    _require_key(key)
-    return state.store.delete_range(key, range_end)
+class DeleteIf(Request, kind="delete_if"):
+    """Delete one key if it has this mod revision."""
+
+    key: bytes
+    mod_revision: int
+
+    def execute(self, state: State, now_ns: int) -> int:
+        """Return the new revision, or 0 on a mismatch or if the key is absent."""
+        return state.store.delete_if(self.key, self.mod_revision)
 
 
-def _txn(state: State, now_ns: int, request: TxnRequest) -> TxnResponse:
-    check_txn(request)
-    return execute_txn(state, request)
+class DeleteRange(Request, kind="delete_range"):
+    """Delete a range in one revision."""
+
+    key: bytes
+    range_end: bytes | None = None
+
+    def execute(self, state: State, now_ns: int) -> DeleteResult:
+        """Return the deleted records."""
+        return state.store.delete_range(_required(self.key), self.range_end)
 
 
-def _compact(state: State, now_ns: int, revision: int) -> None:
-    state.store.compact(revision)
+class Txn(Request, kind="txn"):
+    """A transaction; see ``txn.py``."""
+
+    txn: TxnRequest
+
+    def execute(self, state: State, now_ns: int) -> TxnResponse:
+        """Return the responses of the branch that ran."""
+        check_txn(self.txn)
+        return execute_txn(state, self.txn)
 
 
-def _grant(state: State, now_ns: int, ttl_seconds: int, lease: int) -> int:
-    return state.leases.grant(lease, ttl_seconds, now_ns).lease_id
+class Compact(Request, kind="compact"):
+    """Drop the history before a revision."""
+
+    revision: int
+
+    def execute(self, state: State, now_ns: int) -> None:
+        """There is no response."""
+        state.store.compact(self.revision)
 
 
-def _keep_alive(state: State, now_ns: int, lease: int) -> int:
-    return state.leases.keep_alive(lease, now_ns)
+class Api(Request, kind="api"):
+    """A message of the gRPC API; see ``replicated.py``. ``encoded`` is the same message in protobuf, for the log on disk."""
+
+    message: Fields
+    encoded: bytes = b""
+
+    def execute(self, state: State, now_ns: int) -> Fields:
+        """Return the response message."""
+        return apply(state, now_ns, self.message)
 
 
-def _revoke(state: State, now_ns: int, lease: int) -> int:
-    return state.leases.revoke(lease)
-
-
-def _time_to_live(state: State, now_ns: int, lease: int) -> tuple[int, int, list[bytes]]:
-    return *state.leases.time_to_live(lease, now_ns), state.leases.keys(lease)
-
-
-def _put_each(state: State, now_ns: int, writes: tuple[tuple[bytes, Any, int, int], ...]) -> list[Any]:
-    put, leases = state.store.put_if, state.leases
-    results: list[Any] = []
-    cached_id, cached_lease = 0, None  # the previous write's lease, which is nearly always this one's too
-    for key, value, mod_revision, lease in writes:
-        if lease != cached_id:
-            cached_id, cached_lease = lease, leases.get(lease)
-        if cached_lease is not None:
-            revision = put(key, value, mod_revision, lease)
-            if revision:
-                leases.attach(cached_lease, key)
-            results.append(revision)
-        elif not lease:
-            results.append(put(key, value, mod_revision))
-        else:
-            try:
-                results.append(put_if(state, key, value, mod_revision, lease))
-            except LeaseNotFound as error:
-                results.append(error)
-    return results
-
-
-def _api(state: State, now_ns: int, message: dict[str, Any], encoded: bytes = b"") -> dict[str, Any]:
-    # ``encoded`` is the same message in protobuf. It is used only when the request is serialized for the Raft log.
-    return apply(state, now_ns, message)
-
-
-def _require_key(key: bytes) -> None:
+def _required(key: bytes) -> bytes:
     if not key:
         raise KeyNotProvided
+    return key
 
 
-HANDLERS: dict[str, Callable[..., Any]] = {
-    "get": _get,
-    "range": _range,
-    "count": _count,
-    "put": _put,
-    "put_if": _put_if,
-    "delete_if": _delete_if,
-    "delete_range": _delete_range,
-    "txn": _txn,
-    "compact": _compact,
-    "grant": _grant,
-    "keep_alive": _keep_alive,
-    "revoke": _revoke,
-    "time_to_live": _time_to_live,
-    "put_each": _put_each,
-    "api": _api,
-}
+# -- leases
+
+
+class Grant(Request, kind="grant"):
+    """Grant a lease. If its ID is 0, the member that serves the request chooses one."""
+
+    ttl_seconds: int
+    lease: int = 0
+
+    def with_id(self, lease: int) -> "Grant":
+        """Return the request with the chosen ID. Its ``origin`` is this one, so that the checks find a client's grant in the log."""
+        chosen = Grant(self.ttl_seconds, lease)
+        vars(chosen)["origin"] = self
+        return chosen
+
+    def execute(self, state: State, now_ns: int) -> int:
+        """Return the lease's ID."""
+        return state.leases.grant(self.lease, self.ttl_seconds, now_ns).lease_id
+
+
+class KeepAlive(Request, kind="keep_alive"):
+    """Renew a lease."""
+
+    lease: int
+
+    def execute(self, state: State, now_ns: int) -> int:
+        """Return the TTL in seconds, or 0 if there is no such lease."""
+        return state.leases.keep_alive(self.lease, now_ns)
+
+
+class Revoke(Request, kind="revoke"):
+    """End a lease, and delete its keys."""
+
+    lease: int
+
+    def execute(self, state: State, now_ns: int) -> int:
+        """Return the store's revision."""
+        return state.leases.revoke(self.lease)
+
+
+class TimeToLive(Request, kind="time_to_live"):
+    """Look a lease up."""
+
+    lease: int
+
+    def execute(self, state: State, now_ns: int) -> tuple[int, int, list[bytes]]:
+        """Return (seconds left, granted TTL, keys), or (-1, 0, []) if there is no such lease."""
+        return *state.leases.time_to_live(self.lease, now_ns), state.leases.keys(self.lease)

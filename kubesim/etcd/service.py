@@ -1,4 +1,4 @@
-"""Serves the client requests that reach one etcd member. A request is a tuple whose first field is its kind (see ``requests.py``).
+"""Serves the client requests that reach one etcd member. They are defined in ``requests.py`` and ``member_requests.py``.
 
 - ``get``, ``range``, ``count`` and a read-only ``txn`` are executed locally: after a round of ReadIndex, or at once if serializable.
 - ``keep_alive`` and ``time_to_live`` are forwarded to the leader, since only the leader tracks the deadlines of leases.
@@ -23,9 +23,10 @@ from kubesim.etcd.kv import RangeRequest
 from kubesim.etcd.leasing import LeaseManager
 from kubesim.etcd.local import LEASE_ID_MAX
 from kubesim.etcd.member import Member, Proposal, ProposalNumber
+from kubesim.etcd.member_requests import MemberAdd, MemberPromote, MemberRemove, MemberUpdate, MoveLeader, NewMember, Publish
 from kubesim.etcd.membership import MemberInfo, member_id_of
 from kubesim.etcd.raft import NONE, ConfChange
-from kubesim.etcd.requests import HANDLERS, Request, execute
+from kubesim.etcd.requests import AnyRequest, Grant, PutEach, Request, Txn, named
 from kubesim.etcd.txn import TxnRequest, check_txn
 from kubesim.etcd.unavailable import (
     BadTransferee,
@@ -44,6 +45,7 @@ from kubesim.etcd.unavailable import (
 from kubesim.kernel.time import MILLISECOND
 
 READS = frozenset(("get", "range", "count"))
+WRITES = frozenset(("put", "put_if", "put_each", "delete_if", "delete_range", "compact", "grant", "revoke", "api"))
 APPLY_BEHIND_MAX = 5_000  # writes are refused while more committed entries than this are not applied yet
 PUBLISH_RETRY_NS = 200 * MILLISECOND  # how soon ``Service.publish`` tries again if it cannot propose yet
 LEARNER_READY_PERCENT = 90  # the share of the leader's log that a learner needs before it can be promoted
@@ -53,10 +55,10 @@ OBJECT_BYTES = 256  # the assumed size of a value that is a Python object
 Done = Callable[[Any, Exception | None], object]
 
 
-def size_of(request: Request) -> int:
+def size_of(request: AnyRequest) -> int:
     """Estimate the size of a request in the log."""
-    if request[:1] == ("put_each",):
-        return sum(ENTRY_BYTES + OBJECT_BYTES + len(write[0]) for write in request[1])  # a batch of writes; write[0] is the key
+    if type(request) is PutEach:
+        return sum(ENTRY_BYTES + OBJECT_BYTES + len(key) for key, _, _, _ in request.writes)
     size_bytes = ENTRY_BYTES
     for field in request:
         kind = type(field)
@@ -93,12 +95,13 @@ class Service:
         member.on_leader.append(self._leader_changed)
         member.on_stop.append(self._on_stop)
 
-    def submit(self, request: Request, done: Done, serializable: bool = False) -> None:
+    def submit(self, request: AnyRequest, done: Done, serializable: bool = False) -> None:
         """Handle a request, and call ``done(response, None)`` or ``done(None, error)`` once, now or later.
 
         Raises ValueError for an unknown kind of request.
         """
-        kind = request[0]
+        request = named(request)
+        kind = request.kind
         member = self.member
         if not member.is_running:
             done(None, ConnectionLost())
@@ -110,18 +113,18 @@ class Service:
             done(list(member.members.by_id.values()), None)
         elif member.node.raft.learner:
             done(None, NotSupportedForLearner())
+        elif kind in WRITES:
+            self._write(request, done)
         elif kind in ("keep_alive", "time_to_live"):
             self.lease_manager.submit(request, done)
-        elif kind == "txn":
+        elif isinstance(request, Txn):
             self._transact(request, done, serializable)
-        elif kind in HANDLERS:
-            self._write(request, done)
-        elif kind in ("member_add", "member_remove", "member_promote", "member_update"):
+        elif isinstance(request, MemberAdd | MemberRemove | MemberPromote | MemberUpdate):
             self._change_members(request, done)
-        elif kind == "move_leader":
-            self._move_leader(request[1], done)
+        elif isinstance(request, MoveLeader):
+            self._move_leader(request.member_id, done)
         else:
-            raise ValueError(f"unknown etcd request {kind!r}: expected one of {', '.join(HANDLERS)}")
+            raise ValueError(f"a client cannot send the etcd request {kind!r}")
 
     # -- reads
 
@@ -136,19 +139,19 @@ class Service:
 
     def _execute(self, request: Request, done: Done) -> None:
         try:
-            response = execute(self.member.state, self.member.clock.now_ns, request)
+            response = request.execute(self.member.state, self.member.clock.now_ns)
         except (EtcdError, Compacted, FutureRevision) as error:
             done(None, error)
         else:
             done(response, None)
 
-    def _transact(self, request: Request, done: Done, serializable: bool) -> None:
+    def _transact(self, request: Txn, done: Done, serializable: bool) -> None:
         try:
-            check_txn(request[1])
+            check_txn(request.txn)
         except EtcdError as error:
             done(None, error)
             return
-        if is_read_only(request[1]):
+        if is_read_only(request.txn):
             self._read(request, done, serializable)
         else:
             self._write(request, done)
@@ -163,9 +166,8 @@ class Service:
         elif member.node.raft.log.committed > member.applied_index + APPLY_BEHIND_MAX:
             done(None, TooManyRequests())
         else:
-            if request[0] == "grant":  # ("grant", TTL, optional lease ID)
-                lease_id = request[2] if len(request) > 2 and request[2] else self.free_lease_id()
-                request = ("grant", request[1], lease_id)
+            if type(request) is Grant and not request.lease:
+                request = request.with_id(self.free_lease_id())
             number = self._register(done)
             self._propose(number, Proposal(number, request), size_bytes)
 
@@ -240,32 +242,37 @@ class Service:
 
     # -- members
 
-    def _change_members(self, request: Request, done: Done) -> None:
-        """Propose ("member_add", host, is_learner), ("member_remove", id), ("member_promote", id) or ("member_update", id, host)."""
-        members = self.member.members
+    def _change_members(self, request: MemberAdd | MemberRemove | MemberPromote | MemberUpdate, done: Done) -> None:
+        logged = NewMember(self._new_member(request)) if isinstance(request, MemberAdd) else request
         try:
-            if request[0] == "member_add":
-                host = request[1]
-                is_learner = len(request) > 2 and request[2]
-                info = MemberInfo(member_id_of(host, self._token, self.member.clock.wall_ns), host, name="", is_learner=bool(is_learner))
-                members.check_add(info)
-                request = ("member_add", info)
-                change = ("learner" if is_learner else "voter", info.member_id)
-            elif request[0] == "member_remove":
-                members.check_remove(request[1])
-                change = ("remove", request[1])
-            elif request[0] == "member_update":
-                members.check_update(request[1], request[2])
-                change = ("update", request[1])
-            else:
-                members.check_promote(request[1])
-                self._check_caught_up(request[1])
-                change = ("voter", request[1])
+            change = self._checked_change(logged)
         except EtcdError as error:
             done(None, error)
             return
         number = self._register(done)
-        self._propose(number, ConfChange((change,), context=Proposal(number, request)), size_bytes=0)
+        self._propose(number, ConfChange((change,), context=Proposal(number, logged)), size_bytes=0)
+
+    def _new_member(self, request: MemberAdd) -> MemberInfo:
+        member_id = member_id_of(request.host, self._token, self.member.clock.wall_ns)
+        return MemberInfo(member_id, request.host, name="", is_learner=bool(request.is_learner))
+
+    def _checked_change(self, request: NewMember | MemberRemove | MemberPromote | MemberUpdate) -> tuple[str, int]:
+        """Validate a change of members, and return it as Raft takes it. Raises EtcdError."""
+        members = self.member.members
+        match request:
+            case NewMember(info=info):
+                members.check_add(info)
+                return "learner" if info.is_learner else "voter", info.member_id
+            case MemberRemove():
+                members.check_remove(request.member_id)
+                return "remove", request.member_id
+            case MemberUpdate():
+                members.check_update(request.member_id, request.host)
+                return "update", request.member_id
+            case MemberPromote():
+                members.check_promote(request.member_id)
+                self._check_caught_up(request.member_id)
+                return "voter", request.member_id
 
     def _check_caught_up(self, member_id: int) -> None:
         """Check that a learner has caught up, which only the leader knows. Raises NotLeader, NotLearner, LearnerNotReady."""
@@ -325,7 +332,7 @@ class Service:
             return
         retry_ns = PUBLISH_RETRY_NS
         if info is not None and member.node.raft.lead != NONE:
-            request = ("publish", member.member_id, member.name, self.client_urls)
+            request = Publish(member.member_id, member.name, self.client_urls)
             member.propose(Proposal(number=None, request=request), size_of(request))  # no number, since no client waits for the result
             retry_ns = member.settings.request_timeout_ns
         member.after_background(retry_ns, self.publish)

@@ -5,22 +5,18 @@ and each has its own result. They are committed or lost together, as separate wr
 
 Identical lease grants that are in flight together are merged too. Otherwise a caller that shares one lease among many keys would get a new
 lease for each concurrent write.
-
-A request is a tuple whose first item is its type (see ``requests.py``). ``("put_if", key, value, mod_revision[, lease])`` writes a key if
-its mod revision matches. ``("put_each", writes)`` does so for several keys, and returns a result for each.
 """
 
 from collections.abc import Callable
 from typing import Any
 
 from kubesim.etcd.client import Done, EtcdClient
-from kubesim.etcd.requests import Request
+from kubesim.etcd.requests import AnyRequest, Grant, PutEach, PutIf, Request, named
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.wake import Wakeup
 
-BATCHED_KINDS = frozenset(("put_if", "put_each"))
-NO_LEASE = 0  # the lease ID of a key that has no lease
 BATCH_WRITES_MAX = 500  # the most writes in one batch; a single larger request is not split
+Batch = list[tuple[PutIf | PutEach, Done]]
 
 
 class WriteBatcher:
@@ -28,16 +24,17 @@ class WriteBatcher:
 
     def __init__(self, kernel: Kernel, client: EtcdClient) -> None:
         self._client = client
-        self._unsent: list[tuple[Request, Done]] = []
+        self._unsent: Batch = []
         self._grants: dict[Request, list[Done]] = {}  # the grants in flight, and the callbacks of each
         self._wakeup = Wakeup(kernel, self._send_unsent)  # once set, it makes one call later at the same virtual time
 
-    def submit(self, request: Request, done: Done) -> None:
+    def submit(self, request: AnyRequest, done: Done) -> None:
         """Send a request, and call ``done(response, error)`` once. Conditional puts wait to be batched with simultaneous ones."""
-        if request[0] in BATCHED_KINDS:
+        request = named(request)
+        if isinstance(request, PutIf | PutEach):
             self._unsent.append((request, done))
             self._wakeup.set()
-        elif request[0] == "grant":
+        elif isinstance(request, Grant):
             self._grant(request, done)
         else:
             self._client.submit(request, done)
@@ -64,10 +61,10 @@ class WriteBatcher:
 
     def _send_unsent(self) -> None:
         unsent, self._unsent = self._unsent, []
-        batch: list[tuple[Request, Done]] = []
+        batch: Batch = []
         count = 0
         for request, done in unsent:
-            size = 1 if request[0] == "put_if" else len(request[1])
+            size = 1 if isinstance(request, PutIf) else len(request.writes)
             if batch and count + size > BATCH_WRITES_MAX:
                 self._send_batch(batch)
                 batch, count = [], 0
@@ -76,21 +73,20 @@ class WriteBatcher:
         if batch:  # it is empty if ``clear`` was called since the wakeup was scheduled
             self._send_batch(batch)
 
-    def _send_batch(self, batch: list[tuple[Request, Done]]) -> None:
+    def _send_batch(self, batch: Batch) -> None:
         if len(batch) == 1:
             self._client.submit(*batch[0])
             return
-        writes: list[tuple[Any, ...]] = []
+        writes: list[tuple[bytes, Any, int, int]] = []
         for request, _ in batch:
-            if request[0] == "put_each":
-                writes += request[1]
+            if isinstance(request, PutEach):
+                writes += request.writes
             else:
-                _, key, value, mod_revision, *lease = request  # a "put_if", whose lease is optional
-                writes.append((key, value, mod_revision, *(lease or (NO_LEASE,))))
-        self._client.submit(("put_each", tuple(writes)), _batch_callback(batch))
+                writes.append((request.key, request.value, request.mod_revision, request.lease))
+        self._client.submit(PutEach(tuple(writes)), _batch_callback(batch))
 
 
-def _batch_callback(waiting: list[tuple[Request, Done]]) -> Callable[[Any, Exception | None], None]:
+def _batch_callback(waiting: Batch) -> Callable[[Any, Exception | None], None]:
     """Return the callback for a batch, which splits the batch's results among the original requests."""
 
     def done(results: Any, error: Exception | None) -> None:
@@ -98,9 +94,9 @@ def _batch_callback(waiting: list[tuple[Request, Done]]) -> Callable[[Any, Excep
         for request, callback in waiting:
             if error is not None:
                 callback(None, error)
-            elif request[0] == "put_each":
-                callback(results[start : start + len(request[1])], None)
-                start += len(request[1])
+            elif isinstance(request, PutEach):
+                callback(results[start : start + len(request.writes)], None)
+                start += len(request.writes)
             else:
                 result = results[start]
                 start += 1

@@ -18,7 +18,7 @@ from kubesim._core.store.revision_store import FutureRevision
 from kubesim.etcd.library.errors import OutcomeUnknown, Unavailable
 from kubesim.etcd.library.keyspace import Keyspace
 from kubesim.etcd.library.watch import Feed
-from kubesim.etcd.requests import Request
+from kubesim.etcd.requests import Range, Request, TimeToLive
 from kubesim.etcd.unavailable import DEADLINE_EXCEEDED, UNAVAILABLE, ClusterError, NotSupportedForLearner, ProposalDropped, TooManyRequests
 from kubesim.quorum.checks.operations import describe, is_read
 from kubesim.quorum.checks.watches import WatchRecord
@@ -73,7 +73,7 @@ class Client(Keyspace):
         """Start a watch. A read comes first, to determine the start revision or to raise Compacted before this call returns."""
         if revision:
             with suppress(FutureRevision):
-                self._execute(("range", key, None, revision, 0))  # (operation, key, range_end, revision, limit)
+                self._execute(Range(key, revision=revision))
         start_revision = revision or self.revision + 1
         with self._environment.driver.exclusive():
             return _ClientFeed(self, WatchRecord(key, range_end, start_revision))
@@ -84,8 +84,7 @@ def raise_user_error(request: Request, error: Exception) -> None:
     if not isinstance(error, ClusterError) or not _is_transient(error):
         raise copy(error)  # the original stays in the history, without a traceback
     description = describe(request)
-    operation = request[0]  # "time_to_live" only queries a lease, so it has no effect either way
-    if error.is_outcome_unknown and not is_read(request) and operation != "time_to_live":
+    if error.is_outcome_unknown and not is_read(request) and not isinstance(request, TimeToLive):
         raise OutcomeUnknown(f"{description}: the outcome is unknown ({error}). It may have taken effect, or may do so later") from error
     raise Unavailable(f"{description}: the quorum is unavailable ({error}). The request had no effect") from error
 

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from kubesim.etcd.library.errors import Unavailable
+from kubesim.etcd.member_requests import MemberAdd, MemberPromote, MemberRemove, MoveLeader
 from kubesim.etcd.membership import MemberInfo
 from kubesim.etcd.raft import FOLLOWER, LEADER
 from kubesim.etcd.requests import Request
@@ -98,7 +99,7 @@ class MembershipMethods:
             raise ValueError(f"name is {name!r}; expected a string that no host has had")
         if len(self.members) >= MEMBERS_MAX:
             raise ValueError(f"the quorum has {MEMBERS_MAX} members, which is the limit")
-        self._send_to_leader(("member_add", name + ADDRESS_SUFFIX, learner))
+        self._send_to_leader(MemberAdd(name + ADDRESS_SUFFIX, learner))
         self._start_added_members()
         return name
 
@@ -116,25 +117,25 @@ class MembershipMethods:
 
     def promote(self, member: str) -> None:
         """Give a learner a vote. Raises EtcdError if it has not caught up with the leader."""
-        self._send_to_leader(("member_promote", self._environment.member(member).member_id))
+        self._send_to_leader(MemberPromote(self._environment.member(member).member_id))
 
     def remove_member(self, member: str) -> None:
         """Remove a member permanently. It shuts down one second after it learns of its removal."""
         member_id = self._environment.member(member).member_id
         if self.members == [member]:
             raise ValueError(f"{member} is the last member, and cannot be removed")
-        self._send_to_leader(("member_remove", member_id))
+        self._send_to_leader(MemberRemove(member_id))
 
     def move_leader(self, member: str) -> None:
         """Hand the leadership over to a member, as ``etcdctl move-leader`` does."""
-        self._send_to_leader(("move_leader", self._environment.member(member).member_id))
+        self._send_to_leader(MoveLeader(self._environment.member(member).member_id))
 
     def _send_to_leader(self, request: Request) -> None:
-        """Wait for a leader, send it ``request``, which is a tuple of an operation's name and its arguments, and wait for the response."""
+        """Wait for a leader, send it ``request``, and wait for the response."""
         environment = self._environment
         etcd, timeout_ns = environment.etcd, environment.etcd.settings.request_timeout_ns
         if not environment.driver.run_until(self._has_ready_leader, timeout_ns):
-            raise Unavailable(f"{request[0]}: the quorum has no leader. The request had no effect")
+            raise Unavailable(f"{request.kind}: the quorum has no leader. The request had no effect")
 
         def send(done: Callable[[Outcome], None]) -> None:
             def on_response(response: Any, error: Exception | None) -> None:
@@ -145,8 +146,8 @@ class MembershipMethods:
 
         _, error = environment.driver.wait(send)
         if error is not None:
-            if request[0] == "member_add" and getattr(error, "is_outcome_unknown", False):  # the add may still be applied
-                self._start_when_added(request[1])
+            if isinstance(request, MemberAdd) and getattr(error, "is_outcome_unknown", False):  # the add may still be applied
+                self._start_when_added(request.host)
             raise_user_error(request, error)
 
     def _has_ready_leader(self) -> bool:

@@ -21,6 +21,7 @@ from kubesim.controllers.disruption import DisruptionController
 from kubesim.controllers.garbage_collector import GarbageCollector
 from kubesim.controllers.runner import ControllerManager
 from kubesim.etcd.local import LocalEtcd
+from kubesim.etcd.requests import Grant
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MINUTE, SECOND, parse_time
 from kubesim.snapshot.model import DEFINITIONS, Snapshot
@@ -84,7 +85,7 @@ def _event_lease(event: Object, key: bytes, etcd: LocalEtcd, leases: dict[int, i
     written = (event.get("series") or {}).get("lastObservedTime") or event.get("lastTimestamp") or event["metadata"]["creationTimestamp"]
     minutes = max(0, EVENT_TTL_SECONDS * SECOND + parse_time(written) - now_ns) // MINUTE + 1
     if minutes not in leases:
-        leases[minutes] = etcd.execute(("grant", 60 * minutes))  # the TTL is in seconds
+        leases[minutes] = etcd.execute(Grant(ttl_seconds=60 * minutes))
     etcd.leases.by_id[leases[minutes]].keys.append(key)
     return leases[minutes]
 

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from kubesim._core.store.records import record_of
 from kubesim.etcd.member import Proposal
+from kubesim.etcd.requests import Api
 from kubesim.etcd.wire import plain
 from kubesim.etcd.wire.codec import DecodeError, decode, encode, encode_key_value
 from kubesim.etcd.wire.schema import MESSAGES, Message
@@ -143,7 +144,7 @@ def test_no_bytes_break_the_decoder(data: bytes) -> None:
 @given(st.integers(0, (1 << 64) - 1), st.integers(0, 1 << 33), st.integers(0, 1 << 40), st.binary(max_size=300))
 def test_a_proposal_that_is_packed_in_one_go_is_the_same(member_id: int, epoch: int, count: int, value: bytes) -> None:
     request = {"header": {"ID": 1}, "put": {"key": b"k", **({"value": value} if value else {})}}
-    proposal = Proposal((member_id, epoch, count), ("api", request, encode(MESSAGES["InternalRaftRequest"], request)))
+    proposal = Proposal((member_id, epoch, count), Api(request, encode(MESSAGES["InternalRaftRequest"], request)))
     out: list[bytes] = []
     plain._pack(out, proposal)
     assert plain.pack(proposal) == b"".join(out)

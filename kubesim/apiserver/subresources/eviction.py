@@ -26,6 +26,7 @@ from kubesim.apiserver.requests import Request
 from kubesim.apiserver.subresources.binding import SUCCESS
 from kubesim.apiserver.verbs.delete import WrittenRecord, delete
 from kubesim.apiserver.verbs.update import MODIFIED, TRIES_MAX
+from kubesim.etcd.requests import Range
 from kubesim.types import Object
 
 BUDGETS = "poddisruptionbudgets.policy"
@@ -121,7 +122,7 @@ def _use_disruption(api: Pipeline, pod: Object, request: Request, dry_run: bool)
     if budgets is None:
         return ""
     for _ in range(TRIES_MAX):
-        page = yield ("range", *budgets.range(request.namespace), 0, 0)  # at the current revision, without a limit
+        page = yield Range(*budgets.range(request.namespace))
         matching = [record for record in page.kvs if _selects_pod(record.value, pod)]
         if not matching:
             return ""

@@ -22,6 +22,7 @@ from kubesim.apiserver.verbs.read import list_
 from kubesim.apiserver.verbs.update import MODIFIED, TRIES_MAX
 from kubesim.apiserver.warnings import warn_of_delete
 from kubesim.apiserver.watch_cache import at_revision
+from kubesim.etcd.requests import DeleteIf
 from kubesim.types import Object
 
 LIST_OPTIONS = ("labelSelector", "fieldSelector", "limit", "continue", "resourceVersion", "resourceVersionMatch")
@@ -92,7 +93,7 @@ def _try_delete(
         return obj
     if options.get("dryRun"):
         return _response(resource, obj)
-    revision = yield ("delete_if", key, current_revision)
+    revision = yield DeleteIf(key, current_revision)
     if not revision:
         return None
     obj = at_revision(obj, revision)

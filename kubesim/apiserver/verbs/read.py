@@ -3,7 +3,7 @@
 All pages of a list show the same revision: a continue token holds the revision of the first page and the next key. If that revision is
 compacted, the response is 410 with a token that continues at the latest revision.
 
-The handlers are generators. They yield the etcd requests ``("get", key)`` and ``("range", start, end, revision, limit)``, and the apiserver
+The handlers are generators. They yield the etcd requests ``("get", key)`` and ``Range``, and the apiserver
 resumes them with each response. A revision of 0 means the latest, and a limit of 0 means none. ``as_read`` turns an etcd record into the
 object that a client sees.
 
@@ -26,6 +26,7 @@ from kubesim.apiserver.pipeline import Pipeline
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.selection import compile_selection
+from kubesim.etcd.requests import Range
 from kubesim.types import Object
 
 TOKEN_VERSION = "meta.k8s.io/v1"
@@ -63,7 +64,7 @@ def list_(api: Pipeline, resource: Resource, request: Request) -> Generator[Any,
     limit = 0 if options.get("resourceVersion") == "0" else max(0, int(options.get("limit") or 0))
     if not revision and resource.name in LAZILY_RENEWED:
         # Write the pending renewals of all Leases first. The zeros ask for the latest revision and no limit.
-        for record in (yield ("range", start, end, 0, 0)).kvs:
+        for record in (yield Range(start, end)).kvs:
             yield from renew(api.storage, resource, record)
     items: list[Object] = []
     cursor = start + start_key.encode() if start_key else start
@@ -92,7 +93,7 @@ def _page(api: Pipeline, request: Request, start: bytes, end: bytes, revision: i
         error.details = {}
         error.continue_token = encode_token(-1, rest)  # type: ignore[attr-defined]  # -1: continue at the latest revision
         raise error
-    page = yield ("range", start, end, revision, limit)
+    page = yield Range(start, end, revision, limit)
     return page
 
 

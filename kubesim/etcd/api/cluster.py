@@ -10,6 +10,7 @@ from collections.abc import Iterable
 
 from kubesim.etcd.api.context import Call, Context
 from kubesim.etcd.api.urls import sorted_urls
+from kubesim.etcd.member_requests import MemberAdd, MemberPromote, MemberRemove, MemberUpdate
 from kubesim.etcd.membership import MemberInfo
 from kubesim.etcd.wire.codec import Fields
 
@@ -41,7 +42,7 @@ async def add(context: Context, call: Call, message: Fields) -> Fields:
     context.require_admin(call)
     ids_before = set(context.member.members.by_id)
     peer_urls = ",".join(urls)
-    await context.call_service(("member_add", peer_urls, message.get("isLearner", False)))
+    await context.call_service(MemberAdd(peer_urls, message.get("isLearner", False)))
     added = [info for info in context.member.members.by_id.values() if info.host == peer_urls and info.member_id not in ids_before]
     return _response(context, member=member_message(added[0]) if added else {})
 
@@ -49,7 +50,7 @@ async def add(context: Context, call: Call, message: Fields) -> Fields:
 async def remove(context: Context, call: Call, message: Fields) -> Fields:
     """Remove a member."""
     context.require_admin(call)
-    await context.call_service(("member_remove", message.get("ID", 0)))
+    await context.call_service(MemberRemove(message.get("ID", 0)))
     return _response(context)
 
 
@@ -57,7 +58,7 @@ async def update(context: Context, call: Call, message: Fields) -> Fields:
     """Change the peer addresses of a member."""
     urls = sorted_urls(message.get("peerURLs", []))
     context.require_admin(call)
-    await context.call_service(("member_update", message.get("ID", 0), ",".join(urls)))
+    await context.call_service(MemberUpdate(message.get("ID", 0), ",".join(urls)))
     return _response(context)
 
 
@@ -80,6 +81,6 @@ async def promote(context: Context, call: Call, message: Fields) -> Fields:
     """
     context.require_admin(call)
     member_id = message.get("ID", 0)
-    members = await context.forwarder.send_to_leader(("member_promote", member_id))
+    members = await context.forwarder.send_to_leader(MemberPromote(member_id))
     await context.forwarder.catch_up(member_id)
     return {"header": context.base_header(), "members": member_messages(members)}

@@ -19,6 +19,7 @@ from kubesim.etcd.auth.tokens import TOKEN_TTL_NS
 from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.member import Member
 from kubesim.etcd.raft import NONE
+from kubesim.etcd.requests import Api, Request
 from kubesim.etcd.service import Service
 from kubesim.etcd.state import State
 from kubesim.etcd.txn import OPERATIONS_MAX
@@ -65,7 +66,7 @@ class Call:
 class Context:
     """One member and the state of its API. There is one context per member, which all calls share.
 
-    ``service`` executes the member's requests, which are submitted to it as tuples.
+    ``service`` executes the member's requests.
     """
 
     def __init__(self, member: Member, service: Service, settings: ApiSettings, cluster_id: int) -> None:
@@ -189,7 +190,7 @@ class Context:
             raise self.disk_error
         future = self._pending_proposals[request_id] = Future()
         try:
-            self.service.submit(("api", request, encoded), future.resolve)
+            self.service.submit(Api(request, encoded), future.resolve)
             return await future
         finally:
             del self._pending_proposals[request_id]
@@ -221,8 +222,8 @@ class Context:
             else:
                 return
 
-    async def call_service(self, request: tuple[Any, ...]) -> Any:
-        """Submit a request tuple to the member's ``Service`` and return the result."""
+    async def call_service(self, request: Request) -> Any:
+        """Submit a request to the member's ``Service`` and return the result."""
         future = Future()
         self.service.submit(request, future.resolve)
         return await future

@@ -14,7 +14,9 @@ from typing import Any
 from kubesim.etcd.api.calls import Future
 from kubesim.etcd.errors import EtcdError, status_of
 from kubesim.etcd.member import Member
+from kubesim.etcd.member_requests import CatchUp, MemberPromote
 from kubesim.etcd.raft import NONE
+from kubesim.etcd.requests import AnyRequest, Request, named
 from kubesim.etcd.service import Service
 from kubesim.etcd.unavailable import NotLeader, RequestTimeout
 
@@ -33,8 +35,7 @@ class ForwardedError(EtcdError):
 class Forwarder:
     """Sends requests to the leader or to another member, and serves those that arrive from others.
 
-    ``member`` is the local etcd member, and ``service`` executes requests on it. A request is a tuple of an operation name, either
-    "member_promote" or "catch_up", and its arguments.
+    ``member`` is the local etcd member, and ``service`` executes requests on it.
     """
 
     def __init__(self, member: Member, service: Service) -> None:
@@ -45,7 +46,7 @@ class Forwarder:
         member.on_message["ask"] = self._on_request
         member.on_message["told"] = self._on_response
 
-    async def send_to_leader(self, request: tuple[Any, ...]) -> Any:
+    async def send_to_leader(self, request: Request) -> Any:
         """Send a request to the leader and return the response. Raises the leader's error, or RequestTimeout."""
         member = self._member
         deadline_ns = member.clock.now_ns + member.settings.request_timeout_ns
@@ -58,7 +59,7 @@ class Forwarder:
                 await future
         raise RequestTimeout
 
-    async def _try_leader(self, request: tuple[Any, ...], deadline_ns: int) -> Any:
+    async def _try_leader(self, request: Request, deadline_ns: int) -> Any:
         member = self._member
         if member.is_leader:
             future = Future()
@@ -75,9 +76,9 @@ class Forwarder:
         host = member.members.host_of(member_id)
         if host is not None:
             with suppress(EtcdError):
-                await self._call_host(host, ("catch_up",), member.clock.now_ns + member.settings.election_ns)
+                await self._call_host(host, CatchUp(), member.clock.now_ns + member.settings.election_ns)
 
-    async def _call_host(self, host: str, request: tuple[Any, ...], deadline_ns: int) -> Any:
+    async def _call_host(self, host: str, request: Request, deadline_ns: int) -> Any:
         member = self._member
         future = Future()
         self._last_request_id += 1
@@ -91,13 +92,14 @@ class Forwarder:
             member.cancel(timer)
             self._pending.pop(request_id, None)
 
-    def _on_request(self, source: str, request_id: int, request: tuple[Any, ...]) -> None:
+    def _on_request(self, source: str, request_id: int, request: AnyRequest) -> None:
         def done(response: Any, error: Exception | None) -> None:
             self._member.send(source, ("told", request_id, None if error is None else status_of(error), response))
 
-        if request[0] == "member_promote":
+        request = named(request)
+        if isinstance(request, MemberPromote):
             self._service.submit(request, done)
-        elif request[0] == "catch_up":
+        elif isinstance(request, CatchUp):
             self._member.reads.add(lambda error: done(None, error))  # responds when a linearizable read could be served
 
     def _on_response(self, source: str, request_id: int, error: tuple[int, str] | None, value: Any = None) -> None:

@@ -1,7 +1,7 @@
 """The handlers of etcd's Lease service. Each takes a request message as a dict (``Fields``) and returns the response message.
 
 ``context`` gives access to the etcd member, and ``call`` is the RPC with its caller's credentials. ``context.propose`` replicates a write
-through Raft. ``context.call_service`` passes a request tuple, (operation name, lease ID), to the member and returns the result.
+through Raft. ``context.call_service`` passes a request to the member and returns the result.
 
 Upstream: etcd ``server/etcdserver/api/v3rpc/lease.go``, ``v3_server.go``.
 """
@@ -11,6 +11,7 @@ from kubesim.etcd.api.kv import fits_quota, raise_no_space
 from kubesim.etcd.auth import rules
 from kubesim.etcd.auth.errors import OldAuthRevision
 from kubesim.etcd.auth.store import READ, WRITE
+from kubesim.etcd.requests import KeepAlive, TimeToLive
 from kubesim.etcd.wire.codec import Fields
 
 
@@ -39,7 +40,7 @@ async def time_to_live(context: Context, call: Call, message: Fields) -> Fields:
     auth_revision = auth.revision
     if wants_keys:
         rules.check_lease_keys(auth, context.state.leases, context.caller(call), READ, lease)
-    remaining_ttl, granted_ttl, keys = await context.call_service(("time_to_live", lease))
+    remaining_ttl, granted_ttl, keys = await context.call_service(TimeToLive(lease))
     if wants_keys and context.state.auth.revision != auth_revision:
         raise OldAuthRevision  # users or roles changed during the wait, so the permission check above may be out of date
     response: Fields = {"header": {}, "ID": lease, "TTL": remaining_ttl, "grantedTTL": granted_ttl}
@@ -65,4 +66,4 @@ async def keep_alive(context: Context, call: Call, message: Fields) -> Fields:
     lease, state = message.get("ID", 0), context.state
     rules.check_lease_keys(state.auth, state.leases, context.caller(call), WRITE, lease)
     header = context.with_header({})["header"]
-    return {"header": header, "ID": lease, "TTL": await context.call_service(("keep_alive", lease))}
+    return {"header": header, "ID": lease, "TTL": await context.call_service(KeepAlive(lease))}

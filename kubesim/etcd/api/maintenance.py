@@ -10,6 +10,7 @@ import re
 
 from kubesim.etcd.api.context import CLUSTER_VERSION, VERSION, Call, Context
 from kubesim.etcd.errors import FAILED_PRECONDITION, EtcdError
+from kubesim.etcd.member_requests import MoveLeader
 from kubesim.etcd.raft import NONE
 from kubesim.etcd.wire.codec import Fields
 
@@ -95,7 +96,7 @@ async def move_leader(context: Context, call: Call, message: Fields) -> Fields:
     """Transfer the leadership."""
     context.require_admin(call)
     target_member_id = message.get("targetID", 0)
-    await context.call_service(("move_leader", target_member_id))  # submits this request tuple to the member, and waits for the result
+    await context.call_service(MoveLeader(target_member_id))
     return {}
 
 

@@ -1,14 +1,14 @@
 """The etcd methods for users, shared by ``Store`` (a single in-process etcd) and the client of a ``Quorum`` (a simulated etcd cluster).
 
-Each method validates its arguments and builds a request tuple (see ``etcd/requests.py``), which the subclass executes. The helpers
-``key_range`` and ``key_or_range`` turn a key, two bounds or a prefix into etcd's (key, range_end). A read is the tuple
-("range", key, range_end, revision, limit), in which a revision of 0 means the current one, and a limit of 0 means no limit.
+Each method validates its arguments and builds a request (see ``etcd/requests.py``), which the subclass executes. The helpers
+``key_range`` and ``key_or_range`` turn a key, two bounds or a prefix into etcd's (key, range_end).
 """
 
 from typing import Any, NamedTuple
 
 from kubesim._core.store.plain_calls import KeyValues, key_or_range, key_range, key_values, to_bytes, to_key
 from kubesim._core.store.records import KeyValue
+from kubesim.etcd import requests
 from kubesim.etcd.errors import LeaseNotFound
 from kubesim.etcd.library.transactions import Conditions, Operations, Text, Txn, TxnResult, lease_id, whole_number
 from kubesim.etcd.library.watch import Feed, Watch
@@ -44,15 +44,15 @@ class Keyspace:
     @property
     def revision(self) -> int:
         """The current revision. It is 1 in a new store, and each change adds one."""
-        return int(self._execute(("range", b"\0", None, 0, 0)).revision)  # the response to a read of any key has the revision
+        return int(self._execute(requests.Range(b"\0")).revision)  # the response to a read of any key has the revision
 
     def put(self, key: Text, value: Text, *, lease: int | None = None) -> int:
         """Write a key and return the new revision. With a ``lease``, the key is deleted when the lease ends. Raises LeaseNotFound."""
-        return int(self._execute(("put", to_key(key), to_bytes(value, "value"), lease_id(lease))))
+        return int(self._execute(requests.Put(to_key(key), to_bytes(value, "value"), lease_id(lease))))
 
     def get(self, key: Text, *, revision: int = 0) -> KeyValue | None:
         """Return the key's ``KeyValue``, now or at a ``revision``; None if it does not exist."""
-        found = self._execute(("range", to_key(key), None, whole_number("revision", revision), 0)).kvs
+        found = self._execute(requests.Range(to_key(key), revision=whole_number("revision", revision))).kvs
         return found[0] if found else None
 
     def range(
@@ -63,12 +63,13 @@ class Keyspace:
         The result is a list with two attributes: ``revision`` is the store's current revision, and ``total`` is the number of keys in
         the range regardless of ``limit``.
         """
-        found = self._execute(("range", *key_range(start, end, prefix), whole_number("revision", revision), whole_number("limit", limit)))
+        request = requests.Range(*key_range(start, end, prefix), whole_number("revision", revision), whole_number("limit", limit))
+        found = self._execute(request)
         return key_values(found.kvs, found.revision, found.count)
 
     def delete(self, key: Text | None = None, end: Text | None = None, *, prefix: Text | None = None) -> int:
         """Delete a key, the keys in [key, end), or those with a ``prefix``, in one revision. Return how many there were."""
-        return int(self._execute(("delete_range", *key_or_range(key, end, prefix))).deleted)
+        return int(self._execute(requests.DeleteRange(*key_or_range(key, end, prefix))).deleted)
 
     def txn(self, compare: Conditions = (), success: Operations = (), failure: Operations = ()) -> TxnResult:
         """Run ``success`` if all conditions hold, and ``failure`` otherwise, atomically and in one revision.
@@ -81,7 +82,7 @@ class Keyspace:
             failure: Operations of the same kinds as in ``success``.
         """
         transaction = Txn(compare, success, failure)
-        return transaction.result(self._execute(("txn", transaction.request)))
+        return transaction.result(self._execute(requests.Txn(transaction.request)))
 
     def watch(self, key: Text | None = None, end: Text | None = None, *, prefix: Text | None = None, revision: int = 0) -> Watch:
         """Watch a key, the keys in [key, end), or those with a ``prefix``. Events start now, or at ``revision`` inclusive."""
@@ -94,7 +95,7 @@ class Keyspace:
 
     def compact(self, revision: int) -> None:
         """Drop the history before a revision. Reads at that revision and watches from it still work."""
-        self._execute(("compact", whole_number("revision", revision)))
+        self._execute(requests.Compact(whole_number("revision", revision)))
 
     def lease(self, ttl: Duration) -> int:
         """Grant a lease and return its ID. ``ttl`` is whole seconds, as a number or like ``"1m"``. As in etcd, the minimum is 2 s."""
@@ -104,20 +105,20 @@ class Keyspace:
             raise ValueError(f"ttl is {ttl!r}; {error}") from None
         if rest_ns:
             raise ValueError(f"ttl is {ttl!r}; expected whole seconds")
-        return int(self._execute(("grant", ttl_seconds)))
+        return int(self._execute(requests.Grant(ttl_seconds)))
 
     def keep_alive(self, lease: int) -> int:
         """Restart a lease's time to live, and return it in seconds. Raises LeaseNotFound if the lease has ended."""
-        ttl_seconds = self._execute(("keep_alive", whole_number("lease", lease)))
+        ttl_seconds = self._execute(requests.KeepAlive(whole_number("lease", lease)))
         if not ttl_seconds:
             raise LeaseNotFound
         return int(ttl_seconds)
 
     def revoke(self, lease: int) -> int:
         """End a lease, delete its keys in one revision, and return the store's revision. Raises LeaseNotFound."""
-        return int(self._execute(("revoke", whole_number("lease", lease))))
+        return int(self._execute(requests.Revoke(whole_number("lease", lease))))
 
     def time_to_live(self, lease: int) -> LeaseStatus | None:
         """Return a lease's remaining time and its keys; None if it has ended."""
-        remaining, granted, keys = self._execute(("time_to_live", whole_number("lease", lease)))
+        remaining, granted, keys = self._execute(requests.TimeToLive(whole_number("lease", lease)))
         return LeaseStatus(remaining, granted, keys) if granted else None

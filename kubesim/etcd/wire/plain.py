@@ -11,9 +11,10 @@ from typing import Any
 from kubesim._core.store.records import KeyValue, record_of
 from kubesim.etcd.auth.store import AuthDump, Permission, User
 from kubesim.etcd.lease import LeaseRecord
-from kubesim.etcd.member import Proposal, SnapshotData
+from kubesim.etcd.member import Proposal, ProposalNumber, SnapshotData
 from kubesim.etcd.membership import MemberInfo
 from kubesim.etcd.raft import ConfChange, ConfState, Entry, HardState, Message, Snapshot
+from kubesim.etcd.requests import Api, Request
 from kubesim.etcd.state import StateDump
 from kubesim.etcd.wire.codec import DecodeError, decode
 from kubesim.etcd.wire.schema import MESSAGES
@@ -36,8 +37,7 @@ RECORDS: dict[int, type] = {
     14: Permission,
 }
 NUMBERS = {kind: number for number, kind in RECORDS.items()}
-# The tags. A RECORD is one of the named tuples above. API stands for the tuple ("api", message, encoded): a request to etcd's API as a
-# dict, and the same request in protobuf.
+# The tags. A RECORD is one of the named tuples above. API is the request ``Api``; any other request is encoded as a plain TUPLE.
 NONE, FALSE, TRUE, POSITIVE, NEGATIVE, BYTES, TEXT, TUPLE, LIST, RECORD, KEY_VALUE, API = range(12)
 # The same tags as bytes, for the encoder.
 NONE_TAG, FALSE_TAG, TRUE_TAG, POSITIVE_TAG, NEGATIVE_TAG = (bytes([tag]) for tag in (NONE, FALSE, TRUE, POSITIVE, NEGATIVE))
@@ -49,18 +49,16 @@ INTERNAL_RAFT_REQUEST = MESSAGES["InternalRaftRequest"]
 
 def pack(value: Any) -> bytes:
     """Encode a value. Raises TypeError for an unsupported type."""
-    if type(value) is Proposal and value.number is not None and len(value.request) == 3 and value.request[0] == "api":
-        return _pack_api_proposal(value)
+    if type(value) is Proposal and value.number is not None and type(value.request) is Api:
+        return _pack_api_proposal(value.number, value.request.encoded)
     out: list[bytes] = []
     _pack(out, value)
     return b"".join(out)
 
 
-def _pack_api_proposal(proposal: Proposal) -> bytes:
+def _pack_api_proposal(number: ProposalNumber, encoded: bytes) -> bytes:
     """Encode the proposal of an API request, as nearly all log entries are. This fast path gives the same bytes as ``_pack``."""
-    assert proposal.number is not None
-    member_id, epoch, count = proposal.number  # the proposal's ID; the epoch counts the member's starts
-    encoded = proposal.request[2]
+    member_id, epoch, count = number  # the proposal's ID; the epoch counts the member's starts
     return b"".join((_proposal_head(member_id, epoch), _unsigned_varint(count), API_TAG, varint(len(encoded)), encoded))
 
 
@@ -87,14 +85,14 @@ def _pack(out: list[bytes], value: Any) -> None:
         out += (TEXT_TAG, varint(len(data)), data)
     elif kind is KeyValue:
         _pack_key_value(out, value)
-    elif kind is tuple and len(value) == 3 and value[0] == "api":
-        out += (API_TAG, varint(len(value[2])), value[2])  # only the protobuf bytes; the decoder rebuilds the message from them
+    elif kind is Api:
+        out += (API_TAG, varint(len(value.encoded)), value.encoded)  # only the protobuf bytes; the decoder rebuilds the message from them
     elif kind in NUMBERS:
         out += (RECORD_TAG, varint(NUMBERS[kind]), varint(len(value)))
         for item in value:
             _pack(out, item)
-    elif kind is tuple or kind is list:
-        out += (TUPLE_TAG if kind is tuple else LIST_TAG, varint(len(value)))
+    elif kind is tuple or kind is list or isinstance(value, Request):
+        out += (LIST_TAG if kind is list else TUPLE_TAG, varint(len(value)))
         for item in value:
             _pack(out, item)
     else:
@@ -176,7 +174,7 @@ def _unpack(data: bytes, offset: int, depth: int) -> tuple[Any, int]:
         return text.decode("utf-8", "surrogateescape"), offset
     if tag == API:
         request, offset = _read_bytes(data, offset)
-        return ("api", decode(INTERNAL_RAFT_REQUEST, request), request), offset
+        return Api(decode(INTERNAL_RAFT_REQUEST, request), request), offset
     if tag == NEGATIVE:
         number, offset = _read_varint(data, offset)
         return -number, offset

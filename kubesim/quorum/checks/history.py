@@ -7,8 +7,7 @@ checks, each in linear time:
 - ``check_order`` verifies that if operation A returned before B was called, B does not see an older revision than A.
 
 A failed check raises ``Broken`` with the operations involved and a rule code from ``rules.py``, which is K1 (operations are
-linearizable), K11 (a serializable read shows a past state) or K12 (a refused write has no effect). A request is a tuple whose first item is
-its kind, such as "put".
+linearizable), K11 (a serializable read shows a past state) or K12 (a refused write has no effect).
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -18,7 +17,7 @@ from typing import Any, cast
 
 from kubesim._core.store.revision_store import Compacted, FutureRevision, RevisionStore
 from kubesim.etcd.kv import RangeResponse
-from kubesim.etcd.requests import Request, execute
+from kubesim.etcd.requests import Request
 from kubesim.etcd.state import State
 from kubesim.etcd.unavailable import ClusterError
 from kubesim.kernel.loop import Kernel
@@ -66,7 +65,7 @@ class History:
     def check_order(self, stale_reads: bool = True) -> None:
         """Check that revisions respect real time (K1), from the responses alone. ``stale_reads`` exempts serializable reads."""
         ordered = [each for each in self.operations if each.revision and not (stale_reads and each.is_serializable)]
-        self._check_order([(each, each.revision, each.request[0] in REVISION_CREATING_KINDS) for each in ordered])
+        self._check_order([(each, each.revision, each.request.kind in REVISION_CREATING_KINDS) for each in ordered])
 
     def _check_order(self, with_revisions: Sequence[tuple[Operation, int, bool]]) -> None:
         """Check the order of operations, each given as (operation, its revision, whether it created that revision)."""
@@ -105,14 +104,14 @@ class History:
         entries: dict[int, list[AppliedEntry]] = {}  # keyed by id(entry.request), since equal requests may be different calls
         for entry in reference.log:
             entries.setdefault(id(entry.request), []).append(entry)
-        granted_leases = {entry.response for entry in reference.log if entry.request is not None and entry.request[0] == "grant"}
+        granted_leases = {entry.response for entry in reference.log if entry.request is not None and entry.request.kind == "grant"}
         with_revisions = []
         for operation in self.operations:
             if operation.is_read:
                 _check_read(operation, reference)
-            elif operation.request[0] == "grant" and operation.response is not None and operation.response not in granted_leases:
+            elif operation.request.kind == "grant" and operation.response is not None and operation.response not in granted_leases:
                 raise _violation("K1", "an acknowledged lease is not in the log", operation)
-            elif operation.request[0] in LOGGED_KINDS:
+            elif operation.request.kind in LOGGED_KINDS:
                 effect = _check_write(operation, entries.get(id(operation.request), []))
                 if effect is not None:
                     with_revisions.append((operation, effect.revision, effect.has_changed))
@@ -127,7 +126,7 @@ def _violation(rule: str, text: str, *operations: Operation) -> Broken:
 
 def _check_write(operation: Operation, entries: list[AppliedEntry]) -> AppliedEntry | None:
     """Check a write against the entries that carry its request, and return the entry with which it took effect."""
-    may_be_retried = operation.request[0] == "revoke"  # clients retry a revoke, since only the first can have an effect
+    may_be_retried = operation.request.kind == "revoke"  # clients retry a revoke, since only the first can have an effect
     if len(entries) > 1 and not may_be_retried:
         raise _violation("K1", f"a write was executed {len(entries)} times, at revisions {[each.revision for each in entries]}", operation)
     outcome = operation.response if operation.error is None else operation.error
@@ -153,11 +152,11 @@ def _check_read(operation: Operation, reference: Reference) -> None:
         raise _violation(rule, f"a read is refused, but revision {error.compact_revision} was never compacted", operation)
     if operation.revision > reference.history.revision:
         raise _violation(rule, f"a read sees a revision after the last committed one, {reference.history.revision}", operation)
-    if not operation.revision or operation.request[0] == "barrier":
+    if not operation.revision or operation.request.kind == "barrier":
         return  # there is no result to compare: the read failed, or it is a "barrier", which records only a revision
     past = SimpleNamespace(store=_StoreAtRevision(reference.history, operation.revision))
     try:
-        expected = execute(cast(State, past), now_ns=0, request=operation.request)
+        expected = operation.request.execute(cast(State, past), now_ns=0)
     except Compacted:
         return  # the revision was compacted before the reference was created
     except FutureRevision as refusal:

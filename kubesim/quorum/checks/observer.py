@@ -12,6 +12,7 @@ from typing import Any
 from kubesim.etcd.cluster import EtcdCluster
 from kubesim.etcd.member import Member
 from kubesim.etcd.raft import Entry, Message
+from kubesim.etcd.requests import KeepAlive
 from kubesim.quorum.checks.raft_rules import RaftRules, check_logs
 from kubesim.quorum.checks.reference import Reference
 from kubesim.quorum.checks.rules import Broken
@@ -75,7 +76,7 @@ class Checks:
     def expiring(self, member: Member, lease_id: int) -> None:
         """Ignore the member's proposal to revoke an expired lease."""
 
-    def renewed(self, member: Member, lease_id: int, ttl_seconds: int) -> None:
+    def renewed(self, member: Member, request: KeepAlive) -> None:
         """Ignore the renewal of a lease."""
 
     def stepped(self, member: Member) -> None:

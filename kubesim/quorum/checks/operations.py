@@ -1,21 +1,11 @@
-"""``Operation``, one client call in the recorded history of a simulated etcd cluster, and helpers that classify and describe requests.
-
-The consistency checks read this history. A request is a tuple that starts with its kind (``etcd/requests.py`` lists them all):
-
-    ("put", key, value, lease)                   "put_if" and "delete_if", the conditional writes, also start with the key
-    ("range", key, range_end, revision, limit)
-    ("delete_range", key, range_end)
-    ("txn", TxnRequest)
-    ("api", message, encoded)                    a message of the gRPC API
-    ("barrier",)                                 a linearizable read by a real etcd client, of which only the revision is recorded
-"""
+"""``Operation``, one client call in the recorded history of a simulated etcd cluster, and helpers that classify and describe requests."""
 
 from dataclasses import dataclass
 from typing import Any
 
 from kubesim._core.store.records import KeyValue
 from kubesim.etcd.kv import DeleteRequest, PutRequest, RangeRequest
-from kubesim.etcd.requests import Request
+from kubesim.etcd.requests import Api, DeleteIf, DeleteRange, Grant, Put, PutIf, Range, Request, Txn
 from kubesim.etcd.service import is_read_only
 from kubesim.etcd.txn import TxnRequest
 from kubesim.etcd.unavailable import ClusterError
@@ -26,13 +16,17 @@ RECORDS_SHOWN_MAX = 3  # the most key-values that are printed for a range
 BYTES_SHOWN_MAX = 40
 
 
+class Barrier(Request, kind="barrier"):
+    """A linearizable read by a real etcd client, of which only the revision is recorded."""
+
+
 @dataclass(slots=True, eq=False)
 class Operation:
     """A client's request with its response or error. ``str`` gives one readable line.
 
     Attributes:
         client: The client's name.
-        request: etcd's request, as a tuple.
+        request: etcd's request: a tuple of its ``kind`` and its fields, which also have names, such as ``key``.
         called_ns: The virtual nanoseconds from the start to the call.
         returned_ns: The virtual nanoseconds from the start to the response, or None until it arrives.
         revision: The store's revision in the response, or 0 if the response has none.
@@ -58,7 +52,7 @@ class Operation:
             return "unknown" if self.error is None else f"unknown ({self.error})"
         if self.error is not None:
             return f"error ({self.error})"
-        kind = self.request[0]
+        kind = self.request.kind
         at = f"revision {self.revision}"
         if kind == "range":
             return f"{_format_records(self.response.kvs)} at {at}"
@@ -85,12 +79,12 @@ class Operation:
 
 def is_read(request: Request) -> bool:
     """Whether a request reads keys and changes nothing."""
-    return request[0] in ("range", "barrier") or (request[0] == "txn" and is_read_only(request[1]))
+    return isinstance(request, Range | Barrier) or (isinstance(request, Txn) and is_read_only(request.txn))
 
 
 def revision_of(request: Request, response: Any) -> int:
     """Return the store's revision in a response, or 0 if the response has none."""
-    kind = request[0]
+    kind = request.kind
     if kind in KINDS_RETURNING_REVISION or kind == "barrier":
         return int(response)
     if kind == "api":
@@ -100,20 +94,24 @@ def revision_of(request: Request, response: Any) -> int:
 
 def describe(request: Request) -> str:
     """Return a short description of a request, for messages."""
-    kind, arguments = request[0], request[1:]
-    if kind == "put":
-        return f"put {_format_value(request[1])} = {_format_value(request[2])}"
-    if kind == "range":
-        at = f" at revision {request[3]}" if len(request) > 3 and request[3] > 0 else ""
-        return f"{'get' if request[2] is None else 'range'} {_format_span(request[1], request[2])}{at}"
-    if kind == "delete_range":
-        return f"delete {_format_span(request[1], request[2])}"
-    if kind == "txn":
-        return f"txn on {', '.join(dict.fromkeys(_format_span(*span) for span in _spans(request))) or 'no key'}"
-    if kind == "api":
-        fields = request[1].items()
-        return " ".join(f"{name} {_format_value(message.get('key', ''))}".strip() for name, message in fields if name != "header")
-    return "read" if kind == "barrier" else " ".join([kind, *map(_format_value, arguments)])
+    match request:
+        case Put():
+            return f"put {_format_value(request.key)} = {_format_value(request.value)}"
+        case Range():
+            at = f" at revision {request.revision}" if request.revision > 0 else ""
+            return f"{'get' if request.range_end is None else 'range'} {_format_span(request.key, request.range_end)}{at}"
+        case DeleteRange():
+            return f"delete {_format_span(request.key, request.range_end)}"
+        case Txn():
+            return f"txn on {', '.join(dict.fromkeys(_format_span(*span) for span in _spans(request))) or 'no key'}"
+        case Api():
+            fields = request.message.items()
+            return " ".join(f"{name} {_format_value(message.get('key', ''))}".strip() for name, message in fields if name != "header")
+        case Barrier():
+            return "read"
+        case Grant(lease=0):
+            return f"grant {request.ttl_seconds}"
+    return " ".join(map(_format_value, request))
 
 
 def _format_value(value: Any) -> str:
@@ -136,11 +134,11 @@ Span = tuple[bytes, bytes | None]  # (key, range_end); a range_end of None means
 
 def _spans(request: Request) -> list[Span]:
     """The keys and ranges that a request names."""
-    if request[0] in ("put", "put_if", "delete_if"):
-        return [(request[1], None)]
-    if request[0] in ("range", "delete_range"):
-        return [(request[1], request[2])]
-    return _txn_spans(request[1]) if request[0] == "txn" else []
+    if isinstance(request, Put | PutIf | DeleteIf):
+        return [(request.key, None)]
+    if isinstance(request, Range | DeleteRange):
+        return [(request.key, request.range_end)]
+    return _txn_spans(request.txn) if isinstance(request, Txn) else []
 
 
 def _txn_spans(txn: TxnRequest) -> list[Span]:

@@ -12,8 +12,9 @@ from kubesim._core.store.revision_store import Compacted, FutureRevision, Revisi
 from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.kv import RangeResponse
 from kubesim.etcd.member import Member
+from kubesim.etcd.member_requests import Publish
 from kubesim.etcd.raft import NORMAL, Entry
-from kubesim.etcd.requests import Request, execute
+from kubesim.etcd.requests import Request
 from kubesim.etcd.state import State
 from kubesim.quorum.checks.rules import Broken, require
 
@@ -117,11 +118,10 @@ class Reference:
         store = self.state.store
         before = store.revision
         request = response = None
-        # With "publish", a member announces its name and URLs. That is not a client's request.
-        if entry.type == NORMAL and entry.data is not None and entry.data.request[0] != "publish":
+        if entry.type == NORMAL and entry.data is not None and not isinstance(entry.data.request, Publish):
             request = entry.data.request
             try:
-                response = execute(self.state, now_ns=0, request=request)  # the reference has no clock
+                response = request.execute(self.state, now_ns=0)  # the reference has no clock
             except (EtcdError, Compacted, FutureRevision) as error:
                 response = error
         has_changed = store.revision != before

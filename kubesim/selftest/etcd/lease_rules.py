@@ -30,9 +30,9 @@ class LeaseChecks(StepChecks):
         self._renewed_ns: dict[int, int] = {}  # lease ID -> the simulation time of its last renewal
         self._extended_term = 0  # the last term whose leader has restarted all leases
 
-    def renewed(self, member: Member, lease_id: int, ttl_seconds: int) -> None:
+    def renewed(self, member: Member, request: Any) -> None:
         """Record the time of a renewal."""
-        self._renewed_ns[lease_id] = member.kernel.now_ns
+        self._renewed_ns[request.lease] = member.kernel.now_ns
 
     def applied(self, member: Member, entry: Entry, answer: Any, error: Exception | None) -> None:
         """Check a revocation when the first member applies it, and record grants and changes of leader."""

@@ -17,6 +17,7 @@ from kubesim.etcd.cluster import EtcdCluster
 from kubesim.etcd.disk import DiskProfile
 from kubesim.etcd.errors import status_of
 from kubesim.etcd.member import Member, MemberSettings
+from kubesim.etcd.requests import named
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.network import LinkProfile, Network
 from kubesim.kernel.time import MICROSECOND, MILLISECOND, SECOND
@@ -243,7 +244,7 @@ class Run:
         """Return the n-th client. Client 0 is the one that knows all members."""
         return self.clients[target % len(self.clients)]
 
-    def send(self, target: int, *request: Any, serializable: bool = False, then: Callable[[Any], object] = _ignore_response) -> None:
+    def send(self, target: int, *fields: Any, serializable: bool = False, then: Callable[[Any], object] = _ignore_response) -> None:
         """Send and record a request of the n-th client, and call ``then`` with a successful response."""
 
         def done(response: Any, error: Exception | None) -> None:
@@ -252,7 +253,7 @@ class Run:
             else:
                 status_of(error)  # raises unless it is one of etcd's errors
 
-        client = self.client(target)
+        client, request = self.client(target), named(fields)
         client.submit(request, self.history.record(client.host, request, done, serializable), serializable)
 
     def watch(self, target: int, key: bytes, range_end: bytes, start_revision: int) -> None:

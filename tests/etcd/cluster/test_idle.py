@@ -44,8 +44,8 @@ class Run:
     def started(self, member):
         self.note(member.name)
 
-    def renewed(self, member, lease_id, ttl_seconds):
-        self.note(member.name, lease_id, ttl_seconds)
+    def renewed(self, member, request):
+        self.note(member.name, request)
 
     def stepped(self, member):
         pass

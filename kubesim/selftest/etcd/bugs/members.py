@@ -17,6 +17,7 @@ from kubesim.etcd.lease import Leases
 from kubesim.etcd.leasing import LeaseManager
 from kubesim.etcd.member import Member, Proposal, SnapshotData
 from kubesim.etcd.raft import Entry, Message
+from kubesim.etcd.requests import Revoke, Txn
 from kubesim.etcd.state import State
 from kubesim.etcd.unavailable import UNAVAILABLE
 from kubesim.selftest.etcd.bugs.switch import Bug, Patch
@@ -51,11 +52,11 @@ def _strip_compacted_ranges(original: Any) -> Any:
 
     def apply_proposal(self: Member, entry: Entry, proposal: Proposal) -> None:
         is_served_here = proposal.number in self.on_apply  # a request on this member waits for the result
-        if proposal.request[0] == "txn" and not is_served_here:
-            txn = proposal.request[1]
+        if isinstance(proposal.request, Txn) and not is_served_here:
+            txn = proposal.request.txn
             oldest = self.state.store.compact_revision
             kept = tuple(op for op in txn.success if not (isinstance(op, RangeRequest) and 0 < op.revision < oldest))
-            proposal = proposal._replace(request=("txn", txn._replace(success=kept)))
+            proposal = proposal._replace(request=Txn(txn._replace(success=kept)))
         original(self, entry, proposal)
 
     return apply_proposal
@@ -92,7 +93,7 @@ def _always_revoke(original: Any) -> Any:
     def revoke_expired(self: LeaseManager) -> None:
         now_ns = self.member.clock.now_ns
         for lease_id in self.member.state.leases.expired(now_ns):
-            self.member.propose(Proposal(number=None, request=("revoke", lease_id)), size_bytes=0)
+            self.member.propose(Proposal(number=None, request=Revoke(lease_id)), size_bytes=0)
 
     return revoke_expired
 

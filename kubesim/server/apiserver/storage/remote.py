@@ -26,6 +26,7 @@ from kubesim.apiserver.requests import Request, Suspended
 from kubesim.apiserver.selection import compile_selection
 from kubesim.apiserver.server import ApiServer
 from kubesim.apiserver.watch_cache import OnReady, Watch
+from kubesim.etcd import requests
 from kubesim.etcd.errors import OUT_OF_RANGE, EtcdError
 from kubesim.kernel.loop import Kernel
 from kubesim.server.etcd.client import RemoteEtcd
@@ -39,6 +40,10 @@ ATTEMPTS_MAX = 60
 RETRY_SECONDS = 0.5
 JSON_OPTIONS = orjson.OPT_NON_STR_KEYS
 Done = Callable[[Any, Exception | None], object]
+
+
+class Head(requests.Request, kind="head"):
+    """A query for etcd's current revision."""
 
 
 class CurrentRevision(NamedTuple):
@@ -157,7 +162,7 @@ class ExternalEtcd:
             if self._freshness_waiters:
                 self._query_revision()
 
-        self.submit(("head",), done)  # "head" requests etcd's current revision
+        self.submit(Head(), done)
 
     async def wait_until_fresh(self, version: str) -> None:
         """Wait until the replica can serve a read with the resourceVersion parameter ``version``. Raises ApiError if etcd does not respond.
@@ -196,12 +201,12 @@ class ExternalEtcd:
     def report_hops(self, hops: Hops) -> None:
         """Discard the list of simulated hosts that a request passed through, which is not traced with an external etcd."""
 
-    def submit(self, request: Any, done: Done) -> None:
-        """Send a storage request, such as ``("put_if", key, value, mod_revision)``. It ends with ``done(response, error)``."""
+    def submit(self, request: requests.AnyRequest, done: Done) -> None:
+        """Send a storage request. It ends with ``done(response, error)``."""
 
         async def execute() -> None:
             try:
-                response, failure = await self._execute(request), None
+                response, failure = await self._execute(requests.named(request)), None
             except EtcdError as error:
                 response, failure = None, error
             self.wake()
@@ -214,31 +219,28 @@ class ExternalEtcd:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _execute(self, request: Any) -> Any:
-        operation_name = request[0]
+    async def _execute(self, request: requests.Request) -> Any:
         call = self.client.call
-        if operation_name == "head":
+        if isinstance(request, Head):
             response = await call(KV + "Range", {"key": STARTS_KEY, "count_only": True}, is_retryable=True)
             return CurrentRevision(response["header"]["revision"])
-        if operation_name == "put_if":
-            key, value, mod_revision, lease = (*request[1:], 0)[:4]  # the lease is optional
-            put = {"request_put": {"key": key, "value": orjson.dumps(value, option=JSON_OPTIONS), "lease": lease}}
-            return await self._compare_and_swap(key, mod_revision, put)
-        if operation_name == "delete_if":
-            key, mod_revision = request[1:]
-            if not mod_revision:
+        if isinstance(request, requests.PutIf):
+            put = {"key": request.key, "value": orjson.dumps(request.value, option=JSON_OPTIONS), "lease": request.lease}
+            return await self._compare_and_swap(request.key, request.mod_revision, {"request_put": put})
+        if isinstance(request, requests.DeleteIf):
+            if not request.mod_revision:
                 return 0  # the key is expected to be absent, so there is nothing to delete; 0 means that nothing was written
-            return await self._compare_and_swap(key, mod_revision, {"request_delete_range": {"key": key}})
-        if operation_name == "grant":
-            return (await call(LEASE + "LeaseGrant", {"TTL": request[1]}))["ID"]
-        if operation_name == "compact":
+            return await self._compare_and_swap(request.key, request.mod_revision, {"request_delete_range": {"key": request.key}})
+        if isinstance(request, requests.Grant):
+            return (await call(LEASE + "LeaseGrant", {"TTL": request.ttl_seconds}))["ID"]
+        if isinstance(request, requests.Compact):
             try:
-                await call(KV + "Compact", {"revision": request[1]})
+                await call(KV + "Compact", {"revision": request.revision})
             except EtcdError as error:
                 if error.code != OUT_OF_RANGE:  # OUT_OF_RANGE means that another server has already compacted this revision
                     raise
             return None
-        raise ValueError(f"{operation_name!r} is not a supported storage request")
+        raise ValueError(f"{request.kind!r} is not a supported storage request")
 
     async def _compare_and_swap(self, key: bytes, mod_revision: int, operation: dict[str, Any]) -> int:
         """Run an operation if the key is still at ``mod_revision`` (0: absent). Returns the revision, or 0 on a mismatch."""

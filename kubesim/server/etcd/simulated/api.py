@@ -10,10 +10,11 @@ from typing import Any, cast
 
 from kubesim.etcd.api.context import ApiSettings, Context
 from kubesim.etcd.machine import Machine
-from kubesim.etcd.requests import Request
+from kubesim.etcd.requests import Api, Request
 from kubesim.etcd.service import Done, Service
 from kubesim.kernel.wake import Wakeup
 from kubesim.quorum.checks.history import History
+from kubesim.quorum.checks.operations import Barrier
 from kubesim.server.etcd.front import ClientListener
 
 PASSWORD_COST = 4  # bcrypt's lowest cost, because the whole simulation waits while a password is hashed
@@ -50,7 +51,7 @@ class RecordedContext(Context):
         if self.history is None:
             await super().read_barrier()
             return
-        record_response = self.history.record(self.client, ("barrier",), _ignore)
+        record_response = self.history.record(self.client, Barrier(), _ignore)
         try:
             await super().read_barrier()
         except Exception as error:
@@ -72,7 +73,7 @@ class _RecordedService:
 
     def submit(self, request: Request, done: Done) -> None:
         """Submit a request. The history gets a copy of the response, because the API later fills in the original's header."""
-        if request[0] != "api":  # a request is a tuple that starts with its kind; "api" wraps a gRPC message
+        if not isinstance(request, Api):
             self._service.submit(request, done)
             return
         record_response = self._history.record(self._context.client, request, _ignore)
