@@ -17,7 +17,7 @@ LINK := KUBESIM_BUILT=1 $(BIN)/$(PIP) --no-build-isolation -e
 export CGO_ENABLED := 0
 export GOFLAGS := $(shell go env GOFLAGS 2>/dev/null) '-gcflags=all=-l -dwarf=false'
 
-.PHONY: docs diagrams package lower-bounds run test soak check check-python check-go bench debug clean data help
+.PHONY: docs diagrams package lower-bounds run quick test soak check check-python check-go bench debug clean data help
 
 help:                   ## this list
 	@grep -E '^[a-z-]+:.*##' Makefile | sed 's/:.*## /\t/'
@@ -36,9 +36,14 @@ $(STAMPS)/build: $(STAMPS)/venv setup.py $(CORE)
 	@$(BIN)/python -m compileall -q kubesim  # a first run reads bytecode, also where Python may not write it by itself
 	@touch $@
 
-$(STAMPS)/dev: $(STAMPS)/build
-	@echo "installing the tools for development"
-	@$(LINK) '.[test,check,docs]'
+$(STAMPS)/test: $(STAMPS)/build
+	@echo "installing the tools for testing"
+	@$(LINK) '.[test]'
+	@touch $@
+
+$(STAMPS)/dev: $(STAMPS)/test
+	@echo "installing the linters and the manual's tools"
+	@$(LINK) '.[check,docs]'
 	@touch $@
 
 run: $(STAMPS)/build    ## set up, show the flow of a Deployment, start 10,000 Pods, then replay 200,000 with a queue
@@ -51,8 +56,11 @@ $(STAMPS)/debian: tools/debian_packages.sh
 	@tools/debian_packages.sh
 	@touch $@
 
-test: $(STAMPS)/dev $(STAMPS)/debian   ## set up and run all tests
-	@$(BIN)/python -m pytest -n $(JOBS) --dist worksteal
+quick: $(STAMPS)/test   ## set up and run the tests that are short and start no process
+	@$(BIN)/python -m pytest -n logical --dist worksteal --quick $(or $(TESTS),tests --ignore tests/docs --ignore tests/go)
+
+test: $(STAMPS)/dev $(STAMPS)/debian   ## set up and run all tests; TESTS="PATH... -k WORD" selects
+	@$(BIN)/python -m pytest -n $(JOBS) --dist worksteal --durations 15 $(TESTS)
 
 soak: $(STAMPS)/dev   ## the long tests, SOAK seconds each: fault schedules, properties, fuzzers, kill -9, the scheduler's reference
 	@$(BIN)/python -m tools.soak --seconds $(SOAK)

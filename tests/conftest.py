@@ -9,6 +9,7 @@ import pytest
 from hypothesis import HealthCheck, settings, statistics
 
 from tests import tally
+from tests.quick import Quick
 
 # Tests never time anything, so a busy machine must not fail one; equal code and equal tests give equal examples. ``make soak`` draws anew.
 settings.register_profile("kubesim", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True)
@@ -27,6 +28,12 @@ TOLD = ("api", "kubectl", "schemathesis")  # properties of tests whose value is 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--rewrite-scripts", action="store_true", help="write what came out into tests/scripts/*.txt")
+    parser.addoption("--quick", action="store_true", help="leave out the tests that are marked slow or start a process")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    if config.getoption("--quick"):
+        config.pluginmanager.register(Quick())
 
 
 @pytest.hookimpl(wrapper=True, trylast=True)

@@ -151,6 +151,7 @@ def grown(inner: st.SearchStrategy[str]) -> st.SearchStrategy[str]:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(google is None, reason="cel-expr-python is not installed")
 @settings(max_examples=400, deadline=None)
 @given(st.recursive(leaves, grown, max_leaves=6))

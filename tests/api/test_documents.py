@@ -135,6 +135,7 @@ VALUES = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.text("abcxyz", min_size=1), VALUES, min_size=1))
 def test_json_is_read_back_as_json_and_as_yaml(value: dict) -> None:
     text = json.dumps(value, ensure_ascii=False)

@@ -49,6 +49,7 @@ SCALARS = st.none() | st.booleans() | st.integers(-(2**53), 2**53) | st.text()
 VALUES = st.recursive(SCALARS, lambda inner: st.lists(inner) | st.dictionaries(st.text(), inner))
 
 
+@pytest.mark.slow
 @given(VALUES)
 def test_good_texts_are_read(value: object) -> None:
     assert loads(json.dumps(value).encode()) == value

@@ -66,6 +66,7 @@ class Invariants:
             assert sum("deletionTimestamp" not in each["metadata"] and each["status"]["phase"] == "Running" for each in others) >= 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("autoscaler", BOTH)
 @FEW
 @given(seed=SEEDS, is_limited=st.booleans())
@@ -115,6 +116,7 @@ def outcome(results):
     return pods, sorted(zip(*(results.nodes[column] for column in ("name", "added", "removed")))), pytest.approx(results.metrics)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("autoscaler", BOTH)
 @FEW
 @given(seed=SEEDS, tie_break=st.sampled_from(["seeded", "first"]))
@@ -127,6 +129,7 @@ def test_direct_and_cluster_mode_agree(autoscaler, seed, tie_break):
     assert direct.metrics["pods_unscheduled"] == 0 and direct.metrics["nodes_launched"] > 0
 
 
+@pytest.mark.slow
 @FEW
 @given(seed=SEEDS)
 def test_karpenters_screen_changes_no_decision(seed):

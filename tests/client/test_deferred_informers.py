@@ -33,6 +33,7 @@ def history(resource, obj, is_deferred, disturb):
     return seen
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("disturb", ["nothing", "read", "delete", "pause"])
 @pytest.mark.parametrize(("resource", "obj"), [("resourcequotas", QUOTA), ("limitranges", RANGE)])
 def test_deferring_changes_nothing(resource, obj, disturb):

@@ -128,6 +128,7 @@ def scalings(load, spec):
 SLOW = {"stabilizationWindowSeconds": 90, "policies": [{"type": "Pods", "value": 1, "periodSeconds": 120}]}
 
 
+@pytest.mark.slow
 @settings(max_examples=4, phases=[Phase.generate])
 @given(st.integers(0, 2**32), st.sampled_from([{}, {"behavior": {"scaleUp": SLOW, "scaleDown": SLOW}}]))
 def test_following_a_demand_between_evaluations_scales_as_full_evaluations_do(seed, spec):

@@ -42,6 +42,7 @@ def make_calls(cluster, calls):
             CALLS[name](cluster, number)
 
 
+@pytest.mark.slow
 @settings(max_examples=15, deadline=None, derandomize=True, phases=[Phase.generate])
 @given(st.sampled_from(["plain", "shuffled", "hosts", "dump"]), CALL_LISTS, CALL_LISTS)
 def test_parent_and_fork_have_equal_digests_under_equal_calls(form, before, after):

@@ -45,6 +45,7 @@ def unreachable() -> Iterator[list[Any]]:
     gc.enable()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("control_planes", [1, 3])
 def test_a_run_leaves_nothing_to_the_collector_of_cycles(unreachable: list[Any], control_planes: int) -> None:
     cluster = Cluster(nodes=5, control_planes=control_planes)

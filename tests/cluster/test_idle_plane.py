@@ -78,6 +78,7 @@ def timeline(seed, skips):
     return states, times, renewals, cluster.kernel.dispatched_count, was_between_rounds
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(RUNS))
 def test_a_fault_after_skipped_time_has_the_same_effects_at_the_same_times(seed):
     states, times, renewals, event_count, _ = timeline(seed, skips=True)

@@ -135,6 +135,7 @@ KILLS = [  # what is done, to which host
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("fault", "host"), KILLS)
 def test_a_fault_of_one_host_loses_nothing(cluster: Cluster, fault: str, host: str) -> None:
     row = measure_fault(cluster, fault, host, down_seconds=20.0, requests=300)

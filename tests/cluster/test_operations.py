@@ -74,6 +74,7 @@ def test_a_watch_sees_each_selected_object_come_and_go(control_planes):
     assert (seen[0], set(seen[1:-1]), seen[-1]) == (("ADDED", "a"), {("MODIFIED", "a")}, ("DELETED", "a"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [{}, {"shuffle_ties": True}, {"control_planes": 3}])
 def test_reading_and_watching_leave_the_history_alone(options):
     read, unread, seen = Cluster(2, **options), Cluster(2, **options), []

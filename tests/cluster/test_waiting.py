@@ -30,6 +30,7 @@ def test_every_kind_of_workload_is_listed_with_its_cause(pod, others, cause):
     assert {wait.object.split()[0] for wait in cluster.run_for("3h").waits() if cause in wait.waits_for} == set(KINDS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["Deployment", "StatefulSet"])
 def test_an_endless_rejection_loop_ends_the_run(kind):
     cluster = Cluster(nodes=builders.node(cpu="10m"))
@@ -83,6 +84,7 @@ def test_a_small_integer_is_nanoseconds_with_one_warning():
     assert 'write "30s"' in str(warning)
 
 
+@pytest.mark.slow
 def test_a_run_is_limited_but_a_timeout_is_not():
     with pytest.raises(ValueError, match="at most 100 years"):
         Cluster(nodes=0).run_for("2500000h")

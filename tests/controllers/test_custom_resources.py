@@ -140,6 +140,7 @@ def test_a_definition_comes_again(cluster: Cluster) -> None:
     assert not is_there(cluster, "ConfigMap", "of-again")
 
 
+@pytest.mark.slow
 def test_a_quota_ignores_the_deletion_of_a_cluster_scoped_object():
     cluster = Cluster(nodes=1)
     cluster.apply({**DEFINITION, "spec": {**DEFINITION["spec"], "scope": "Cluster"}})

@@ -42,6 +42,7 @@ def test_the_volume_that_is_bound(name: str, volumes: dict[str, Any], bound: str
     assert lab.get("persistentvolumeclaims", "data")["spec"].get("volumeName") == bound
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("claim", "why"),
     [

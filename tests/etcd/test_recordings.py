@@ -13,6 +13,7 @@ def is_about_size(answer: dict) -> bool:
     return "too large" in answer.get("message", "").replace("too large lease", "") or "larger than max" in answer.get("message", "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("family", CALLS)
 def test_the_recorded_answers(family: str, record_property) -> None:
     calls = 0

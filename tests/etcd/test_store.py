@@ -296,6 +296,7 @@ class Node:
         """Hold on to this object from a listener."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("compacts", [False, True])
 def test_a_cycle_through_the_store_is_collected(compacts: bool) -> None:
     store, node = RevisionStore(), Node()

@@ -78,6 +78,7 @@ def google() -> Any:
     return pytest.importorskip("aetcd.rpc.rpc_pb2", reason="aetcd is not installed")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", COMPARED)
 def test_googles_library_reads_and_writes_the_same(name: str) -> None:
     rpc = google()

@@ -92,6 +92,7 @@ def failures(cluster):
     return [(entry.time_ns, entry.name) for entry in cluster.faults.log if (entry.kind, entry.what) == ("fail-node", "begins")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("repair", ["exponential", "fixed"])
 def test_nodes_are_down_for_the_share_that_mtbf_and_mttr_give(repair):
     cluster = Cluster(nodes=5, record=False)

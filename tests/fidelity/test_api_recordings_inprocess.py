@@ -27,6 +27,7 @@ def is_excepted(case, request, expected, got):
     return any(re.search(pattern, f"{case} {request}") for pattern in EXCEPTIONS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("family", ["crud", "delete", "list", "patch", "ssa", "subresources", "validation"])
 def test_recorded_responses(family):
     replay = Replay(family)

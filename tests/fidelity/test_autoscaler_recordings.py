@@ -54,6 +54,7 @@ def check_karpenter(scenario):
 CHECKS = {"ca": check_ca, "karpenter": check_karpenter}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "key"), [*(("ca", key) for key in CA_SAMPLE), *(("karpenter", key) for key in KARPENTER_SAMPLE)])
 def test_the_outcome_is_one_of_the_real_programs(scenarios, name, key):
     assert not CHECKS[name](scenarios[name][key])[0]

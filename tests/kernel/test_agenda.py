@@ -86,7 +86,7 @@ class AgendaMachine(RuleBasedStateMachine):
         assert agenda.next_time() == twin.next_time()
 
 
-TestAgendaMachine = AgendaMachine.TestCase
+TestAgendaMachine = pytest.mark.slow(AgendaMachine.TestCase)
 TestAgendaMachine.settings = settings(max_examples=150, stateful_step_count=30, deadline=None)
 
 

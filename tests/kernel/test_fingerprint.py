@@ -97,6 +97,7 @@ values = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(values, values, st.integers(0, 40))
 def test_values_by_what_they_hold(value: Any, other: Any, times: int) -> None:
     many = [value] * times  # so that it is shared by few, or by many

@@ -1,5 +1,6 @@
 """Metrics against their plain twin."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -13,6 +14,7 @@ WRITES = st.tuples(
 )
 
 
+@pytest.mark.slow
 @given(st.lists(WRITES, max_size=60))
 def test_counts_and_times_are_those_of_the_twin(writes: list[tuple[tuple[str, str], str, str, str]]) -> None:
     metrics, twin = Metrics(), Twin()

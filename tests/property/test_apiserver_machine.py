@@ -6,6 +6,7 @@ listed, give what a list with its selector shows now.
 
 from typing import Any
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
@@ -161,4 +162,4 @@ class Machine(RuleBasedStateMachine):
 
 
 Machine.TestCase.settings = settings(max_examples=150, stateful_step_count=40, deadline=None)
-TestApiServerMachine = Machine.TestCase
+TestApiServerMachine = pytest.mark.slow(Machine.TestCase)

@@ -1,5 +1,6 @@
 """The compiled batch queue against plain loops, to the nanosecond, with many events in the same second."""
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -52,6 +53,7 @@ layouts = st.sampled_from(["pool", "pool", "gangs", "gangs", "filtered"])
 intervals = st.sampled_from([None, None, 3])
 
 
+@pytest.mark.slow
 @settings(max_examples=120, deadline=None, derandomize=True)
 @given(traces(0), layouts, st.sampled_from(list(KEYS)), st.sampled_from([False, True, "conservative"]), st.booleans(), intervals)
 def test_jobs_end_as_in_the_plain_loop(jobs, layout, name, backfill, blocking, interval):
@@ -81,6 +83,7 @@ shaped_jobs = st.fixed_dictionaries({
 NODES = [{"count": 2, "cpu": 4, "memory_gib": 8, "gpu": 2}, {"cpu": 6, "memory_gib": 6, "gpu": 1}]
 
 
+@pytest.mark.slow
 @settings(max_examples=40, deadline=None, derandomize=True)
 @given(st.lists(shaped_jobs, min_size=6, max_size=14), st.sampled_from(["backfill", "conservative"]))
 def test_no_later_job_delays_the_first_that_waits_on_unequal_nodes(rows, queue):

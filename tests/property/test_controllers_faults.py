@@ -8,6 +8,7 @@ Then all faults end, and what was asked for must be there; when it is, nothing m
 from collections import Counter
 from typing import Any
 
+import pytest
 from hypothesis import given, note, settings
 from hypothesis import strategies as st
 
@@ -131,6 +132,7 @@ class Trial(Disturbed):
         return found
 
 
+@pytest.mark.slow
 @settings(max_examples=12, deadline=None)
 @given(st.integers(0, 2**32), SCHEDULES)
 def test_controllers_converge_whatever_happens(seed: int, schedule: list[tuple[tuple[Any, ...], float]]) -> None:

@@ -4,6 +4,7 @@ from fractions import Fraction
 from math import ceil, floor
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -85,6 +86,7 @@ def rollouts(draw: st.DrawFn) -> Rollout:
     return Rollout(deployment, new, tuple(replica_sets), 0)
 
 
+@pytest.mark.slow
 @settings(max_examples=300)
 @given(rollout=rollouts())
 def test_a_step_of_a_rolling_update_keeps_surge_and_availability(rollout: Rollout) -> None:

@@ -2,6 +2,7 @@
 
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -101,6 +102,7 @@ def plain_plan(spec: Any, pods: dict[str, Object]) -> tuple[list[int], list[str]
     return create, delete, mend
 
 
+@pytest.mark.slow
 @settings(max_examples=400, deadline=None)
 @given(SPECS, st.lists(REVISIONS, min_size=9, max_size=9), st.lists(st.lists(st.tuples(NAMES, PODS), max_size=4), min_size=1, max_size=5))
 def test_the_next_step_is_that_of_a_look_at_every_pod(spec: Any, revisions: Any, rounds: Any) -> None:

@@ -115,6 +115,7 @@ def test_faults_of_components_leave_no_trace(seed, data):
     assert not list(map(str, expected.differences(state))) and counts == expected_counts
 
 
+@pytest.mark.slow
 @settings(SLOW, max_examples=60)
 @given(st.integers(1, 12), rollouts(), st.integers(1, 3), st.integers(0, 2**32))
 def test_a_rolling_update_keeps_its_bounds_at_every_write(replicas: int, strategy: dict[str, Any] | None, updates: int, seed: int) -> None:
@@ -130,6 +131,7 @@ def test_a_rolling_update_keeps_its_bounds_at_every_write(replicas: int, strateg
     assert_at_rest(cluster)
 
 
+@pytest.mark.slow
 @settings(SLOW, max_examples=30)
 @given(st.integers(1, 60), st.integers(0, 2**32))
 def test_what_does_not_fit_waits_and_no_node_is_overcommitted(replicas: int, seed: int) -> None:

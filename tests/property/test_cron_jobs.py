@@ -2,6 +2,7 @@
 
 from typing import Any
 
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
@@ -16,6 +17,7 @@ FAULTS = st.sampled_from(["", "crash", "hold jobs.batch", "hold cronjobs.batch",
 POLICIES = ("Allow", "Forbid", "Replace")
 
 
+@pytest.mark.slow
 @settings(max_examples=15, deadline=None)
 @example(0, 20, [("crash", 5), ("hold jobs.batch", 30)])  # the manager of the first start must not survive the crash
 @given(

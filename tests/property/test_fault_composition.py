@@ -172,6 +172,7 @@ def test_every_kind_is_drawn():
     assert {*of_nodes(rng), *of_components(rng, MASTERS), *of_hosts(rng)} == {*all_kinds()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("setup", ["local", "autoscaler"])
 @settings(max_examples=15, phases=[Phase.generate])
 @given(seed=st.integers(0, 2**32))

@@ -2,6 +2,7 @@
 
 import ipaddress
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -10,6 +11,7 @@ from kubesim.kubelet.interfaces.cni import NODE_COUNT_MAX, CniPlugin, node_addre
 owners = st.sampled_from([f"pod-{index}" for index in range(10)])
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(st.sampled_from(["10.1.0.0/29", "10.2.3.0/24", "192.168.1.8/30"]), st.lists(st.tuples(st.booleans(), owners), max_size=80))
 def test_never_twice(cidr: str, steps: list[tuple[bool, str]]) -> None:

@@ -7,6 +7,7 @@ runs on the node that it is bound to and nowhere else. N5 a node that is cut off
 
 from typing import Any
 
+import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
@@ -228,4 +229,4 @@ class Nodes(RuleBasedStateMachine):
 
 
 Nodes.TestCase.settings = settings(max_examples=100, stateful_step_count=25, deadline=None, suppress_health_check=list(HealthCheck))
-TestNodes = Nodes.TestCase
+TestNodes = pytest.mark.slow(Nodes.TestCase)

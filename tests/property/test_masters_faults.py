@@ -11,6 +11,7 @@ import os
 from collections.abc import Sequence
 from typing import Any
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import rule
@@ -131,5 +132,5 @@ class Quorum(ClusterMachine):
         tally.record(cluster)
 
 
-TestQuorum = Quorum.TestCase
+TestQuorum = pytest.mark.slow(Quorum.TestCase)
 TestQuorum.settings = settings(TestQuorum.settings, max_examples=EXAMPLES, stateful_step_count=8)

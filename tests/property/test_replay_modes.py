@@ -101,6 +101,7 @@ options = st.fixed_dictionaries({
 })  # fmt: skip
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(st.lists(pods, min_size=8, max_size=30), st.sets(st.sampled_from(["gpu", "priority", "node_selector", "instances"])), pools, options)
 def test_both_modes_give_the_same_results(rows, dropped, pools, options):
@@ -130,6 +131,7 @@ def overloaded(seed):
     return rows, nodes, {"scheduler_config": config, "tie_break": rng.choice(["first", "seeded", "seeded"]), "seed": seed}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(8))
 def test_both_modes_agree_on_a_full_cluster(seed):
     rows, nodes, options = overloaded(seed)

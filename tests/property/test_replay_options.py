@@ -129,6 +129,7 @@ def check_invariants(results, options):
             assert read[name] == pytest.approx(sum(part[name] for part in parts), abs=1e-5)
 
 
+@pytest.mark.slow
 @settings(max_examples=80, deadline=None, derandomize=True)
 @given(traces, combinations())
 def test_a_replay_keeps_the_invariants(rows, options):
@@ -153,6 +154,7 @@ def test_a_stepped_replay_that_leaves_each_decision_equals_the_replay(rows, opti
         assert stepped.results() == kubesim.replay(rows, NODES, **options)
 
 
+@pytest.mark.slow
 @settings(max_examples=20, deadline=None, derandomize=True)
 @given(traces, combinations("policy", "autoscaler", "saturate"), st.sampled_from(["node", "job"]), st.sampled_from([None, 4]))
 def test_an_episode_of_random_actions_keeps_the_invariants(rows, options, decisions, episode_jobs):

@@ -3,6 +3,7 @@
 from typing import Any
 
 import numpy as np
+import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
@@ -167,11 +168,13 @@ def check_pairs(cluster: Any, candidates: list[Any], given_arguments: dict[str, 
     return len(candidates)
 
 
+@pytest.mark.slow
 def test_vector_and_twin_agree() -> None:
     """``make soak`` has 20,000 pairs."""
     assert compare(600) >= 600
 
 
+@pytest.mark.slow
 def test_the_twins_decide_as_the_real_scheduler_did() -> None:
     """``make soak`` has every family."""
     assert replay(("nominated", "preemptties")) >= 400

@@ -31,6 +31,7 @@ def decided(engine: SchedulingEngine, waiting: Any) -> tuple[str, str, list[str]
     return decision.node_name, decision.message, [victim.key for victim in preemption.chosen.victims] if preemption else []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_promises_come_and_go(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     pick = Stream(seed, "promises").choice

@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Any
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
@@ -204,5 +205,5 @@ class Queue(RuleBasedStateMachine):
         assert self.queue.next_deadline_ns() == min(deadlines, default=None)
 
 
-TestQueue = Queue.TestCase
+TestQueue = pytest.mark.slow(Queue.TestCase)
 TestQueue.settings = settings(max_examples=150, stateful_step_count=40, deadline=None)

@@ -2,6 +2,7 @@
 
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
@@ -101,10 +102,11 @@ class Cluster(RuleBasedStateMachine):
         assert len(self.engine.cache) == len(self.placed) + len(self.assumed)
 
 
-TestCluster = Cluster.TestCase
+TestCluster = pytest.mark.slow(Cluster.TestCase)
 TestCluster.settings = settings(max_examples=60, stateful_step_count=25, deadline=None)
 
 
+@pytest.mark.slow
 @settings(max_examples=80, deadline=None)
 @given(clusters(), st.lists(pods(st.just("p")), min_size=1, max_size=3), st.lists(st.integers(0, 2), min_size=1, max_size=4))
 def test_pods_at_once_go_where_they_go_one_by_one(cluster: Any, templates: Any, runs: Any) -> None:

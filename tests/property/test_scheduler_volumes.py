@@ -3,6 +3,7 @@
 from typing import Any
 
 import numpy as np
+import pytest
 
 from kubesim.kernel.rng import Stream
 from kubesim.scheduler.engine import SchedulingEngine
@@ -64,6 +65,7 @@ def codes_of(engine: SchedulingEngine, pod: Any) -> dict[str, list[int]]:
     return found
 
 
+@pytest.mark.slow
 def test_all_rows_at_once_are_each_row_alone() -> None:
     seen = set()
     for seed in range(SEEDS):

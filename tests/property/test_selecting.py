@@ -3,6 +3,7 @@
 from functools import cache, partial, reduce
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
@@ -132,4 +133,4 @@ class Views(RuleBasedStateMachine):
 
 
 Views.TestCase.settings = settings(max_examples=100, stateful_step_count=50, deadline=None)
-TestViews = Views.TestCase
+TestViews = pytest.mark.slow(Views.TestCase)

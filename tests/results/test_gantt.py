@@ -1,6 +1,7 @@
 """The Gantt chart of a replay's report."""
 
 import numpy as np
+import pytest
 
 import kubesim
 from kubesim.results import gantt
@@ -18,6 +19,7 @@ def test_a_job_is_a_box_as_high_as_its_share_and_a_gang_on_neighbours_is_one():
     assert (bars["hovertext"], bars["base"], bars["x"], bars["width"]) == (["wide", "a"], [0, 10], [10, 5], [2, 0.25])
 
 
+@pytest.mark.slow
 def test_a_large_run_shows_a_part_and_says_so():
     count = 20_000
     jobs = {"arrival": np.arange(count), "duration": 600 + np.arange(count) % 7, "cpu": np.ones(count)}

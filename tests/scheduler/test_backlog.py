@@ -50,6 +50,7 @@ def disturb(cluster, rng, step):
     ])()  # fmt: skip
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_every_skipped_attempt_would_have_failed(seed, monkeypatch):
     rng, pop, skipped = Random(seed), SchedulingQueue.pop, []
@@ -79,6 +80,7 @@ def test_every_skipped_attempt_would_have_failed(seed, monkeypatch):
     assert len(skipped) > 100
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("features", "waves"), [((), 1), (("priorities", "gpus", "selectors"), 20)])
 def test_makespan_and_mean_wait_agree_with_upstreams_retries(features, waves):
     screened, upstream = (run_queue(90, 5, features, waves=waves, backlog=mode) for mode in ("screened", "upstream"))
@@ -86,6 +88,7 @@ def test_makespan_and_mean_wait_agree_with_upstreams_retries(features, waves):
     assert failures(screened) * 5 < failures(upstream)
 
 
+@pytest.mark.slow
 def test_failed_attempts_grow_with_the_jobs_and_not_with_their_square():
     assert failures(run_queue(300, 6, FEATURES, waves=10)) < 3 * 300
 

@@ -85,6 +85,7 @@ def plain_passes(backlog, rooms, since, record):
     return any(counts[row] for row in changed) and sum(counts) >= copies
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_a_sequence_is_cut_where_a_plain_search_stops(seed):
     rng, engine = Random(seed), new_engine()
@@ -116,6 +117,7 @@ def test_a_sequence_is_cut_where_a_plain_search_stops(seed):
     assert len(backlog) == len(records) > 100
 
 
+@pytest.mark.slow
 def test_a_shared_rejection_says_what_a_diagnosis_says():
     rng, engine, shared = Random(2), new_engine(), 0
     for step in range(600):

@@ -56,6 +56,7 @@ def history(seed, is_checked):
     return [(decision.node_name, decision.message) for decision in decisions]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(30))
 def test_vector_portable_and_numpy_cycles_agree(seed, monkeypatch):
     vector = history(seed, is_checked=True)
@@ -82,6 +83,7 @@ def test_scores_are_exact_at_every_percent(kernels, strategy, bits):
         check(engine, pod("p", "1", memory))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(8))
 def test_the_search_by_bounds_chooses_as_the_full_pass(kernels, seed):
     """Nodes fill up, run out of Pod slots and go; requests are round or not, so that there are many ties or few."""

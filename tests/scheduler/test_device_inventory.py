@@ -1,5 +1,6 @@
 """The cached verdicts about devices equal a search from scratch on every node, whatever has changed."""
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -58,6 +59,7 @@ def change(engine, number, what, value):
             assert "asks for all devices" in str(error)
 
 
+@pytest.mark.slow
 @settings(max_examples=40, deadline=None, derandomize=True)
 @given(st.lists(CHANGES, min_size=6, max_size=12))
 def test_cached_verdicts_equal_a_fresh_search(changes):

@@ -33,6 +33,7 @@ def outcome(pools, in_use, claims):
         return str(error)
 
 
+@pytest.mark.slow
 @settings(max_examples=300, deadline=None, derandomize=True)
 @given(
     st.lists(DEVICES, min_size=4, max_size=8),

@@ -34,6 +34,7 @@ def described(found):
     return [(each.node_name, each.violation_count, [victim.key for victim in each.victims]) for each in candidates]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_candidates_victims_and_messages_equal_the_reference(seed, monkeypatch):
     compiled = decisions(seed)

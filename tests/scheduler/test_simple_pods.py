@@ -158,6 +158,7 @@ def compare(seed, steps=160):
     return seen
 
 
+@pytest.mark.slow
 def test_decisions_equal_those_of_the_numpy_plugins():
     seen = sum(map(compare, range(24)), Counter())
     assert seen["compiled"] > 1000 and seen["preempted"] > 300 and min(seen["gpu"], seen["waited"]) > 20, seen
@@ -167,6 +168,7 @@ class PlainGpuDevices(GpuDevices):
     name = "GpuDevices"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_compiled_reserve_assigns_the_gpus_that_the_plugin_does(seed):
     engines = [SchedulingEngine(tie_break="first", scheduler_plugins=[plugin]) for plugin in (GpuDevices, PlainGpuDevices)]

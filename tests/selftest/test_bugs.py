@@ -16,6 +16,7 @@ def test_there_are_at_least_fifteen() -> None:
     assert len(SCENARIOS) >= 15
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scenario", SCENARIOS.values(), ids=lambda found: found.id)
 def test_the_bug_trips_its_rule_and_only_the_bug(scenario: Scenario) -> None:
     broken = scenario.run(True)

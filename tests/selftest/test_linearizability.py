@@ -69,6 +69,7 @@ def labelled() -> list[dict]:
     return [json.loads(line) for line in gzip.open(HISTORIES, "rt", encoding="utf-8")]
 
 
+@pytest.mark.slow
 @pytest.mark.shared
 @pytest.mark.skipif(not HISTORIES.exists(), reason="the folder of recordings is not beside this checkout")
 @pytest.mark.parametrize("history", labelled(), ids=lambda history: history["name"])

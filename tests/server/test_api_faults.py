@@ -223,6 +223,7 @@ def test_faults_from_a_file(kubesim_factory: Any, tmp_path: Path) -> None:
         assert message in str(error.value)
 
 
+@pytest.mark.slow
 def test_random_faults_are_equal_for_equal_seeds(kubesim_factory: Any) -> None:
     logs = []
     for seed in (5, 5, 6):

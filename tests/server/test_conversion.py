@@ -144,6 +144,7 @@ class Slow:
         asyncio.get_running_loop().call_soon(done, Reply(body=orjson.dumps(convert(question.body))))
 
 
+@pytest.mark.slow
 def test_what_is_watched_is_converted(keeper) -> None:
     before = keeper.ask("POST", lions("v2"), lion("v2", full="Leo Lion")).json["metadata"]["resourceVersion"]
     keeper.ask("PATCH", lions("v1", "leo"), {"spec": {"last": "King"}}, headers={"content-type": "application/merge-patch+json"})

@@ -21,6 +21,7 @@ def everything(live):
     return {key: each for key, each in found.items() if each.get("reason") != "RegisteredNode"}  # upstream repeats it at each start
 
 
+@pytest.mark.slow
 def test_objects_addresses_timers_and_the_clock_survive_a_crash(tmp_path):
     with Live(2, data_dir=str(tmp_path / "data"), home=tmp_path) as live:
         claim = {"metadata": {"name": "data"}, **GOOD["persistentvolumeclaims"]}

@@ -56,6 +56,7 @@ def round_trip(door, kind, collection, obj):
     return created
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "collection", "obj"), [pytest.param(*each, id=each[0].schema) for each in specimens()])
 def test_writing_back_an_unchanged_object_changes_nothing(door, kind, collection, obj):
     for valid in (obj, *(edited(kind, obj, *edit) for edit in REGRESSIONS.get(kind.kind, ()))):

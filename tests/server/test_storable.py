@@ -40,6 +40,7 @@ def write(live, collection, media, name, text):
     return live.ask("PATCH", f"{collection}/{name}?fieldManager=a", raw, media)
 
 
+@pytest.mark.slow
 def test_what_is_accepted_is_served_and_survives_a_restart(live, tmp_path):
     accepted, names = {}, map("n{}".format, range(10**6))
 

@@ -104,6 +104,7 @@ def within_quotas(jobs, quota, borrowing, is_strict):
     return [started[index] for index in range(len(jobs))]
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None, derandomize=True)
 @given(traces(), st.permutations("aaabbb"), st.booleans(), st.sampled_from(["kubernetes", "fifo"]))
 def test_quotas_start_jobs_as_their_definition_says(jobs, owners, borrowing, queue):

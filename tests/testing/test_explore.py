@@ -13,6 +13,7 @@ from tests.testing.controllers import classic, styles
 from tests.testing.controllers.kit import CASES, SAMPLE, ensure, for_site, make, set_status, site, story, violation
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", CASES)
 def test_a_bug_is_found_shrunk_and_replayed(name):
     build, oracle, faults, options = CASES[name]
@@ -23,6 +24,7 @@ def test_a_bug_is_found_shrunk_and_replayed(name):
     assert (again.oracle, again.faults, again.timeline) == (found.oracle, found.faults, found.timeline)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", CASES)
 def test_a_corrected_controller_passes(name):
     build, _, _, options = CASES[name]
@@ -42,6 +44,7 @@ def test_a_report_has_faults_differences_timeline_and_exception():
     assert [len(each.found) for each in found.differences] == [2]
 
 
+@pytest.mark.slow
 def test_faults_that_do_not_matter_are_shrunk_away():
     noise = "delay-event,site-controller,watch,sites.example.com,,2+internal-error,site-controller,create,configmaps"
     replay = f"v1:0+{noise}+lost-answer,site-controller,create,configmaps,1"

@@ -61,6 +61,7 @@ def test_a_volume_that_is_lost_by_a_cascade():
     assert found.oracle == "data-loss" and "garbage-collector" in found.summary
 
 
+@pytest.mark.slow
 def test_a_create_that_is_undone_at_once_is_no_loss():
     @for_site
     def reconcile(client, obj):

@@ -26,6 +26,7 @@ def found():
     return violation(SCENARIO, keep_going=True, **ERRORS)
 
 
+@pytest.mark.slow
 def test_findings_are_grouped_by_cause_and_each_replays(found):
     assert [each.name for each in pickle.loads(pickle.dumps(found)).findings] == NAMES
     assert found.coverage.failed == dict.fromkeys(NAMES, 2) and str(found).startswith("2 finding(s) in 4 runs")

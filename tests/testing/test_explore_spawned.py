@@ -48,6 +48,7 @@ def scenario_of(function, is_buggy):
     return scenario
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("function", [poller, watcher])
 def test_a_bug_is_found_and_its_fix_passes(function):
     with pytest.raises(Violation) as caught:

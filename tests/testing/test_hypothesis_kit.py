@@ -34,6 +34,7 @@ DEFINITION = kit.definition()
 DEFINITION["spec"]["versions"][0]["schema"]["openAPIV3Schema"] = {"type": "object", "properties": {"spec": yaml.safe_load(SPEC)}}
 
 
+@pytest.mark.slow
 @settings(FEW, max_examples=30)
 @given(strategies.nodes(), strategies.pods(constraints=True), strategies.workloads(constraints=True), strategies.custom_objects(DEFINITION))
 def test_drawn_objects_are_accepted(node, pod, workload, site):
@@ -42,6 +43,7 @@ def test_drawn_objects_are_accepted(node, pod, workload, site):
     assert cluster.list("Site")[0]["spec"] == site["spec"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("control_planes", [1, 3])
 def test_the_machine_tells_a_buggy_controller_from_its_fix(control_planes):
     class Sites(ClusterMachine):
@@ -78,6 +80,7 @@ def test_the_machine_tells_a_buggy_controller_from_its_fix(control_planes):
         run_state_machine_as_test(Sites, settings=UNTIL_FOUND)
 
 
+@pytest.mark.slow
 def test_the_machine_finds_a_scheduler_plugin_that_misses_new_nodes():
     class Cached(Plugin):
         name, extends = "Cached", frozenset({"score"})

@@ -147,6 +147,7 @@ def test_clocks_and_random_values_follow_the_cluster():
     assert all(a != b for a, b in zip(first[1:], other[1:], strict=True))
 
 
+@pytest.mark.slow
 def test_servers_metrics_threads_and_processes_end_with_each_life(cluster, write):
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]

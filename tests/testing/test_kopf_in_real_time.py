@@ -85,6 +85,7 @@ def test_a_handler_may_wait_for_the_test(kubesim, operator):
         kubesim.wait_for(is_handled)
 
 
+@pytest.mark.slow
 def test_short_back_offs_slow_down_in_virtual_time(kubesim, operator):
     attempts, ticks, is_fixed = [], [], False
 

@@ -38,6 +38,7 @@ def scenario(handlers, fixed, cluster):
         kit.delete(cluster.run_until_converged())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("handlers", BUGS)
 def test_a_bug_is_found_and_replayed_and_its_fix_passes(handlers):
     with pytest.raises(Violation) as found:
@@ -134,6 +135,7 @@ async def never(**_):
     await asyncio.Event().wait()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("handlers", "message"),
     [

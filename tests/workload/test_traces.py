@@ -95,6 +95,7 @@ def test_a_wrong_file_is_named(tmp_path: Path, nodes: str, pods: str | None, mes
         read_openb(*paths)
 
 
+@pytest.mark.slow
 @pytest.mark.shared
 @pytest.mark.skipif(not OPENB.is_dir(), reason="the openb trace is not beside the checkout")
 def test_a_slice_of_the_real_trace() -> None:

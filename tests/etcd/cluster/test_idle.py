@@ -111,6 +111,7 @@ class Run:
         return self
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("part", range(3))
 def test_a_run_that_skips_idle_time_equals_the_one_that_does_not(part):
     skipping_events = full_events = 0

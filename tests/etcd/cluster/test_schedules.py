@@ -7,6 +7,7 @@ from kubesim.selftest.etcd.drawing import draw_schedule, shrink, try_schedule
 from kubesim.selftest.etcd.schedules import ClusterSettings, Schedule, Step, run_schedule
 
 
+@pytest.mark.slow
 def test_drawn_schedules_break_nothing() -> None:
     for seed in range(100, 120):
         _, found = try_schedule(draw_schedule(seed))

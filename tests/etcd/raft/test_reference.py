@@ -134,6 +134,7 @@ def history(is_compiled, seed):
     return log
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("part", range(4))
 def test_the_compiled_raft_does_what_the_reference_does(part):
     seen = Counter()
