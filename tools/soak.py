@@ -1,4 +1,4 @@
-"""Run drawn schedules of an etcd cluster for as long as asked: ``python tools/soak.py [--seconds N] [--seed N] [--bugs [NAME ...]]``.
+"""Run drawn schedules of an etcd cluster for as long as asked: ``python -m tools.soak [--seconds N] [--seed N] [--bugs [NAME ...]]``.
 
 Without ``--bugs`` it runs the library as it is, for N seconds, and prints schedules per second and virtual time. With it, the checks are
 tested: every known bug is switched on in turn until a schedule finds it, which is then shrunk; a row of the table per bug. Exit status 1:
@@ -9,9 +9,9 @@ import argparse
 import sys
 import time
 
-from kubesim.selftest.etcd.bugs import BUGS, Bug
-from kubesim.selftest.etcd.drawing import Failure, draw_schedule, shrink, try_schedule
-from kubesim.selftest.etcd.schedules import Schedule
+from tests.etcd.schedules.bugs import BUGS, Bug
+from tests.etcd.schedules.drawing import Failure, draw_schedule, shrink, try_schedule
+from tests.etcd.schedules.schedules import Schedule
 
 COLUMNS = "{:30} {:14} {:>10} {:>9} {:>6} {:>7}  {}"
 

@@ -11,9 +11,9 @@ from hypothesis.stateful import run_state_machine_as_test
 from kubesim import Quorum
 from kubesim.etcd import Compacted, Delete, Key, LeaseNotFound, Put, Range, Unavailable
 from kubesim.quorum import Broken
-from kubesim.selftest.etcd.bugs import BUGS
 from kubesim.testing import QuorumMachine
 from kubesim.testing.strategies import process_faults, quorum_faults
+from tests.etcd.schedules.bugs import BUGS
 
 NO_SHRINKING = settings(max_examples=60, stateful_step_count=12, phases=[Phase.generate], report_multiple_bugs=False, database=None)
 

@@ -9,7 +9,7 @@ from kubesim import Quorum
 from kubesim.etcd import Get, Key, Put, Unavailable
 from kubesim.quorum import Broken
 from kubesim.selftest import linearizability
-from kubesim.selftest.etcd.bugs import BUGS
+from tests.etcd.schedules.bugs import BUGS
 
 
 def bug(name):

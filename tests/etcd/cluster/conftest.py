@@ -8,7 +8,7 @@ from kubesim.etcd.cluster import EtcdCluster
 from kubesim.etcd.member import MemberSettings
 from kubesim.kernel import Kernel, Network
 from kubesim.kernel.time import MILLISECOND, SECOND
-from kubesim.selftest.etcd.lease_rules import LeaseChecks
+from tests.etcd.schedules.lease_rules import LeaseChecks
 
 
 class World:

@@ -2,9 +2,9 @@
 
 import pytest
 
-from kubesim.selftest.etcd.bugs import BUGS
-from kubesim.selftest.etcd.drawing import draw_schedule, shrink, try_schedule
-from kubesim.selftest.etcd.schedules import ClusterSettings, Schedule, Step, run_schedule
+from tests.etcd.schedules.bugs import BUGS
+from tests.etcd.schedules.drawing import draw_schedule, shrink, try_schedule
+from tests.etcd.schedules.schedules import ClusterSettings, Schedule, Step, run_schedule
 
 
 @pytest.mark.slow

@@ -24,8 +24,8 @@ from kubesim.kernel.time import MICROSECOND, MILLISECOND, SECOND
 from kubesim.quorum.checks.history import History
 from kubesim.quorum.checks.rules import require
 from kubesim.quorum.checks.watches import WatchRecord
-from kubesim.selftest.etcd.actions import ACTIONS
-from kubesim.selftest.etcd.lease_rules import LeaseChecks
+from tests.etcd.schedules.actions import ACTIONS
+from tests.etcd.schedules.lease_rules import LeaseChecks
 
 HEALED_NS_MAX = 20 * SECOND  # once all faults have ended, every client must manage a write within this time
 STEP_EVENTS_MAX = 60_000  # the limit on simulation events in one step; duplicated messages can multiply without end

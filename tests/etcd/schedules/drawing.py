@@ -17,9 +17,9 @@ from typing import NamedTuple, TypeVar
 from kubesim._core.kernel.random import Stream
 from kubesim.kernel.time import MICROSECOND, MILLISECOND
 from kubesim.quorum.checks.rules import Broken
-from kubesim.selftest.etcd.actions import FAULTS, OPERATIONS
-from kubesim.selftest.etcd.scenes import SCENES
-from kubesim.selftest.etcd.schedules import STEP_WAITS_NS, ClusterSettings, Outcome, Schedule, Step, Undecided, run_schedule
+from tests.etcd.schedules.actions import FAULTS, OPERATIONS
+from tests.etcd.schedules.scenes import SCENES
+from tests.etcd.schedules.schedules import STEP_WAITS_NS, ClusterSettings, Outcome, Schedule, Step, Undecided, run_schedule
 
 T = TypeVar("T")
 

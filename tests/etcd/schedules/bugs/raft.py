@@ -14,7 +14,7 @@ from kubesim.etcd import member
 from kubesim.etcd.disk import Disk, Recovered
 from kubesim.etcd.member import Member
 from kubesim.etcd.raft import NONE, Message, Node, Raft, RaftLog, Snapshot, messages
-from kubesim.selftest.etcd.bugs.switch import Bug, Patch
+from tests.etcd.schedules.bugs.switch import Bug, Patch
 
 
 def _use_subclass(bug: type) -> Patch:

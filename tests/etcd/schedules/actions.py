@@ -19,10 +19,10 @@ from kubesim.etcd.kv import PutRequest, RangeRequest
 from kubesim.etcd.txn import TxnRequest
 from kubesim.kernel.network import LinkProfile
 from kubesim.kernel.time import MILLISECOND, SECOND
-from kubesim.selftest.etcd.lease_rules import SKEW_PPM_MAX
+from tests.etcd.schedules.lease_rules import SKEW_PPM_MAX
 
 if TYPE_CHECKING:
-    from kubesim.selftest.etcd.schedules import Run, Step
+    from tests.etcd.schedules.schedules import Run, Step
 
 KEYS = (b"a", b"b", b"c")
 LEASED_KEYS = (b"leased/1", b"leased/2")

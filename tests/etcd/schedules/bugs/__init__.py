@@ -4,10 +4,10 @@ The checks must find every bug, and report nothing when none is switched on. The
 paper, and the rules in docs/reference/rules.md.
 """
 
-from kubesim.selftest.etcd.bugs.members import MEMBER_BUGS
-from kubesim.selftest.etcd.bugs.raft import RAFT_BUGS
-from kubesim.selftest.etcd.bugs.switch import Bug
-from kubesim.selftest.etcd.bugs.watches import WATCH_BUGS
+from tests.etcd.schedules.bugs.members import MEMBER_BUGS
+from tests.etcd.schedules.bugs.raft import RAFT_BUGS
+from tests.etcd.schedules.bugs.switch import Bug
+from tests.etcd.schedules.bugs.watches import WATCH_BUGS
 
 BUGS: tuple[Bug, ...] = (*RAFT_BUGS, *MEMBER_BUGS, *WATCH_BUGS)
 

@@ -21,7 +21,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
-from kubesim.selftest.etcd.schedules import Step
+from tests.etcd.schedules.schedules import Step
 
 if TYPE_CHECKING:
     from kubesim._core.kernel.random import Stream

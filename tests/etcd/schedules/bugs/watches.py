@@ -12,7 +12,7 @@ from kubesim._core.store.revision_store import Compacted
 from kubesim.etcd.client import EtcdClient, Watch
 from kubesim.etcd.streams import Stream, Streams
 from kubesim.etcd.watch import Watcher, WatchHub
-from kubesim.selftest.etcd.bugs.switch import Bug, Patch
+from tests.etcd.schedules.bugs.switch import Bug, Patch
 
 REPEATED_REVISIONS = 4
 

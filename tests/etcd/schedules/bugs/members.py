@@ -20,7 +20,7 @@ from kubesim.etcd.raft import Entry, Message
 from kubesim.etcd.requests import Revoke, Txn
 from kubesim.etcd.state import State
 from kubesim.etcd.unavailable import UNAVAILABLE
-from kubesim.selftest.etcd.bugs.switch import Bug, Patch
+from tests.etcd.schedules.bugs.switch import Bug, Patch
 
 
 def _skip_first_entry_after_restart(original: Any) -> Any:
