@@ -1,4 +1,4 @@
-"""The revision store: the rows of etcd's own store, with values of 256 bytes and keys as Kubernetes names them."""
+"""``kubesim.Store``, through the methods that users call, with values of 256 bytes and keys as Kubernetes names them."""
 
 import subprocess
 import sys
@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from kubesim import Store
 from kubesim._core.kernel.random import Stream
-from kubesim._core.store.revision_store import RevisionStore
+from kubesim.etcd import Key, Put
 
 VALUE = bytes(256)
 RANGE_KEYS = 500
@@ -27,11 +28,15 @@ def asked(count: int) -> list[bytes]:
     return names(count, order=8)
 
 
-def filled(count: int) -> RevisionStore:
-    store = RevisionStore()
+def filled(count: int) -> Store:
+    store = Store()
     for name in names(count):
         store.put(name, VALUE)
     return store
+
+
+def size(store: Store) -> int:
+    return store.range(limit=1).total
 
 
 def measure(benchmark, operation: str, count: int, unit: str, work: Callable, setup: Callable, rounds: int = 3):
@@ -43,40 +48,40 @@ def measure(benchmark, operation: str, count: int, unit: str, work: Callable, se
 def test_put_new(benchmark, scale) -> None:
     count = scale(1_000, 200_000)
 
-    def work(store: RevisionStore, keys: list[bytes]) -> RevisionStore:
+    def work(store: Store, keys: list[bytes]) -> Store:
         put = store.put
         for key in keys:
             put(key, VALUE)
         return store
 
-    store = measure(benchmark, "put a new key", count, "puts", work, lambda: (RevisionStore(), names(count)))
-    assert (store.revision, len(store)) == (count + 1, count)
+    store = measure(benchmark, "put a new key", count, "puts", work, lambda: (Store(), names(count)))
+    assert (store.revision, size(store)) == (count + 1, count)
 
 
 def test_put_update(benchmark, scale) -> None:
     count = scale(1_000, 200_000)
 
-    def work(store: RevisionStore, keys: list[bytes]) -> RevisionStore:
+    def work(store: Store, keys: list[bytes]) -> Store:
         put = store.put
         for key in keys:
             put(key, VALUE)
         return store
 
     store = measure(benchmark, f"update a random one of {count:,}", count, "puts", work, lambda: (filled(count), asked(count)))
-    assert (store.revision, len(store)) == (2 * count + 1, count)
+    assert (store.revision, size(store)) == (2 * count + 1, count)
 
 
 def test_compare_and_put(benchmark, scale) -> None:
     count = scale(1_000, 200_000)
 
-    def work(store: RevisionStore, expected: list[tuple[bytes, int]]) -> int:
-        put_if, done = store.put_if, 0
+    def work(store: Store, expected: list[tuple[bytes, int]]) -> int:
+        txn, done = store.txn, 0
         for key, revision in expected:
-            if put_if(key, VALUE, revision):
+            if txn(Key(key).mod_revision == revision, Put(key, VALUE)):
                 done += 1
         return done
 
-    def setup() -> tuple[RevisionStore, list[tuple[bytes, int]]]:
+    def setup() -> tuple[Store, list[tuple[bytes, int]]]:
         store = filled(count)
         return store, [(bytes(bytearray(key)), store.get(key).mod_revision) for key in asked(count)]
 
@@ -86,14 +91,14 @@ def test_compare_and_put(benchmark, scale) -> None:
 def test_delete(benchmark, scale) -> None:
     count = scale(1_000, 200_000)
 
-    def work(store: RevisionStore, keys: list[bytes]) -> RevisionStore:
+    def work(store: Store, keys: list[bytes]) -> Store:
         delete = store.delete
         for key in keys:
             delete(key)
         return store
 
     store = measure(benchmark, "delete one key", count, "deletes", work, lambda: (filled(count), asked(count)))
-    assert (store.revision, len(store)) == (2 * count + 1, 0)
+    assert (store.revision, size(store)) == (2 * count + 1, 0)
 
 
 @pytest.mark.parametrize("full", [100_000, 1_000_000])
@@ -122,7 +127,7 @@ def test_get_at_an_old_revision(benchmark, scale) -> None:
     def work(keys: list[bytes]) -> int:
         get, found = store.get, 0
         for key in keys:
-            if get(key, revision).version == 1:
+            if get(key, revision=revision).version == 1:
                 found += 1
         return found
 
@@ -131,14 +136,14 @@ def test_get_at_an_old_revision(benchmark, scale) -> None:
 
 def test_get_far_back_in_one_key(benchmark, scale) -> None:
     count = scale(1_000, 200_000)
-    store = RevisionStore()
+    store = Store()
     for _ in range(count):
         store.put(b"/registry/leases/kube-system/kube-scheduler", VALUE)
     revisions = list(range(2, count + 2, 2))
 
     def work() -> int:
-        get = store.get
-        return sum(get(b"/registry/leases/kube-system/kube-scheduler", revision).mod_revision == revision for revision in revisions)
+        get, key = store.get, b"/registry/leases/kube-system/kube-scheduler"
+        return sum(get(key, revision=revision).mod_revision == revision for revision in revisions)
 
     found = measure(benchmark, f"one key at any of {count:,} old revisions", len(revisions), "gets", work, tuple)
     assert found == len(revisions)
@@ -153,7 +158,7 @@ def test_range_of_500(benchmark, scale) -> None:
     bounds = [(f"/registry/pods/ns-{prefix}/".encode(), f"/registry/pods/ns-{prefix}0".encode()) for prefix in range(prefix_count)] * rounds
 
     def work() -> int:
-        return sum(len(store.range(key, range_end).kvs) for key, range_end in bounds)
+        return sum(len(store.range(key, range_end)) for key, range_end in bounds)
 
     count = len(bounds) * RANGE_KEYS
     assert measure(benchmark, "a prefix of 500 keys", count, "keys", work, tuple) == count
@@ -170,8 +175,8 @@ def test_page_of_500_with_its_count(benchmark, scale, age: str) -> None:
     def work() -> int:
         page = 0
         for _ in range(pages):
-            result = store.range(b"/registry/pods/", b"/registry/pods0", revision, RANGE_KEYS)
-            page += len(result.kvs) == RANGE_KEYS and result.count == keys
+            result = store.range(b"/registry/pods/", b"/registry/pods0", revision=revision, limit=RANGE_KEYS)
+            page += len(result) == RANGE_KEYS and result.total == keys
         return page
 
     assert measure(benchmark, f"500 of a prefix of {keys:,} with its exact count, at {age}", pages, "pages", work, tuple) == pages
@@ -182,39 +187,34 @@ def test_changes(benchmark, scale) -> None:
     store = filled(count)
 
     def work() -> int:
-        revision = seen = 1
-        while revision < store.revision:
-            changes = store.changes(revision, 1_000)
-            revision = changes[-1].revision
-            seen += len(changes)
-        return seen - 1
+        return len(store.watch(prefix="", revision=1).poll())
 
-    assert measure(benchmark, "catch up on the change log, 1,000 at a time", count, "changes", work, tuple) == count
+    assert measure(benchmark, "a watch catches up", count, "changes", work, tuple) == count
 
 
 def test_compact(benchmark, scale) -> None:
     count = scale(2_000, 1_000_000)
 
-    def setup() -> tuple[RevisionStore]:
+    def setup() -> tuple[Store]:
         store = filled(count // 5)
         for _ in range(4):
             for key in names(count // 5):
                 store.put(key, VALUE)
         return (store,)
 
-    def work(store: RevisionStore) -> RevisionStore:
+    def work(store: Store) -> Store:
         store.compact(store.revision)
         return store
 
     store = measure(benchmark, f"compaction of {count:,} revisions", count, "revisions", work, setup, 1)
-    assert (len(store.changes(store.revision - 1)), len(store)) == (1, count // 5)
+    assert (len(store.watch(prefix="", revision=store.revision).poll()), size(store)) == (1, count // 5)
 
 
 SIZE_SCRIPT = """
 import sys
 from bench.test_store_revisions import VALUE, names, resident_bytes
-from kubesim._core.store.revision_store import RevisionStore
-keys, store = names(int(sys.argv[1])), RevisionStore()
+from kubesim import Store
+keys, store = names(int(sys.argv[1])), Store()
 before_bytes = resident_bytes()
 for key in keys:
     store.put(key, VALUE)

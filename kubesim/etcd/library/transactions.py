@@ -3,71 +3,15 @@
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from numbers import Integral
-from typing import Any, NoReturn
+from typing import Any
 
 from kubesim._core.store.plain_calls import KeyValues, key_or_range, key_range, key_values, to_bytes, to_key
 from kubesim._core.store.records import KeyValue
+from kubesim._core.store.transactions import Condition, Field
 from kubesim.etcd.kv import DeleteRequest, DeleteResponse, PutRequest, PutResponse, RangeRequest, RangeResponse
 from kubesim.etcd.txn import Compare, TxnRequest, TxnResponse
 
 Text = str | bytes
-
-
-class Condition:
-    """A comparison such as ``Key("a").version == 0``. Only a transaction can evaluate it."""
-
-    __slots__ = ("compare",)
-
-    def __init__(self, compare: Compare) -> None:
-        self.compare = compare
-
-    def __repr__(self) -> str:
-        return repr(self.compare)
-
-    def __bool__(self) -> NoReturn:
-        raise TypeError("a condition has no truth value; pass several to txn as a list, without `and`, `or` or chained comparisons")
-
-
-class Field:
-    """A field of a key. Comparing it gives a ``Condition``."""
-
-    __slots__ = ("_key", "_range_end", "_target")
-    __hash__ = None  # type: ignore[assignment]
-
-    def __init__(self, key: bytes, range_end: bytes | None, target: str) -> None:
-        self._key = key
-        self._range_end = range_end
-        self._target = target
-
-    def _condition(self, relation: str, operand: Any) -> Condition:
-        if self._target == "VALUE":
-            operand = to_bytes(operand, "value")
-        elif type(operand) is not int and not isinstance(operand, Integral):
-            raise TypeError(f"a version, revision or lease is compared with {operand!r}; expected an integer")
-        return Condition(Compare(self._key, self._target, relation, operand, self._range_end))
-
-    def __eq__(self, operand: Text | int) -> Condition:  # type: ignore[override]
-        return self._condition("EQUAL", operand)
-
-    def __ne__(self, operand: Text | int) -> Condition:  # type: ignore[override]
-        return self._condition("NOT_EQUAL", operand)
-
-    def __lt__(self, operand: Text | int) -> Condition:
-        return self._condition("LESS", operand)
-
-    def __gt__(self, operand: Text | int) -> Condition:
-        return self._condition("GREATER", operand)
-
-    def __le__(self, operand: int) -> Condition:
-        return self._condition("LESS", self._require_integer(operand) + 1)
-
-    def __ge__(self, operand: int) -> Condition:
-        return self._condition("GREATER", self._require_integer(operand) - 1)
-
-    def _require_integer(self, operand: int) -> int:
-        if self._target == "VALUE" or not isinstance(operand, Integral):
-            raise TypeError("<= and >= compare a version, revision or lease with an integer; values have ==, !=, < and >")
-        return operand
 
 
 class Key:
@@ -85,27 +29,27 @@ class Key:
     @property
     def value(self) -> Field:
         """The value, compared as bytes."""
-        return Field(*self._selection, "VALUE")
+        return Field(self._selection, "VALUE")
 
     @property
     def version(self) -> Field:
         """The number of puts since the key was created."""
-        return Field(*self._selection, "VERSION")
+        return Field(self._selection, "VERSION")
 
     @property
     def create_revision(self) -> Field:
         """The revision that created the key."""
-        return Field(*self._selection, "CREATE")
+        return Field(self._selection, "CREATE")
 
     @property
     def mod_revision(self) -> Field:
         """The revision of the last put."""
-        return Field(*self._selection, "MOD")
+        return Field(self._selection, "MOD")
 
     @property
     def lease(self) -> Field:
         """The ID of the key's lease."""
-        return Field(*self._selection, "LEASE")
+        return Field(self._selection, "LEASE")
 
 
 class Operation:
@@ -208,7 +152,7 @@ class Txn(Operation):
         self._success = _checked_items("success", success, Operation, "Put, Get, Range, Delete or Txn")
         self._failure = _checked_items("failure", failure, Operation, "Put, Get, Range, Delete or Txn")
         self.request = TxnRequest(
-            tuple([each.compare for each in conditions]),
+            tuple([Compare(*each.as_compare()) for each in conditions]),
             tuple([each.request for each in self._success]),
             tuple([each.request for each in self._failure]),
         )
