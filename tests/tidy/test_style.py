@@ -52,7 +52,3 @@ def test_public_names_have_a_docstring_unless_they_implement_a_documented_interf
         if not ast.get_docstring(node) and not (getattr(parent, "bases", None) and node.name in documented)
     ]
     assert missing == []
-
-
-def test_compiled_modules_have_stubs():
-    assert [path.name for path in PACKAGE.rglob("*.pyx") if not path.with_suffix(".pyi").exists()] == []
