@@ -29,7 +29,7 @@ from kubesim.kubelet.interfaces.volumes import File, Line
 from kubesim.kubelet.models.behaviors import RESOURCE as BEHAVIORS
 from kubesim.kubelet.models.behaviors import Behaviors
 from kubesim.kubelet.node_agent import NodeAgent
-from kubesim.kubelet.pod_state import KILL, REPROBE
+from kubesim.kubelet.pod_state import KILL
 from kubesim.kubelet.pod_worker import PodWorker
 from kubesim.kubelet.registration import complete_node
 from kubesim.kubelet.shared import SharedState
@@ -300,7 +300,3 @@ class Kubelets(SharedState):
         worker = self.worker(namespace, name)
         disruption_message = ""  # the Pod gets no DisruptionTarget condition
         worker.handle((KILL, reason, message, worker.state.parsed.grace_ns, disruption_message))
-
-    def reprobe(self, namespace: str, name: str) -> None:
-        """Run a Pod's probes again at their next period. Call this after a change that would give the probes other results."""
-        self.worker(namespace, name).handle((REPROBE,))

@@ -179,14 +179,6 @@ class NodeAgent:
         self.workers[worker.uid] = self.static[key] = worker
         self._admit(worker, parsed, spec)
 
-    def remove_static(self, name: str, namespace: str = "default") -> None:
-        """Stop a static Pod and delete its mirror Pod. Raises ValueError if there is none of this name."""
-        key = (namespace, f"{name}-{self.name}")
-        if key not in self.static:
-            raise ValueError(f"static Pod {name!r}: node {self.name!r} has no such static Pod")
-        self._release(self.static[key])
-        self.static.pop(key).remove()
-
     def _pressure_rejection(self, conditions: tuple[str, ...], parsed: ParsedPodSpec, worker: PodWorker) -> Rejection | None:
         """Return the (reason, message) if the node's pressure ``conditions``, such as MemoryPressure, keep the Pod out."""
         if not conditions:

@@ -14,7 +14,6 @@ from kubesim.api.kinds.parts.pod_spec import default_pod_spec
 from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import format_time
 from kubesim.kubelet.models.contract import PodBehaviour
-from kubesim.kubelet.pod_state import GONE
 from kubesim.kubelet.pod_worker import PodWorker
 from kubesim.kubelet.worker.context import PodHost
 from kubesim.kubelet.worker.status_writer import WRITE_RETRY_NS
@@ -137,10 +136,6 @@ class StaticPodWorker(PodWorker):
             self.state.dirty = False
             return
         super()._write_failed(error)
-
-    def remove(self) -> None:
-        """Stop the Pod because its manifest was removed. The mirror Pod is deleted afterwards."""
-        self.handle((GONE,))  # the state machine's event for a Pod that no longer exists
 
     def on_containers_stopped(self) -> None:
         """Delete the mirror Pod, once all containers have stopped."""

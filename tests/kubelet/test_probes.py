@@ -6,6 +6,7 @@ import pytest
 
 from kubesim.kubelet.models.contract import Answer, Image
 from kubesim.kubelet.models.default import DefaultModel
+from kubesim.kubelet.pod_state import REPROBE
 from tests.kubelet.world import STEADY, World, container, pod
 
 IMAGES = {"*": Image(0)}
@@ -138,11 +139,11 @@ def test_a_sleeping_probe_is_woken() -> None:
     world.run(100)
     assert world.kernel.dispatched_count == dispatched, "nobody asks while nothing can change"
     model.mood = False
-    world.kubelets.reprobe("default", "web")
+    world.kubelets.worker("default", "web").handle((REPROBE,))
     world.run(40)
     assert world.conditions()["Ready"] == "False"
     model.mood = True
-    world.kubelets.reprobe("default", "web")
+    world.kubelets.worker("default", "web").handle((REPROBE,))
     world.run(40)
     assert world.conditions()["Ready"] == "True"
 

@@ -78,18 +78,12 @@ def test_a_static_pod_survives_its_node() -> None:
     assert world.status("proxy-node-0")["containerStatuses"][0]["restartCount"] == 1
 
 
-def test_a_static_pod_goes_with_its_file() -> None:
+def test_a_static_pod_is_added_once() -> None:
     world = World(images=IMAGES)
     agent = world.kubelets.node("node-0")
     agent.add_static(STATIC)
     with pytest.raises(ValueError, match="has it already"):
         agent.add_static(STATIC)
-    world.run(5)
-    agent.remove_static("proxy")
-    world.run(5)
-    assert not world.has("proxy-node-0") and not agent.workers and not agent.mirrors
-    with pytest.raises(ValueError, match="has no such static Pod"):
-        agent.remove_static("proxy")
 
 
 def test_a_mirror_without_its_static_pod_is_deleted() -> None:

@@ -18,11 +18,6 @@ def majority_size(voter_count: int) -> int:
     return voter_count // 2 + 1
 
 
-def tolerated_failures(voter_count: int) -> int:
-    """Return how many of ``voter_count`` members may fail: (n - 1) // 2, so four tolerate no more failures than three."""
-    return voter_count - majority_size(voter_count) if voter_count else 0
-
-
 def majority_vote(voters: Collection[int], votes: Mapping[int, bool]) -> str:
     """Return WON, LOST or PENDING for one set of voters. An empty set counts as WON."""
     if not voters:

@@ -9,9 +9,6 @@ Upstream: k8s.io/cri-api/pkg/apis/runtime/v1 (RuntimeService, ImageService).
 from collections.abc import Sequence
 from typing import NamedTuple, Protocol
 
-from kubesim.kubelet.facts import ParsedContainerSpec
-from kubesim.types import Object
-
 # The outcomes are plain tuples for speed: each container start makes one or two.
 # In each of them, the error is a message, or "" on success.
 SandboxOutcome = tuple[str, str, int]  # the Pod's IP address, error, duration_ns
@@ -25,22 +22,6 @@ class ImageRecord(NamedTuple):
 
     name: str
     size_bytes: int
-
-
-class RuntimeService(Protocol):
-    """Sandboxes and containers of one node."""
-
-    def run_pod_sandbox(self, uid: str, host_network: bool) -> SandboxOutcome:
-        """Create a Pod's sandbox and connect it to the network."""
-
-    def stop_pod_sandbox(self, uid: str) -> None:
-        """Disconnect and remove a Pod's sandbox, if it has one."""
-
-    def start_container(self, uid: str, pod: Object, container: ParsedContainerSpec, attempt: int) -> StartOutcome:
-        """Create and start a container, including its postStart hook. ``container`` is its parsed spec, and ``uid`` is the Pod's."""
-
-    def stop_container(self, uid: str, pod: Object, container: ParsedContainerSpec, grace_ns: int) -> StopOutcome:
-        """Run the preStop hook, send TERM, and KILL when ``grace_ns`` is over."""
 
 
 class ImageService(Protocol):

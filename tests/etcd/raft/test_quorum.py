@@ -3,7 +3,6 @@
 import itertools
 import math
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -44,8 +43,3 @@ def test_vote_result(incoming: frozenset[int], outgoing: frozenset[int], votes: 
     halves = {reference_vote(incoming, votes), reference_vote(outgoing, votes)}
     expected = halves.pop() if len(halves) == 1 else quorum.LOST if quorum.LOST in halves else quorum.PENDING
     assert expected == quorum.vote_result((incoming, outgoing), votes)
-
-
-@pytest.mark.parametrize(("members", "majority", "may_fail"), [(1, 1, 0), (2, 2, 0), (3, 2, 1), (4, 3, 1), (5, 3, 2), (6, 4, 2), (7, 4, 3)])
-def test_the_majority_table(members: int, majority: int, may_fail: int) -> None:
-    assert (majority, may_fail) == (quorum.majority_size(members), quorum.tolerated_failures(members))
