@@ -7,31 +7,18 @@ A condition's ``lastTransitionTime`` moves only when its status changes; reason 
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+from kubesim._core.support import objects
 from kubesim.types import Object
 
 Condition = dict[str, Any]
 TRUE, FALSE, UNKNOWN = "True", "False", "Unknown"
-
-
-def get_condition(obj: dict[str, Any], type_: str) -> Condition | None:
-    """The condition of this type in ``obj.status``, or None."""
-    for condition in (obj.get("status") or {}).get("conditions") or ():
-        if condition["type"] == type_:
-            found: Condition = condition
-            return found
-    return None
+get_condition, is_true = objects.get_condition, objects.is_true
 
 
 def status_of(obj: dict[str, Any], type_: str) -> str:
     """Return "True", "False" or "Unknown". A missing condition is "Unknown"."""
     condition = get_condition(obj, type_)
     return condition["status"] if condition else UNKNOWN
-
-
-def is_true(obj: dict[str, Any], type_: str) -> bool:
-    """Whether the condition is there and "True"."""
-    condition = get_condition(obj, type_)
-    return condition is not None and condition["status"] == TRUE
 
 
 def set_condition(conditions: Sequence[Condition] | None, condition: Condition, now: str) -> Sequence[Condition]:

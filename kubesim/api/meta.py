@@ -6,12 +6,13 @@ Objects are read-only once sent or stored, so nothing here modifies an argument.
 from collections.abc import Mapping
 from typing import Any
 
-from kubesim._core.support import delivery
+from kubesim._core.support import delivery, objects
 from kubesim.types import Object
 
 _EMPTY: Mapping[str, str] = {}
 
 key_of = delivery.key_of  # ``namespace/name``, or ``name`` for a cluster-scoped object: the key of informers and work queues
+controller_of = objects.controller_of  # the owner reference with ``controller: true``, or None
 
 
 def name_of(obj: Object) -> str:
@@ -67,15 +68,6 @@ def generation_of(obj: Object) -> int:
 def owner_references_of(obj: Object) -> list[Object]:
     """``metadata.ownerReferences``, read-only."""
     return obj["metadata"].get("ownerReferences") or []
-
-
-def controller_of(obj: Object) -> Object | None:
-    """The owner reference with ``controller: true``, or None. At most one may exist."""
-    for reference in obj["metadata"].get("ownerReferences") or ():
-        if reference.get("controller"):
-            found: Object = reference
-            return found
-    return None
 
 
 def is_controlled_by(obj: Object, owner: Object) -> bool:

@@ -54,10 +54,6 @@ class Driver:
         """Return the handler of a request."""
         raise NotImplementedError
 
-    def call(self, request: Request) -> Any:
-        """Execute a request and return the response. Raises ApiError, or Suspended if the handler has to wait for I/O."""
-        return self.run_handler(self.handle(request), reply=None)
-
     def submit(self, request: Request, done: Done, hops: Hops = ()) -> None:
         """Execute a request with linearizable reads; ``done`` is called now or later."""
         task = Task(self, done, request, hops)
@@ -93,7 +89,7 @@ class Task:
     With a remote etcd, a read waits for the replica to catch up. A write starts at once; if it fails with an ApiError before it has written
     anything, it runs once more after the replica has caught up. A lagging replica therefore costs time but never gives a wrong response.
 
-    ``request`` is None for a handler that ``Driver.call`` has started already. Such a task only resumes the handler, and never retries.
+    ``request`` is None for a handler that ``ApiServer.call`` has started already. Such a task only resumes the handler, and never retries.
     """
 
     __slots__ = ("done", "driver", "epoch", "hops", "may_retry", "quorum", "request")

@@ -39,10 +39,10 @@ _STATELESS: Handlers = {
 }
 
 
-def handlers(api: Pipeline, sink: ServerSink) -> Handlers:
+def handlers(api: Pipeline, sink: ServerSink, binder: binding.Binder) -> Handlers:
     """Return the table for one server: the stateless handlers, and those for bindings and Events, which need that server's state.
 
     ``createbatch`` is a verb of kubesim's own, which stores many Events at once through ``sink``.
     """
-    bind = partial(binding.bind, binding.Binder(api.storage))
+    bind = partial(binding.bind, binder)
     return {**_STATELESS, ("createbatch", ""): partial(create.create_batch, sink), ("create", "binding"): bind}

@@ -84,7 +84,7 @@ class Pipeline:
         self.extensions = {"services": ServiceExtension(kernel.rng(f"{storage.name}/service"), service_cidr)}
         self.name_stream = kernel.rng(f"{storage.name}/generated-name")  # the random numbers for ``generateName`` suffixes
         self.event_leases = EventLeases(kernel)  # the etcd leases that make Events expire
-        self._has_quotas = bool(storage.peek_all(QUOTAS))
+        self.has_quotas = bool(storage.peek_all(QUOTAS))
 
     def write(
         self, resource: Resource, request: Request, strategy: Strategy, obj: Object, record: Any = None
@@ -107,7 +107,7 @@ class Pipeline:
             if review is not None:
                 review.obj, review.name = strategy.view.project(write.obj), write.name
                 yield from self.dynamic.validate(review)
-            if self._has_quotas and _is_charged(write) and "ResourceQuota" not in self.admission.disabled:
+            if self.has_quotas and _is_charged(write) and "ResourceQuota" not in self.admission.disabled:
                 yield from charge(self.storage, resource, request, write.obj, old)
             stored = yield from (self._replace(write, record) if old else self._insert(write))
             if stored is not None or old:
@@ -210,7 +210,7 @@ class Pipeline:
     def policy_changed(self, resource: Resource, revision: int) -> None:
         """Invalidate the admission caches after a change to a resource that admission reads, such as a LimitRange."""
         if resource.name == QUOTAS:
-            self._has_quotas = True
+            self.has_quotas = True
         elif resource.name in ADMISSION_CONFIG:
             self.dynamic.mark_stale()
         else:
@@ -221,7 +221,7 @@ class Pipeline:
 
         Return the size limits within which ``write`` would store them unchanged, or None if they must go through ``write``.
         """
-        if self.fields.is_on or self.dynamic.is_on or self.storage.debug:  # in debug mode, storage must make each object immutable
+        if self.fields.is_on or self.dynamic.is_on:
             return None
         is_admitted = self.admission.cached_result(EVENTS, event["metadata"]["namespace"], event) is event
         return size_limits(event) if is_admitted and not self.storage.registry.resource(EVENTS).kind.validate(event) else None

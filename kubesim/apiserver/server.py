@@ -1,7 +1,8 @@
 """``ApiServer``, the simulated kube-apiserver. It connects storage, the write pipeline, the request handlers and the watch cache.
 
 It has no HTTP layer: clients pass ``Request`` objects to ``call`` or ``submit``. Objects are plain dicts that are shared with the store,
-and must not be modified once they are sent or stored. ``debug=True`` freezes them to catch code that does.
+and must not be modified once they are sent or stored. ``debug=True`` freezes them to catch code that does, and runs every
+stage of the pipeline for trusted writes too.
 
 Upstream: apiserver/pkg/server and pkg/controlplane.
 """
@@ -24,6 +25,7 @@ from kubesim.apiserver.compaction import INTERVAL_NS, Compactor
 from kubesim.apiserver.custom_resources import CustomResources
 from kubesim.apiserver.driver import Driver
 from kubesim.apiserver.dynamic.versions import VersionConverter
+from kubesim.apiserver.frozen import freeze
 from kubesim.apiserver.handlers import handlers
 from kubesim.apiserver.lazy_leases import LAZILY_RENEWED
 from kubesim.apiserver.outbound import FunctionWebhooks, is_skipped
@@ -31,6 +33,8 @@ from kubesim.apiserver.pipeline import Pipeline
 from kubesim.apiserver.registry import EVENTS, Registry, Resource, no_such_method, no_such_resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.storage import Storage
+from kubesim.apiserver.subresources.binding import Binder
+from kubesim.apiserver.trusted import TrustedWrites
 from kubesim.apiserver.verbs.read import too_large
 from kubesim.apiserver.watch_cache import OnReady, Watch, WatchCache
 from kubesim.etcd.local import LocalEtcd
@@ -43,8 +47,7 @@ Audit = Callable[[int, Request, Object, int], object]  # (time_ns, request, obj,
 class ApiServer(Driver):
     """One apiserver. ``etcd`` is an etcd in the same process, or a ``Replica``, which is the local copy of a remote etcd.
 
-    The base class ``Driver`` provides ``call`` and ``submit``, which run a request's handler against etcd, and ``store``, which is
-    etcd's key-value store.
+    ``call`` and ``submit`` run a request's handler against etcd. ``store`` is etcd's key-value store.
 
     ``profile`` lists the enabled admission plugins, and ``track_fields`` turns on ``managedFields`` for all objects. ``bootstrap`` creates
     the initial objects at once. ``compaction_ns`` is the interval between etcd compactions, and ``watch_history_events_max`` is how many
@@ -95,10 +98,13 @@ class ApiServer(Driver):
         prefix = self.registry.resource(EVENTS).prefix
         leases = etcd.leases if isinstance(etcd, LocalEtcd) else None
         self._sink = ServerSink(
-            prefix, commit_recorder, self.store, self.uid_stream, pipeline.event_leases, leases, pipeline.event_fast_path_limits
-        )
+            prefix, commit_recorder, self.store, self.uid_stream, pipeline.event_leases, leases, pipeline.event_fast_path_limits,
+            freeze=freeze if debug else None,
+        )  # fmt: skip
         self.event_sink: EventSink | None = None if leases is None else self._sink  # for recorders in this process
-        self._handlers = handlers(pipeline, self._sink)
+        binder = Binder(storage)
+        self._handlers = handlers(pipeline, self._sink, binder)
+        self._trusted_writes = TrustedWrites(pipeline, etcd, binder) if isinstance(etcd, LocalEtcd) and not debug else None
         if bootstrap:  # otherwise the simulated process that hosts this server does both, once it can write to etcd
             self.bootstrap()
             self.custom_resources.start()
@@ -114,6 +120,14 @@ class ApiServer(Driver):
         self._audit[:] = hooks  # in place, because the CommitRecorder refers to this list
 
     # -- requests --
+
+    def call(self, request: Request) -> Any:
+        """Execute a request and return the response. Raises ApiError, or Suspended if the handler has to wait for I/O."""
+        if request.is_trusted and self._trusted_writes is not None and self.quorum is None:
+            response = self._trusted_writes.write(request)
+            if response is not None:
+                return response
+        return self.run_handler(self.handle(request), None)
 
     def handle(self, request: Request) -> Generator[Any, Any, Any]:
         """Return the handler of a request: a generator that yields etcd requests, and returns the response or raises ApiError."""

@@ -16,10 +16,11 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from functools import partial
 from operator import attrgetter
-from typing import Any
+from typing import Any, NoReturn
 
 from kubesim._core.store.revision_store import RevisionStore
 from kubesim._core.support.delivery import distribute
+from kubesim._core.support.watches import Cursor, EventLog, wake_cursors
 from kubesim.api.errors import gone
 from kubesim.apiserver.indexed_selections import IndexedSelections, indexed_term
 from kubesim.apiserver.metadata import stored_object
@@ -38,20 +39,17 @@ TYPE_FIELDS = ("apiVersion", "kind")
 ADDED, MODIFIED, DELETED, BOOKMARK = "ADDED", "MODIFIED", "DELETED", "BOOKMARK"
 
 
-class Selection:
+class Selection(EventLog):
     """The events of one resource, namespace and pair of selectors, shared by all watches of it."""
 
-    __slots__ = ("base", "events", "key", "matches", "resource", "trim_count", "waiting", "watches")
+    __slots__ = ("key", "matches", "resource", "watches")
 
     def __init__(self, resource: Resource, key: SelectionKey, matches: Matches | None) -> None:
+        super().__init__(TRIM_EVENTS_MIN)
         self.resource = resource
         self.key = key
         self.matches = matches  # tests whether an object is selected; None selects all
-        self.events: list[WatchEvent] = []
-        self.base = 0  # how many earlier events were trimmed; a watch's ``position`` counts them too
         self.watches: dict[Watch, None] = {}  # an ordered set
-        self.waiting: list[Watch] = []  # the watches to wake at the next event
-        self.trim_count = TRIM_EVENTS_MIN  # the length of ``events`` at which ``trim`` is called next
 
     def trim(self) -> None:
         """Drop the events that all watches have taken, and those beyond the limit. Amortised O(1) per event."""
@@ -63,45 +61,21 @@ class Selection:
         self.trim_count = max(TRIM_EVENTS_MIN, 2 * len(self.events))
 
 
-class Watch:
+class Watch(Cursor):
     """A cursor into a selection's events. ``take`` returns the events that are new since its last call."""
 
-    __slots__ = ("_backlog", "_cache", "_is_open", "_is_waiting", "_selection", "on_ready", "position")
+    __slots__ = ("_cache", "_selection")
 
     def __init__(self, cache: "WatchCache", selection: Selection, on_ready: OnReady, backlog: list[WatchEvent]) -> None:
-        self.on_ready = on_ready
-        self.position = selection.base + len(selection.events)  # the number of the selection's next event to take
+        super().__init__(selection, on_ready, backlog)  # the backlog has the events between the requested revision and now
         self._cache = cache
         self._selection = selection
-        self._backlog = backlog  # the events between the requested revision and the opening of the watch
-        self._is_open = True
-        self._is_waiting = not backlog
         selection.watches[self] = None
-        if self._is_waiting:
-            selection.waiting.append(self)
 
-    def take(self) -> list[WatchEvent]:
-        """Return the events since the last call, in order. If some were dropped, close the watch and raise ApiError 410."""
-        selection = self._selection
-        index = self.position - selection.base
-        if index < 0:
-            self.cancel()
-            raise gone(f"too old resource version: {self._cache.revision} events of this watch were dropped")
-        events = selection.events[index:]
-        self.position += len(events)
-        if self._backlog:
-            events = self._backlog + events
-            self._backlog = []
-        if not self._is_waiting and self._is_open:
-            self._is_waiting = True
-            selection.waiting.append(self)
-        return events
-
-    def wake(self) -> None:
-        """Call ``on_ready``. The watch is not woken again until after the next ``take``."""
-        self._is_waiting = False
-        if self._is_open:
-            self.on_ready()
+    def on_dropped(self) -> NoReturn:
+        """Close the watch and raise ApiError 410, because it has fallen too far behind."""
+        self.cancel()
+        raise gone(f"too old resource version: {self._cache.revision} events of this watch were dropped")
 
     def bookmark(self) -> WatchEvent:
         """A BOOKMARK event at the cache's revision. It is valid only right after a ``take``."""
@@ -111,7 +85,7 @@ class Watch:
 
     def cancel(self) -> None:
         """Stop watching; ``on_ready`` is not called any more."""
-        self._is_open = False
+        self.is_open = False
         self._selection.watches.pop(self, None)
         if not self._selection.watches:
             self._cache.forget(self._selection)
@@ -339,12 +313,7 @@ class WatchCache:
         )
         self.revision = self._store.revision
         self._listener.arm()
-        for selection in woken:
-            if len(selection.events) >= selection.trim_count:
-                selection.trim()
-            waiting, selection.waiting = selection.waiting, []
-            for watch in waiting:
-                watch.wake()
+        wake_cursors(woken)
 
 
 def _notify_policy_change(on_policy_change: Callable[[Resource, int], object], resource: Resource, change: Any) -> object:

@@ -75,7 +75,7 @@ class EventRecorder(Correlator):
                 del self._patches[metadata["name"]]
 
         request = Request("patch", "events", metadata["namespace"], metadata["name"], body, NO_SUBRESOURCE, NO_OPTIONS, self.user)
-        self.link.send(request, done)
+        self.link.send(request.trusted(), done)
 
 
 class SeriesRecorder(SeriesCorrelator):
@@ -98,4 +98,4 @@ class SeriesRecorder(SeriesCorrelator):
         series.
         """
         series = {"count": 2, "lastObservedTime": format_micro_time(self.link.now_ns)}
-        self.link.send(Request("patch", "events", namespace, name, {"series": series}, NO_SUBRESOURCE, NO_OPTIONS, self.user))
+        self.link.send(Request("patch", "events", namespace, name, {"series": series}, NO_SUBRESOURCE, NO_OPTIONS, self.user).trusted())

@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import filterfalse
 from typing import Any, TypeVar, cast
 
-from kubesim._core.support.delivery import TRACKED_FIELDS_MAX, Cache, TrackedFields
+from kubesim._core.support.delivery import TRACKED_FIELDS_MAX, Cache, Index, TrackedFields
 from kubesim.api.meta import key_of
 from kubesim.apiserver.requests import WatchEvent
 from kubesim.client.contract import Link
@@ -39,7 +39,6 @@ FIRST_FIELD_BIT = 8  # each field that is declared with ``reads_fields`` gets on
 EVERY_CHANGE = CHANGED | ADDED | DELETED
 # Keyed handlers may set this bit and higher ones to trigger other handlers; see ``triggered_by``.
 FIRST_SIGNAL = FIRST_FIELD_BIT << TRACKED_FIELDS_MAX
-EMPTY: Mapping[str, Object] = {}
 # By resource, the fields that any of its handlers read. Informers share them, so that two versions of an object are compared only once.
 _tracked_fields_by_resource: dict[str, TrackedFields] = defaultdict(TrackedFields)
 
@@ -94,30 +93,6 @@ def triggered_by(signal: int) -> Callable[[Function], Function]:
     return decorate
 
 
-class _Index:
-    """Maps each index value to the keys of its objects, in insertion order. An update is O(number of values of the object)."""
-
-    __slots__ = ("buckets", "reads_fields", "requires_spec_field", "values_of")
-
-    def __init__(self, values_of: IndexFunction) -> None:
-        self.values_of = values_of
-        self.reads_fields: Sequence[str] | None = getattr(values_of, "reads_fields", None)
-        self.requires_spec_field: str | None = getattr(values_of, "requires_spec_field", None)
-        self.buckets: dict[str, dict[str, None]] = {}
-
-    def __call__(self, key: str, old: Object | None, new: Object | None) -> None:
-        new_values = self.values_of(new) if new is not None else ()
-        if old is not None:
-            for value in self.values_of(old):
-                if value not in new_values:
-                    bucket = self.buckets[value]
-                    del bucket[key]
-                    if not bucket:
-                        del self.buckets[value]
-        for value in new_values:
-            self.buckets.setdefault(value, {})[key] = None
-
-
 class Informer(Cache):
     """A cache of one resource, optionally restricted by namespace and selectors.
 
@@ -139,7 +114,7 @@ class Informer(Cache):
         self.synced = False
         self._link = link
         self._selection = {"namespace": namespace, "label_selector": label_selector, "field_selector": field_selector}
-        self._indexes: dict[str, _Index] = {}
+        self._indexes: dict[str, Index] = {}
         self._started = False
         self.on_synced: Callable[[], None] | None = None  # called after the first list
 
@@ -163,13 +138,12 @@ class Informer(Cache):
             if existing.values_of is not values_of:
                 raise ValueError(f"informer of {self.resource}: index {name!r} exists with another function")
             return
-        index = self._indexes[name] = _Index(values_of)
+        index = self._indexes[name] = Index(values_of)
         self.add_keyed_handler(index)
 
     def indexed(self, name: str, value: str) -> Mapping[str, Object]:
         """The objects that have ``value`` in the index ``name``, by key, in insertion order. O(result)."""
-        keys = self._indexes[name].buckets.get(value)
-        return EMPTY if keys is None else {key: self.objects[key] for key in keys}
+        return self._indexes[name].select(value, self.objects)
 
     def indexed_count(self, name: str, value: str) -> int:
         """How many objects ``indexed`` would give. O(1)."""
@@ -189,15 +163,6 @@ class Informer(Cache):
             self.synced = True
             if self.on_synced is not None:
                 self.on_synced()
-
-    def on_events(self, events: Sequence[WatchEvent]) -> None:
-        """Apply the changes in order; after each one the handlers run, in the order they were added."""
-        batch = events if isinstance(events, list) else list(events)
-        index, count = 0, len(batch)
-        # The compiled ``deliver`` applies events until it meets one that needs ``on_event``, and returns the index of that event.
-        while (index := self.deliver(batch, index)) < count:
-            self.on_event(batch[index])
-            index += 1
 
     def on_event(self, event: WatchEvent) -> None:
         """Apply one event of any kind. This is the general path for the events that the compiled ``deliver`` does not handle."""

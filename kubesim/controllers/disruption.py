@@ -217,7 +217,7 @@ def _conditions_with(budget: Object, condition: Object, now_ns: int) -> list[Obj
 
 
 def _status_update(budget: Object, status: Object) -> list[Action]:
-    return [] if status == budget.get("status") else [update(BUDGETS, {**budget, "status": status}, "status")]
+    return [] if status == budget.get("status") else [update(BUDGETS, {**budget, "status": status}, "status").trusted()]
 
 
 def _unmanaged_text(budget: Object) -> str:

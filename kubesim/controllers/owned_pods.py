@@ -15,6 +15,7 @@ from operator import or_
 from typing import Any
 
 from kubesim._core.support.pod_counts import READY, TERMINATING, WAITING, PodCounts, state_of
+from kubesim.api.conditions import get_condition, is_true
 from kubesim.api.meta import controller_of
 from kubesim.client.informer import reads_fields
 from kubesim.controllers.view import OWNED_PODS, Caches
@@ -32,21 +33,17 @@ Labels = frozenset[tuple[str, str]]
 
 def ready_condition(pod: Object) -> Object | None:
     """The Ready condition of a Pod, or None."""
-    for condition in pod.get("status", {}).get("conditions", ()):
-        if condition["type"] == "Ready":
-            return condition
-    return None
+    return get_condition(pod, "Ready")
 
 
 def is_ready(pod: Object) -> bool:
     """Whether the Ready condition is True."""
-    condition = ready_condition(pod)
-    return condition is not None and condition["status"] == "True"
+    return is_true(pod, "Ready")
 
 
 def ready_since_ns(pod: Object) -> int:
     """Return the Ready condition's ``lastTransitionTime``, or 0 if there is none."""
-    condition = ready_condition(pod)
+    condition = get_condition(pod, "Ready")
     since = condition.get("lastTransitionTime") if condition is not None else None
     return parse_time(since) if since else 0
 

@@ -231,7 +231,7 @@ def _status_update(
         new["conditions"] = conditions
     if new == old:
         return ()
-    return (update(resource, {**replica_set, "status": new}, "status"),)
+    return (update(resource, {**replica_set, "status": new}, "status").trusted(),)
 
 
 CONTROLLER = ReplicaSetController

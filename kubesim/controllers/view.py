@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
 from typing import Any, TypeVar
 
+from kubesim._core.support.delivery import CacheReader
 from kubesim.api.meta import labels_of
 from kubesim.api.selectors import Selector
 from kubesim.client.informer import FIRST_SIGNAL, Informer, SetUp, reads_fields
@@ -50,7 +51,7 @@ class _LazyInformers(dict[str, Informer]):
         return informer
 
 
-class Caches:
+class Caches(CacheReader):
     """The informer caches of one component. This implements ``contract.View``, through which controllers read the cluster.
 
     Args:
@@ -66,15 +67,12 @@ class Caches:
         self.when_needed = when_needed or self._set_up_now
         self._derived: dict[Callable[..., Any], Any] = {}
         self._informers = _LazyInformers(informer)
+        super().__init__(self._informers)
         self.cached = self._informers.__getitem__  # a memoized ``informer``, for hot paths
 
     def _set_up_now(self, resources: Iterable[str], set_up: SetUp) -> None:
         for resource in resources:
             set_up(self.informer(resource))
-
-    def get(self, resource: str, key: str) -> Object | None:
-        """Return the object with the key ``namespace/name`` (or ``name``), or None. O(1)."""
-        return self._informers[resource].objects.get(key)
 
     def list(self, resource: str, namespace: str = "") -> Collection[Object]:
         """All objects of a resource, in one namespace if given, in the order they were first seen."""

@@ -1,10 +1,9 @@
 """Runs one controller: registers its informer event handlers, and reconciles the keys in its work queue.
 
 The controller manager creates one ``Worker`` per controller. A controller's *mappers* are functions that turn a change of an object into
-the keys to reconcile. A reconcile returns *actions*, such as API requests, which the worker executes. A key is not reconciled again until
-the informer caches show the writes of its last reconcile. These pending writes are the key's *expectations* (``client/expectations.py``).
-
-Upstream: processNextWorkItem of each controller.
+the keys to reconcile. A reconcile returns *actions*, such as API requests, which its ``ReconcileLoop`` executes. A key is not reconciled
+again until the informer caches show the writes of its last reconcile. These pending writes are the key's *expectations*
+(``client/expectations.py``).
 """
 
 from __future__ import annotations  # avoids evaluating and storing annotations for every closure
@@ -15,15 +14,14 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from kubesim._core.support.delivery import KeyHandler
+from kubesim._core.support.reconciles import ReconcileLoop
 from kubesim.client.contract import Link
 from kubesim.client.events import EventRecorder
 from kubesim.client.expectations import Expectations
 from kubesim.client.informer import ADDED, DELETED, Informer, triggered_by
 from kubesim.client.workqueue import WorkQueue
-from kubesim.controllers.contract import Controller, Mapper
+from kubesim.controllers.contract import Attempt, Controller, Mapper, RecordEvent, Requeue
 from kubesim.controllers.discovery import Discovery
-from kubesim.controllers.execution import Execution
-from kubesim.controllers.rate_limiter import RateLimiter
 from kubesim.kernel import Kernel, Wakeup
 from kubesim.types import Object
 
@@ -62,11 +60,6 @@ class Worker:
         self.link: Link = manager.link  # the API client
         self.user: str = controller.name  # the user name in its API requests
         self._watched: set[str] = set()  # the watched resources; never iterated, so the order does not matter
-        # Whether every write is an expectation, as in Kubernetes 1.36. Otherwise only some controllers' Pod writes are, and they expire.
-        self.reads_own_writes: bool = manager.reads_own_writes
-        # Each update costs a token of ``rate_limiter``. These keys had to wait for the limiter, and have prepaid their next status update.
-        self.keys_with_reserved_token: set[str] = set()
-        self.reconcile_count = 0
         self._batch_timers: dict[str, int] = {}  # key -> the timer that will enqueue it; see ``enqueue_batched``
         self._is_running = False
         self._is_connected = False  # whether the event handlers are registered
@@ -74,10 +67,13 @@ class Worker:
     wakeup: _Lazy[Wakeup] = _Lazy(lambda self: Wakeup(self.kernel, self.process))
     queue: _Lazy[WorkQueue] = _Lazy(lambda self: WorkQueue(self.kernel, self.wakeup.set))
     recorder: _Lazy[EventRecorder] = _Lazy(lambda self: EventRecorder(self.link, self.controller.component or self.user, user=self.user))
-    expectations: _Lazy[Expectations] = _Lazy(
-        lambda self: Expectations(self._watched_informer, revisions_never_expire=self.reads_own_writes)
-    )
-    rate_limiter: _Lazy[RateLimiter] = _Lazy(lambda self: self.manager.new_rate_limiter())
+    expectations: _Lazy[Expectations] = _Lazy(lambda self: Expectations(self._watched_informer, self.manager.reads_own_writes))
+    loop: _Lazy[ReconcileLoop] = _Lazy(lambda self: ReconcileLoop(self, (RecordEvent, Requeue, Attempt)))
+
+    @property
+    def reconcile_count(self) -> int:
+        """How many reconciles have run."""
+        return self.loop.reconcile_count
 
     def _watched_informer(self, resource: str) -> Informer | None:
         return self.manager.caches.cached(resource) if resource in self._watched else None
@@ -176,12 +172,7 @@ class Worker:
 
     def process(self) -> None:
         """Reconcile the keys that are ready now."""
-        if not self._is_running:
-            return
-        queue = self.queue
-        for _ in range(len(queue)):
-            self._process_key(queue.get())
-        if len(queue):
+        if self._is_running and self.loop.process():
             self.wakeup.set()
 
     def enqueue_batched(self, key: str) -> None:
@@ -193,26 +184,3 @@ class Worker:
     def _on_batch_timer(self, key: str) -> None:
         del self._batch_timers[key]
         self.queue.add(key)
-
-    def _process_key(self, key: str) -> None:
-        """Reconcile one key and execute the resulting actions, unless the key must wait for a cache to show its last writes."""
-        now_ns = self.kernel.now_ns
-        awaited_resource = self.expectations.waits_for(key, now_ns)
-        if awaited_resource is not None:
-            # The manager enqueues the key again when that resource's cache changes.
-            self.manager.blocked[awaited_resource][self.user, key] = self.queue.add
-            self.queue.done(key)
-            return
-        self.reconcile_count += 1
-        for observe in self.manager.observers:
-            observe(now_ns, self.user, self.controller.resource, key)
-        result = self.controller.reconcile(key, self.manager.caches, now_ns)
-        has_reserved_token = key in self.keys_with_reserved_token
-        self.keys_with_reserved_token.discard(key)
-        if result.actions:
-            Execution(self, key, result, has_reserved_token).step()
-        else:
-            self.queue.forget(key)
-            # A background delay does not keep the simulated cluster from counting as idle.
-            self.queue.set_after(key, result.requeue_after_ns, result.is_background)
-            self.queue.done(key)

@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Sequence
 
+from kubesim.api.conditions import is_true as condition_is_true
 from kubesim.observe.metrics import Metrics
 from kubesim.observe.waits import Lister, Wait, endpoint_counts
 from kubesim.types import Object
@@ -25,14 +26,6 @@ def summarize(objects: Lister, metrics: Metrics, waiting: Sequence[Wait]) -> Obj
         "write_count": metrics.write_count,
         "latencies": metrics.latencies(),
     }
-
-
-def condition_is_true(obj: Object, type_: str) -> bool:
-    """Whether the condition of this type has the status True."""
-    for condition in (obj.get("status") or {}).get("conditions") or ():
-        if condition["type"] == type_:
-            return bool(condition["status"] == "True")
-    return False
 
 
 def _pods(pods: list[Object], node_count: int) -> Object:

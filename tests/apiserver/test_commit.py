@@ -1,5 +1,6 @@
 """The compiled commit log against its reference: the same requests leave the same trace, the same objects and the same audit."""
 
+import gc
 from typing import Any
 
 import pytest
@@ -55,3 +56,9 @@ def told(debug: bool, is_reference: bool) -> list[Any]:
 @pytest.mark.parametrize("debug", [False, True])
 def test_commits_are_recorded_as_by_the_reference(debug: bool) -> None:
     assert told(debug, False) == told(debug, True)
+
+
+def test_stored_objects_are_hidden_from_the_garbage_collector() -> None:
+    kernel = Kernel()
+    stored = ApiServer(kernel, LocalEtcd(kernel)).call(create("pods", "default", pod()))
+    assert not any(map(gc.is_tracked, (stored, stored["spec"], stored["spec"]["containers"], stored["spec"]["containers"][0])))

@@ -4,10 +4,30 @@ It sets the object's resourceVersion, hashes the write into the trace (the diges
 and calls the audit hooks. The reference implementation is in ``tests/apiserver/test_commit.py``.
 """
 
-from cpython.dict cimport PyDict_SetItem
+from cpython.dict cimport PyDict_Next, PyDict_SetItem
+from cpython.ref cimport PyObject
 
 from kubesim._core.support.requests cimport Request, StorageDescriptor
 from kubesim._core.support.tally cimport WriteObserver
+
+cdef extern from "Python.h":
+    bint PyObject_GC_IsTracked(object container)
+    void PyObject_GC_UnTrack(void* container)
+
+
+cdef void untrack(object value) noexcept:
+    """Hide a stored JSON tree from the garbage collector. It is read-only, so it cannot be in a cycle. O(parts that are new)."""
+    cdef Py_ssize_t position = 0
+    cdef PyObject* item
+    if not (type(value) is dict or type(value) is list) or not PyObject_GC_IsTracked(value):
+        return
+    PyObject_GC_UnTrack(<void*> value)
+    if type(value) is list:
+        for member in <list> value:
+            untrack(member)
+    else:
+        while PyDict_Next(value, &position, NULL, &item):
+            untrack(<object> item)
 
 
 cdef class CommitRecorder:
@@ -35,6 +55,7 @@ cdef class CommitRecorder:
     ):
         """Record a committed write. If ``is_deleted``, the object was removed from etcd and keeps its last resourceVersion."""
         self.record(request.user, request.verb, resource.name, key, revision)
+        untrack(obj)
         if not is_deleted:
             PyDict_SetItem(obj["metadata"], "resourceVersion", f"{revision}")  # also works on a frozen dict
             if resource.traces_whole_object:
@@ -42,10 +63,10 @@ cdef class CommitRecorder:
         if resource.affects_admission:
             self.on_admission_change(resource, revision)
         for hook in self.audit:
-            if isinstance(hook, WriteObserver):  # a hook of this compiled class can be called directly in C
-                (<WriteObserver> hook).on_write(self.clock.now_ns, request, obj, revision)
-            else:
+            if not isinstance(hook, WriteObserver):
                 hook(self.clock.now_ns, request, obj, revision)
+            elif (<WriteObserver> hook).resources is None or resource.name in (<WriteObserver> hook).resources:
+                (<WriteObserver> hook).on_write(self.clock.now_ns, request, obj, revision)
 
     cdef int record(self, user, verb, str resource, bytes key, int64_t revision) except -1:
         """Hash a write into the trace, and start the compaction timer unless it is running."""

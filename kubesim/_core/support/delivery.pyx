@@ -245,6 +245,53 @@ cdef class KeyHandler:
             self.add(key)
 
 
+@cython.final
+cdef class Index:
+    """A keyed handler that maps each index value to the keys of its objects, in insertion order. An update is O(values of the object)."""
+
+    cdef readonly object values_of, reads_fields, requires_spec_field
+    cdef readonly dict buckets
+
+    def __init__(self, values_of not None):
+        self.values_of = values_of
+        self.reads_fields = getattr(values_of, "reads_fields", None)
+        self.requires_spec_field = getattr(values_of, "requires_spec_field", None)
+        self.buckets = {}
+
+    def __call__(self, key, old, new):
+        cdef dict bucket
+        new_values = () if new is None else self.values_of(new)
+        for value in () if old is None else self.values_of(old):
+            if value not in new_values:
+                bucket = self.buckets[value]
+                del bucket[key]
+                if not bucket:
+                    del self.buckets[value]
+        for value in new_values:
+            bucket = self.buckets.get(value)
+            if bucket is None:
+                bucket = self.buckets[value] = {}
+            bucket[key] = None
+
+    def select(self, value, dict objects not None):
+        """Return those of ``objects`` that have ``value``, by key."""
+        cdef dict bucket = self.buckets.get(value)
+        return {} if bucket is None else {key: objects[key] for key in bucket}
+
+
+cdef class CacheReader:
+    """The compiled base class of the controllers' view. ``caches`` has a ``Cache`` for each resource."""
+
+    cdef object caches
+
+    def __init__(self, caches not None):
+        self.caches = caches
+
+    def get(self, resource, key):
+        """Return the object with the key ``namespace/name`` (or ``name``), or None. O(1)."""
+        return (<Cache?> self.caches[resource]).objects.get(key)
+
+
 cdef class Cache:
     """The compiled base class of an informer: its objects by key, and its handlers.
 
@@ -295,6 +342,17 @@ cdef class Cache:
             paths = getattr(declared, "reads_fields", None)
             mask = UPDATED | ADDED | DELETED if paths is None else self.tracked_fields.mask(tuple(paths))
         return FilteredHandler(mask, function, getattr(declared, "requires_spec_field", None), required_nonempty)
+
+    def on_events(self, events not None):
+        """Apply the changes in order; after each one the handlers run, in the order they were added.
+
+        A subclass implements ``on_event`` for the events at which ``deliver`` stops.
+        """
+        cdef list batch = events if type(events) is list else list(events)
+        cdef Py_ssize_t index = self.deliver(batch, 0)
+        while index < len(batch):
+            self.on_event(batch[index])
+            index = self.deliver(batch, index + 1)
 
     def deliver(self, list events not None, Py_ssize_t start):
         """Apply the events from ``start`` on, and return the index of the first one that was not applied, or the number of events.

@@ -16,6 +16,7 @@ cdef class EventTemplate:
     cdef bytes prefix               # the prefix of the Events' etcd keys; set by the sink
     cdef object admission_token     # the template's admission result is valid while this is still the sink's own token
     cdef tuple size_limits          # (index of a field, its largest size); set by the sink
+    cdef object freeze              # in debug mode, makes a built Event read-only; set by the sink
     cdef uint64_t constant_hash     # the hash of the fields that do not vary; 0 until first used
     cdef object involved_object     # the last involvedObject, whose hash is cached in the next field
     cdef uint64_t involved_object_hash

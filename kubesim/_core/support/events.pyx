@@ -59,10 +59,11 @@ cdef class LazyEvent(LazyValue):
         return obj
 
     cdef object build(self, int64_t revision):
-        return self.with_metadata({
+        obj = self.with_metadata({
             "name": self.name, "namespace": self.template.namespace, "uid": uuid_text(self.uid), "resourceVersion": f"{revision}",
             "creationTimestamp": rfc3339(self.time_ns),
         })
+        return obj if self.template.freeze is None else self.template.freeze(obj)
 
     cdef object constant_field(self, str field):
         """Return a field that is the same for all Events of the template, such as ``kind``, without building the Event."""
@@ -176,6 +177,8 @@ cdef class ServerSink(EventSink):
 
     ``leases`` is the lease table of an etcd in this process. If it is None, ``put`` cannot be used: the caller sends the result of
     ``writes`` to etcd, and then calls ``committed``.
+
+    ``freeze`` is given in debug mode. Every Event is then admitted, and is read-only once it is built.
     """
 
     cdef str prefix
@@ -183,12 +186,12 @@ cdef class ServerSink(EventSink):
     cdef RevisionStore store
     cdef Stream uids
     cdef SharedLease lease
-    cdef object leases, admit, admission_token
+    cdef object leases, admit, admission_token, freeze
 
     def __init__(
         self, str prefix not None, CommitRecorder log not None, RevisionStore store not None, Stream uids not None,
         SharedLease lease not None,
-        leases, admit not None,
+        leases, admit not None, freeze=None,
     ):
         self.clock = log.clock
         self.prefix = prefix
@@ -198,6 +201,7 @@ cdef class ServerSink(EventSink):
         self.lease = lease
         self.leases = leases
         self.admit = admit
+        self.freeze = freeze
         self.invalidate()
 
     def invalidate(self):
@@ -207,13 +211,14 @@ cdef class ServerSink(EventSink):
     cdef bint accepts(self, LazyEvent event) except -1:
         """Return whether an Event may skip the pipeline: its template is admitted, and its strings and name are valid."""
         cdef EventTemplate template = event.template
-        if template.admission_token is not self.admission_token:
+        if template.admission_token is not self.admission_token or self.freeze is not None:
             limits = self.admit(event.request().obj)
             if limits is None:
                 return False
             template.size_limits = tuple([(index, limits[field]) for index, field in enumerate(template.fields) if field in limits])
             template.prefix = f"{self.prefix}{template.namespace}/".encode()
             template.admission_token = self.admission_token
+            template.freeze = self.freeze
         for index, size_max in template.size_limits:
             if not 0 < len((<str> event.values[index]).encode()) <= size_max:
                 return False
@@ -264,7 +269,7 @@ cdef class ServerSink(EventSink):
         self.log.record(event.template.user, "create", "events", event.key, revision)
         fingerprint.add_hash(event.content_hash(fingerprint, revision))
         for hook in self.log.audit:
-            if isinstance(hook, WriteObserver):
-                (<WriteObserver> hook).event_created(self.clock.now_ns, event.template.write_labels, event, revision)
-            else:
+            if not isinstance(hook, WriteObserver):
                 hook(self.clock.now_ns, event.request(), event.build(revision), revision)
+            elif (<WriteObserver> hook).resources is None or "events" in (<WriteObserver> hook).resources:
+                (<WriteObserver> hook).event_created(self.clock.now_ns, event.template.write_labels, event, revision)

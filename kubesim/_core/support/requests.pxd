@@ -2,6 +2,7 @@
 
 cdef class Request:
     cdef public object verb, resource, namespace, name, obj, subresource, options, user
+    cdef readonly bint is_trusted   # set by ``trusted``
 
 
 cdef class RequestSender:

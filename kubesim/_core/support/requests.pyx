@@ -19,6 +19,11 @@ cdef class Request:
         self.options = options
         self.user = user
 
+    def trusted(self):
+        """Vouch for a built-in component's write, and return the request. ``apiserver/trusted.py`` says what that promises."""
+        self.is_trusted = True
+        return self
+
     def warn(self, text):
         """Add a warning to the response, if the client collects warnings in ``options``."""
         warnings = self.options.get("warnings")

@@ -5,6 +5,8 @@ from kubesim._core.support.requests cimport Request
 
 
 cdef class WriteObserver:
+    cdef public frozenset resources  # the resources whose writes it observes; None for all
+
     cpdef object on_write(self, int64_t time_ns, Request request, object obj, int64_t revision)
     cpdef object event_created(self, int64_t time_ns, tuple write_labels, object event, int64_t revision)
 

@@ -17,6 +17,8 @@ cdef class WriteObserver:
 
     To save time, a new Kubernetes Event is stored as a ``LazyEvent``, whose dict is built only when it is read. An ordinary hook gets that
     dict. An observer gets the ``LazyEvent`` itself through ``event_created``, with ``write_labels`` = (user, verb, resource, subresource).
+
+    A subclass that sets ``resources`` is not called for the writes of other resources.
     """
 
     def __call__(self, int64_t time_ns, Request request not None, obj, int64_t revision):

@@ -11,4 +11,8 @@ cdef class WorkQueue:
 
     cpdef add(self, key)
     cpdef add_after(self, key, delay_ns, bint is_background=*)
+    cpdef get(self)
+    cpdef done(self, key)
+    cpdef set_after(self, key, delay_ns, bint is_background=*)
+    cpdef forget(self, key)
     cdef int push(self, key) except -1

@@ -51,14 +51,14 @@ cdef class WorkQueue:
         if key not in self.processing:
             self.push(key)
 
-    def get(self):
+    cpdef get(self):
         """Take the next key, which is being processed until ``done``. Raises IndexError if the queue is empty."""
         key = self.keys.popleft()
         self.dirty.discard(key)
         self.processing.add(key)
         return key
 
-    def done(self, key):
+    cpdef done(self, key):
         """Finish processing a key, and queue it again if it was added meanwhile."""
         self.processing.discard(key)
         if key in self.dirty:
@@ -83,7 +83,7 @@ cdef class WorkQueue:
         handle = self.kernel.at(ready_ns, self.on_delay_elapsed, key, priority=PRIORITY_BACKGROUND if is_background else 0)
         self.delays[key] = (ready_ns, handle)
 
-    def set_after(self, key, delay_ns, bint is_background=False):
+    cpdef set_after(self, key, delay_ns, bint is_background=False):
         """Replace the key's pending delay by this one; None only cancels it."""
         cdef tuple pending = self.delays.pop(key, None) if self.delays else None
         if pending is not None:
@@ -97,7 +97,7 @@ cdef class WorkQueue:
         self.failures[key] = failures + 1
         self.add_after(key, min(first_ns << min(failures, 40), longest_ns))  # 40 only keeps the shifted number small
 
-    def forget(self, key):
+    cpdef forget(self, key):
         """Reset the back-off of a key."""
         if self.failures:
             self.failures.pop(key, None)

@@ -12,7 +12,9 @@ from typing import Any
 from kubesim.api.kinds.parts.per_pod_fields import shared_part, with_per_pod_fields
 from kubesim.api.kinds.parts.pod_annotations import MIRROR
 from kubesim.api.memo import IdentityMemo, evict_if_full
-from kubesim.apiserver.admission.contract import CREATE, Attributes, ClusterReader, Plugin
+from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, ClusterReader, Plugin
+from kubesim.apiserver.registry import Resource
+from kubesim.apiserver.requests import Request
 from kubesim.types import Object
 
 CACHE_SIZE_MAX = 4096
@@ -81,6 +83,11 @@ class AdmissionChain:
         groups = groupby(mutating, lambda plugin: operation == CREATE and plugin.cache_by_spec)
         mutating_groups = tuple((is_cacheable, tuple(plugins)) for is_cacheable, plugins in groups)
         return mutating_groups, tuple(_validating_plugins(matching, operation, resource))
+
+    def leaves_update_alone(self, resource: Resource, request: Request, obj: Object, old: Object) -> bool:
+        """Whether the plugins accept an update as it is. Raises the ApiError of a mutating plugin that refuses it."""
+        groups, validating = self._plugins_for(UPDATE, resource.name, request.namespace)
+        return not validating and (not groups or self.mutate(Attributes(UPDATE, resource, request, request.name, obj, old)) is obj)
 
     def cached_result(self, resource: str, namespace: str, obj: Object) -> Object | None:
         """Return the object of a create request as admission would leave it, if the cache has the result of the whole chain. O(1).

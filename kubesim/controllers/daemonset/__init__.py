@@ -485,7 +485,7 @@ class _Sync:
         for field in ("collisionCount", "conditions"):
             if old.get(field) is not None:
                 status[field] = old[field]
-        return [] if status == old else [update(RESOURCE, {**self.daemon_set, "status": status}, "status")]
+        return [] if status == old else [update(RESOURCE, {**self.daemon_set, "status": status}, "status").trusted()]
 
     def trim_history(self) -> list[Action]:
         """Delete the oldest revisions beyond ``revisionHistoryLimit`` that no Pod uses."""

@@ -150,7 +150,7 @@ def _build_rollout(deployment: Object, owned: Sequence[Object], now_ns: int) -> 
 def _result_with_status(deployment: Object, actions: Sequence[Action], status_change: StatusChange) -> Result:
     """Append the status update, if one is needed, to the actions."""
     if status_change.status is not None:
-        actions = [*actions, update(DEPLOYMENTS, {**deployment, "status": status_change.status}, "status")]
+        actions = [*actions, update(DEPLOYMENTS, {**deployment, "status": status_change.status}, "status").trusted()]
     return Result(actions, status_change.requeue_after_ns)
 
 

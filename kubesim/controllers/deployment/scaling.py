@@ -40,7 +40,7 @@ def scale_replica_set(deployment: Object, replica_set: Object, replicas: int) ->
     if old_size == replicas and all(annotations.get(key) == value for key, value in desired_annotations.items()):
         return []
     scaled = with_annotations(replica_set, {**annotations, **desired_annotations})
-    actions: list[Action] = [update(REPLICA_SETS, {**scaled, "spec": {**replica_set["spec"], "replicas": replicas}})]
+    actions: list[Action] = [update(REPLICA_SETS, {**scaled, "spec": {**replica_set["spec"], "replicas": replicas}}).trusted()]
     if old_size != replicas:
         direction = "up" if replicas > old_size else "down"
         message = f"Scaled {direction} replica set {replica_set['metadata']['name']} from {old_size} to {replicas}"

@@ -461,7 +461,7 @@ class Sync:
         """Return the request that removes the tracking finalizer from a Pod."""
         metadata = pod["metadata"]
         body = {"metadata": {"uid": metadata["uid"], "$deleteFromPrimitiveList/finalizers": [FINALIZER]}}
-        return patch("pods", metadata["namespace"], metadata["name"], body, "strategic")
+        return patch("pods", metadata["namespace"], metadata["name"], body, "strategic").trusted()
 
     def failure_callback(self, reason: str, prefix: str) -> Callable[[ApiError], Sequence[Action]]:
         """Return the callback that records the Event for a failed request."""
@@ -512,7 +512,7 @@ class Sync:
             return [RequestBatch(requests, after=finish, expected=NOT_FOUND, slow_start=False, on_response=on_released)]
 
         if self.needs_flush and status != (job.get("status") or {}):
-            return [RequestBatch([update(RESOURCE, {**job, "status": status}, "status")], on_success=on_status_written)]
+            return [RequestBatch([update(RESOURCE, {**job, "status": status}, "status").trusted()], on_success=on_status_written)]
         return list(on_status_written({**job, "status": status}))
 
     def move_to_counters(self, status: Object, removed: Collection[str]) -> None:
@@ -621,7 +621,7 @@ class Sync:
         status = self.canonical_status(status)
         if status == updated_job.get("status"):
             return events
-        return [update(RESOURCE, {**updated_job, "status": status}, "status"), *events]
+        return [update(RESOURCE, {**updated_job, "status": status}, "status").trusted(), *events]
 
     # -- helpers --
 

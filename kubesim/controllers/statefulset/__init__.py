@@ -359,7 +359,7 @@ class _Sync:
         status = {field: value for field, value in status.items() if value or field not in OMITTED_ZEROS}
         if status == self.stateful_set.get("status"):
             return []
-        return [update(RESOURCE, {**self.stateful_set, "status": status}, "status")]
+        return [update(RESOURCE, {**self.stateful_set, "status": status}, "status").trusted()]
 
     def trim_history(self, status: Object) -> list[Action]:
         """Delete the oldest unused revisions beyond ``revisionHistoryLimit``."""

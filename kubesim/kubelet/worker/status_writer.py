@@ -38,7 +38,7 @@ class StatusWriter(PodContext):
         self.is_status_in_flight = True
         body = {**self.pod, "status": status}
         request = Request("update", "pods", self.namespace, self.name, body, "status", NO_OPTIONS, node.user)
-        node.link.send(request, self._on_written)
+        node.link.send(request.trusted(), self._on_written)
 
     def _on_written(self, outcome: Any) -> None:
         self.is_status_in_flight = False

@@ -80,7 +80,7 @@ class ApiPublisher(Publisher):
         if status:
             metadata = info.obj["metadata"]
             body = {"metadata": {"uid": info.uid}, "status": status}
-            self._client.send(patch("pods", metadata["namespace"], metadata["name"], body, "strategic", "status"))
+            self._client.send(patch("pods", metadata["namespace"], metadata["name"], body, "strategic", "status").trusted())
 
     def _condition(self, info: PodInfo, old: Object | None, failure: Failure) -> Object:
         time = format_time(self._kernel.now_ns)

@@ -16,7 +16,7 @@ class DefaultBinder(Plugin):
 
     def bind(self, pod: PodInfo, row: int) -> Request | None:
         """Return the request that binds the Pod to the node at index ``row`` of the scheduler's node table."""
-        return bind(pod.namespace, pod.name, pod.uid, self.table.names[row] or "")
+        return bind(pod.namespace, pod.name, pod.uid, self.table.names[row] or "").trusted()
 
 
 PLUGIN = DefaultBinder

@@ -1,37 +1,111 @@
-"""Execute the actions that one reconcile of a controller has returned: send API requests, record Events, and requeue the work queue key.
+"""Plain Python references of ``_core/support/reconciles.pyx`` and ``_core/support/expectations.pyx``."""
 
-A controller's ``Worker`` creates an ``Execution`` for each reconcile that returns actions. An unexpected ApiError, including a conflict,
-requeues the key with back-off. After a write, the key stays marked as in progress for a short time (``manager.busy_ns``) that models the
-round trips. All changes that arrive meanwhile cause only one further reconcile.
-
-Upstream rate-limits all of a client's requests. Here, only updates of a controller's ``rate_limited_resources`` are limited, such as
-statuses and EndpointSlices. Under load they lag as upstream's do, while Pods are created and deleted without delay. The limit works in two
-ways:
-
-- By default, an update is sent at once and charged to the limiter afterwards, which delays the key's next reconcile.
-
-- If the controller sets ``defers_status``, a status update over the limit is dropped. A token is reserved for it, and the key is reconciled
-  again when that token becomes available.
-
-Upstream: pkg/controller/controller_utils.go (slowStartBatch).
-"""
-
-from __future__ import annotations  # avoids evaluating and storing annotations for every closure
+from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TYPE_CHECKING
 
 from kubesim.api import meta
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request
+from kubesim.client.informer import Informer
 from kubesim.controllers.contract import Action, Attempt, RecordEvent, RequestBatch, Requeue, Result
-from kubesim.kernel import MILLISECOND
+from kubesim.kernel.time import MILLISECOND, MINUTE
 from kubesim.types import Object
 
-if TYPE_CHECKING:
-    from kubesim.controllers.worker import Worker
+EXPECTATIONS_TIMEOUT_NS = 5 * MINUTE
+SWEEP_SIZE_MIN = 64  # ``_sweep`` first runs when this many keys have expectations
+
+
+class _KeyExpectations:
+    """The unmet expectations of one key."""
+
+    __slots__ = ("deletions", "revisions", "since_ns")
+
+    def __init__(self) -> None:
+        self.revisions: dict[str, int] = {}  # resource -> the cache must show at least this revision
+        self.deletions: dict[tuple[str, str], str] = {}  # (resource, object key) -> the uid that must be terminating or absent
+        self.since_ns = 0  # when an expectation was last added; the timeout counts from then
+
+
+class Expectations:
+    """The expectations of one controller, by work queue key. ``informer_of`` returns the cache of a resource, or None if it is not watched.
+
+    ``expect_revision`` and ``expect_deletion`` are O(1); ``waits_for`` is O(resources and deletions of the key).
+    """
+
+    __slots__ = ("_expected", "_informer_of", "_next_sweep_size", "_revisions_never_expire")
+
+    def __init__(self, informer_of: Callable[[str], Informer | None], revisions_never_expire: bool = True) -> None:
+        self._informer_of = informer_of
+        self._revisions_never_expire = revisions_never_expire
+        self._expected: dict[str, _KeyExpectations] = {}
+        self._next_sweep_size = SWEEP_SIZE_MIN
+
+    def __len__(self) -> int:
+        return len(self._expected)
+
+    def expect_revision(self, key: str, resource: str, revision: int, now_ns: int) -> None:
+        """Expect the cache of ``resource`` to reach ``revision``."""
+        informer = self._informer_of(resource)
+        if informer is None or informer.revision >= revision:
+            return
+        expected = self._touch_entry(key, now_ns)
+        if revision > expected.revisions.get(resource, 0):
+            expected.revisions[resource] = revision
+
+    def expect_deletion(self, key: str, resource: str, object_key: str, uid: str, now_ns: int) -> None:
+        """Expect the cache to show the object as absent, terminating, or replaced by one with another uid."""
+        if self._informer_of(resource) is not None:
+            self._touch_entry(key, now_ns).deletions[resource, object_key] = uid
+
+    def waits_for(self, key: str, now_ns: int) -> str | None:
+        """Return the resource whose cache must catch up before the key is reconciled, or None. Met expectations are dropped."""
+        expected = self._expected.get(key)
+        if expected is None:
+            return None
+        is_recent = now_ns - expected.since_ns <= EXPECTATIONS_TIMEOUT_NS
+        if is_recent or self._revisions_never_expire:
+            for resource, revision in expected.revisions.items():
+                if self._revision_of(resource) < revision:
+                    return resource
+        if is_recent:
+            for (resource, object_key), uid in expected.deletions.items():
+                if self._cache_shows_undeleted(resource, object_key, uid):
+                    return resource
+        del self._expected[key]
+        return None
+
+    def forget(self, key: str) -> None:
+        """Drop the expectations of a key whose object was deleted."""
+        self._expected.pop(key, None)
+
+    def _touch_entry(self, key: str, now_ns: int) -> _KeyExpectations:
+        """Return the expectations of a key, creating them if necessary, and restart their timeout."""
+        expected = self._expected.get(key)
+        if expected is None:
+            if len(self._expected) >= self._next_sweep_size:
+                self._sweep(now_ns)
+            expected = self._expected[key] = _KeyExpectations()
+        expected.since_ns = now_ns
+        return expected
+
+    def _sweep(self, now_ns: int) -> None:
+        """Drop fulfilled expectations, because a key may never be reconciled again. Amortised O(1) for each new key."""
+        for key in list(self._expected):
+            self.waits_for(key, now_ns)
+        self._next_sweep_size = max(SWEEP_SIZE_MIN, 2 * len(self._expected))
+
+    def _revision_of(self, resource: str) -> int:
+        informer = self._informer_of(resource)
+        return informer.revision if informer is not None else 0
+
+    def _cache_shows_undeleted(self, resource: str, object_key: str, uid: str) -> bool:
+        informer = self._informer_of(resource)
+        obj = informer.objects.get(object_key) if informer is not None else None
+        return obj is not None and obj["metadata"].get("uid") == uid and not obj["metadata"].get("deletionTimestamp")
+
 
 DELAY_ROUNDING_NS = 250 * MILLISECOND  # a rate-limiter delay longer than this is extended to end at a multiple of it
 READ_VERBS = ("get", "list")
@@ -42,27 +116,7 @@ CONTROLLERS_WITH_POD_EXPECTATIONS = ("daemonset-controller", "job-controller", "
 class Execution:
     """The actions of one reconcile in progress. Responses may arrive at once or later. A key has at most one execution."""
 
-    __slots__ = (
-        "actions",
-        "attempts",
-        "batch",
-        "batch_error",
-        "error",
-        "has_reserved_token",
-        "has_written",
-        "is_stepping",
-        "key",
-        "pending_responses",
-        "requeue",
-        "round_size",
-        "sent_count",
-        "token_wait_ns",
-        "uncharged_updates",
-        "worker",
-        "written_revisions",
-    )
-
-    def __init__(self, worker: Worker, key: str, result: Result, has_reserved_token: bool) -> None:
+    def __init__(self, worker: ReconcileLoop, key: str, result: Result, has_reserved_token: bool) -> None:
         self.worker = worker
         self.key = key
         self.requeue = Requeue(result.requeue_after_ns, result.is_background) if result.requeue_after_ns is not None else None
@@ -158,13 +212,9 @@ class Execution:
         start = self.sent_count
         self.sent_count = min(start + self.round_size, len(requests))
         self.round_size *= 2
-        previous_request = None
         for request in requests[start : self.sent_count]:
-            if request is not previous_request:  # all Pods of one template are created with the same request object
-                previous_request = request
-                on_response = self._prepare_request(request, batch)
             self.pending_responses += 1
-            self.worker.link.send(request, on_response)
+            self.worker.link.send(request, self._prepare_request(request, batch))
 
     def _prepare_request(self, request: Request, batch: RequestBatch | None) -> Callable[[Object | ApiError], None]:
         """Set the user of a request that is about to be sent, count the request, and return the callback for its response."""
@@ -278,3 +328,41 @@ def _is_harmless(request: Request, error: ApiError) -> bool:
     if request.verb == "create":
         return any(cause.get("reason") == "NamespaceTerminating" for cause in error.details.get("causes", ()))
     return False
+
+
+class ReconcileLoop:
+    def __init__(self, worker, action_types):
+        for name in ("manager", "controller", "kernel", "link", "user", "queue", "expectations", "recorder"):
+            setattr(self, name, getattr(worker, name))
+        self.reads_own_writes = self.manager.reads_own_writes
+        self.rate_limiter = self.manager.new_rate_limiter()
+        self.keys_with_reserved_token = set()
+        self.reconcile_count = 0
+
+    def process(self):
+        for _ in range(len(self.queue)):
+            self._process_key(self.queue.get())
+        return len(self.queue) > 0
+
+    def _process_key(self, key: str) -> None:
+        """Reconcile one key and execute the resulting actions, unless the key must wait for a cache to show its last writes."""
+        now_ns = self.kernel.now_ns
+        awaited_resource = self.expectations.waits_for(key, now_ns)
+        if awaited_resource is not None:
+            # The manager enqueues the key again when that resource's cache changes.
+            self.manager.blocked[awaited_resource][self.user, key] = self.queue.add
+            self.queue.done(key)
+            return
+        self.reconcile_count += 1
+        for observe in self.manager.observers:
+            observe(now_ns, self.user, self.controller.resource, key)
+        result = self.controller.reconcile(key, self.manager.caches, now_ns)
+        has_reserved_token = key in self.keys_with_reserved_token
+        self.keys_with_reserved_token.discard(key)
+        if result.actions:
+            Execution(self, key, result, has_reserved_token).step()
+        else:
+            self.queue.forget(key)
+            # A background delay does not keep the simulated cluster from counting as idle.
+            self.queue.set_after(key, result.requeue_after_ns, result.is_background)
+            self.queue.done(key)

@@ -1,0 +1,9 @@
+"""Type stubs for a controller's reconcile loop. The .pyx file of the same name has the documentation."""
+
+CONTROLLERS_WITH_POD_EXPECTATIONS: tuple[str, ...]
+
+class ReconcileLoop:
+    def __init__(self, worker: object, action_types: tuple[type, type, type]) -> None: ...
+    @property
+    def reconcile_count(self) -> int: ...
+    def process(self) -> bool: ...

@@ -1,0 +1,89 @@
+"""Commits the writes of built-in components without the stages of the pipeline that cannot change them.
+
+With ``Request.trusted``, a component promises that the result of its write has all defaults, is valid, and is as the kind's ``prepare``
+functions would leave it. So a status update changes nothing outside the status and the metadata, and any other update leaves the status
+alone. A component must not promise this for a write that unchecked input can make invalid, such as the creation of a Pod.
+
+What remains is to compare, put and commit. Everything else is left to the pipeline: every error, and every write that a webhook, a
+policy, an admission plugin, a quota or ``managedFields`` could affect. With ``debug=True`` or a remote etcd, the pipeline gets all
+writes. ``tests/property/test_trusted_writes.py`` requires the same history and objects both ways.
+"""
+
+from kubesim._core.support.revised import equal_except
+from kubesim.api.equality import unchanged_from
+from kubesim.apiserver.deletion import is_removable
+from kubesim.apiserver.metadata import for_update, is_next_generation
+from kubesim.apiserver.pipeline import FILLED_WHEN_READ, Pipeline
+from kubesim.apiserver.quota import CHARGED_UPDATES
+from kubesim.apiserver.registry import Resource
+from kubesim.apiserver.requests import Request
+from kubesim.apiserver.subresources.binding import SUCCESS, Binder
+from kubesim.apiserver.subresources.status import TIMESTAMP_SETTERS
+from kubesim.apiserver.verbs.patch import apply_patch
+from kubesim.etcd.local import LocalEtcd
+from kubesim.types import Object
+
+
+class TrustedWrites:
+    """Commits trusted updates, patches and bindings to an etcd in the same process."""
+
+    def __init__(self, pipeline: Pipeline, etcd: LocalEtcd, binder: Binder) -> None:
+        self._pipeline = pipeline
+        self._etcd = etcd
+        self._store = etcd.store
+        self._binder = binder
+        self._resources = pipeline.storage.registry.built_in
+        self._with_own_stages = {*FILLED_WHEN_READ, *TIMESTAMP_SETTERS, *CHARGED_UPDATES, *pipeline.extensions}
+
+    def write(self, request: Request) -> Object | None:
+        """Commit a write and return the response, or do nothing and return None if it needs the pipeline."""
+        resource = self._resources.get(request.resource)
+        if resource is None or self._pipeline.dynamic.is_on or request.resource in self._with_own_stages:
+            return None
+        key = resource.key(request.namespace, request.name)
+        record = self._store.get(key)
+        if record is None:
+            return None
+        old: Object = record.value
+        metadata = old["metadata"]
+        if "managedFields" in metadata:
+            return None
+        new: Object | None = request.obj
+        if request.subresource == "status" and request.obj.get("metadata") is metadata:  # nearly all trusted writes
+            if request.obj["status"] == old.get("status"):
+                return old
+            response = new = {**request.obj, "metadata": {**metadata, "resourceVersion": ""}}
+        elif request.subresource == "binding":
+            response, new = SUCCESS, self._binder.bound_pod(old, request.obj, key)
+        else:
+            new = self._updated(resource, request, old)
+            if new is None or new is old:
+                return new
+            response = new
+        if record.lease:
+            revision = self._etcd.put_if(key, new, record.mod_revision, record.lease)
+        else:
+            revision = self._store.put_if(key, new, record.mod_revision)
+        self._pipeline.storage.log.committed(request, resource, key, new, revision, False)
+        return response
+
+    def _updated(self, resource: Resource, request: Request, old: Object) -> Object | None:
+        """Return the result of an update or a patch: ``old`` itself if nothing changes, and None if it needs the pipeline."""
+        new = request.obj
+        if request.verb == "patch":
+            new = apply_patch(request, old, resource.kind.schema)
+            if request.subresource:  # a patched condition loses its null fields, which is no change
+                new = unchanged_from(new, old, resource.kind.schema)
+        sent, stored = new["metadata"], old["metadata"]
+        if sent.get("resourceVersion") != stored["resourceVersion"] or sent.get("uid") != stored["uid"]:
+            return None
+        metadata = for_update(sent, stored)
+        new = {**new, "metadata": metadata}
+        if "deletionTimestamp" in metadata and is_removable(new):
+            return None
+        if not request.subresource:
+            if not self._pipeline.admission.leaves_update_alone(resource, request, new, old):
+                return None
+            if resource.kind.has_generation and is_next_generation(resource, new, old):
+                metadata["generation"] = stored.get("generation", 0) + 1
+        return old if equal_except(new, old, "metadata") and equal_except(metadata, stored, "resourceVersion") else new

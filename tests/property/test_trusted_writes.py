@@ -1,0 +1,132 @@
+"""``debug=True`` runs every stage of every write, and reading changes nothing: history and objects equal those of a plain run."""
+
+import random
+from collections import Counter
+
+import pytest
+
+from kubesim import Cluster
+from kubesim.api.errors import ApiError
+from kubesim.apiserver.trusted import TrustedWrites
+from kubesim.testing import builders
+
+KINDS = ("Pod", "Deployment", "ReplicaSet", "StatefulSet", "DaemonSet", "Job", "PodDisruptionBudget", "Endpoints", "EndpointSlice", "Event")
+
+
+def workload(kind, name, replicas, **spec):
+    obj = builders.deployment(name, replicas) | {"kind": kind}
+    obj["spec"] |= spec
+    obj["spec"]["template"]["spec"]["containers"][0]["readinessProbe"] = {"tcpSocket": {"port": 80}, "initialDelaySeconds": 2}
+    if kind == "DaemonSet":
+        del obj["spec"]["replicas"]
+    return obj
+
+
+def job(rng):
+    template = builders.deployment("batch")["spec"]["template"]
+    template["metadata"]["annotations"] = {"kubesim.dev/run-for": "5s", "kubesim.dev/exit-code": rng.choice("001")}
+    template["spec"]["restartPolicy"] = rng.choice(["Never", "OnFailure"])
+    spec = {"template": template, "completions": 3, "parallelism": 2, "backoffLimit": 2}
+    spec["completionMode"] = rng.choice(["Indexed", "NonIndexed"])
+    return {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"generateName": "batch-"}, "spec": spec}
+
+
+def policy(kind, spec, api_version="v1"):
+    return {"apiVersion": api_version, "kind": kind, "metadata": {"name": "policy"}, "spec": spec}
+
+
+def start(rng):
+    claim = {"metadata": {"name": "data"}, "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}
+    optional = [
+        workload("StatefulSet", "db", 3, volumeClaimTemplates=[claim], minReadySeconds=rng.choice([0, 3])),
+        workload("DaemonSet", "agent", 0),
+        policy("PodDisruptionBudget", {"maxUnavailable": 1, "selector": {"matchLabels": {"app": "web"}}}, "policy/v1"),
+        policy("ResourceQuota", {"hard": {"pods": "9"}}),
+        policy("LimitRange", {"limits": [{"type": "Container", "default": {"cpu": "8"}}]}),
+        builders.service("db", clusterIP="None"),
+        builders.pod("large", cpu="7950m"),
+        job(rng),
+    ]
+    web = workload("Deployment", "web", 4, minReadySeconds=rng.choice([0, 2]), progressDeadlineSeconds=20, revisionHistoryLimit=1)
+    return [web, builders.service("web"), *rng.sample(optional, 5)]
+
+
+def change(cluster, rng):
+    name = rng.choice([pod["metadata"]["name"] for pod in cluster.objects("pods")] or ["none"])
+    node, image = f"node-{rng.randint(1, 3)}", {"name": "main", "image": f"nginx:1.{rng.randrange(3)}"}
+    rollout = {"spec": {"template": {"spec": {"containers": [image]}}}}
+    status = {"metadata": {"annotations": {"touched": str(rng.random())}}}
+    rng.choice([
+        lambda: cluster.patch("Deployment", "web", rollout),
+        lambda: cluster.patch("Deployment", "web", rollout),
+        lambda: cluster.patch("Deployment", "web", {"spec": {"paused": rng.random() < 0.5}}),
+        lambda: cluster.patch(*rng.choice([("StatefulSet", "db"), ("DaemonSet", "agent")]), rollout),
+        lambda: cluster.scale(*rng.choice([("Deployment", "web"), ("StatefulSet", "db")]), rng.randrange(7)),
+        lambda: cluster.patch("Service", "web", {"spec": {"publishNotReadyAddresses": rng.random() < 0.5}}),
+        lambda: cluster.patch("Pod", name, status),
+        lambda: cluster.patch("Pod", name, {"metadata": {"labels": {"app": "other"}}}),
+        lambda: cluster.delete("Pod", name),
+        lambda: cluster.evict(name),
+        lambda: cluster.apply(job(rng)),
+        lambda: cluster.inject("fail-node", node=node, duration=rng.choice(["30s", "7m"])),
+        lambda: cluster.inject("crash", component=rng.choice(["kube-controller-manager", "kube-apiserver"]), duration="2s", at="1ms"),
+    ])()  # fmt: skip
+
+
+def run(seed, control_planes, debug=False, reads=False):
+    rng = random.Random(seed)
+    cluster = Cluster(nodes=3, seed=seed, control_planes=control_planes, shuffle_ties=rng.random() < 0.5, debug=debug)
+    if reads:
+        for kind in KINDS:
+            cluster.watch(kind, lambda change: None)
+    cluster.apply(start(rng))
+    for _ in range(6):
+        cluster.run_for(rng.choice(["3ms", "1s", "4s", "1m"]))
+        if reads:
+            assert cluster.summary() and cluster.timeline() and cluster.results().metrics
+            list(cluster.objects("events"))
+        try:
+            change(cluster, rng)
+        except ApiError as error:
+            assert error.code != 500
+    cluster.run_for("8m")
+    return cluster.digest, [(record.key, record.value) for record in cluster.parts.store.range(b"/registry/", b"/registry0").kvs]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("seed", "control_planes"), [(seed, 3 if seed % 4 == 3 else 1) for seed in range(8)])
+def test_every_stage_and_every_reader_leaves_a_run_as_it_is(seed, control_planes):
+    plain = run(seed, control_planes)
+    assert run(seed, control_planes, debug=True) == plain
+    assert run(seed, control_planes, reads=True) == plain
+
+
+@pytest.mark.parametrize("debug", [False, True])
+def test_trusted_writes_skip_stages_unless_debugging(monkeypatch, debug):
+    write, skipped = TrustedWrites.write, Counter()
+
+    def counted(self, request):
+        response = write(self, request)
+        skipped[request.verb, request.resource, request.subresource] += response is not None
+        return response
+
+    monkeypatch.setattr(TrustedWrites, "write", counted)
+    cluster = Cluster(nodes=2, debug=debug)
+    cluster.apply([workload("Deployment", "web", 2), builders.service("web"), job(random.Random(1))])
+    cluster.run_until_converged().scale("Deployment", "web", 3)
+    cluster.run_until_converged()
+    expected = {
+        ("update", "pods", "status"), ("create", "pods", "binding"), ("patch", "pods", ""), ("update", "replicasets.apps", ""),
+        ("update", "replicasets.apps", "status"), ("update", "deployments.apps", "status"), ("update", "jobs.batch", "status"),
+    }  # fmt: skip
+    assert not skipped if debug else expected <= set(+skipped)
+
+
+def test_an_event_from_another_host_is_read_only_when_debugging():
+    cluster = Cluster(nodes=1, control_planes=3, debug=True)
+    cluster.apply(builders.deployment("web", 2))
+    events = list(cluster.run_for("10s").objects("events"))
+    assert len(events) > 8
+    for event in events:
+        with pytest.raises(TypeError, match="read-only"):
+            event["count"] = 0
