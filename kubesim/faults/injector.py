@@ -14,6 +14,8 @@ from kubesim.faults.contract import Fault, Target, Undo
 from kubesim.faults.scenario import from_value
 from kubesim.kernel.rng import Stream
 
+RANDOM_FAILURES = "random-failures"
+
 
 class Entry(NamedTuple):
     """One entry of the fault log. ``what`` is "begins" or "ends", and ``number`` identifies the fault."""
@@ -92,6 +94,12 @@ class Injector:
     def active(self) -> dict[int, Fault]:
         """The faults that have begun and can still be ended, by number."""
         return {number: fault for number, (fault, _) in self._active.items()}
+
+    def awaits_recovery(self) -> bool:
+        """Return whether a fault is active that will end by itself: one with a duration, or a random failure."""
+        faults = [fault for fault, _ in self._active.values()]
+        others = [fault for fault in faults if fault.kind.name != RANDOM_FAILURES]
+        return any(fault.duration_ns is not None or len(others) < len(faults) for fault in others)
 
     def end_matching(self, is_undone: Callable[[Fault], bool]) -> None:
         """End the active faults for which ``is_undone`` is true. Call this after a manual repair, such as booting a node."""

@@ -5,6 +5,7 @@ Pod status updates.
 """
 
 from collections.abc import Callable, Iterable, Mapping
+from typing import TYPE_CHECKING, Protocol
 
 from kubesim.client.contract import Link
 from kubesim.client.informer import InformerFactory
@@ -19,6 +20,19 @@ from kubesim.kubelet.models.contract import Model, PodBehaviour
 from kubesim.kubelet.models.default import DefaultModel
 from kubesim.kubelet.rejections import Rejections
 from kubesim.types import Object
+
+if TYPE_CHECKING:
+    from kubesim.kubelet.contract import Worker
+
+
+class Application(Protocol):
+    """Code that stands for what runs in the containers of some Pods, such as the jobs of a replayed trace."""
+
+    def started(self, worker: "Worker", index: int, planned_exit: tuple[int, int] | None) -> bool:
+        """Handle the start of a container, with its (run time, exit code) by the model. Return True to end the container instead."""
+
+    def exited(self, worker: "Worker") -> None:
+        """Handle the exit of a container."""
 
 
 class SharedState:
@@ -39,6 +53,7 @@ class SharedState:
         self.image_refs: dict[str, str] = {}  # image name -> the imageID that its containers report
         self.image_errors: dict[str, str] = {}  # image pattern -> the error of its pulls, while a fault lasts
         self.behaviour_overrides: list[Callable[[Object, PodBehaviour], PodBehaviour]] = []  # installed by faults such as crash-loop
+        self.application: Application | None = None
         self.isolated: set[str] = set()  # nodes that run, but that a partition cuts off from clients
         # These are called with the name of a node that has stopped, booted, been cut off or joined.
         self.reachability_listeners: list[Callable[[str], object]] = []

@@ -4,14 +4,15 @@ An attempt is one Pod object from its creation to its end. A Pod of the trace th
 Arrays with the suffix ``_A`` have one entry per attempt, in order of creation.
 """
 
-from collections.abc import Sequence
+from collections.abc import Container, Mapping, Sequence
 from enum import IntEnum
 from typing import Any, NamedTuple
 
 from kubesim.observe.pod_outcome import PREEMPTED
 from kubesim.observe.pod_outcome import _cause as cause
+from kubesim.workload.traces.trace import Trace
 
-__all__ = ["STATES", "SUSPENDED", "TIMED_OUT", "Attempts", "State", "Status", "cause"]
+__all__ = ["STATES", "SUSPENDED", "TIMED_OUT", "Attempts", "State", "Status", "Submitted", "Times", "cause"]
 
 TIMED_OUT = "DeadlineExceeded"
 SUSPENDED = "Suspended"
@@ -31,6 +32,9 @@ class State(IntEnum):
     EVICTED = 8
     SCHEDULER_ERROR = 9
     SUSPENDED = 10  # by a batch queue; its next attempt does the rest of the work
+    FAILED = 11  # because of a fault, usually a reboot
+    TAINTED = 12  # evicted from a node that is not ready
+    UNREADY = 13  # it was running when its node stopped being ready
 
 
 class Status(NamedTuple):
@@ -56,6 +60,9 @@ STATES = {
     State.EVICTED: Status("Running", "EvictionByEvictionAPI"),
     State.SCHEDULER_ERROR: Status("Pending", "SchedulerError"),
     State.SUSPENDED: Status("Running", SUSPENDED),
+    State.FAILED: Status("Failed", "Unknown"),
+    State.TAINTED: Status("Running", "DeletionByTaintManager"),
+    State.UNREADY: Status("Running", "NotReady"),
 }
 
 
@@ -72,3 +79,21 @@ class Attempts(NamedTuple):
     wait_reason_A: Any  # an index into wait_reasons
     wait_reasons: Sequence[str]  # the scheduler's failure messages, without their node counts (as returned by ``cause``)
     shared_gpu_A: Any = None  # the index of the GPU that it has a share of, or -1
+
+
+class Times(NamedTuple):
+    """The totals of a replay's progress record, in either mode. Each Pod of a gang has those of the gang."""
+
+    running_ns_P: Any
+    cost_ns_P: Any  # the part of that time which went into checkpoints and resuming
+    lost_ns_P: Any
+
+
+class Submitted(NamedTuple):
+    """What a replay in cluster mode adds to the cluster's recording. Attempts are identified by (namespace, name)."""
+
+    trace: Trace
+    origin_ns: int  # the trace's time 0
+    pods: Mapping[tuple[str, str], int]  # the index in the trace of each attempt
+    failed_by_fault: Container[tuple[str, str]]  # the attempts that failed, but did not end by themselves
+    times: Times

@@ -18,7 +18,7 @@ import numpy as np
 
 from kubesim.api.resources import CPU
 from kubesim.observe.pod_outcome import PREEMPTED
-from kubesim.results.attempts import SUSPENDED, TIMED_OUT
+from kubesim.results.attempts import SUSPENDED, TIMED_OUT, Times
 from kubesim.results.columns import DictEncoded, in_units, seconds
 from kubesim.results.metrics import statistics, total
 from kubesim.results.pod_columns import PodColumns, trace_amounts
@@ -35,8 +35,8 @@ LATEST = np.iinfo(np.int64).max  # stands for "has not happened" in a minimum or
 class Jobs:
     """Computes the outcome of each job of a trace."""
 
-    def __init__(self, trace: Trace, pods: PodColumns, end_ns: int) -> None:
-        self._trace, self._pods, self._end_ns = trace, pods, end_ns
+    def __init__(self, trace: Trace, pods: PodColumns, times: Times, end_ns: int) -> None:
+        self._trace, self._pods, self._times, self._end_ns = trace, pods, times, end_ns
         # In some traces each Pod is deleted at a given time. In the others it runs until it finishes, and is recreated if interrupted.
         self._runs_to_completion = trace.deletion_ns_P is None
         self._attempts = np.flatnonzero(pods.trace_pod_A >= 0)  # the rows of ``pods`` that belong to the trace
@@ -101,20 +101,27 @@ class Jobs:
         is_running_J = self._reduce_by_job(np.maximum, self._of_last_attempt(is_running_A, False))
         return np.select([has_ended_J, is_running_J], [final_state_J, RUNNING], default=PENDING).astype(np.int8)
 
-    def _lost_work_columns(self) -> dict[str, Any]:
-        """Return the columns for preemptions, and for the work of attempts that were interrupted and had to start over."""
-        pods = self._pods
-        is_preempted_A = pods.reason.where(PREEMPTED.__eq__)
-        is_interrupted_A = is_preempted_A
-        if self._runs_to_completion:
-            is_interrupted_A = ~pods.finished_A & ~pods.reason.where(SUSPENDED.__eq__)
-        is_lost_A = is_interrupted_A & (pods.bound_ns_A != NEVER) & (pods.ended_ns_A != NEVER)
-        lost_seconds_A = np.where(is_lost_A, pods.ended_ns_A - pods.bound_ns_A, 0) / 1e9
-        columns = {"preemptions": self._sum_by_job(is_preempted_A).astype(np.int64), "lost_pod_seconds": self._sum_by_job(lost_seconds_A)}
-        for name in (CPU, "gpu"):
-            if name in pods.amounts:
-                columns[f"lost_{name}_seconds"] = self._sum_by_job(lost_seconds_A * in_units(name, pods.amounts[name]))
-        return columns
+    def _time_columns(self, amounts: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the columns that come from the progress record. ``amounts`` has the requests of the Pods."""
+        running_P, cost_P, lost_P = (time_ns_P[: self.pod_count] / 1e9 for time_ns_P in self._times)
+        columns = {"running_pod_seconds": running_P, "overhead_pod_seconds": cost_P, "lost_pod_seconds": lost_P}
+        columns |= {f"lost_{name}_seconds": lost_P * in_units(name, amounts[name]) for name in (CPU, "gpu") if name in amounts}
+        return {name: self._reduce_by_job(np.add, values_P) for name, values_P in columns.items()}
+
+    def _later_waits(self, has_ended_J: Any) -> Any:
+        """Return for how many seconds each job had no Pod on a node, from its start until its end or that of the run."""
+        bound_T, ended_T = self._pods.bound_ns_A[self._attempts], self._pods.ended_ns_A[self._attempts]
+        may_wait_J = ~has_ended_J | (np.bincount(self._job_T, minlength=self.count) > 1)
+        is_counted_T = may_wait_J[self._job_T] & (bound_T != NEVER)
+        job_T, bound_T, ended_T = self._job_T[is_counted_T], bound_T[is_counted_T], ended_T[is_counted_T]
+        # Sort the bindings (+1) and the ends (-1) by job and time. A job waits after each change that leaves it with no Pod on a node.
+        job_X, time_ns_X = np.tile(job_T, 2), np.concatenate([bound_T, np.where(ended_T == NEVER, self._end_ns, ended_T)])
+        order = np.lexsort((time_ns_X, job_X))
+        job_X, time_ns_X = job_X[order], time_ns_X[order]
+        is_waiting_X = np.where(order < len(job_T), 1, -1).cumsum() == 0
+        is_last_X = np.diff(job_X, append=-1) != 0
+        until_ns_X = np.where(is_last_X, np.where(has_ended_J[job_X], time_ns_X, self._end_ns), np.roll(time_ns_X, -1))
+        return np.bincount(job_X, (until_ns_X - time_ns_X) * is_waiting_X, self.count) / 1e9
 
     def _suspensions(self) -> Any:
         """Return how often each job was suspended. Suspending a gang counts once; suspending independent Pods counts once per Pod."""
@@ -133,6 +140,7 @@ class Jobs:
         has_finished_J = np.isin(state_J, (COMPLETED, TIMED_OUT_STATE, FAILED))
         completion_J = np.where(has_finished_J, seconds(ended_J, since_ns=arrival_J), np.nan)  # the seconds from arrival to end
         bounded_runtime_J = np.maximum(np.fmin(duration_J, limit_J), SLOWDOWN_BOUND_SECONDS)  # fmin ignores a missing (NaN) value
+        wait_J = seconds(started_J, since_ns=arrival_J)
         priorities = np.array([template.spec.get("priority", 0) for template in trace.templates], np.int64)
         labels = [" ".join(f"{key}={value}" for key, value in template.labels.items()) for template in trace.templates]
         columns = {
@@ -149,15 +157,17 @@ class Jobs:
             "started": partial(seconds, started_J),
             "ended": partial(seconds, ended_J),
             "state": DictEncoded(state_J, STATES),
-            "wait": seconds(started_J, since_ns=arrival_J),
+            "wait": wait_J,
+            "total_wait": wait_J + self._later_waits(has_ended_J),
             "completion": completion_J,
             "slowdown": np.maximum(completion_J / bounded_runtime_J, 1),
             "attempts": np.bincount(self._job_T, minlength=self.count),
             "suspensions": self._suspensions(),
+            "preemptions": self._sum_by_job(self._pods.reason.where(PREEMPTED.__eq__)).astype(np.int64),
         }
         amounts = trace_amounts(trace, slice(self.pod_count))
         request_columns = {name: in_units(name, self._reduce_by_job(np.add, amount_P)) for name, amount_P in amounts.items()}
-        return Table(columns | self._lost_work_columns() | request_columns)
+        return Table(columns | self._time_columns(amounts) | request_columns)
 
 
 def _job_names(trace: Trace, count: int) -> DictEncoded:
@@ -189,6 +199,7 @@ def job_metrics(jobs: Table, rows: Any = slice(None)) -> dict[str, Any]:
         "jobs_timed_out": int(state.where("TimedOut".__eq__).sum()),
         "suspensions": int(jobs.array("suspensions")[rows].sum()) if "suspensions" in jobs.names else 0,
         **statistics("job_wait_{}_seconds", jobs.array("wait")[rows]),
+        **(statistics("job_total_wait_{}_seconds", jobs.array("total_wait")[rows]) if "total_wait" in jobs.names else {}),
         **statistics("job_completion_{}_seconds", jobs.array("completion")[rows]),
         **statistics("job_slowdown_{}", jobs.array("slowdown")[rows]),
         **{f"work_{name}": total(jobs.array(name)[rows]) for name in lost},
@@ -202,7 +213,7 @@ def by_owner(jobs: Table) -> Table:
     owner = jobs.coded("owner")
     if not owner.where(bool).any():  # every owner's name is empty
         return Table({})
-    needed = ("wait", "completion", "slowdown", *(name for name in jobs.names if name.startswith(("lost_", "suspensions"))))
+    needed = ("wait", "completion", "slowdown", *(name for name in jobs.names if name.startswith(("lost_", "suspensions", "total_wait"))))
     metric_inputs = Table({"state": jobs.coded("state"), **{name: jobs.array(name) for name in needed}})
     order = np.argsort(owner.codes, kind="stable")
     owner_boundaries = np.flatnonzero(np.diff(owner.codes[order])) + 1

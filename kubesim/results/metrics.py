@@ -42,6 +42,7 @@ JOB_METRICS = {
     "jobs_timed_out": Metric("timed-out jobs", number, LOWER),
     "suspensions": Metric("suspensions", number, LOWER),
     **_statistic_metrics("job_wait_{}_seconds", "job wait", duration),
+    **_statistic_metrics("job_total_wait_{}_seconds", "job wait in all", duration),
     **_statistic_metrics("job_completion_{}_seconds", "job completion time", duration),
     **_statistic_metrics("job_slowdown_{}", "bounded slowdown", number),
     "work_lost_pod_seconds": Metric("Pod-seconds lost", number, LOWER),

@@ -16,13 +16,14 @@ from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE, share_of
 from kubesim.api.resources import AMOUNT_MAX, CPU, MEMORY, PODS
 from kubesim.observe.pod_outcome import pod_amounts
 from kubesim.observe.recorder import PodRecord
-from kubesim.results.attempts import STATES, Attempts, State
+from kubesim.results.attempts import STATES, Attempts, State, Submitted
 from kubesim.results.columns import Column, DictEncoded
 from kubesim.workload.traces.trace import NEVER, Trace
 
 TIMES = ("created_ns", "bound_ns", "ready_ns", "ended_ns")
 
 HELD_WAIT_REASON = "held by a batch queue or a quota"  # the wait reason of a Pod that was created later than it arrived
+AFTER_WAIT_REASON = "comes after other jobs"  # the same, if its job has dependencies
 HELD_NS_MIN = 10**9  # a shorter delay does not get that reason
 
 
@@ -62,28 +63,29 @@ class PodColumns(NamedTuple):
     resizes: Resizes | None = None
 
 
-def from_records(records: Sequence[PodRecord], node_names: Sequence[str], start_ns: int, trace: Trace | None) -> PodColumns:
-    """Return the columns for the Pods that a cluster's recorder saw. They are matched to the Pods of ``trace`` by namespace and name."""
+def from_records(records: Sequence[PodRecord], node_names: Sequence[str], start_ns: int, replay: Submitted | None) -> PodColumns:
+    """Return the columns for the Pods that a cluster's recorder saw. Each attempt of a ``replay`` gets its name in the trace."""
     pods = [record.outcome() for record in records]
     resources = [CPU, MEMORY, *sorted({name for pod in pods for name in pod.amounts} - {CPU, MEMORY, PODS}), PODS]
     # Encode the run's nodes first, so that a node's code is its index in ``node_names``.
     nodes = DictEncoded.of([*node_names, *(pod.node or None for pod in pods)])
-    trace_index_by_key = {} if trace is None else _index_by_namespace_and_name(trace)
+    trace_pods = [-1 if replay is None else replay.pods.get((pod.namespace, pod.name), -1) for pod in pods]
+    trace_names, failed_by_fault = ([], ()) if replay is None else (replay.trace.pod_names(), replay.failed_by_fault)
     texts = {name: DictEncoded.of(getattr(pod, name) for pod in pods) for name in ("namespace", "owner", "phase", "reason", "wait_reason")}
     times = {f"{name}_A": _times((getattr(each, name) for each in records), start_ns) for name in TIMES}
     return PodColumns(
         **texts,
         **times,
-        name=[pod.name for pod in pods],
+        name=[pod.name if index < 0 else trace_names[index] for pod, index in zip(pods, trace_pods)],
         priority_A=np.array([pod.priority for pod in pods], np.int64),
         node=DictEncoded(nodes.codes[len(node_names) :], nodes.values),
-        finished_A=np.array([pod.finished for pod in pods], bool),
+        finished_A=np.array([pod.finished and (pod.namespace, pod.name) not in failed_by_fault for pod in pods], bool),
         batch_A=np.array([pod.is_batch for pod in pods], bool),
         initial_A=np.array([record.initial for record in records], bool),
         daemon_A=np.array([pod.is_daemon for pod in pods], bool),
         shared_gpu_A=np.array([-1 if pod.shared_gpu is None else pod.shared_gpu for pod in pods], np.int64),
         amounts=dict(zip(resources, matrix([pod.amounts for pod in pods], resources).T)),
-        trace_pod_A=np.array([trace_index_by_key.get((pod.namespace, pod.name), -1) for pod in pods], np.int64),
+        trace_pod_A=np.array(trace_pods, np.int64),
         resizes=_resizes(records, resources, start_ns),
     )
 
@@ -111,11 +113,6 @@ def _resizes(records: Sequence[PodRecord], resources: Sequence[str], start_ns: i
             times_ns.append(max(time_ns - start_ns, 0))
             extras.append(extra_R)
     return Resizes(np.array(pods), np.array(times_ns), np.array(extras)) if pods else None
-
-
-def _index_by_namespace_and_name(trace: Trace) -> dict[tuple[Any, str], int]:
-    keys = zip(_namespaces(trace).decoded(), trace.pod_names())
-    return {key: index for index, key in enumerate(keys)}
 
 
 def _namespaces(trace: Trace) -> DictEncoded:
@@ -185,7 +182,11 @@ def since_arrival(pods: PodColumns, trace: Trace) -> PodColumns:
         return pods
     created_ns_A = np.where(is_late_A, due_ns_A, pods.created_ns_A)
     delay_ns_A = pods.created_ns_A - created_ns_A
-    return pods._replace(created_ns_A=created_ns_A, wait_reason=_with_held_reason(pods.wait_reason, delay_ns_A))
+    is_held_A, wait_reason = delay_ns_A >= HELD_NS_MIN, pods.wait_reason
+    if trace.after_E2 is not None:
+        has_predecessors_A = np.isin(trace.job_P[pod_A], trace.after_E2[:, 0]) & (due_ns_A == trace.arrival_ns_P[pod_A])
+        wait_reason = _with_reason(wait_reason, is_held_A & has_predecessors_A, AFTER_WAIT_REASON)
+    return pods._replace(created_ns_A=created_ns_A, wait_reason=_with_reason(wait_reason, is_held_A, HELD_WAIT_REASON))
 
 
 def _earliest_creation_ns(pods: PodColumns, trace: Trace) -> Any:
@@ -200,10 +201,10 @@ def _earliest_creation_ns(pods: PodColumns, trace: Trace) -> Any:
     return due_ns_A
 
 
-def _with_held_reason(wait_reason: DictEncoded, delay_ns_A: Any) -> DictEncoded:
-    """Give ``HELD_WAIT_REASON`` to the attempts that were created noticeably late and have no wait reason yet."""
-    is_held_A = (delay_ns_A >= HELD_NS_MIN) & wait_reason.where(lambda text: not text)
+def _with_reason(wait_reason: DictEncoded, is_held_A: Any, reason: str) -> DictEncoded:
+    """Give a reason to the attempts that were created noticeably late and have no wait reason yet."""
+    is_held_A = is_held_A & wait_reason.where(lambda text: not text)
     if not is_held_A.any():
         return wait_reason
     held_code = len(wait_reason.values)
-    return DictEncoded(np.where(is_held_A, held_code, wait_reason.codes), [*wait_reason.values, HELD_WAIT_REASON])
+    return DictEncoded(np.where(is_held_A, held_code, wait_reason.codes), [*wait_reason.values, reason])

@@ -21,7 +21,7 @@ import numpy as np
 from kubesim.observe.pod_outcome import PREEMPTED
 from kubesim.observe.recorder import NodeState, Recorder
 from kubesim.results.accounting import accounting
-from kubesim.results.attempts import SUSPENDED, Attempts
+from kubesim.results.attempts import SUSPENDED, Attempts, Submitted, Times
 from kubesim.results.columns import in_units, seconds
 from kubesim.results.jobs import Jobs, job_metrics
 from kubesim.results.metrics import compute_metrics
@@ -57,19 +57,19 @@ def tabulate(
     now_ns: int,
     faults: Iterable["Entry"],
     warnings: Iterable[object],
-    trace: Trace | None = None,
-    origin_ns: int | None = None,
     scaling: Scaling | None = None,
+    replay: Submitted | None = None,
 ) -> Results:
-    """Return the results of a cluster's run up to now. If it replays a trace, ``origin_ns`` is the trace's time 0."""
+    """Return the results of a cluster's run up to now."""
     recorder.resync(now_ns)
-    start_ns = recorder.start_ns if origin_ns is None else origin_ns
+    start_ns = recorder.start_ns if replay is None else replay.origin_ns
     recorded = {
         name: [each._replace(time_ns=max(each.time_ns - start_ns, 0)) for each in states] for name, states in recorder.nodes.items()
     }
     nodes = recorded if scaling is None else scaling.states_for_billing(recorded, start_ns)
-    pods = from_records(recorder.records(), list(nodes), start_ns, trace)
-    return with_scaling(_build_results(pods, nodes, now_ns - start_ns, _faults_table(faults, start_ns), warnings, trace), scaling)
+    pods = from_records(recorder.records(), list(nodes), start_ns, replay)
+    jobs = None if replay is None else (replay.trace, replay.times)
+    return with_scaling(_build_results(pods, nodes, now_ns - start_ns, _faults_table(faults, start_ns), warnings, jobs), scaling)
 
 
 def with_scaling(results: Results, scaling: Scaling | None) -> Results:
@@ -77,16 +77,17 @@ def with_scaling(results: Results, scaling: Scaling | None) -> Results:
     return results if scaling is None else replace(results, metrics={**results.metrics, **scaling.metrics()})
 
 
-def tabulate_replay(trace: Trace, attempts: Attempts, nodes: Sequence[Object] | Nodes, end_ns: int, warnings: Iterable[object]) -> Results:
-    """Return the results of a direct replay that ended ``end_ns`` after the start of the trace.
-
-    ``nodes`` is a list of Node objects if the nodes never changed, and otherwise the states of each node by name.
-    """
-    states = nodes if isinstance(nodes, Mapping) else {node["metadata"]["name"]: [NodeState(0, node, ready=True)] for node in nodes}
-    return _build_results(from_attempts(trace, attempts, list(states)), states, end_ns, _faults_table((), 0), warnings, trace)
+def tabulate_replay(
+    trace: Trace, attempts: Attempts, times: Times, nodes: Nodes, end_ns: int, warnings: Iterable[object], faults: Iterable["Entry"] = ()
+) -> Results:
+    """Return the results of a direct replay that ended at ``end_ns``. All times count from the start of the trace."""
+    return _build_results(from_attempts(trace, attempts, list(nodes)), nodes, end_ns, _faults_table(faults, 0), warnings, (trace, times))
 
 
-def _build_results(pods: PodColumns, states: Nodes, end_ns: int, faults: Table, warnings: Iterable[object], trace: Trace | None) -> Results:
+def _build_results(
+    pods: PodColumns, states: Nodes, end_ns: int, faults: Table, warnings: Iterable[object], replayed: tuple[Trace, Times] | None
+) -> Results:
+    trace, times = replayed or (None, None)
     begin_ns = 0
     if trace is not None and trace.job_count:  # the time before the first arrival is no part of the workload
         pods = since_arrival(pods, trace)
@@ -100,14 +101,14 @@ def _build_results(pods: PodColumns, states: Nodes, end_ns: int, faults: Table, 
     unpriced = node_table["price_per_hour"].count(None)
     if 0 < unpriced < len(node_table):
         notes.append(f"{unpriced:,} of {len(node_table):,} nodes have no price and count as free")
-    if trace is None:
+    if trace is None or times is None:
         pod_table = Table(_pod_columns(pods))
         return Results(pod_table, node_table, series, faults, compute_metrics(pod_table, series), notes)
 
     # A replayed trace also has jobs, with their own table and metrics.
     if trace.job_count and trace.arrival_ns_J[0] > end_ns:  # the note suggests the option that reads only a time window of the trace
         notes.append(f"the run ended before the first arrival, at {trace.arrival_ns_J[0] / 1e9:,.0f} s; a time window moves it to 0")
-    jobs = Jobs(trace, pods, end_ns)
+    jobs = Jobs(trace, pods, times, end_ns)
     pod_table = Table(_pod_columns(pods) | jobs.pod_table_columns())
     job_table = jobs.table()
     metrics = compute_metrics(pod_table, series)

@@ -206,6 +206,7 @@ class Workload(ClusterContents):
         run = self._start(config, seed, reference_nodes, mode, need)
         if run.player is None or not isinstance(config, ReplayConfig):
             return run
+        config.attach_progress(run.player)
         # Add the batch queues. They need to know whether anything but the trace can use or disturb the nodes.
         interference = NodeInterference(has_faults=self.faults is not None, has_other_pods=self.manifest is not None or bool(self.pods))
         queues = config.attach_queues(run.player, interference)

@@ -283,16 +283,14 @@ cdef class Dispatcher:
 
     cdef int suspend(self) except -1:
         """Suspend the running units that the strategy has chosen as victims, and save their progress."""
-        cdef Py_ssize_t unit, job
-        cdef int64_t done_ns, cost_ns = self.timing.resume_cost_ns
+        cdef Py_ssize_t unit
+        cdef int64_t cost_ns = self.timing.resume_cost_ns
         for unit in self.strategy.victims:
-            job = self.jobs.job_P[unit]
             if self.jobs.save_progress(unit, self.now_ns(), cost_ns):
                 self.no_progress_count = 0
             else:
                 self.no_progress_count += 1
-            done_ns = self.jobs.work_ns_J[job] - self.jobs.left_ns_P[unit]
-            self.player.suspend(unit, done_ns)
+            self.player.suspend(unit, cost_ns)
         if self.no_progress_count > NO_PROGRESS_MAX and self.interval_ns:
             raise ValueError("the queue keeps suspending jobs before they make progress; expected an interval above resume_cost")
         return self.step_after(2 * self.latency_ns)

@@ -1,19 +1,23 @@
-"""Type stubs for feed.pyx, which creates the Pods of a trace (a table of recorded jobs) at the jobs' arrival times.
-
-Jobs and Pods are identified by their index in the trace. feed.pyx has the documentation.
-"""
-
 from collections.abc import Callable
 
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
+from kubesim._core.replay.progress import Progress
+from kubesim._core.replay.steps import Actor
 from kubesim.kernel.loop import Kernel
 from kubesim.workload.traces.trace import Trace
 
-class TraceFeed:
+SETBACKS_MAX: int
+
+class PodStore(Actor):
+    def create(self, pod: int) -> int: ...
+    def interrupt(self, pod: int, state: int) -> int: ...
+
+class TraceFeed(Actor):
     kernel: Kernel
     trace: Trace
+    progress: Progress
     origin_ns: int
     gate: Callable[[int], object] | None
     requeue: Callable[[int], object] | None
@@ -24,12 +28,14 @@ class TraceFeed:
     on_job_end: list[Callable[[int], object]]
     arrived_count: int
     ended_count: int
-    interrupt: Callable[[int, int], object]
-    def __init__(self, kernel: Kernel, trace: Trace, create: Callable[[int], object], interrupt: Callable[[int, int], object]) -> None: ...
+    abandoned: dict[int, int]
+    def __init__(self, trace: Trace, progress: Progress, store: PodStore, latency_ns: int) -> None: ...
     @property
     def done(self) -> bool: ...
+    def blocked_jobs(self) -> list[int]: ...
     def submit(self, job: int) -> int: ...
     def release(self, pod: int) -> int: ...
+    def interrupt(self, pod: int, state: int) -> int: ...
     def handle_end(self, pod: int, state: int) -> int: ...
 
 def int64_array(values: ArrayLike) -> NDArray[np.int64]: ...

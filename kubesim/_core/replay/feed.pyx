@@ -1,53 +1,66 @@
-"""Submit the jobs of a workload trace: create their Pods when they arrive, and recreate Pods that were preempted or evicted.
+"""Submit the jobs of a trace: create their Pods when they may start, and again when they were interrupted.
 
-A trace is a table of recorded jobs. A gang is a job whose Pods must all run together, so it restarts as a whole. Jobs and Pods are
-identified by their index. Arrays that end in ``_J`` have an entry per job, and those in ``_P`` one per Pod.
+A job may start once it has arrived and the jobs that it comes after have ended. A gang restarts as a whole. A new attempt is created only
+after the scheduler has seen the old one end, as a controller would do it. Otherwise a victim would be tried before its preemptor, and with
+a constraint across nodes it could be preempted without end.
 """
 
 from libc.stdint cimport int64_t
 
-from kubesim._core.kernel.event_queue cimport EventQueue
+from kubesim._core.replay.position cimport ENDLESS
+from kubesim._core.replay.progress cimport Progress
+from kubesim._core.replay.steps cimport PRIORITY_DELETION, PRIORITY_NORMAL, PRIORITY_RESUBMIT, Actor, Fifo, Step
 
 import numpy as np
 
 cdef int64_t LIFETIME_NS_MIN = 1_000_000_000  # the minimum lifetime of a Pod whose deletion time the trace records
 
-cdef enum:  # event priorities: deletions run after the arrivals of the same instant
-    ARRIVAL_PRIORITY = 0
-    DELETION_PRIORITY = 1
+cdef enum:
+    ARRIVE, RESUBMIT
+
+SETBACKS_MAX = 1000  # a job that is evicted or fails this often in a row, without saving any work, is given up
 
 
-cdef class TraceFeed:
-    """Submits the jobs of a trace.
+cdef class PodStore(Actor):
+    """Where the Pods of a trace exist. It calls ``TraceFeed.handle_end`` when one has ended."""
 
-    A batch queue can delay the creation of Pods by setting two callbacks. ``gate(job)`` then receives each arriving job, and
-    ``requeue(pod)`` each interrupted Pod. The queue calls ``submit`` or ``release`` when they may start.
+    cpdef int create(self, Py_ssize_t pod) except -1:
+        """Create a new attempt of a Pod."""
+        raise NotImplementedError
+
+    cpdef int interrupt(self, Py_ssize_t pod, int state) except -1:
+        """End a Pod now in ``state``, if it exists."""
+        raise NotImplementedError
+
+
+cdef class TraceFeed(Actor):
+    """Submits the jobs of a trace, whose time 0 is now.
+
+    A batch queue can delay the creation of Pods by setting two callbacks. ``gate(job)`` then receives each job that may start, and
+    ``requeue(pod)`` the first Pod of each interrupted unit. The queue calls ``submit`` or ``release`` when it is their turn.
 
     ``on_bind``, ``on_unschedulable`` and ``on_end`` are lists of callbacks for the events of single Pods, and ``on_job_end`` for jobs.
-
-    Args:
-        kernel: The event loop; the trace's time 0 is now.
-        trace: The trace.
-        create: Creates a Pod. The caller must call ``handle_end`` when that Pod has ended.
-        interrupt: Ends a Pod now as PREEMPTED, EVICTED, SUSPENDED or DELETED, if it exists.
     """
 
-    def __init__(self, EventQueue kernel not None, trace, create, interrupt):
-        self.kernel, self.trace = kernel, trace
-        self.origin_ns = kernel.now_ns
-        self.create, self.interrupt = create, interrupt
+    def __init__(self, trace, Progress progress not None, PodStore store not None, int64_t latency_ns):
+        self.kernel, self.trace, self.progress, self.store, self.latency_ns = progress.kernel, trace, progress, store, latency_ns
+        self.origin_ns = self.kernel.now_ns
         self.on_bind, self.on_unschedulable, self.on_end, self.on_job_end = [], [], [], []
         self.arrival_ns_J = int64_array(trace.arrival_ns_J)
         self.first_pod_J = int64_array(trace.first_pod_J)
-        self.size_J = int64_array(trace.size_J)  # the job's number of Pods
+        self.size_J = int64_array(trace.size_J)
         self.job_P = int64_array(trace.job_P)
         self.gang_J = np.ascontiguousarray(trace.gang_J, bool).view(np.uint8)
-        self.unfinished_J = np.zeros(trace.job_count, np.int64)  # how many of the job's Pods were submitted and have not finished
+        self.unfinished_J = np.zeros(trace.job_count, np.int64)
         self.is_restarting_J = np.zeros(trace.job_count, np.uint8)
         self.has_deletion_times = trace.deletion_ns_P is not None
         if self.has_deletion_times:
-            self.deletion_ns_P = int64_array(trace.deletion_ns_P)  # when the Pod was deleted, or NEVER
-        self.arrive_call = self._arrive
+            self.deletion_ns_P = int64_array(trace.deletion_ns_P)
+        self.has_dependencies = trace.after_E2 is not None
+        if self.has_dependencies:
+            self.awaited_J, self.first_follower_J, self.follower_E = index_dependencies(trace.after_E2, trace.job_count)
+        self.setbacks, self.abandoned, self.interrupted_units = {}, {}, Fifo()
+        self.arrival, self.resubmission = Step(progress.steps, self, ARRIVE), Step(progress.steps, self, RESUBMIT)
         self.schedule_next_arrival()
 
     @property
@@ -55,31 +68,40 @@ cdef class TraceFeed:
         """Whether every job has ended."""
         return self.ended_count == self.size_J.shape[0]
 
-    cdef int schedule_next_arrival(self) except -1:
-        if self.arrived_count < self.size_J.shape[0]:
-            self.kernel.insert(self.origin_ns + self.arrival_ns_J[self.arrived_count], ARRIVAL_PRIORITY, self.arrive_call, ())
-        return 0
+    def blocked_jobs(self):
+        """Return the jobs that have arrived, and still wait for a job that they come after."""
+        return np.flatnonzero(self.awaited_J[: self.arrived_count]).tolist() if self.has_dependencies else []
 
-    def _arrive(self):
+    cdef int act(self, int action) except -1:
+        cdef Py_ssize_t unit
         cdef int64_t now_ns = self.kernel.now_ns - self.origin_ns
+        if action == RESUBMIT:
+            unit = self.interrupted_units.pop()
+            return self.create_job(self.job_P[unit]) if self.gang_J[self.job_P[unit]] else self.create_pod(unit)
         while self.arrived_count < self.size_J.shape[0] and self.arrival_ns_J[self.arrived_count] <= now_ns:
             self.arrived_count += 1
-            if self.gate is None:
-                self.submit(self.arrived_count - 1)
-            else:
-                self.gate(self.arrived_count - 1)
-        self.schedule_next_arrival()
+            if not (self.has_dependencies and self.awaited_J[self.arrived_count - 1]):
+                self.admit(self.arrived_count - 1)
+        return self.schedule_next_arrival()
+
+    # ---- creating Pods -------------------------------------------------------------------------------------------------------
+
+    cdef int schedule_next_arrival(self) except -1:
+        if self.arrived_count < self.size_J.shape[0]:
+            self.kernel.insert(self.origin_ns + self.arrival_ns_J[self.arrived_count], PRIORITY_NORMAL, self.arrival, ())
+        return 0
+
+    cdef int admit(self, Py_ssize_t job) except -1:
+        if self.gate is None:
+            return self.create_job(job)
+        self.gate(job)
+        return 0
 
     cpdef int submit(self, Py_ssize_t job) except -1:
         """Create the Pods of a job. Raises ValueError unless it has arrived and has no Pods."""
-        cdef Py_ssize_t pod
         if not 0 <= job < self.arrived_count or self.unfinished_J[job]:
             raise ValueError(f"job {job} has not arrived, or was submitted already")
-        self.create_job(job)
-        if self.has_deletion_times:
-            for pod in range(self.first_pod_J[job], self.first_pod_J[job] + self.size_J[job]):
-                self.schedule_deletion(pod)
-        return 0
+        return self.create_job(job)
 
     cpdef int release(self, Py_ssize_t pod) except -1:
         """Create a Pod that a batch queue has held back. If it belongs to a gang, create the whole gang."""
@@ -88,54 +110,104 @@ cdef class TraceFeed:
             return self.submit(job)
         if not self.unfinished_J[job]:
             self.unfinished_J[job] = self.size_J[job]  # this is the job's first Pod to be released
-        self.create(pod)
-        return self.schedule_deletion(pod)
-
-    cdef int schedule_deletion(self, Py_ssize_t pod) except -1:
-        cdef int64_t time_ns
-        if self.has_deletion_times and self.deletion_ns_P[pod] != NEVER:
-            time_ns = max(self.origin_ns + self.deletion_ns_P[pod], self.kernel.now_ns + LIFETIME_NS_MIN)
-            self.kernel.insert(time_ns, DELETION_PRIORITY, self.interrupt, (pod, DELETED))
-        return 0
+        return self.create_pod(pod)
 
     cdef int create_job(self, Py_ssize_t job) except -1:
         cdef Py_ssize_t pod
         self.unfinished_J[job], self.is_restarting_J[job] = self.size_J[job], False
         for pod in range(self.first_pod_J[job], self.first_pod_J[job] + self.size_J[job]):
-            self.create(pod)
+            self.create_pod(pod)
         return 0
 
+    cdef int create_pod(self, Py_ssize_t pod) except -1:
+        self.progress.pod_P[pod].attempt_count += 1
+        self.store.create(pod)
+        return self.schedule_deletion(pod) if self.has_deletion_times else 0
+
+    cdef int schedule_deletion(self, Py_ssize_t pod) except -1:
+        cdef int64_t time_ns
+        if self.deletion_ns_P[pod] != NEVER:
+            time_ns = max(self.origin_ns + self.deletion_ns_P[pod], self.kernel.now_ns + LIFETIME_NS_MIN)
+            self.kernel.insert(time_ns, PRIORITY_DELETION, (<object> self.store).interrupt, (pod, DELETED))
+        return 0
+
+    # ---- ending Pods ---------------------------------------------------------------------------------------------------------
+
+    cpdef int interrupt(self, Py_ssize_t pod, int state) except -1:
+        """End a Pod now in ``state``, if it exists."""
+        return self.store.interrupt(pod, state)
+
     cpdef int handle_end(self, Py_ssize_t pod, int state) except -1:
-        """Handle the end of a Pod whose object is gone. Unless it finished, recreate it or, if it is in a gang, the whole gang."""
-        cdef Py_ssize_t other, job = self.job_P[pod]
-        # The end is final if the Pod has finished, or if the trace records its deletion. Such a Pod is not created again.
-        cdef bint is_final = state == COMPLETED or state == TIMED_OUT or (self.has_deletion_times and self.deletion_ns_P[pod] != NEVER)
+        """Handle the end of a Pod whose object is gone. Unless it finished, submit it again or, if it is in a gang, the whole gang."""
+        return self.end_pod(pod, state)
+
+    cdef int end_pod(self, Py_ssize_t pod, int state) except -1:
+        cdef Py_ssize_t other, job = self.job_P[pod], unit = self.progress.pod_P[pod].unit
+        cdef bint has_finished = state == COMPLETED or state == TIMED_OUT
+        cdef bint is_final = has_finished or (self.has_deletion_times and self.deletion_ns_P[pod] != NEVER)
+        if has_finished or (is_final and state == DELETED):
+            self.progress.stop(pod)
+        else:
+            self.progress.crash(pod)
         for callback in self.on_end:
             callback(pod, state)
-        if not is_final and not self.gang_J[job]:
-            if self.requeue is None:
-                self.create(pod)
-            else:
-                self.requeue(pod)
-            return 0
+        if not is_final and not self.is_restarting_J[job]:
+            self.count_setback(unit, state)
+            if self.gang_J[job]:  # this is the first Pod of the gang to be interrupted, so end the others too
+                self.is_restarting_J[job] = True
+                for other in range(unit, unit + self.size_J[job]):
+                    self.store.interrupt(other, state if state == PREEMPTED or state == SUSPENDED else EVICTED)
+            elif job not in self.abandoned:
+                return self.resubmit_later(unit)
         self.unfinished_J[job] -= 1
-        if not is_final and not self.is_restarting_J[job]:  # the first Pod of a gang was interrupted, so end the others too
-            self.is_restarting_J[job] = True
-            for other in range(self.first_pod_J[job], self.first_pod_J[job] + self.size_J[job]):
-                self.interrupt(other, state if state == PREEMPTED or state == SUSPENDED else EVICTED)
-        if self.unfinished_J[job]:
+        if self.gang_J[job] and self.unfinished_J[job]:
             return 0
-        if self.is_restarting_J[job]:  # the last Pod of an interrupted gang is gone, so the gang can start again
-            if self.requeue is None:
-                return self.create_job(job)
-            self.requeue(self.first_pod_J[job])
+        if self.is_restarting_J[job] and job not in self.abandoned:
+            return self.resubmit_later(unit)
+        self.progress.end(unit)
+        return 0 if self.unfinished_J[job] else self.end_job(job)
+
+    cdef int count_setback(self, Py_ssize_t unit, int state) except -1:
+        """Give a job up if faults or evictions keep it from ever saving work, because the replay would then not end."""
+        if state == PREEMPTED or state == SUSPENDED or self.progress.remaining_ns(unit) == ENDLESS:
             return 0
+        saved_ns = self.progress.done_ns(unit)
+        before_ns, count = self.setbacks.get(unit, (saved_ns, 0))
+        count = count + 1 if before_ns == saved_ns else 1
+        self.setbacks[unit] = (saved_ns, count)
+        if count >= SETBACKS_MAX:
+            self.abandoned[self.job_P[unit]] = unit
+        return 0
+
+    cdef int resubmit_later(self, Py_ssize_t unit) except -1:
+        if self.requeue is not None:
+            self.requeue(unit)
+            return 0
+        self.interrupted_units.push(unit)
+        self.kernel.insert(self.kernel.now_ns + self.latency_ns, PRIORITY_RESUBMIT, self.resubmission, ())
+        return 0
+
+    cdef int end_job(self, Py_ssize_t job) except -1:
+        cdef Py_ssize_t edge, follower
         self.ended_count += 1
         for callback in self.on_job_end:
             callback(job)
+        if self.has_dependencies and job not in self.abandoned:
+            for edge in range(self.first_follower_J[job], self.first_follower_J[job + 1]):
+                follower = self.follower_E[edge]
+                self.awaited_J[follower] -= 1
+                if not self.awaited_J[follower] and follower < self.arrived_count:
+                    self.admit(follower)
         if self.stops_when_done and self.ended_count == self.size_J.shape[0]:
             self.kernel.stop_requested = True
         return 0
+
+
+cdef tuple index_dependencies(after_E2, Py_ssize_t job_count):
+    """Return ``awaited_J``, ``first_follower_J`` and ``follower_E`` for rows of (job, a job that must end first)."""
+    follower_E, awaited_E = after_E2[np.lexsort(after_E2.T)].T
+    first_follower_J = np.searchsorted(awaited_E, np.arange(job_count + 1))
+    return int64_array(np.bincount(follower_E, minlength=job_count)), int64_array(first_follower_J), int64_array(follower_E)
 
 
 def int64_array(values):

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from kubesim._core.replay.attempts import DirectPodStore
+from kubesim._core.replay.store import DirectPodStore
 from kubesim._core.scheduler.gpus import GpuColumns
 from kubesim._core.scheduler.outcomes import Publisher
 

@@ -8,8 +8,9 @@ scheduler's record of that Pod.
 cimport cython
 from libc.stdint cimport int64_t
 
-from kubesim._core.replay.attempts cimport Attempt, DirectPodStore
+from kubesim._core.replay.attempts cimport Attempt
 from kubesim._core.replay.feed cimport NEVER, PREEMPTED, SCHEDULER_ERROR, UNSCHEDULABLE
+from kubesim._core.replay.store cimport DirectPodStore
 from kubesim._core.scheduler.failure cimport Failure
 from kubesim._core.scheduler.gpus cimport GpuColumns
 from kubesim._core.scheduler.outcomes cimport Publisher
@@ -44,7 +45,7 @@ cdef class DirectPublisher(Publisher):
         """Write the Pod's PodScheduled condition and nominated node, each only if it differs from what the scheduler has last seen."""
         if not is_queued:  # the Pod was deleted meanwhile
             return
-        cdef Attempt attempt = self.store.attempt(info.uid)
+        cdef Attempt attempt = self.store.log.attempt(info.uid)
         condition = (failure.is_error, failure.message)
         # ``write_status`` takes the condition as ``failure``. None leaves the condition or the nominated node unchanged.
         nominated = None if failure.nominated == (info.nominated_name() or "") else failure.nominated
@@ -64,8 +65,8 @@ cdef class DirectPublisher(Publisher):
 
     cpdef clear_nomination(self, PodInfo info):
         """Remove the nominated node from a Pod's status."""
-        self.store.write_status(self.store.attempt(info.uid), failure=None, nominated="")
+        self.store.write_status(self.store.log.attempt(info.uid), failure=None, nominated="")
 
     cpdef evict(self, PodInfo preemptor, PodInfo victim, node_name):
         """Record that a Pod was preempted, unless it has ended already."""
-        self.store.end(self.store.attempt(victim.uid), PREEMPTED)
+        self.store.end(self.store.log.attempt(victim.uid), PREEMPTED)

@@ -1,6 +1,6 @@
 """The scheduler's handlers for Pod changes in a *direct replay*, which runs a workload trace without an API server.
 
-``DirectPodStore``, which stands in for the API server, calls them at the moment when a watch would report the change. In a full cluster,
+``PodWatch`` calls them at the moment when a watch would report the change. In a full cluster,
 ``Scheduler._on_pod`` does this job. A ``PodInfo`` is the scheduler's record of a Pod, and ``info.facts.group`` names the Pod's gang (its
 PodGroup), if any. ``info._obj`` is None until the Pod's API object is first needed.
 """
@@ -8,12 +8,22 @@ PodGroup), if any. ``info._obj`` is None until the Pod's API object is first nee
 cimport cython
 from libc.stdint cimport int64_t
 
+from kubesim._core.kernel.event_queue cimport EventQueue, Wakeup
+from kubesim._core.replay.attempts cimport Attempt
 from kubesim._core.replay.infos cimport PodInfoFactory
+from kubesim._core.replay.steps cimport Steps
+from kubesim._core.replay.watch cimport BOUND, CREATED, ENDED, STARTED, STATUS_UPDATED, PodHandler
+from kubesim._core.scheduler.cache cimport Cache
+from kubesim._core.scheduler.changes cimport ChangeLog
+from kubesim._core.scheduler.outcomes cimport Outcomes
 from kubesim._core.scheduler.pods cimport PodInfo
+from kubesim._core.scheduler.queue cimport Queue
+
+cdef int64_t SECOND = 1_000_000_000
 
 
 @cython.final
-cdef class SchedulerWatcher:
+cdef class SchedulerWatcher(PodHandler):
     """Updates the queue and the cache of a ``DirectScheduler``. API objects are built only if something reads them.
 
     Args:
@@ -23,17 +33,43 @@ cdef class SchedulerWatcher:
         plugins_read_objects: Whether a plugin may read the objects of bound Pods and of events.
     """
 
-    def __init__(self, scheduler, PodInfoFactory info_factory, events, bint plugins_read_objects):
+    cdef object scheduler                               # the ``DirectScheduler``
+    cdef EventQueue kernel
+    cdef Steps steps
+    cdef PodInfoFactory info_factory                    # creates Pod records; None if the Pods were given as API objects
+    cdef Queue queue                                    # the scheduling queue
+    cdef Wakeup wakeup                                  # schedules the next run of the scheduler
+    cdef Outcomes outcomes                              # handles the results of scheduling cycles, including nominations
+    cdef Cache cache                                    # the bound and assumed Pods
+    cdef ChangeLog start_log                            # the rows of the node table on which a Pod's start time changed
+    cdef object gangs                                   # the ``Gangs``, which track the members of each PodGroup
+    cdef dict gangs_by_name                             # ``gangs.by_name``: (namespace, name) -> ``Gang``
+    cdef object pod_add, assigned_add, assigned_delete  # the ``ClusterEvent`` constants
+    cdef bint plugins_read_objects                      # whether a plugin may read the API objects of bound Pods and of events
+
+    def __init__(self, scheduler, Steps steps not None, PodInfoFactory info_factory, events, bint plugins_read_objects):
         self.scheduler, self.info_factory, self.plugins_read_objects = scheduler, info_factory, plugins_read_objects
         self.pod_add, self.assigned_add, self.assigned_delete = events
-        self.kernel = scheduler.kernel  # the simulation's event queue and clock
+        self.kernel, self.steps = steps.kernel, steps
         self.queue = scheduler.queue
-        self.wakeup = scheduler.wakeup  # ``set()`` schedules the next run of the scheduler
-        self.outcomes = scheduler.outcomes  # handles the results of scheduling cycles, including nominations
-        self.cache = scheduler.engine.cache
-        self.start_log = scheduler.engine.table.start_log  # lists the nodes (by row number) on which a Pod's start time changed
-        self.gangs = scheduler.engine.gangs
-        self.gangs_by_name = scheduler.engine.gangs.by_name
+        self.wakeup, self.outcomes = scheduler.wakeup, scheduler.outcomes
+        core = scheduler.engine.core
+        self.cache, self.start_log, self.gangs, self.gangs_by_name = core.cache, core.start_log, core.gangs, core.gangs.by_name
+
+    cdef int on_change(self, int change, Attempt attempt, status) except -1:
+        if change == CREATED:
+            attempt.info = self.on_created(attempt.pod, f"{attempt.number}")
+        elif change == STATUS_UPDATED:
+            attempt.seen_failure, nominated = status
+            attempt.info = self.on_status_changed(attempt.info, nominated)
+        elif change == BOUND:
+            attempt.is_seen_bound = True
+            self.on_bound(attempt.info)
+        elif change == STARTED:
+            self.on_started(attempt.info, attempt.start_ns // SECOND)
+        elif change == ENDED:
+            self.on_ended(attempt.info, attempt.is_seen_bound)
+        return 0
 
     cdef PodInfo on_created(self, Py_ssize_t pod, uid):
         """Add the Pod with the index ``pod`` in the trace to the scheduling queue and to its gang, and return its record."""
@@ -43,7 +79,7 @@ cdef class SchedulerWatcher:
             gang.members[uid] = None  # the dict is an ordered set
         self.queue.add(info, self.kernel.now_ns)
         self.notify_queue(self.pod_add, None, info)
-        self.wakeup.set()
+        self.steps.once(self.wakeup)
         return info
 
     cdef PodInfo on_status_changed(self, PodInfo info, nominated):
@@ -56,7 +92,7 @@ cdef class SchedulerWatcher:
                 self.scheduler.on_nomination_changed(before, info)
         elif nominated:
             self.outcomes.adopt_nomination(info)
-        self.wakeup.set()
+        self.steps.once(self.wakeup)
         return info
 
     cdef int on_bound(self, PodInfo info) except -1:
@@ -95,5 +131,5 @@ cdef class SchedulerWatcher:
         before = old.obj if needs_objects and old is not None else None
         after = new.obj if needs_objects and new is not None else None
         if self.queue.event(event, before, after, self.kernel.now_ns):
-            self.wakeup.set()
+            self.steps.once(self.wakeup)
         return 0

@@ -51,7 +51,8 @@ def schedule_exit(worker: PodContext, index: int, attempt: int, started_ns: int,
     if container.exit_timer:
         node.kernel.cancel(container.exit_timer)
     outcome = node.model.run(node.stream, behaviour, container.parsed, container.restarts, keeps_running)
-    if outcome is None:
+    application = node.kubelets.application
+    if (application is not None and application.started(worker, index, outcome)) or outcome is None:
         return
     run_ns, exit_code = outcome
     end_ns = max(started_ns + run_ns, node.kernel.now_ns)
@@ -71,6 +72,8 @@ def exit_container(worker: PodContext, index: int, attempt: int, exit_code: int,
         worker.close_files(index, finished_ns)
         if worker.node.monitor is not None:
             worker.node.monitor.end(worker, index)
+        if worker.node.kubelets.application is not None:
+            worker.node.kubelets.application.exited(worker)
         worker.handle((EXIT, index, attempt, exit_code, reason, finished_ns))
 
 

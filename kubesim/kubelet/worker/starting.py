@@ -179,7 +179,8 @@ def _after_start(worker: PodContext, results: list[StartResult]) -> None:
         if worker.node.connected:
             worker.node.recorder.events(worker.pod, container.parsed.field_path, ("Normal", "Pulled", message), CREATED, STARTED)
         keeps_running = container.parsed.restart == "Always"
-        if worker.behaviour.is_default and keeps_running and container.parsed.kind != INIT and container.parsed.predicted_exit is None:
+        is_unscripted = worker.behaviour.is_default and worker.node.kubelets.application is None
+        if is_unscripted and keeps_running and container.parsed.kind != INIT and container.parsed.predicted_exit is None:
             continue  # the common case: it runs forever, so there is nothing to schedule
         running.run_container(worker, index, container.attempt, time_ns, keeps_running)
 

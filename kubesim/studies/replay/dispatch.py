@@ -6,20 +6,24 @@ place.
 
 from collections.abc import Mapping
 from dataclasses import dataclass, fields
+from numbers import Real
 from typing import Any, NamedTuple, Self
 
 from kubesim._core.batch.dispatcher import Dispatcher
 from kubesim.callables import check_sync_function
 from kubesim.cluster.config import ClusterConfig
+from kubesim.kernel.durations import Nanoseconds, duration_ns
 from kubesim.studies.replay.batch.assembly import NodeInterference, attach_gate, attach_queue
 from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.studies.replay.batch.options import KUBERNETES, BatchQueue, read_queue
 from kubesim.studies.replay.batch.quotas import Quotas, compile_quotas, read_quotas
 from kubesim.studies.replay.decisions import Policy
 from kubesim.studies.replay.player import Player
+from kubesim.studies.replay.speeds import Speed, Speeds
+from kubesim.workload.traces.reading import SPAN_NS_MAX
 
 # The names of the options that only a replay has. ``overcommit`` changes the nodes, so it is no field of ``ReplayConfig``.
-OPTIONS = ("queue", "quotas", "borrowing", "policy", "overcommit")
+OPTIONS = ("queue", "quotas", "borrowing", "policy", "overcommit", "speed", "checkpoint", "checkpoint_cost")
 
 
 class Queues(NamedTuple):
@@ -38,6 +42,9 @@ class ReplayConfig(ClusterConfig):
     quotas: Quotas | None = None
     borrowing: bool = False  # whether a user or team may exceed its quota by what the others leave idle
     policy: Policy | None = None
+    speed: Speed | None = None
+    checkpoint_ns: int = 0  # the work between two checkpoints; 0 for none
+    checkpoint_cost_ns: int = 0
 
     @classmethod
     def of(cls, config: ClusterConfig, options: Mapping[str, Any]) -> Self:
@@ -60,7 +67,15 @@ class ReplayConfig(ClusterConfig):
         queue = read_queue(options.get("queue", KUBERNETES))  # None for the default, "kubernetes", which has no batch queue
         if queue is not None and "watch_latency" not in options:
             values["watch_latency_ns"] = 0
+        values |= _progress_options(options)
         return cls(**values, queue=queue, quotas=None if quotas is None else read_quotas(quotas), borrowing=borrowing, policy=policy)
+
+    def attach_progress(self, player: Player) -> None:
+        """Set the speeds and the checkpoints of the replay ``player``."""
+        player.progress.use_checkpoints(self.checkpoint_ns, self.checkpoint_cost_ns)
+        if self.speed is not None:
+            player.has_speeds = True
+            Speeds(player, JobColumns(player.trace, player.pods), self.speed)  # it registers itself
 
     def attach_queues(self, player: Player, interference: NodeInterference) -> Queues | None:
         """Put the quotas and the batch queue in front of the scheduler of the replay ``player``. Return None if there is nothing to do."""
@@ -73,3 +88,27 @@ class ReplayConfig(ClusterConfig):
         assert quota is not None
         attach_gate(player, columns, quota)
         return Queues(columns, None, warnings)
+
+
+def _progress_options(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the fields of ``ReplayConfig`` for speed and checkpoints. Raises ValueError."""
+    speed = options.get("speed")
+    if speed is not None and not callable(speed):
+        raise ValueError(f"speed is {speed!r}; expected a function from a job and its placement to a number")
+    if speed is not None:
+        check_sync_function("speed", speed)
+    interval_ns, cost_ns = (_optional_duration_ns(name, options.get(name)) for name in ("checkpoint", "checkpoint_cost"))
+    if interval_ns == 0:
+        raise ValueError(f"checkpoint is {options['checkpoint']!r}; expected more than 0, or None for no checkpoints")
+    if cost_ns and interval_ns is None:
+        raise ValueError('checkpoint_cost needs checkpoint, the work between two checkpoints, such as "30m"')
+    return {"speed": speed, "checkpoint_ns": interval_ns or 0, "checkpoint_cost_ns": cost_ns or 0}
+
+
+def _optional_duration_ns(name: str, value: Any) -> int | None:
+    if isinstance(value, Real) and value and not isinstance(value, Nanoseconds):
+        raise ValueError(f'{name} is {value!r}; expected a duration with its unit, such as "{value}s", or a timedelta')
+    span_ns = None if value is None else duration_ns(name, "0s" if isinstance(value, Real) and not value else value)
+    if span_ns is not None and span_ns > SPAN_NS_MAX:
+        raise ValueError(f"{name} is {value!r}; expected at most 10 years")
+    return span_ns

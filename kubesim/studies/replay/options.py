@@ -12,6 +12,7 @@ from kubesim.kernel.durations import Duration
 from kubesim.studies.replay.batch.options import QueueSource
 from kubesim.studies.replay.batch.quotas import QuotaSource
 from kubesim.studies.replay.decisions import Policy
+from kubesim.studies.replay.speeds import Speed
 from kubesim.workload.node_sources import Nodes
 from kubesim.workload.traces.options import Pairs
 
@@ -35,12 +36,15 @@ class WorkloadOptions(TypedDict, total=False):
 
 
 class QueueSettings(ClusterSettings, total=False):
-    """The options of a cluster, plus those for the batch queue, the quotas and overcommitted nodes."""
+    """The options of a cluster, plus those for the batch queue, the quotas, overcommitted nodes and the progress of jobs."""
 
     queue: QueueSource
     quotas: QuotaSource | None
     borrowing: bool
     overcommit: Overcommit
+    speed: Speed | None
+    checkpoint: Duration | None
+    checkpoint_cost: Duration | None
 
 
 class VariantOptions(QueueSettings, total=False):

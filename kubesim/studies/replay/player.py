@@ -8,13 +8,13 @@ together. The compiled base class ``TraceFeed`` provides ``submit`` (create all 
 gang), ``interrupt`` (end a Pod early) and ``done`` (whether the replay is over).
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import cached_property
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from kubesim._core.replay.feed import TraceFeed
+from kubesim._core.replay.feed import SETBACKS_MAX, TraceFeed
 from kubesim.report.units import format_count
 from kubesim.results import Results
 from kubesim.results.attempts import State
@@ -25,6 +25,10 @@ from kubesim.studies.replay.offers import PodOffers
 from kubesim.studies.replay.trace_pods import TracePods
 from kubesim.types import Object
 from kubesim.workload.traces.reading import SPAN_NS_MAX, Trace
+
+if TYPE_CHECKING:
+    from kubesim.autoscaler.base import Autoscaler
+    from kubesim.faults.injector import Injector
 
 TIMEOUT_NS = 10 * SPAN_NS_MAX  # 100 years: ten times the longest span of a trace
 
@@ -50,6 +54,13 @@ class Player(TraceFeed):
 
     trace: Trace
     pods: TracePods
+    autoscaler: "Autoscaler | None"
+    has_speeds = False
+
+    @property
+    def faults(self) -> "Injector | None":
+        """The injector of the replay's faults, if it has any."""
+        raise NotImplementedError
 
     @property
     def scheduler(self) -> SchedulingLoop:
@@ -58,7 +69,7 @@ class Player(TraceFeed):
 
     @property
     def engine(self) -> SchedulingEngine:
-        """The scheduler's engine, whose ``table`` is the node table."""
+        """The scheduler's engine."""
         return self.scheduler.engine
 
     @cached_property
@@ -74,12 +85,12 @@ class Player(TraceFeed):
     @cached_property
     def row_P(self) -> Ints:
         """For each Pod, the row of its node in the node table, or -1 if it has none. The array is kept up to date after its first use."""
-        table = self.engine.table
+        engine = self.engine
         row_P = np.full(self.trace.pod_count, -1, np.int64)
-        for row in range(table.row_count):
-            bound = set(self.pods_of_node(str(table.names[row]))) if table.names[row] and table.pods[row] else set()
-            row_P[list(bound)] = row
-        self.on_bind.append(lambda pod, node_name: row_P.put(pod, table.find(node_name)))
+        for row in range(engine.row_count):
+            if engine.pods_at(row) and (name := engine.node_name_at(row)):
+                row_P[self.pods_of_node(name)] = row
+        self.on_bind.append(lambda pod, node_name: row_P.put(pod, engine.row_of(node_name)))
         self.on_end.append(lambda pod, state: row_P.put(pod, -1))
         return row_P
 
@@ -93,9 +104,9 @@ class Player(TraceFeed):
         return self.kernel.at(self.origin_ns + time_ns, function, *arguments)
 
     def pod(self, pod: int) -> Object:
-        """Return a Pod as a read-only object without a node; its uid is ``namespace/name``."""
+        """Return a Pod as a read-only object without a node. It has its name in the trace, and its uid is ``namespace/name``."""
         obj = self.pods.submitted_object(pod)
-        metadata = obj["metadata"]
+        metadata = {**obj["metadata"], "name": self.trace.pod_name(pod)}
         return {**obj, "metadata": {**metadata, "uid": f"{metadata['namespace']}/{metadata['name']}"}}
 
     def pending(self) -> list[int]:
@@ -119,21 +130,33 @@ class Player(TraceFeed):
         """Limit how many Pods of the unit of ``pod`` each node may take, the next time that the scheduler tries the unit."""
         self.offers.confine(pod, limit_N)
 
-    def suspend(self, pod: int, done_ns: int) -> None:
-        """End a Pod and the rest of its gang now. Their next attempt skips the ``done_ns`` of work that they have completed."""
-        pods = self.gang_pods(pod)
-        self.pods.resume_after(pods, done_ns)
-        for each in pods:
-            self.interrupt(each, State.SUSPENDED)
+    def suspend(self, unit: int, cost_ns: int) -> bool:
+        """End a unit now. Its next attempt pays ``cost_ns``, and goes on with the work. Return whether this attempt has done any."""
+        has_progressed = self.progress.suspend(unit, cost_ns)
+        for pod in self.gang_pods(unit):
+            self.interrupt(pod, State.SUSPENDED)
+        return has_progressed
+
+    def awaits_recovery(self) -> bool:
+        """Return whether a fault is active that will end by itself."""
+        return self.faults is not None and self.faults.awaits_recovery()
+
+    def is_trace_pod(self, info: PodInfo) -> bool:
+        """Return whether a Pod that the scheduler has a record of is, or was, an attempt of the trace."""
+        raise NotImplementedError
 
     def infos_on(self, row: int) -> Iterator[tuple[int, PodInfo]]:
         """Yield each Pod of the trace that is bound to or assumed on the node at ``row``, with its scheduler record; newest first."""
-        for info in reversed(self.engine.table.pods[row].values()):
+        for info in reversed(self.engine.pods_at(row).values()):
             if (pod := self._pod_of(info)) is not None:
                 yield pod, info
 
     def set_node(self, node: Object) -> None:
         """Add a node, or replace the labels, taints and ``unschedulable`` of the one with its name."""
+        raise NotImplementedError
+
+    def node_labels(self, name: str) -> Mapping[str, str]:
+        """Return the labels of a node that runs."""
         raise NotImplementedError
 
     def remove_node(self, name: str) -> None:
@@ -151,14 +174,23 @@ class Player(TraceFeed):
         raise NotImplementedError
 
     def warnings(self, until_ns: int | None) -> Iterator[str]:
-        """Yield warnings if the run hit its time limit, or if the scheduler had to override the nodes chosen for a gang."""
+        """Yield warnings about the time limit of the run, jobs that cannot end, and gangs whose chosen nodes the scheduler overrode."""
         is_late = max(self.kernel.next_time() - self.origin_ns, self.now_ns) >= TIMEOUT_NS
         if until_ns is None and is_late and not self.done and not self.kernel.is_idle:
             unfinished = format_count(self.trace.job_count - self.ended_count, "job")
             yield f"the run stopped at its limit of 100 years, and {unfinished} had not ended"
+        if self.abandoned:
+            yield f"{self._first_of(self.abandoned)} was interrupted {SETBACKS_MAX:,} times in a row without saving work, and was given up"
+        if until_ns is None and (blocked := self.blocked_jobs()):
+            yield f"{self._first_of(blocked)} did not start, because a job that it comes after did not end"
         if self.offers.dead_end_count:
             times = format_count(self.offers.dead_end_count, "time")
             yield f"the nodes chosen for the first Pods of a gang left no room for the others, so the scheduler placed it ({times})"
+
+    def _first_of(self, jobs: Collection[int]) -> str:
+        """Describe the first of some jobs, for a warning."""
+        first, more = min(jobs), f" (and {len(jobs) - 1:,} more)" if len(jobs) > 1 else ""
+        return f"{self.trace.location(first)}: job {self.trace.job_name(first)}{more}"
 
     def pods_of_node(self, node_name: str) -> list[int]:
         """Return the Pods on a node. If ``node_name`` is empty, return the Pods that have no node."""

@@ -13,6 +13,7 @@ from kubesim.studies.replay.batch.options import QueueSource
 from kubesim.studies.replay.batch.quotas import QuotaSource
 from kubesim.studies.replay.decisions import Policy
 from kubesim.studies.replay.options import Overcommit
+from kubesim.studies.replay.speeds import Speed
 from kubesim.studies.workload import read_workload
 from kubesim.workload.traces.csv_rows import Source
 from kubesim.workload.traces.options import Pairs
@@ -46,6 +47,9 @@ def replay(
     borrowing: bool = False,
     policy: Policy | None = None,
     overcommit: Overcommit = 1,
+    speed: Speed | None = None,
+    checkpoint: Duration | None = None,
+    checkpoint_cost: Duration | None = None,
     progress: Callable[[Cluster], object] | None = None,
     **options: Unpack[ClusterSettings],
 ) -> Results:
@@ -75,6 +79,9 @@ def replay(
         policy: A function that chooses the node of each Pod. It gets a ``Decision``, and returns an index at which ``Decision.feasible`` is
             true, or None to leave that Pod to the scheduler.
         overcommit: Multiply the nodes' cpu and memory by this, or each by its own factor: ``{"cpu": 1.5}``.
+        speed: A function from a ``Job`` and its ``Placement`` to the rate at which it works. A job's duration is its time at speed 1.
+        checkpoint: A job saves its work each time that it has done this much, such as ``"30m"``, and resumes there after an interruption.
+        checkpoint_cost: How long it takes to write a checkpoint.
         progress: Called with the cluster from time to time. This requires cluster mode.
         options: Other arguments of ``Cluster``, such as ``scheduler_config``, ``scheduler_plugins`` and ``tie_break``.
 
@@ -90,6 +97,7 @@ def replay(
     trace_options["warm_start"] = warm_start
     workload = read_workload(trace, limit=limit, saturate=saturate, faults=faults, until=until, mode=mode, nodes=nodes, **trace_options)
     replay_options = {"nodes": nodes, "queue": queue, "quotas": quotas, "borrowing": borrowing, "policy": policy, "overcommit": overcommit}
+    replay_options |= {"speed": speed, "checkpoint": checkpoint, "checkpoint_cost": checkpoint_cost}
     config = workload.configure({**replay_options, **options})
     run = workload.start(config, seed, need="progress=" if progress else "")  # ``need`` names an argument that requires cluster mode
     return run.finish(None if progress is None or run.cluster is None else partial(progress, run.cluster))

@@ -1,6 +1,6 @@
 """Detect the Pods of a trace replay that can never finish because a node autoscaler keeps replacing their nodes.
 
-Karpenter expires nodes after a fixed lifetime, and an evicted Pod of a trace starts again from the beginning. Without this check, a
+Karpenter expires nodes after a fixed lifetime, and an evicted Pod of a trace loses the work that it has not saved. Without this check, a
 replay with such a Pod would not end. A trace is a table of recorded jobs, and the ``Player`` replays it. Pods and jobs are identified by
 their index in the trace. Arrays that end in ``_P`` have an entry per Pod, and those in ``_J`` one per job.
 """
@@ -8,11 +8,11 @@ their index in the trace. Arrays that end in ``_P`` have an entry per Pod, and t
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from kubesim._core.replay.progress import ENDLESS_NS
 from kubesim.autoscaler.history import ROUNDS_MAX
 from kubesim.kernel.time import format_duration
 from kubesim.report.units import format_count
 from kubesim.results.attempts import State
-from kubesim.workload.traces.trace import NEVER
 
 if TYPE_CHECKING:
     from kubesim.autoscaler.base import Autoscaler
@@ -30,7 +30,9 @@ class StallDetector:
     def __init__(self, player: "Player", autoscaler: "Autoscaler") -> None:
         self._player, self._autoscaler = player, autoscaler
         self._expiry_count = self._arrived_count = 0
-        self._interruptions: dict[int, set[int]] = {}  # Pod -> the values of ``_expiry_count`` at which it was interrupted
+        # (unit, its saved work) -> the values of ``_expiry_count`` at which it was interrupted
+        self._interruptions: dict[tuple[int, int], set[int]] = {}
+        self._stalled_pods: set[int] = set()
         self._first_stalled_job = ""  # its description, for the warning
         autoscaler.on_expiry.append(self._on_node_expiry)
 
@@ -47,22 +49,22 @@ class StallDetector:
             self._arrived_count = self._player.arrived_count  # the replay has made progress, so start counting again
             self._interruptions = {}
             return
-        self._interruptions.setdefault(pod, set()).add(self._expiry_count)
-        if len(self._interruptions[pod]) == ROUNDS_MAX and self._run_ns(pod):
+        unit = self._player.progress.unit_of(pod)
+        expiries = self._interruptions.setdefault((unit, self._player.progress.done_ns(unit)), set())
+        expiries.add(self._expiry_count)
+        if len(expiries) == ROUNDS_MAX and self._run_ns(pod):
             self._mark_stalled(pod)
 
     def _run_ns(self, pod: int) -> int:
         """Return how long a Pod must run without interruption; 0 if it is not meant to end."""
-        pods, job = self._player.pods, self._player.trace.job_P[pod]
-        run_ns = int(pods.work_ns_J[job])
-        return 0 if run_ns == NEVER else run_ns
+        progress = self._player.progress
+        run_ns = progress.time_to_save_ns(progress.unit_of(pod))
+        return 0 if run_ns == ENDLESS_NS else run_ns
 
     def _mark_stalled(self, pod: int) -> None:
         trace, job = self._player.trace, self._player.trace.job_P[pod]
-        first = int(trace.first_pod_J[job])
-        # The Pods of a gang must all run together, so one stalled Pod stalls them all.
-        stalled_pods = range(first, first + trace.size_J[job]) if trace.gang_J[job] else [pod]
-        self._player.pods.endless.update(stalled_pods)
+        self._player.progress.mark_stalled(self._player.progress.unit_of(pod))
+        self._stalled_pods.update(self._player.gang_pods(pod))
         if not self._first_stalled_job:
             self._first_stalled_job = f"{trace.location(job)}: job {trace.job_name(job)} takes {format_duration(self._run_ns(pod))}"
 
@@ -71,7 +73,7 @@ class StallDetector:
         if self._first_stalled_job:
             yield (
                 f"{self._first_stalled_job}, but nodes expire sooner, so it starts again and again and never finishes "
-                f"({format_count(len(self._player.pods.endless), 'Pod')}). The run does not wait for such Pods; "
+                f"({format_count(len(self._stalled_pods), 'Pod')}). The run does not wait for such Pods; "
                 "raise the NodePool's expireAfter (720h by default), or set it to Never"
             )
         pending = self._autoscaler.view.pending

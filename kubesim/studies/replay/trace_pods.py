@@ -1,18 +1,12 @@
-"""Build the Pods and PodGroups for the replay of a trace (a recorded list of batch jobs), and track how long each Pod has left to run.
-
-A trace stores its jobs as numpy arrays, and Pods and jobs are identified by their indices in them. An *attempt* is one creation of a Pod;
-an interrupted Pod is created again. A *gang* is a job whose Pods must be scheduled together. ``NEVER`` stands for a duration without end,
-or for a time limit that does not exist.
-
-The suffix of an array names its axes: ``_J`` has an entry per job, ``_P`` per Pod, and ``_PR`` per Pod and resource. ``trace.size_J``
-is each job's number of Pods.
-"""
+"""Build the Pods and PodGroups for the replay of a trace. Each attempt of a Pod has its own name, run time and deadline."""
 
 from functools import cached_property
+from itertools import count
 from typing import Any
 
 import numpy as np
 
+from kubesim._core.replay.progress import ENDLESS_NS, Progress
 from kubesim.api.gpus import devices_annotation
 from kubesim.api.meta import with_annotations
 from kubesim.api.resources import CPU, MEMORY
@@ -22,6 +16,7 @@ from kubesim.scheduler.state import DEFAULT_SCHEDULER_NAME, PodRequests
 from kubesim.types import Object
 from kubesim.workload.traces.trace import NEVER, RUN_FOR, Trace
 
+NAME_STEM_MAX = 220  # leaves room for the suffix of an attempt within the 253 characters of a name
 # The defaults that an apiserver would add to a Pod's spec, limited to those that a scheduler plugin may read.
 SPEC_DEFAULTS = {
     "schedulerName": DEFAULT_SCHEDULER_NAME,
@@ -38,56 +33,19 @@ SPEC_DEFAULTS = {
 class TracePods:
     """Builds objects on demand. The objects share nested dicts, so they are read-only.
 
-    ``origin_ns`` is the time on the simulation's clock at which the trace starts.
-
-    Attributes:
-        endless: The Pods whose future attempts run forever, so that the replay does not wait for them.
+    ``origin_ns`` is the time on the simulation's clock at which the trace starts. An object is that of the Pod's latest attempt.
     """
 
-    def __init__(self, trace: Trace, origin_ns: int) -> None:
-        self._trace, self._origin_ns = trace, origin_ns
-        self.endless: set[int] = set()
-
-    @cached_property
-    def deadline_ns_J(self) -> Any:
-        """Each job's time limit, rounded up to whole seconds for ``activeDeadlineSeconds``; NEVER if the job ends within it."""
-        limit_ns_J, duration_ns_J = self._trace.time_limit_ns_J, self._trace.duration_ns_J
-        rounded_ns_J = np.maximum(-(-limit_ns_J // SECOND), 1) * SECOND  # -(-a // b) divides and rounds up
-        exceeds_limit_J = (rounded_ns_J < duration_ns_J) | (duration_ns_J == NEVER)
-        return np.where((limit_ns_J != NEVER) & exceeds_limit_J, rounded_ns_J, NEVER)
-
-    @cached_property
-    def duration_ns_J(self) -> Any:
-        """Each job's duration. A never-ending job with a deadline gets one just past it, so that the replay waits for the deadline."""
-        ends_only_by_deadline_J = (self._trace.duration_ns_J == NEVER) & (self.deadline_ns_J != NEVER)
-        return np.where(ends_only_by_deadline_J, self.deadline_ns_J + SECOND, self._trace.duration_ns_J)
+    def __init__(self, trace: Trace, origin_ns: int, progress: Progress) -> None:
+        self._trace, self._origin_ns, self._progress = trace, origin_ns, progress
 
     @cached_property
     def work_ns_J(self) -> Any:
-        """How long each job runs: until its deadline, or else for its duration."""
-        return np.where(self.deadline_ns_J == NEVER, self.duration_ns_J, self.deadline_ns_J)
-
-    @cached_property
-    def duration_ns_P(self) -> Any:
-        """The duration of each Pod's next attempt; ``resume_after`` changes it."""
-        return np.repeat(self.duration_ns_J, self._trace.size_J)
-
-    @cached_property
-    def deadline_ns_P(self) -> Any:
-        """The deadline of each Pod's next attempt, or NEVER."""
-        return np.repeat(self.deadline_ns_J, self._trace.size_J)
-
-    def resume_after(self, pods: range, done_ns: int) -> None:
-        """Shorten the next attempt of ``pods``, which belong to one job, by the ``done_ns`` of work that they have completed."""
-        job = self._trace.job_P.item(pods.start)
-        span = slice(pods.start, pods.stop)
-        duration_ns, deadline_ns = self.duration_ns_J.item(job), self.deadline_ns_J.item(job)
-        if deadline_ns != NEVER:
-            left_ns = max(-((done_ns - deadline_ns) // SECOND), 1) * SECOND  # rounded up to whole seconds
-            self.deadline_ns_P[span] = left_ns
-            self.duration_ns_P[span] = left_ns + duration_ns - deadline_ns
-        elif duration_ns != NEVER:
-            self.duration_ns_P[span] = duration_ns - done_ns
+        """How long each job runs at speed 1, up to its time limit in whole seconds; NEVER if it does not end."""
+        limit_ns_J, duration_ns_J = self._trace.time_limit_ns_J, self._trace.duration_ns_J
+        rounded_ns_J = np.maximum(-(-limit_ns_J // SECOND), 1) * SECOND  # -(-a // b) divides and rounds up
+        exceeds_limit_J = (rounded_ns_J < duration_ns_J) | (duration_ns_J == NEVER)
+        return np.where((limit_ns_J != NEVER) & exceeds_limit_J, rounded_ns_J, duration_ns_J)
 
     def group_name(self, job: int) -> str:
         """Return the name of a gang's PodGroup."""
@@ -104,15 +62,14 @@ class TracePods:
         obj, job = self._trace.pod(pod), self._trace.job_P[pod]
         if self._trace.gang_J[job]:
             obj = {**obj, "spec": {**obj["spec"], "schedulingGroup": {"podGroupName": self.group_name(job)}}}
-        deadline_ns = int(self.deadline_ns_P[pod])
-        if deadline_ns != NEVER:
-            obj = {**obj, "spec": {**obj["spec"], "activeDeadlineSeconds": deadline_ns // SECOND}}
+        run_ns, limit_ns = self._progress.planned_ns(self._progress.unit_of(pod))
+        if limit_ns < run_ns:
+            obj = {**obj, "spec": {**obj["spec"], "activeDeadlineSeconds": max(-(-limit_ns // SECOND), 1)}}
         # The annotation RUN_FOR tells the simulated kubelet how long the Pod's containers run.
-        duration_ns = int(self.duration_ns_P[pod])
-        if duration_ns != self._trace.duration_ns_J[job]:
-            obj = with_annotations(obj, {RUN_FOR: format_duration(duration_ns)})
-        if pod in self.endless:
-            obj = with_annotations(obj, {RUN_FOR: "never"})
+        if self._trace.duration_ns_J[job] not in (run_ns, NEVER):
+            obj = with_annotations(obj, {RUN_FOR: "never" if run_ns == ENDLESS_NS else format_duration(run_ns)})
+        if self._progress.attempt_count(pod) > 1:
+            obj = {**obj, "metadata": {**obj["metadata"], "name": self.name(pod)}}
         return obj
 
     # A replay can also run with only a scheduler and no apiserver. The scheduler's records of a Pod (``PodInfo``) and of its parsed spec
@@ -137,12 +94,22 @@ class TracePods:
         return with_annotations(obj, devices_annotation(info.gpus[0])) if info.gpus else obj
 
     def name(self, pod: int) -> str:
-        """Return the name of a Pod."""
-        return self._names[pod]
+        """Return the name of a Pod's latest attempt. Each has its own, because kube-scheduler deletes its victims by name."""
+        name, attempt = self._names[pod], self._progress.attempt_count(pod)
+        if attempt <= 1:
+            return name
+        stem = name if len(name) <= NAME_STEM_MAX else f"{name[:NAME_STEM_MAX].rstrip('.')}-{pod}"
+        return f"{stem}{self._attempt_marker}{attempt}"
 
     @cached_property
     def _names(self) -> list[str]:
         return self._trace.pod_names()
+
+    @cached_property
+    def _attempt_marker(self) -> str:
+        """The text before an attempt's number. No name of the trace has it, so the names of attempts are free."""
+        all_names = " ".join(self._names)
+        return next(marker for number in count() if (marker := f"-attempt{number or ''}-") not in all_names)
 
     def spec(self, pod: int) -> Object:
         """Return the spec of a pending Pod."""

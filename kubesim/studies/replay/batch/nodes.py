@@ -45,7 +45,7 @@ class QueueNodes:
         trace = player.trace
         self._player, self._table = player, player.engine.table
         self.may_change = may_change
-        self._trace_pod_names = set(trace.pod_names()) if has_other_pods else None
+        self._has_other_pods = has_other_pods
         is_requested_R = trace.requests_PR.any(axis=0)
         self._resource_names = [name for name, is_requested in zip(trace.resources, is_requested_R) if is_requested]
         self.request_PR: Ints = np.ones((trace.pod_count, len(self._resource_names) + 1), np.int64)
@@ -117,11 +117,11 @@ class QueueNodes:
     def _used_by_others(self, count: int) -> Ints:
         """Return the requests of the Pods that are not part of the trace, on each of the first ``count`` rows."""
         used_NR = np.zeros((count, len(self._resource_names) + 1), np.int64)
-        if self._trace_pod_names is None:  # there are no other Pods
+        if not self._has_other_pods:
             return used_NR
         for row in range(count):
             for info in self._table.pods[row].values():
-                if info.obj["metadata"]["name"] not in self._trace_pod_names:
+                if not self._player.is_trace_pod(info):
                     # Add the Pod's requests (``real``: without the scheduler's non-zero defaults), and 1 to the Pod count.
                     used_NR[row] += [*(info.facts.requests.real.get(name, 0) for name in self._resource_names), 1]
         return used_NR

@@ -4,11 +4,15 @@
 evicted is created again, and each creation is recorded as an *attempt*. Arrays with the suffix ``_A`` have one entry per attempt.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from hashlib import blake2b
+from operator import attrgetter
 
-from kubesim._core.replay.attempts import DirectPodStore
-from kubesim.api.meta import name_of
+from kubesim._core.replay.kubelets import DirectKubelets
+from kubesim._core.replay.progress import Progress
+from kubesim._core.replay.steps import Steps
+from kubesim._core.replay.store import DirectPodStore
+from kubesim.api.meta import labels_of, name_of
 from kubesim.cluster.config import ClusterConfig
 from kubesim.drive import virtual
 from kubesim.kernel.loop import Kernel
@@ -18,7 +22,7 @@ from kubesim.kubelet.interfaces.cni import NODE_COUNT_MAX
 from kubesim.kubelet.registration import complete_node, with_node_defaults
 from kubesim.observe.recorder import NodeState, recorded_node_fields
 from kubesim.results import Results
-from kubesim.results.attempts import Attempts
+from kubesim.results.attempts import Attempts, Times
 from kubesim.results.tabulate import tabulate_replay, with_scaling
 from kubesim.scheduler import PodInfo
 from kubesim.studies.replay.direct.autoscaling import DirectEnvironment
@@ -35,7 +39,6 @@ LATENCIES_NS = (0, MILLISECOND)  # the supported watch latencies; the default is
 # scheduling back-offs end on whole seconds, and a different start would change the results.
 BOOT_NS = 10 * MILLISECOND
 KUBELET = KubeletConfig()
-NO_NODE = -1  # the node number of a Pod that is not bound
 
 
 class DirectPlayer(Player):
@@ -49,18 +52,22 @@ class DirectPlayer(Player):
         kernel = Kernel(config.seed, config.start_ns)
         self._latency_ns = config.watch_latency_ns
         origin_ns = config.start_ns + BOOT_NS + (self._latency_ns if config.nodes else 0)  # when the trace starts
-        self.pods = TracePods(trace, origin_ns)
-        self._store = DirectPodStore(kernel, self, self.pods, self._latency_ns)
-        self._scheduler = DirectScheduler(kernel, config, self._store, trace, self.pods)
-        self._store.watcher = self._scheduler.watcher
+        steps = Steps(kernel)
+        progress = Progress(steps, trace)
+        self.pods = TracePods(trace, origin_ns, progress)
+        self._store = DirectPodStore(steps, self, trace.pod_count, self._latency_ns)
+        self._log = self._store.log
+        self._kubelets = DirectKubelets(self._store, progress)
+        self._scheduler = DirectScheduler(steps, config, self._store, trace, self.pods)
         kernel.run_due(origin_ns)
-        super().__init__(kernel, trace, self._store.create, self._store.interrupt)
+        super().__init__(trace, progress, self._store, self._latency_ns)
         # The states that each node has had. The names are sorted, as a cluster lists them.
         self._node_history: dict[str, list[NodeState]] = {name: [] for name in sorted(map(name_of, config.nodes))}
-        self._store.node_numbers = {name: number for number, name in enumerate(self._node_history)}
+        for name in self._node_history:
+            self._log.add_node(name)
         # Only a custom plugin, or a selector for a beta label, can read the fields that a kubelet adds to its Node.
         selects_beta = any("beta.kubernetes.io" in repr(template.spec) for template in trace.templates)
-        with_kubelet_fields = self._scheduler.has_custom_plugins or selects_beta
+        with_kubelet_fields = self.engine.has_custom_plugins or selects_beta
         for node in config.nodes:
             self.engine.add_node(self._store_node(node, with_kubelet_fields))
         self._scheduler.begin()
@@ -73,10 +80,15 @@ class DirectPlayer(Player):
         return self._scheduler
 
     @property
+    def faults(self) -> None:
+        """The injector of the replay's faults, if it has any."""
+        return None
+
+    @property
     def digest(self) -> str:
         """A hash of the times, nodes and states of all attempts, as 32 hexadecimal digits."""
         digest = blake2b("\n".join(self._node_history).encode(), digest_size=16)
-        for column_A in self._store.columns():
+        for column_A in self._log.columns():
             digest.update(column_A.astype("<i8"))
         return digest.hexdigest()
 
@@ -91,27 +103,27 @@ class DirectPlayer(Player):
     @virtual.GC_POSTPONEMENT.during_call()
     def results(self, warnings: Iterable[object] = ()) -> Results:
         """Return the results of the run so far."""
-        *columns, shared_gpu_A = self._store.columns() if self.done else self._store.columns().copy()
+        *columns, shared_gpu_A = self._log.columns() if self.done else self._log.columns().copy()
         # ``Attempts`` has the store's columns in the same order, with the list of wait reasons before the last one.
         attempts = Attempts._make((*columns, list(self._scheduler.wait_reasons), shared_gpu_A))
+        times = Times(*self.progress.totals())
         if self.autoscaler is None or self._stall_detector is None:
-            return tabulate_replay(self.trace, attempts, self._node_history, self.now_ns, warnings)
+            return tabulate_replay(self.trace, attempts, times, self._node_history, self.now_ns, warnings)
         history = self.autoscaler.history
         all_warnings = [*warnings, *self.autoscaler.warnings, *self._stall_detector.warnings()]
         billed_nodes = history.states_for_billing(self._node_history, self.origin_ns)
-        return with_scaling(tabulate_replay(self.trace, attempts, billed_nodes, self.now_ns, all_warnings), history)
+        return with_scaling(tabulate_replay(self.trace, attempts, times, billed_nodes, self.now_ns, all_warnings), history)
 
     def pods_of_node(self, node_name: str) -> list[int]:
         """Return the Pods on a node. If ``node_name`` is empty, return the Pods that have no node."""
-        if not node_name:
-            return self._store.pods_on(NO_NODE)
-        row = self.engine.table.find(node_name)
-        # The scheduler's table has a Pod from the moment it is assumed, so it includes every bound Pod of the node.
-        scheduler_pods = self.engine.table.pods[row] if row >= 0 else None
-        return self._store.pods_on(self._store.node_numbers[node_name], scheduler_pods)
+        return [attempt.pod for attempt in sorted(self._log.on_node(node_name), key=attrgetter("number"))]
 
     def _pod_of(self, info: PodInfo) -> int | None:
-        return self._store.attempt(info.uid).pod
+        return self._log.attempt(info.uid).pod
+
+    def is_trace_pod(self, info: PodInfo) -> bool:
+        """Return True, because direct mode has no other Pods."""
+        return True
 
     # ---- nodes ---------------------------------------------------------------------------------------------------------------
 
@@ -124,7 +136,7 @@ class DirectPlayer(Player):
     def _store_node(self, node: Object, with_kubelet_fields: bool = True) -> Object:
         """Record a new node and return it. With ``with_kubelet_fields``, first add what a kubelet would add at registration."""
         name = node["metadata"]["name"]
-        number = self._store.node_numbers.setdefault(name, len(self._store.node_numbers))
+        number = self._log.add_node(name)
         if with_kubelet_fields:
             node = complete_node(node, number % NODE_COUNT_MAX, KUBELET.node_capacity, KUBELET.version, self.kernel.now_ns)
         self._node_history.setdefault(name, []).append(NodeState(self.now_ns, node, ready=True))
@@ -136,7 +148,7 @@ class DirectPlayer(Player):
         if (old := self._current_node(name)) is None:
             new = self._store_node(with_share_resource(node))  # adds the resource for fractions of a GPU
         else:
-            with_defaults = with_node_defaults(node, self._store.node_numbers[name] % NODE_COUNT_MAX)  # adds default labels and a Pod CIDR
+            with_defaults = with_node_defaults(node, self._log.node_numbers[name] % NODE_COUNT_MAX)  # adds default labels and a Pod CIDR
             new = {**with_defaults, "status": old["status"]}
             states = self._node_history[name]
             # A simulated cluster records a new state only if the node's allocatable resources, labels or annotations change.
@@ -147,6 +159,11 @@ class DirectPlayer(Player):
             states.append(NodeState(since_ns, new, ready=True))
         self.kernel.after(self._latency_ns, self._scheduler.node_changed, old, new)
         self._nodes_changed()
+
+    def node_labels(self, name: str) -> Mapping[str, str]:
+        """Return the labels of a node that runs, with those that its kubelet adds."""
+        node = next(state.node for state in reversed(self._node_history[name]) if state.node)
+        return labels_of(with_node_defaults(node, index=0))
 
     def _remove_node(self, name: str) -> None:
         self.kernel.after(self._latency_ns, self._scheduler.node_changed, self._current_node(name), None)

@@ -9,15 +9,15 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import Any
 
-from kubesim._core.replay.attempts import DirectPodStore
 from kubesim._core.replay.infos import PodInfoFactory
 from kubesim._core.replay.publisher import DirectPublisher
+from kubesim._core.replay.steps import Steps
+from kubesim._core.replay.store import DirectPodStore
 from kubesim._core.replay.watcher import SchedulerWatcher
 from kubesim.api.errors import ApiError, not_found
 from kubesim.api.gpus import devices_annotation
 from kubesim.apiserver.requests import Request, create
 from kubesim.cluster.config import ClusterConfig
-from kubesim.kernel.loop import Kernel
 from kubesim.results.attempts import cause
 from kubesim.scheduler import ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE, POD_ADD, GangScheduling, PodInfo, SchedulerConfig
 from kubesim.scheduler.loop import SchedulingLoop
@@ -39,25 +39,25 @@ class DirectScheduler(SchedulingLoop):
         wait_reasons: A number for each distinct cause of a scheduling failure. The store records only the number.
     """
 
-    def __init__(self, kernel: Kernel, config: ClusterConfig, store: DirectPodStore, trace: Trace, pods: TracePods) -> None:
+    def __init__(self, steps: Steps, config: ClusterConfig, store: DirectPodStore, trace: Trace, pods: TracePods) -> None:
         assert config.scheduler is not None
         self.wait_reasons: dict[str, int] = {"": 0}
         publisher = DirectPublisher(store, lru_cache(MESSAGES_CACHED)(self._wait_reason_number))
         scheduler_config = _without_gang_plugin(config.scheduler)
         # ``gangs_are_atomic``: the Pods of a gang (a PodGroup) are created, bound and ended together.
-        super().__init__(kernel, self, publisher, scheduler_config, plugins=config.scheduler_plugins, gangs_are_atomic=True)
-        publisher.gpus = self.engine.table.gpus
+        super().__init__(steps.kernel, self, publisher, scheduler_config, plugins=config.scheduler_plugins, gangs_are_atomic=True)
+        publisher.gpus = self.engine.core.gpus
         self._store, self._trace, self._pods = store, trace, pods
-        self.has_custom_plugins = any(framework.custom for framework in self.engine.frameworks.values())
-        maintains_objects = self.has_custom_plugins or trace.objects is not None
+        maintains_objects = self.engine.has_custom_plugins or trace.objects is not None
         self._specs = [] if trace.objects is None else _admitted_specs(trace)
         # Pair each resource's column in the trace with its column in the node table: cpu, memory, then the others by name.
         extended_indices = sorted(range(2, len(trace.resources)), key=trace.resources.__getitem__)
-        columns = [(index, self.engine.table.column(trace.resources[index])) for index in (0, 1, *extended_indices)]
+        columns = [(index, self.engine.resource_column(trace.resources[index])) for index in (0, 1, *extended_indices)]
         info_factory = None
         if trace.objects is None:
-            info_factory = PodInfoFactory(trace, columns, lambda pod: self.engine.memo.info(pods.stored_object(pod, uid="")), pods)
-        self.watcher = SchedulerWatcher(self, info_factory, (POD_ADD, ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE), maintains_objects)
+            info_factory = PodInfoFactory(trace, columns, lambda pod: self.engine.parse(pods.stored_object(pod, uid="")), pods)
+        events = (POD_ADD, ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE)
+        store.watch.scheduler = SchedulerWatcher(self, steps, info_factory, events, maintains_objects)
         if not any("preEnqueue" in plugin.extends for plugin in config.scheduler_plugins):
             self.queue.gate = None  # no Pod has scheduling gates
         if self._specs:  # a Pod that is given as an object may have a namespaceSelector
@@ -67,11 +67,11 @@ class DirectScheduler(SchedulingLoop):
     def _wait_reason_number(self, message: str) -> int:
         return self.wait_reasons.setdefault(cause(message), len(self.wait_reasons))  # ``cause`` strips the node counts
 
-    # ---- called by ``self.watcher``, which handles Pod changes ---------------------------------------------------------------
+    # ---- called by ``SchedulerWatcher``, which handles Pod changes -----------------------------------------------------------
 
     def info_of_object(self, pod: int, uid: str) -> PodInfo:
         """Return the scheduler's parsed record for a new Pod of a trace that was given as Pod objects."""
-        return self.engine.memo.info({**self._pods.stored_object(pod, uid), "spec": self._specs[pod]})
+        return self.engine.parse({**self._pods.stored_object(pod, uid), "spec": self._specs[pod]})
 
     def record_binding_in_object(self, info: PodInfo) -> None:
         """Update ``info.obj`` with the Pod's node name and its assigned GPUs."""
@@ -91,10 +91,10 @@ class DirectScheduler(SchedulingLoop):
         assert request.obj is not None
         metadata = request.obj["metadata"]
         if request.subresource == "status":
-            attempt = self._store.attempt(metadata["uid"])  # the store's record of the Pod with this uid
+            attempt = self._store.log.attempt(metadata["uid"])  # the store's record of the Pod with this uid
             self._store.write_status(attempt, failure=None, nominated=request.obj["status"]["nominatedNodeName"])
             return
-        info = self.engine.cache.get(metadata["uid"])
+        info = self.engine.placed_pod(metadata["uid"])
         assert info is not None and done is not None
         done({} if self.publisher.bind_directly(info) else not_found("pods", request.name))
 

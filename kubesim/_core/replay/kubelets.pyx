@@ -1,0 +1,100 @@
+"""The kubelets of a direct replay. They start a Pod as soon as they see it, and report its status at the end of that instant.
+
+A kubelet without power does nothing. When it boots, it reports the Pods that ran as failed, except that it restarts those without a
+duration, whose ``restartPolicy`` is Always. It then starts the Pods that were bound to it meanwhile.
+"""
+
+cimport cython
+
+from kubesim._core.replay.attempts cimport Attempt
+from kubesim._core.replay.feed cimport COMPLETED, FAILED, RUNNING, TIMED_OUT
+from kubesim._core.replay.position cimport ENDLESS
+from kubesim._core.replay.progress cimport Containers, Progress
+from kubesim._core.replay.steps cimport PRIORITY_LATE, Fifo, Step, is_empty
+from kubesim._core.replay.store cimport DirectPodStore
+from kubesim._core.replay.watch cimport BOUND, PodHandler
+
+
+@cython.final
+cdef class DirectKubelets(PodHandler):
+    """The kubelets of all nodes.
+
+    Attributes:
+        on_pod: If set, it is called with each attempt whose binding or end the watch delivers, if its node is in ``tainted_nodes``.
+        tainted_nodes: A set of node numbers.
+    """
+
+    cdef DirectPodStore store
+    cdef Progress progress
+    cdef set dark_nodes  # the numbers of the nodes without power
+    cdef Fifo unreported  # the attempts that have a status to report
+    cdef Step reporting
+    cdef public object on_pod
+    cdef readonly set tainted_nodes
+
+    def __init__(self, DirectPodStore store not None, Progress progress not None):
+        self.store, self.progress, self.dark_nodes, self.tainted_nodes = store, progress, set(), set()
+        self.unreported, self.reporting = Fifo(), Step(store.steps, self, 0, PRIORITY_LATE)
+        store.watch.kubelets, progress.containers = self, DirectContainers(self)
+
+    cdef int on_change(self, int change, Attempt attempt, status) except -1:
+        if self.tainted_nodes and attempt.node in self.tainted_nodes:
+            self.on_pod(attempt)
+        if change == BOUND and not attempt.has_ended and not (self.dark_nodes and attempt.node in self.dark_nodes):
+            self.start(attempt)
+        return 0
+
+    cdef int start(self, Attempt attempt) except -1:
+        attempt.has_started = True
+        self.report(attempt, RUNNING)
+        return self.progress.start(attempt.pod, attempt.info.node_name)
+
+    def power_off(self, name):
+        """Stop a node and all its containers."""
+        self.dark_nodes.add(self.store.log.node_numbers[name])
+        for attempt in self.store.log.on_node(name):
+            self.progress.lose_power(attempt.pod)
+
+    def power_on(self, name):
+        """Boot a node that is off."""
+        cdef Attempt attempt
+        self.dark_nodes.remove(self.store.log.node_numbers[name])
+        for attempt in self.store.log.on_node(name):
+            if not attempt.is_seen_bound or (attempt.has_started and attempt.state_to_report != RUNNING):
+                continue  # the kubelet has yet to learn of it, or it has exited in this instant
+            if attempt.has_started and self.progress.unit_P[self.progress.pod_P[attempt.pod].unit].work_ns != ENDLESS:
+                self.report(attempt, FAILED)
+            else:
+                self.start(attempt)
+
+    cdef int report(self, Attempt attempt, int state) except -1:
+        """Queue a status. A later one for the same attempt in this instant replaces it."""
+        attempt.state_to_report = state
+        self.unreported.push(attempt)
+        return self.store.steps.late(self.reporting)
+
+    cdef int act(self, int action) except -1:
+        """Write the statuses that are queued."""
+        cdef Attempt attempt
+        while not is_empty(self.unreported):
+            attempt = <Attempt> self.unreported.pop()
+            if attempt.state_to_report == RUNNING:
+                self.store.mark_running(attempt)
+            else:
+                self.store.end(attempt, attempt.state_to_report)
+        return 0
+
+
+@cython.final
+cdef class DirectContainers(Containers):
+    """Reports the exits that the progress record decides."""
+
+    cdef DirectKubelets kubelets
+
+    def __init__(self, DirectKubelets kubelets not None):
+        self.kubelets = kubelets
+
+    cpdef int finish(self, Py_ssize_t pod, bint is_timed_out) except -1:
+        """Make a Pod exit, unless it was deleted in this instant."""
+        cdef Attempt attempt = self.kubelets.store.log.by_pod[pod]
+        return 0 if attempt is None else self.kubelets.report(attempt, TIMED_OUT if is_timed_out else COMPLETED)

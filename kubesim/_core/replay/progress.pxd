@@ -1,0 +1,68 @@
+cimport cython
+from libc.stdint cimport int32_t, int64_t, uint8_t
+
+from kubesim._core.kernel.event_queue cimport EventQueue
+from kubesim._core.replay.position cimport Course, Position
+from kubesim._core.replay.steps cimport Actor, Steps
+from kubesim._core.replay.timers cimport Timers
+
+
+cdef struct Unit:
+    Position now           # at ``since_ns``, while it works
+    Position saved         # where it starts again if it is interrupted
+    int64_t since_ns
+    int64_t work_ns        # its duration at speed 1, or ENDLESS
+    int64_t limit_ns       # it times out when ``now.clock_ns`` reaches this; ENDLESS without a time limit
+    int64_t resume_ns      # the costs of resuming that it has been charged
+    int64_t lost_ns        # the time that it ran beyond a saved position to which it then had to return
+    double speed           # 1 while it does not work
+    int32_t size           # its number of Pods
+    int32_t running_count  # those that run on a node with power
+    uint8_t is_working
+    uint8_t is_over        # it has ended, and is not submitted again
+    uint8_t is_scripted    # the kubelet ends a Pod of this attempt, so it has no timer here
+    uint8_t is_stalled     # it is known never to finish, so it has no timer either
+
+
+cdef struct PodEntry:
+    int32_t unit
+    int32_t attempt_count
+    uint8_t is_running
+
+
+cdef class Containers:
+    cpdef int finish(self, Py_ssize_t pod, bint is_timed_out) except -1
+
+
+@cython.final
+cdef class Progress(Actor):
+    cdef readonly Steps steps
+    cdef EventQueue kernel
+    cdef Py_ssize_t pod_count
+    cdef Unit *unit_P  # only the entry at a unit's first Pod is used
+    cdef PodEntry *pod_P
+    cdef Timers exits  # by unit: when it completes or times out
+    cdef readonly int64_t checkpoint_ns, checkpoint_cost_ns
+    cdef readonly bint varies  # whether a job may run longer or shorter than its duration
+    cdef readonly Py_ssize_t ending_count  # the units that work now and will end
+    cdef public Containers containers
+    cdef object speeds  # is told of each Pod that starts or stops, and calls ``set_speed``; None if all run at speed 1
+
+    cpdef int64_t remaining_ns(self, Py_ssize_t unit) noexcept
+    cpdef int64_t done_ns(self, Py_ssize_t unit) noexcept
+    cpdef int64_t running_ns(self, Py_ssize_t unit) noexcept
+    cpdef int64_t resuming_ns(self, Py_ssize_t unit) noexcept
+    cpdef int64_t time_left_ns(self, Py_ssize_t unit) noexcept
+    cpdef bint is_working(self, Py_ssize_t unit) noexcept
+
+    cpdef int start(self, Py_ssize_t pod, node_name, bint is_scripted=*) except -1
+    cpdef int stop(self, Py_ssize_t pod) except -1
+    cpdef int crash(self, Py_ssize_t pod) except -1
+    cpdef bint suspend(self, Py_ssize_t unit, int64_t cost_ns) except -1
+    cdef void end(self, Py_ssize_t unit) noexcept
+
+    cdef Course course(self, const Unit *unit) noexcept
+    cdef Position position(self, const Unit *unit) noexcept
+    cdef void catch_up(self, Unit *unit) noexcept
+    cdef int pause(self, Py_ssize_t unit) except -1
+    cdef int set_timer(self, Py_ssize_t unit) except -1

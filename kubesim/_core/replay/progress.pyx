@@ -1,0 +1,280 @@
+"""The one record of each job's progress in a replay. Both modes write it, and the batch queues and the results read it.
+
+A *unit* is a gang, or one Pod of any other job, and is identified by the index of its first Pod. It works only while all its Pods run on
+nodes with power. The record is told when a Pod starts, stops or crashes, and it tells ``containers`` when a unit has to end. At all times::
+
+    time running = the time for the work done + the costs paid + the time lost
+
+A checkpoint or a suspension saves a unit's position, and a crash takes it back there. The time limit counts the clock along that position,
+so lost time does not count, and neither does the cost of resuming.
+
+The methods do not check their indices.
+"""
+
+cimport cython
+from cpython.mem cimport PyMem_Calloc, PyMem_Free
+from libc.stdint cimport int64_t
+
+from kubesim._core.replay.position cimport ENDLESS, Course, Position, advance, next_checkpoint_ns, time_for, time_to_end
+from kubesim._core.replay.steps cimport PRIORITY_EXIT, Actor, Step, Steps
+from kubesim._core.replay.timers cimport Timers
+
+import numpy as np
+
+cdef int64_t SECOND = 1_000_000_000
+
+ENDLESS_NS = ENDLESS
+
+
+cdef class Containers:
+    """The interface through which the record ends Pods."""
+
+    cpdef int finish(self, Py_ssize_t pod, bint is_timed_out) except -1:
+        """Make a Pod exit, because its work is done or its time limit is reached."""
+        raise NotImplementedError
+
+
+@cython.final
+cdef class Progress(Actor):
+    """The progress of all units of ``trace``. The caller sets ``containers`` before a Pod starts."""
+
+    def __init__(self, Steps steps not None, trace):
+        self.steps, self.kernel, self.pod_count = steps, steps.kernel, trace.pod_count
+        self.exits = Timers(Step(steps, self, 0, PRIORITY_EXIT), self.pod_count)
+        self.unit_P = <Unit *> PyMem_Calloc(self.pod_count + 1, sizeof(Unit))
+        self.pod_P = <PodEntry *> PyMem_Calloc(self.pod_count + 1, sizeof(PodEntry))
+        if self.unit_P == NULL or self.pod_P == NULL:
+            raise MemoryError
+        columns = (trace.size_J, trace.gang_J, trace.duration_ns_J, trace.time_limit_ns_J)
+        size_J, gang_J, duration_ns_J, limit_ns_J = (np.asarray(column_J, np.int64) for column_J in columns)
+        fill_units(self, size_J, gang_J, duration_ns_J, limit_ns_J)
+
+    def __dealloc__(self):
+        PyMem_Free(self.unit_P)
+        PyMem_Free(self.pod_P)
+
+    def use_checkpoints(self, int64_t interval_ns, int64_t cost_ns):
+        """Let every unit write a checkpoint after each ``interval_ns`` of work. Call this before a Pod starts."""
+        self.checkpoint_ns, self.checkpoint_cost_ns = interval_ns, cost_ns
+        self.varies |= cost_ns > 0
+
+    def use_speeds(self, speeds):
+        """Call ``speeds.started(pod, node_name)`` and ``speeds.stopped(pod)`` from now on."""
+        self.speeds, self.varies = speeds, True
+
+    # ---- reading -------------------------------------------------------------------------------------------------------------
+
+    cpdef int64_t remaining_ns(self, Py_ssize_t unit) noexcept:
+        """Return the work left at speed 1 and the cost that is owed, but at most what is left of the time limit; or ENDLESS."""
+        cdef Unit *entry = &self.unit_P[unit]
+        cdef Position now = self.position(entry)
+        return within_limit(entry, &now, ENDLESS if entry.work_ns == ENDLESS else entry.work_ns - now.done_ns + now.owed_ns)
+
+    cpdef int64_t done_ns(self, Py_ssize_t unit) noexcept:
+        """Return the work that is done and not lost."""
+        return self.position(&self.unit_P[unit]).done_ns
+
+    cpdef int64_t running_ns(self, Py_ssize_t unit) noexcept:
+        """Return how long a unit has run in all its attempts."""
+        cdef Unit *entry = &self.unit_P[unit]
+        return entry.lost_ns + entry.now.clock_ns + (self.kernel.now_ns - entry.since_ns if entry.is_working else 0)
+
+    cpdef int64_t resuming_ns(self, Py_ssize_t unit) noexcept:
+        """Return the part of ``running_ns`` that went into resuming after suspensions, and was not lost."""
+        cdef Unit entry = self.unit_P[unit]
+        self.catch_up(&entry)
+        return max(entry.resume_ns - (entry.now.owed_ns if entry.now.done_ns == entry.saved.done_ns else 0), 0)
+
+    cpdef int64_t time_left_ns(self, Py_ssize_t unit) noexcept:
+        """Return how long a unit must still run at its present speed, or at speed 1 if it does not work; or ENDLESS."""
+        cdef Unit *entry = &self.unit_P[unit]
+        cdef Position now = self.position(entry)
+        cdef Course course = self.course(entry)
+        return within_limit(entry, &now, time_to_end(&now, &course))
+
+    cpdef bint is_working(self, Py_ssize_t unit) noexcept:
+        """Return whether all Pods of a unit run on nodes with power."""
+        return self.unit_P[unit].is_working
+
+    def unit_of(self, Py_ssize_t pod):
+        """Return the unit of a Pod."""
+        return self.pod_P[pod].unit
+
+    def attempt_count(self, Py_ssize_t pod):
+        """Return how often a Pod has been submitted."""
+        return self.pod_P[pod].attempt_count
+
+    def planned_ns(self, Py_ssize_t unit):
+        """Return the run time at speed 1 and the time limit of an attempt that starts from the saved position. Either may be ENDLESS."""
+        cdef Unit *entry = &self.unit_P[unit]
+        cdef Course course = Course(entry.work_ns, self.checkpoint_ns, self.checkpoint_cost_ns, 1)
+        if entry.is_stalled:
+            return ENDLESS, ENDLESS
+        return time_to_end(&entry.saved, &course), ENDLESS if entry.limit_ns == ENDLESS else entry.limit_ns - entry.saved.clock_ns
+
+    def time_to_save_ns(self, Py_ssize_t unit):
+        """Return how long a unit must run from its saved position, at its present speed, until it ends or has written a checkpoint."""
+        cdef Unit *entry = &self.unit_P[unit]
+        cdef Course course = self.course(entry)
+        self.catch_up(entry)
+        cdef int64_t end_ns = within_limit(entry, &entry.saved, time_to_end(&entry.saved, &course))
+        cdef int64_t work_ns = next_checkpoint_ns(&entry.saved, &course) - entry.saved.done_ns
+        return end_ns if end_ns == ENDLESS else min(end_ns, entry.saved.owed_ns + time_for(work_ns, course.speed) + course.cost_ns)
+
+    def totals(self):
+        """Return three arrays with an entry per Pod: how long its unit has run, and how much of that time was costs, and was lost."""
+        totals = np.empty((3, self.pod_count), np.int64)
+        cdef int64_t[:, ::1] out = totals
+        cdef Py_ssize_t pod
+        cdef Unit *entry
+        cdef Position now
+        for pod in range(self.pod_count):
+            entry = &self.unit_P[self.pod_P[pod].unit]
+            now = self.position(entry)
+            out[0, pod], out[1, pod], out[2, pod] = now.clock_ns + entry.lost_ns, now.paid_ns, entry.lost_ns
+        return tuple(totals)
+
+    # ---- writing -------------------------------------------------------------------------------------------------------------
+
+    cpdef int start(self, Py_ssize_t pod, node_name, bint is_scripted=False) except -1:
+        """Record that a Pod's container has started. With ``is_scripted`` it exits by a script of its own, and is only observed."""
+        cdef Py_ssize_t unit = self.pod_P[pod].unit
+        cdef Unit *entry = &self.unit_P[unit]
+        if self.pod_P[pod].is_running:
+            return 0
+        self.pod_P[pod].is_running = True
+        entry.is_scripted = is_scripted or (entry.is_scripted and entry.running_count > 0)
+        entry.running_count += 1
+        if entry.running_count == entry.size:
+            entry.is_working, entry.since_ns = True, self.kernel.now_ns
+            self.ending_count += will_end(entry)
+            self.set_timer(unit)
+        if self.speeds is not None:
+            self.speeds.started(pod, node_name)
+        return 0
+
+    cpdef int stop(self, Py_ssize_t pod) except -1:
+        """Record that a Pod's container no longer runs, if it did."""
+        cdef Py_ssize_t unit = self.pod_P[pod].unit
+        if not self.pod_P[pod].is_running:
+            return 0
+        self.pod_P[pod].is_running = False
+        self.unit_P[unit].running_count -= 1
+        self.pause(unit)
+        if self.speeds is not None:
+            self.speeds.stopped(pod)
+        return 0
+
+    cpdef int crash(self, Py_ssize_t pod) except -1:
+        """Stop a Pod, and take its unit back to the saved position."""
+        cdef Unit *entry = &self.unit_P[self.pod_P[pod].unit]
+        self.stop(pod)
+        entry.lost_ns += entry.now.clock_ns - entry.saved.clock_ns
+        entry.now = entry.saved
+        return 0
+
+    def lose_power(self, Py_ssize_t pod):
+        """Crash a Pod whose node has lost power, unless it has exited already."""
+        if self.pod_P[pod].is_running:
+            self.crash(pod)
+
+    cpdef bint suspend(self, Py_ssize_t unit, int64_t cost_ns) except -1:
+        """Save the position of a unit whose Pods are about to end, and charge it ``cost_ns``. Return whether it has made progress."""
+        cdef Unit *entry = &self.unit_P[unit]
+        cdef int64_t before_ns = entry.saved.done_ns
+        self.pause(unit)
+        entry.now.owed_ns = min(entry.now.owed_ns + cost_ns, ENDLESS)
+        entry.limit_ns = min(entry.limit_ns + cost_ns, ENDLESS)
+        entry.resume_ns = min(entry.resume_ns + cost_ns, ENDLESS)
+        entry.saved = entry.now
+        return entry.saved.done_ns > before_ns
+
+    def set_speed(self, Py_ssize_t unit, double speed):
+        """Change the speed of a unit that works. It must be finite and not negative."""
+        cdef Unit *entry = &self.unit_P[unit]
+        if entry.is_working and speed != entry.speed:
+            self.catch_up(entry)
+            entry.speed = speed
+            self.set_timer(unit)
+
+    def mark_stalled(self, Py_ssize_t unit):
+        """Let the later attempts of a unit run forever, so that the replay does not wait for them."""
+        self.unit_P[unit].is_stalled = True
+
+    cdef void end(self, Py_ssize_t unit) noexcept:
+        """Record that a unit, whose Pods have stopped, is not submitted again."""
+        self.unit_P[unit].is_over = True
+
+    cdef Course course(self, const Unit *unit) noexcept:
+        return Course(unit.work_ns, self.checkpoint_ns, self.checkpoint_cost_ns, unit.speed)
+
+    cdef Position position(self, const Unit *unit) noexcept:
+        cdef Position now = unit.now, saved = unit.saved
+        cdef Course course = self.course(unit)
+        if unit.is_working:
+            advance(&now, &saved, &course, self.kernel.now_ns - unit.since_ns)
+        return now
+
+    cdef void catch_up(self, Unit *unit) noexcept:
+        cdef Course course = self.course(unit)
+        if unit.is_working:
+            advance(&unit.now, &unit.saved, &course, self.kernel.now_ns - unit.since_ns)
+            unit.since_ns = self.kernel.now_ns
+
+    cdef int pause(self, Py_ssize_t unit) except -1:
+        cdef Unit *entry = &self.unit_P[unit]
+        if not entry.is_working:
+            return 0
+        self.catch_up(entry)
+        entry.is_working, entry.speed = False, 1
+        self.ending_count -= will_end(entry)
+        return self.exits.cancel(unit)
+
+    cdef int set_timer(self, Py_ssize_t unit) except -1:
+        cdef Unit *entry = &self.unit_P[unit]
+        cdef Course course = self.course(entry)
+        cdef int64_t left_ns = within_limit(entry, &entry.now, time_to_end(&entry.now, &course))
+        if left_ns == ENDLESS or entry.is_scripted or entry.is_stalled:
+            return self.exits.cancel(unit)
+        return self.exits.set(unit, self.kernel.now_ns + left_ns)
+
+    cdef int act(self, int action) except -1:
+        """End the units whose timers are due."""
+        cdef Py_ssize_t unit, pod
+        cdef Unit *entry
+        cdef bint is_timed_out
+        while (unit := self.exits.pop_due()) >= 0:
+            entry = &self.unit_P[unit]
+            self.catch_up(entry)
+            is_timed_out = entry.now.clock_ns >= entry.limit_ns and entry.now.done_ns < entry.work_ns
+            for pod in range(unit, unit + entry.size):
+                self.stop(pod)
+                self.containers.finish(pod, is_timed_out)
+        return 0
+
+
+cdef inline bint will_end(const Unit *unit) noexcept:
+    return unit.work_ns != ENDLESS or unit.limit_ns != ENDLESS
+
+
+cdef inline int64_t within_limit(const Unit *unit, const Position *position, int64_t time_ns) noexcept:
+    if unit.is_over:
+        return 0
+    return time_ns if unit.limit_ns == ENDLESS else max(min(time_ns, unit.limit_ns - position.clock_ns), 0)
+
+
+cdef void fill_units(
+    Progress progress, const int64_t[:] size_J, const int64_t[:] gang_J, const int64_t[:] duration_ns_J, const int64_t[:] limit_ns_J
+) noexcept:
+    cdef Py_ssize_t job, pod, first = 0
+    cdef Unit *entry
+    for job in range(size_J.shape[0]):
+        for pod in range(first, first + size_J[job]):
+            progress.pod_P[pod].unit = first if gang_J[job] else pod
+            if progress.pod_P[pod].unit == pod:
+                entry = &progress.unit_P[pod]
+                entry.size, entry.speed = size_J[job] if gang_J[job] else 1, 1
+                entry.work_ns = ENDLESS if duration_ns_J[job] < 0 else duration_ns_J[job]
+                # A Pod's ``activeDeadlineSeconds`` is a whole number, and at least 1.
+                entry.limit_ns = ENDLESS if limit_ns_J[job] < 0 else max((limit_ns_J[job] + SECOND - 1) // SECOND, 1) * SECOND
+        first += size_J[job]

@@ -1,0 +1,102 @@
+"""The Pods of a direct replay. ``DirectPodStore`` stands in for the apiserver: it logs each write, and passes it to the watch."""
+
+cimport cython
+from libc.stdint cimport int64_t
+
+from kubesim._core.replay.attempts cimport READY_NS, SHARED_GPU, STATE, WAIT_REASON, Attempt, AttemptLog
+from kubesim._core.replay.feed cimport NEVER, RUNNING, UNREADY, UNSCHEDULED, PodStore, TraceFeed
+from kubesim._core.replay.steps cimport Fifo, Step, Steps
+from kubesim._core.replay.watch cimport BOUND, CREATED, ENDED, OTHER, STARTED, PodWatch
+from kubesim._core.scheduler.pods cimport PodInfo
+
+
+@cython.final
+cdef class DirectPodStore(PodStore):
+    """The Pods of the trace that ``feed`` submits. A write to an attempt that has ended does nothing."""
+
+    def __init__(self, Steps steps not None, TraceFeed feed not None, Py_ssize_t pod_count, int64_t latency_ns):
+        self.steps, self.feed, self.log = steps, feed, AttemptLog(pod_count)
+        self.watch = PodWatch(steps, self.log, latency_ns)
+        self.ended, self.notification = Fifo(), Step(steps, self, 0)
+
+    cdef int64_t now_ns(self) noexcept:
+        return self.steps.kernel.now_ns - self.feed.origin_ns
+
+    cpdef int create(self, Py_ssize_t pod) except -1:
+        """Create a new attempt of a Pod."""
+        return self.watch.add(CREATED, self.log.add(pod, self.now_ns()))
+
+    cpdef int write_status(self, Attempt attempt, failure, nominated, int state=UNSCHEDULED, Py_ssize_t wait_reason=0) except -1:
+        """Update the status of a pending Pod. ``failure`` or ``nominated`` may be None to leave that part unchanged.
+
+        ``failure`` is the PodScheduled condition as (is an error, message). With a failure, the log also gets ``state`` and
+        ``wait_reason``, a number that identifies the failure's cause.
+        """
+        if attempt.has_ended:
+            return 0
+        if (failure is None or failure == attempt.failure) and (nominated is None or nominated == attempt.nominated):
+            return 0
+        if nominated is not None:
+            attempt.nominated = nominated
+        if failure is not None:
+            attempt.failure = failure
+            self.log.log_FA[STATE, attempt.number] = state
+            self.log.log_FA[WAIT_REASON, attempt.number] = wait_reason
+        self.watch.add_status(attempt, (attempt.failure, attempt.nominated))
+        if attempt.failure is not None:
+            for callback in self.feed.on_unschedulable:
+                callback(attempt.pod, attempt.nominated)
+        return 0
+
+    cdef bint bind(self, PodInfo info, int64_t shared_gpu) except -1:
+        """Bind an assumed Pod; return False if it has ended. ``shared_gpu`` is the index of the GPU that it shares, or NEVER."""
+        cdef Attempt attempt = self.log.attempt(info.uid)
+        if attempt.has_ended:
+            return False
+        attempt.info = info
+        self.log.bind(attempt, info.node_name, self.now_ns())
+        self.log.log_FA[SHARED_GPU, attempt.number] = shared_gpu
+        self.watch.add(BOUND, attempt)
+        for callback in self.feed.on_bind:
+            callback(attempt.pod, info.node_name)
+        return True
+
+    cdef int mark_running(self, Attempt attempt) except -1:
+        if attempt.has_ended:
+            return 0
+        self.log.log_FA[STATE, attempt.number] = RUNNING
+        if attempt.start_ns != NEVER:
+            return self.watch.add(OTHER, attempt)
+        attempt.start_ns = self.steps.kernel.now_ns
+        self.log.log_FA[READY_NS, attempt.number] = self.now_ns()
+        return self.watch.add(STARTED, attempt)
+
+    def is_ready(self, Attempt attempt not None):
+        """Return whether a Pod's Ready condition is true."""
+        return self.log.log_FA[STATE, attempt.number] == RUNNING
+
+    def mark_unready(self, Attempt attempt not None):
+        """Set the Ready condition of a running Pod to false, as the node lifecycle controller does."""
+        if self.is_ready(attempt):
+            self.log.log_FA[STATE, attempt.number] = UNREADY
+            self.watch.add(OTHER, attempt)
+
+    cpdef int interrupt(self, Py_ssize_t pod, int state) except -1:
+        """End a Pod now in ``state``, if it exists."""
+        cdef Attempt attempt = self.log.by_pod[pod]
+        return 0 if attempt is None else self.end(attempt, state)
+
+    cpdef int end(self, Attempt attempt, int state) except -1:
+        """End an attempt now in ``state``."""
+        if attempt.has_ended:
+            return 0
+        self.log.end(attempt, state, self.now_ns())
+        self.watch.add(ENDED, attempt)
+        self.ended.push(attempt)
+        self.ended.push(state)
+        return self.steps.again(self.notification)
+
+    cdef int act(self, int action) except -1:
+        """Tell the feed of one attempt that has ended."""
+        cdef Attempt attempt = <Attempt> self.ended.pop()
+        return self.feed.end_pod(attempt.pod, self.ended.pop())

@@ -1,0 +1,4 @@
+from kubesim._core.replay.steps import Step
+
+class Timers:
+    def __init__(self, step: Step, key_count: int) -> None: ...

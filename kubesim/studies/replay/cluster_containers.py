@@ -1,0 +1,91 @@
+"""Connect the containers of a trace's Pods, as the simulated kubelets run them, to the progress record.
+
+The record ends a container that would simply run for its planned time. Any other is *scripted*: a custom model, a Behavior or a fault
+decides when and how it exits, and the record only observes it.
+"""
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, cast
+
+from kubesim._core.replay.progress import ENDLESS_NS, Containers, Progress
+from kubesim.kubelet.interfaces.simulated import KILLED_EXIT_CODE
+from kubesim.kubelet.pod_state import NEVER_NS, WAKE
+from kubesim.kubelet.worker.running import schedule_exit
+
+if TYPE_CHECKING:
+    from kubesim.kubelet.contract import Worker
+    from kubesim.kubelet.kubelets import Kubelets
+    from kubesim.kubelet.pod_worker import PodWorker
+
+
+class ClusterContainers(Containers):
+    """The kubelets' ``Application``. ``existing`` has the index in the trace of each attempt that has not ended, by namespace and name.
+
+    Attributes:
+        scripted: The Pods that have had a script of their own, apart from a fault's.
+    """
+
+    def __init__(self, kubelets: "Kubelets", progress: Progress, existing: Mapping[tuple[str, str], int]) -> None:
+        self._kubelets, self._progress, self._existing = kubelets, progress, existing
+        self._workers: dict[int, PodWorker] = {}  # of the running Pods that the record ends
+        self._scripted_units: set[int] = set()
+        self.scripted: set[int] = set()
+        kubelets.application = progress.containers = self
+        kubelets.reachability_listeners.append(self._on_reachability_change)
+
+    def started(self, worker: "Worker", index: int, planned_exit: tuple[int, int] | None) -> bool:
+        """Record the start of a container, and return whether the record ends it."""
+        pod = self._existing.get((worker.namespace, worker.name))
+        if pod is None:
+            return False
+        running = cast("PodWorker", worker)
+        if running.state.containers[index].attempt > 1:
+            self._progress.crash(pod)
+        self._progress.stop(pod)  # a running container is reported again when its script changes
+        is_scripted = self._is_scripted(pod, running, planned_exit)
+        if not is_scripted:
+            self._workers[pod], running.state.deadline_ns = running, NEVER_NS
+        self._progress.start(pod, running.node.name, is_scripted)
+        return not is_scripted
+
+    def _is_scripted(self, pod: int, worker: "PodWorker", planned_exit: tuple[int, int] | None) -> bool:
+        first, *others = (container.parsed for container in worker.state.containers)
+        unit = self._progress.unit_of(pod)
+        run_ns, _ = self._progress.planned_ns(unit)
+        if worker.behaviour.of(first.name).crashes is not None:
+            return True
+        expected_exit = None if run_ns == ENDLESS_NS else (run_ns, 0)
+        if others or planned_exit != expected_exit or (planned_exit is not None and first.restart == "Always"):
+            self.scripted.add(pod)
+            self._hand_back(unit)
+        return unit in self._scripted_units
+
+    def _hand_back(self, unit: int) -> None:
+        """Leave all Pods of a unit to their kubelets, since the record cannot end a part of a gang."""
+        self._scripted_units.add(unit)
+        for pod in [pod for pod in self._workers if self._progress.unit_of(pod) == unit]:
+            if (worker := self._workers.pop(pod, None)) is not None:
+                container = worker.state.containers[0]
+                schedule_exit(worker, 0, container.attempt, container.started_ns, keeps_running=container.parsed.restart == "Always")
+
+    def exited(self, worker: "Worker") -> None:
+        """Record the exit of a container."""
+        if (pod := self._existing.get((worker.namespace, worker.name))) is not None:
+            self._workers.pop(pod, None)
+            self._progress.stop(pod)
+
+    def finish(self, pod: int, is_timed_out: bool) -> int:
+        """Make a Pod's container exit now."""
+        worker = self._workers.pop(pod)
+        if is_timed_out:
+            worker.state.deadline_ns = worker.node.kernel.now_ns
+            worker.handle((WAKE,))
+        worker.end_container(0, KILLED_EXIT_CODE if is_timed_out else 0)
+        return 0
+
+    def _on_reachability_change(self, node_name: str) -> None:
+        agent = self._kubelets.nodes.get(node_name)
+        if agent is not None and not agent.alive:
+            for worker in agent.workers.values():
+                if (pod := self._existing.get((worker.namespace, worker.name))) is not None:
+                    self._progress.lose_power(pod)

@@ -1,0 +1,153 @@
+"""The Pods of a trace in a simulated cluster: submit them to the apiserver, delete them when they end, and say how they ended."""
+
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import takewhile
+from typing import Any
+
+import numpy as np
+
+from kubesim._core.replay.feed import PodStore, TraceFeed
+from kubesim.api.errors import ApiError
+from kubesim.apiserver.requests import Request, create, delete, patch
+from kubesim.cluster.cluster import Cluster
+from kubesim.kernel.time import MINUTE, SECOND
+from kubesim.kernel.wake import Wakeup
+from kubesim.observe.pod_outcome import PodOutcome
+from kubesim.results.attempts import STATES, State
+from kubesim.studies.replay.trace_pods import TracePods, prerequisites
+from kubesim.types import Object
+from kubesim.workload.traces.reading import Trace
+
+USER = "trace"
+RETRIABLE_ERRORS = ("exceeded quota", "status unknown for quota")
+ENDED_STATES = (State.PREEMPTED, State.TIMED_OUT, State.DELETED, State.SUSPENDED, State.FAILED, State.TAINTED)
+STATE_BY_REASON = {STATES[state].reason: state for state in ENDED_STATES}
+FAULT_BY_EXIT_REASON = {"OOMKilled": "oom", "Error": "crash-loop"}  # a Pod that fails for another reason was rejected by its kubelet
+BACK_OFF_NS, BACK_OFF_NS_MAX = 10 * SECOND, 6 * MINUTE  # as the Job controller replaces failed Pods
+Key = tuple[str, str]  # (namespace, name)
+
+
+class ClusterPodStore(PodStore):
+    """Creates and ends the Pods that ``feed`` submits. A Pod that a ResourceQuota rejects is submitted again when a quota is updated.
+
+    Attributes:
+        existing: The index in the trace of each attempt that has not ended.
+        submitted: The same for all attempts so far.
+        failed_by_fault: The attempts that failed through no fault of their own.
+        quota_rejected: The Pods that wait for a ResourceQuota.
+    """
+
+    def __init__(self, cluster: Cluster, feed: TraceFeed, trace: Trace, pods: TracePods) -> None:
+        assert cluster.recorder is not None
+        self._cluster, self._feed, self._trace, self._pods = cluster, feed, trace, pods
+        self.existing: dict[Key, int] = {}
+        self.submitted: dict[Key, int] = {}
+        self.failed_by_fault: set[Key] = set()
+        self.quota_rejected: list[int] = []
+        self.retry = Wakeup(cluster.kernel, self._retry_quota_rejected)
+        self._failure_counts: Counter[int] = Counter()
+        cluster.apply(prerequisites(trace))  # priority classes, namespaces and service accounts
+        for job in np.flatnonzero(trace.gang_J).tolist():  # the gang-scheduled jobs, each of which needs a PodGroup
+            group = pods.group(job)
+            self.send(create("podgroups.scheduling.k8s.io", group["metadata"]["namespace"], group))
+        for pod in _sample_pods(trace):
+            self._send_pod(pods.submitted_object(pod), dryRun=True)
+        cluster.recorder.on_pod_end.append(lambda outcome: cluster.kernel.after(0, self._on_pod_end, outcome))
+
+    def send(self, request: Request) -> None:
+        """Make a request as the user that submits the trace."""
+        request.user = USER
+        self._cluster.apiserver.call(request)
+
+    def _send_pod(self, pod: Object, **options: Any) -> bool:
+        """Create a Pod. Return False if a ResourceQuota rejects it, and raise ValueError for any other rejection."""
+        try:
+            self.send(create("pods", pod["metadata"]["namespace"], pod, **options))
+        except ApiError as error:
+            if any(text in error.message for text in RETRIABLE_ERRORS):
+                return False
+            raise ValueError(f"the apiserver refuses a Pod of the trace: {error}") from error
+        return True
+
+    def create(self, pod: int) -> int:
+        """Create a Pod, or queue it for a retry if a ResourceQuota rejects it."""
+        obj = self._pods.submitted_object(pod)
+        if self._send_pod(obj):
+            self.existing[key_of(obj)] = self.submitted[key_of(obj)] = pod
+        else:
+            self.quota_rejected.append(pod)
+        return 0
+
+    def _retry_quota_rejected(self) -> None:
+        """Retry the rejected Pods in order. Skip a Pod that requests at least as much as a just-rejected Pod of the same template."""
+        trace = self._trace
+        waiting, self.quota_rejected = self.quota_rejected, []
+        rejected_amounts: dict[int, list[list[int]]] = {}  # template -> the resource requests of each Pod that was rejected again
+        for pod, template, amounts in zip(waiting, trace.template_P[waiting].tolist(), trace.requests_PR[waiting].tolist()):
+            # ``int.__ge__`` compares the two Pods' requests resource by resource.
+            if any(all(map(int.__ge__, amounts, rejected)) for rejected in rejected_amounts.get(template, ())):
+                self.quota_rejected.append(pod)
+                continue
+            self.create(pod)
+            if self.quota_rejected[-1:] == [pod]:  # it was rejected again
+                rejected_amounts.setdefault(template, []).append(amounts)
+
+    def interrupt(self, pod: int, state: int) -> int:
+        """End a Pod now, if it exists. ``state`` is the ``State`` that is recorded as the reason."""
+        namespace, name = self._trace.templates[self._trace.template_P[pod]].namespace, self._pods.name(pod)
+        if pod in self.quota_rejected:
+            self.quota_rejected.remove(pod)
+            self._cluster.kernel.after(0, self._feed.handle_end, pod, state)
+            return 0
+        with suppress(ApiError):  # it is gone already
+            if state == State.DELETED:
+                self.send(delete("pods", namespace, name))
+                return 0
+            condition = {"type": "DisruptionTarget", "status": "True", "reason": STATES[State(state)].reason}
+            self.send(patch("pods", namespace, name, {"status": {"conditions": [condition]}}, "strategic", "status"))
+            self.send(delete("pods", namespace, name, gracePeriodSeconds=0))
+        return 0
+
+    def _on_pod_end(self, outcome: PodOutcome) -> None:
+        key = (outcome.namespace, outcome.name)
+        pod = self.existing.pop(key, None)
+        if pod is None:
+            return
+        with suppress(ApiError):  # a preempted Pod is gone already
+            self.send(delete("pods", outcome.namespace, outcome.name, gracePeriodSeconds=0))
+        state = STATE_BY_REASON.get(outcome.reason, State.COMPLETED if outcome.finished else State.EVICTED)
+        if state == State.COMPLETED and outcome.phase == "Failed" and self._is_due_to_fault(outcome.reason):
+            self.failed_by_fault.add(key)
+            self._cluster.kernel.after(self._back_off_ns(pod), self._feed.handle_end, pod, State.FAILED)
+            return
+        if state == State.FAILED:
+            self.failed_by_fault.add(key)
+        self._feed.handle_end(pod, state)
+
+    def _is_due_to_fault(self, reason: str) -> bool:
+        """Return whether a fault that lasts, or that has just happened, explains why a Pod failed."""
+        faults, now_ns = self._cluster.faults, self._cluster.kernel.now_ns
+        kinds = {fault.kind.name for fault in faults.active().values()}
+        kinds.update(entry.kind for entry in takewhile(lambda entry: entry.time_ns == now_ns, reversed(faults.log)))
+        return FAULT_BY_EXIT_REASON[reason] in kinds if reason in FAULT_BY_EXIT_REASON else bool(kinds)
+
+    def _back_off_ns(self, pod: int) -> int:
+        """Return how long to wait before replacing a Pod that would probably fail again at once. The first failure has no delay."""
+        count = self._failure_counts[pod]
+        self._failure_counts[pod] += 1
+        return min(BACK_OFF_NS << (count - 1), BACK_OFF_NS_MAX) if count else 0
+
+
+def key_of(pod: Object) -> Key:
+    """Return the namespace and the name of a Pod."""
+    return pod["metadata"]["namespace"], pod["metadata"]["name"]
+
+
+def _sample_pods(trace: Trace) -> Iterator[int]:
+    """Return one Pod of each template, to validate with a dry run. If the trace was given as objects, return one of each spec."""
+    if trace.objects is not None:
+        return iter({id(obj["spec"]): pod for pod, obj in enumerate(trace.objects)}.values())
+    _, first_job_of_template = np.unique(trace.template_J, return_index=True)
+    return iter(trace.first_pod_J[first_job_of_template].tolist())

@@ -1,0 +1,92 @@
+"""Ask the function ``speed`` of a replay how fast each unit runs: when it starts, and again when its neighbours change."""
+
+from collections.abc import Callable, Mapping
+from functools import cache, cached_property
+from math import inf
+from numbers import Real
+from typing import TYPE_CHECKING
+
+from kubesim.kernel.loop import PRIORITY_LATE
+from kubesim.kernel.wake import Wakeup
+from kubesim.studies.replay.batch.jobs import Job, JobColumns
+
+if TYPE_CHECKING:
+    from kubesim.studies.replay.player import Player
+
+
+class Placement:
+    """Where a gang, or a Pod of any other job, runs. The function ``speed`` of a replay receives it.
+
+    Attributes:
+        nodes (list[str]): The name of each Pod's node.
+        labels (list[Mapping[str, str]]): The labels of each Pod's node.
+    """
+
+    def __init__(self, nodes: list[str], labels: list[Mapping[str, str]], neighbours: Callable[[], list[Job]]) -> None:
+        self.nodes, self.labels, self._neighbours = nodes, labels, neighbours
+
+    @cached_property
+    def neighbours(self) -> list[Job]:
+        """The other jobs that run on these nodes, in order of arrival: a gang once, and any other job once for each of its Pods there."""
+        return self._neighbours()
+
+    def __repr__(self) -> str:
+        return f"<Placement on {', '.join(self.nodes)}>"
+
+
+Speed = Callable[[Job, Placement], float]
+
+
+class Speeds:
+    """Tracks which Pods run where, and sets the speeds in the progress record at the end of each instant in which that has changed.
+
+    A unit is asked about again only if the function read its neighbours, since the answer cannot otherwise depend on them.
+    """
+
+    def __init__(self, player: "Player", columns: JobColumns, speed: Speed) -> None:
+        self._player, self._progress, self._speed = player, player.progress, speed
+        self._job = cache(columns.job)
+        self._node_of: dict[int, str] = {}  # for each running Pod
+        self._units_on: dict[str, dict[int, int]] = {}  # node -> each running Pod on it -> its unit
+        self._readers: dict[str, set[int]] = {}  # node -> the units whose speed depends on what runs there
+        self._outdated: set[int] = set()  # units
+        self._wakeup = Wakeup(player.kernel, self._update, priority=PRIORITY_LATE + 1)
+        player.progress.use_speeds(self)
+
+    def started(self, pod: int, node_name: str) -> None:
+        """Note that a Pod has started."""
+        unit = self._progress.unit_of(pod)
+        self._node_of[pod] = node_name
+        self._units_on.setdefault(node_name, {})[pod] = unit
+        self._outdated.update((unit, *self._readers.pop(node_name, ())))
+        self._wakeup.set()
+
+    def stopped(self, pod: int) -> None:
+        """Note that a Pod has stopped."""
+        node_name = self._node_of.pop(pod)
+        del self._units_on[node_name][pod]
+        if readers := self._readers.pop(node_name, None):
+            self._outdated |= readers
+            self._wakeup.set()
+
+    def _update(self) -> None:
+        units, self._outdated = sorted(self._outdated), set()
+        snapshot = cache(lambda node_name: tuple(self._units_on[node_name].values()))
+        for unit in filter(self._progress.is_working, units):
+            self._progress.set_speed(unit, self._ask(unit, snapshot))
+
+    def _ask(self, unit: int, units_on: Callable[[str], tuple[int, ...]]) -> float:
+        job_P = self._player.trace.job_P
+        nodes = [self._node_of[pod] for pod in self._player.gang_pods(unit)]
+        present = list(map(units_on, nodes))  # taken now, because the function may keep the placement
+
+        def neighbours() -> list[Job]:
+            for name in nodes:
+                self._readers.setdefault(name, set()).add(unit)
+            return [self._job(job_P.item(other)) for other in sorted(set().union(*present) - {unit})]
+
+        job = self._job(job_P.item(unit))
+        speed = self._speed(job, Placement(nodes, list(map(self._player.node_labels, nodes)), neighbours))
+        if isinstance(speed, bool) or not isinstance(speed, Real) or not 0 <= float(speed) < inf:
+            raise ValueError(f"speed returned {speed!r} for job {job.name} on {nodes[0]}; expected a finite number of at least 0")
+        return float(speed)
