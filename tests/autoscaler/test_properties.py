@@ -147,7 +147,7 @@ def test_karpenters_screen_changes_no_decision(seed):
 
 @pytest.mark.parametrize("mode", ["direct", "cluster"])
 def test_a_loop_of_consolidation_and_preemption_ends_with_a_diagnosis(mode):
-    seed = 25425106
+    seed = 0
     rng = random.Random(seed)
     trace, pools = list(random_trace(rng, 20)), trace_pools(rng)
     results = kubesim.replay(trace, seed=seed, mode=mode, autoscaler=KARPENTER, pools=pools, until="12h")
