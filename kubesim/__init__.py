@@ -23,16 +23,16 @@ if TYPE_CHECKING:
     from kubesim.cluster.cluster import Cluster as Cluster
     from kubesim.cluster.cluster import NotConverged as NotConverged
     from kubesim.cluster.config import ClusterConfig as ClusterConfig
-    from kubesim.cluster.custom.client import Client as Client
     from kubesim.cluster.options import ClusterOptions as ClusterOptions
     from kubesim.errors import Error as Error
     from kubesim.errors import ForkError as ForkError
     from kubesim.errors import PluginError as PluginError
     from kubesim.etcd.library.store import Store as Store
     from kubesim.faults.scenario import ScenarioError as ScenarioError
+    from kubesim.hosting.cluster.client import Client as Client
+    from kubesim.hosting.process import Process as Process
+    from kubesim.hosting.process import ProcessError as ProcessError
     from kubesim.kernel.durations import UnitWarning as UnitWarning
-    from kubesim.process import Process as Process
-    from kubesim.process import ProcessError as ProcessError
     from kubesim.quorum.quorum import Quorum as Quorum
     from kubesim.results import Results as Results
     from kubesim.results import Table as Table
@@ -63,15 +63,15 @@ _MODULE_BY_NAME = {
     "Error": "kubesim.errors",
     "Change": "kubesim.cluster.callbacks",
     "Handle": "kubesim.cluster.callbacks",
-    "Client": "kubesim.cluster.custom.client",
+    "Client": "kubesim.hosting.cluster.client",
     "ClusterOptions": "kubesim.cluster.options",
     "PluginError": "kubesim.errors",
     "UnitWarning": "kubesim.kernel.durations",
     "ForkError": "kubesim.errors",
     "ManifestError": "kubesim.workload.manifests",
     "NotConverged": "kubesim.cluster.cluster",
-    "Process": "kubesim.process",
-    "ProcessError": "kubesim.process",
+    "Process": "kubesim.hosting.process",
+    "ProcessError": "kubesim.hosting.process",
     "ScenarioError": "kubesim.faults.scenario",
     "SchedulingEngine": "kubesim.scheduler",
     "SnapshotError": "kubesim.snapshot.model",

@@ -19,6 +19,7 @@ class Problem:
     label: str = ""  # names the object that the problem is in
     line: int = 0
     column: int = 0
+    code: str = ""  # names the kind of problem for programs, which must not match on the message
 
     def __str__(self) -> str:
         where = [f"document {self.document}" + (f" ({self.label})" if self.label else "")] if self.document else []

@@ -29,7 +29,7 @@ def build(arguments: tuple[str, ...]) -> int:
       kubesim go build -o manager ./cmd
       kubesim explore scenario.yaml -- ./manager
     """
-    from kubesim.server.programs.go.build import build as run_build
+    from kubesim.hosting.external.go.build import build as run_build
 
     try:
         return run_build(arguments, lambda text: print_error(f"warning: {text}"))

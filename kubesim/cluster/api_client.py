@@ -17,9 +17,9 @@ from kubesim.apiserver.registry import Registry
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer, Audit
 from kubesim.client.network_link import NetworkLink
+from kubesim.hosting.process import in_process, wait_until
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MINUTE
-from kubesim.process import in_process, wait_until
 from kubesim.types import Object
 
 REQUEST_TIMEOUT_NS = 5 * MINUTE

@@ -23,9 +23,9 @@ from kubesim.cluster.api_client import ApiClient
 from kubesim.cluster.bundled_crds import DEFINITIONS, await_served, install_bundled_crds
 from kubesim.cluster.decode import Decoded, Decoder, Key
 from kubesim.cluster.three_way import LAST_APPLIED, LastApplied
+from kubesim.hosting.process import sleep
 from kubesim.kernel.time import MILLISECOND
 from kubesim.kubelet.kubelets import Kubelets
-from kubesim.process import sleep
 from kubesim.types import Object
 from kubesim.workload.manifests import PROBLEMS_MAX, Item, Manifest
 

@@ -38,12 +38,9 @@ from kubesim.cluster.conditions import is_in_state, parse_condition, state_hint
 from kubesim.cluster.config import ClusterConfig, Duration, Nodes, configure, duration_ns, given_options
 from kubesim.cluster.control_plane import ControlPlane
 from kubesim.cluster.copies import CopyMixin
-from kubesim.cluster.custom import spawned
-from kubesim.cluster.custom.contract import HotLoop
-from kubesim.cluster.custom.hosting import UserCodeMixin
-from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.cluster.durations import RUN_NS_MAX, YEARS_MAX, unit_warning
 from kubesim.cluster.failing import FaultMixin
+from kubesim.cluster.hosting import UserCodeMixin
 from kubesim.cluster.journal import Journal, recorded
 from kubesim.cluster.load import DemandMixin
 from kubesim.cluster.names import resource_of, stored_name
@@ -53,6 +50,10 @@ from kubesim.cluster.selecting import select_nodes, stored_object, stored_object
 from kubesim.drive import virtual
 from kubesim.drive.render import render
 from kubesim.errors import PicklableError
+from kubesim.hosting.cluster import spawned
+from kubesim.hosting.cluster.supervisor import Supervisor
+from kubesim.hosting.contract import HotLoop
+from kubesim.hosting.process import in_process
 from kubesim.kernel.time import EPOCH_NS, MILLISECOND, MINUTE, SECOND, format_duration, format_time, read_duration
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.kubelet.models.contract import Model
@@ -63,7 +64,6 @@ from kubesim.observe.report import summary_report
 from kubesim.observe.summary import summarize
 from kubesim.observe.timeline import Entry, Timeline
 from kubesim.observe.waits import Lister, Wait, waits
-from kubesim.process import in_process
 from kubesim.scheduler import Explanation, Plugin, SchedulerConfig, SchedulerSource, Transport
 from kubesim.snapshot.model import Snapshot
 from kubesim.types import Object

@@ -18,13 +18,11 @@ from kubesim.cluster.autoscaling import SUGGESTION_SOURCE, suggestions
 from kubesim.cluster.callbacks import Callbacks
 from kubesim.cluster.config import ClusterConfig, configure
 from kubesim.cluster.control_plane import ControlPlane
-from kubesim.cluster.custom.reconciler import Reconciler
-from kubesim.cluster.custom.spawned import SpawnedFunction
-from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.cluster.journal import Journal, recorded
 from kubesim.cluster.options import ClusterOptions
 from kubesim.drive.branching import Branching
 from kubesim.errors import ForkError
+from kubesim.hosting.cluster.supervisor import Supervisor
 from kubesim.kernel.loop import Kernel
 from kubesim.scheduler import SchedulerConfig
 from kubesim.snapshot.archives import BYTES_MAX
@@ -104,10 +102,9 @@ class CopyMixin(Branching):
     @property
     def copy_obstacle(self) -> str:
         """Why neither a fork nor a branch can copy the cluster now; empty if they can."""
-        controllers = self.supervisor.controllers.values()
-        if alive := [each.name for each in controllers if isinstance(each, SpawnedFunction) and each.process.is_alive]:
-            return f"the spawned function {alive[0]} is alive, and its thread cannot be copied"
-        if self._is_served or not all(isinstance(each, Reconciler | SpawnedFunction) for each in controllers):
+        if obstacles := [each.copy_obstacle for each in self.supervisor.controllers.values() if each.copy_obstacle]:
+            return obstacles[0]
+        if self._is_served:
             return "a server or an operator is connected to it"
         return "it is in the middle of an event" if self.parts.kernel.is_running else ""
 

@@ -12,8 +12,8 @@ from typing import Any, NamedTuple, TypeVar, cast
 
 from kubesim.cluster.callbacks import CALLER
 from kubesim.errors import ForkError
+from kubesim.hosting.process.current import check_alive
 from kubesim.kernel.loop import Kernel
-from kubesim.process.current import check_alive
 
 CALLS_MAX = 200_000
 Method = TypeVar("Method", bound=Callable[..., Any])

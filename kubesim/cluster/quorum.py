@@ -16,8 +16,8 @@ from kubesim.etcd.requests import DeleteRange, Put, Request, Txn
 from kubesim.etcd.txn import TxnRequest, TxnResponse
 from kubesim.faults.hosts import Hosts
 from kubesim.faults.injector import Injector
+from kubesim.hosting.process import Process
 from kubesim.kernel.loop import Kernel
-from kubesim.process import Process
 from kubesim.quorum.checks.observer import Checks
 from kubesim.quorum.client_host import ClientHost
 from kubesim.quorum.environment import Driver, Environment

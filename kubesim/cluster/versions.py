@@ -111,7 +111,7 @@ class Versions:
                     raise ApiError(500, "", f"conversion webhook for {stored.kind} failed: {failure}") from None
             else:
                 text = f"its conversion webhook is not called; objects keep only the fields that {stored.version} has too"
-                self.warnings.append(Problem(f"CustomResourceDefinition {stored.resource}", text))
+                self.warnings.append(Problem(f"CustomResourceDefinition {stored.resource}", text, code="webhooks-not-called"))
         return schema.clean(converted, stored.schema)
 
 

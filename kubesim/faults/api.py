@@ -15,7 +15,8 @@ from kubesim.kernel.time import SECOND, format_duration
 
 WRITES = ("create", "update", "patch", "delete", "deletecollection")
 READS = ("get", "list")
-REQUESTS = (*WRITES, *READS, "watch")
+EXEC = "exec"  # a command in a container; only a fault that names this verb hits it
+REQUESTS = (*WRITES, *READS, "watch", EXEC)
 # The kinds of API faults.
 CONFLICT, TOO_MANY, INTERNAL, UNAVAILABLE = "conflict", "too-many-requests", "internal-error", "unavailable"
 SLOW, LOST_REQUEST, LOST_ANSWER, STALE = "slow", "lost-request", "lost-answer", "stale-read"
@@ -28,7 +29,7 @@ KIND_TABLE = (  # (kind, the verbs that it applies to, description)
     (UNAVAILABLE, REQUESTS, "the request is refused with 503"),
     (SLOW, REQUESTS, "the request waits before it is handled"),
     (LOST_REQUEST, REQUESTS, "the connection breaks before the request is handled"),
-    (LOST_ANSWER, (*WRITES, *READS), "the request is handled, but its response is lost"),
+    (LOST_ANSWER, (*WRITES, *READS, EXEC), "the request is handled, but its response is lost"),
     (STALE, READS, "the read returns an earlier state"),
     (DROP_EVENT, ("watch",), "the event is never delivered"),
     (DELAY_EVENT, ("watch",), "the event and all later ones are delivered late"),
@@ -36,8 +37,8 @@ KIND_TABLE = (  # (kind, the verbs that it applies to, description)
     (GONE, ("watch",), "the watch ends with 410 Gone"),
     (COALESCE, ("watch",), "the watch stalls, and the client then sees only the latest state"),
     (CONCURRENT, ("update", "patch", "delete"), "another client writes the object first"),
-    (CRASH_BEFORE, WRITES, "the controller crashes before the write"),
-    (CRASH_AFTER, WRITES, "the controller crashes after the write"),
+    (CRASH_BEFORE, (*WRITES, EXEC), "the controller crashes before the write"),
+    (CRASH_AFTER, (*WRITES, EXEC), "the controller crashes after the write"),
 )
 KINDS: Mapping[str, tuple[str, ...]] = {kind: verbs for kind, verbs, _ in KIND_TABLE}  # the verbs that each kind applies to
 ON_EVENTS = (DROP_EVENT, DELAY_EVENT, CUT_WATCH, GONE, COALESCE)  # the kinds that hit single watch events
@@ -72,7 +73,7 @@ class Fault:
 
     def matches(self, verb: str, resource: str, user: str, agent: str) -> bool:
         """Whether a request passes the filters on verb, resource, user and user agent."""
-        if verb not in (self.verbs or KINDS[self.kind]):
+        if verb not in (self.verbs or KINDS[self.kind]) or (verb == EXEC and not self.verbs):
             return False
         if self.resources and resource not in self.resources and resource.partition(".")[0] not in self.resources:
             return False

@@ -168,7 +168,7 @@ class Faults:
             self.effects.simulate_concurrent_write(request)
         elif kind in (api.CRASH_BEFORE, api.CRASH_AFTER):
             # ``fault.lag`` counts back from the crash. With CRASH_AFTER, that is one revision from now, after this request's write.
-            pending_writes = 1 if kind == api.CRASH_AFTER else 0
+            pending_writes = 1 if kind == api.CRASH_AFTER and request.verb != api.EXEC else 0
             lag = fault.lag - pending_writes if fault.lag else None
             self.restart(request.user, fault.delay_ns, lag)
 

@@ -23,6 +23,15 @@ class ExecCall(NamedTuple):
     stdin: bytes = b""
 
 
+class Executed(NamedTuple):
+    """A command that the API user ``user`` has run. ``missing`` are the programs that it needed and the container lacks."""
+
+    user: str
+    call: ExecCall
+    exit_code: int
+    missing: tuple[str, ...]
+
+
 @dataclass(frozen=True, slots=True)
 class ExecResult:
     """What a command prints, and its exit status."""

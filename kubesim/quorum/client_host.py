@@ -9,11 +9,11 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from kubesim import process
 from kubesim.etcd.client import EtcdClient
 from kubesim.etcd.cluster import EtcdCluster
 from kubesim.etcd.raft import NONE
 from kubesim.faults.hosts import Hosts, Process
+from kubesim.hosting import process
 
 PROCESS = "client"  # the name of the host's only process, as faults refer to it
 MISSED_PROGRESS_MAX = 3  # a watch that misses this many progress notifications moves to another member

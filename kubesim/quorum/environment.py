@@ -14,9 +14,9 @@ from kubesim.etcd.member import Member
 from kubesim.etcd.requests import Request
 from kubesim.faults.hosts import Hosts
 from kubesim.faults.injector import Injector
+from kubesim.hosting.process import Process, Processes, in_process, sleep, wait, wait_until
+from kubesim.hosting.process.current import current
 from kubesim.kernel.loop import Kernel
-from kubesim.process import Process, Processes, in_process, sleep, wait, wait_until
-from kubesim.process.current import current
 from kubesim.quorum.checks.history import History
 from kubesim.quorum.checks.observer import Checks
 from kubesim.quorum.client_host import ClientHost

@@ -13,11 +13,11 @@ from kubesim._core.kernel.event_queue import TIME_NS_MAX
 from kubesim.callables import check_sync_function
 from kubesim.drive.branching import Branching
 from kubesim.faults.contract import SEED_MAX
+from kubesim.hosting.process import Process, running
+from kubesim.hosting.process.process import TIMEOUT_SECONDS
 from kubesim.kernel.durations import Duration, duration_ns
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND, SECOND, format_duration
-from kubesim.process import Process, running
-from kubesim.process.process import TIMEOUT_SECONDS
 from kubesim.quorum.checks.observer import Checks, StepChecks
 from kubesim.quorum.checks.operations import Operation
 from kubesim.quorum.client import Client

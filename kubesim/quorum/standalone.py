@@ -16,10 +16,10 @@ from kubesim.faults.contract import Target, Undo
 from kubesim.faults.hosts import Host, Hosts, etcd_process
 from kubesim.faults.injector import Injector
 from kubesim.faults.scenario import ScenarioError
+from kubesim.hosting.process import Processes
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.network import LinkProfile, Network
 from kubesim.kernel.time import SECOND
-from kubesim.process import Processes
 from kubesim.quorum.checks.observer import Checks
 from kubesim.quorum.environment import ADDRESS_SUFFIX, Environment
 

@@ -22,11 +22,11 @@ from typing import Any, Self, TypeVar
 
 from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.cluster.config import OPTIONS, Duration, Nodes, duration_ns, make_nodes
-from kubesim.cluster.custom.spawned import calling_process
 from kubesim.drive.stepped import SteppedDriver
 from kubesim.extras import require
+from kubesim.hosting.cluster.spawned import calling_process
+from kubesim.hosting.process.current import current
 from kubesim.kernel.time import format_duration
-from kubesim.process.current import current
 from kubesim.server.apiserver.auth import kubeconfig
 from kubesim.server.apiserver.auth.certificates import make_client
 from kubesim.server.apiserver.control import condition
@@ -216,10 +216,10 @@ class Embedded:
         and real time while that is paused. kopf's default back-offs are shortened to at most 0.2 s, and it posts no Events.
         Raises OperatorError, a RuntimeError, if it does not start. If it exits or hangs later, the next call raises that.
         """
-        from kubesim.server.operators.program import Program
-        from kubesim.server.operators.served_kopf import ServedKopf
+        from kubesim.hosting.kopf.code import Code
+        from kubesim.hosting.kopf.served import ServedKopf
 
-        operator = self.call(ServedKopf, self._process, user, Program([path], namespaces, env))
+        operator = self.call(ServedKopf, self._process, user, Code([path], namespaces, env))
         self._operators.append(operator)
         try:
             self.call(operator.supervisor.add, operator)

@@ -7,8 +7,8 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from kubesim.cluster.custom.client import Client as Client
-    from kubesim.cluster.custom.contract import OperatorError as OperatorError
+    from kubesim.hosting.cluster.client import Client as Client
+    from kubesim.hosting.contract import OperatorError as OperatorError
     from kubesim.kubelet.exec_rules import ExecCall as ExecCall
     from kubesim.kubelet.exec_rules import ExecResult as ExecResult
     from kubesim.testing.exploration.explorer import explore as explore
@@ -18,12 +18,12 @@ if TYPE_CHECKING:
     from kubesim.testing.quorum_machine import QuorumMachine as QuorumMachine
 
 _MODULE_BY_NAME = {
-    "Client": "kubesim.cluster.custom.client",
+    "Client": "kubesim.hosting.cluster.client",
     "ClusterMachine": "kubesim.testing.machine",
     "Coverage": "kubesim.testing.exploration.report",
     "ExecCall": "kubesim.kubelet.exec_rules",
     "ExecResult": "kubesim.kubelet.exec_rules",
-    "OperatorError": "kubesim.cluster.custom.contract",
+    "OperatorError": "kubesim.hosting.contract",
     "QuorumMachine": "kubesim.testing.quorum_machine",
     "Violation": "kubesim.testing.exploration.report",
     "explore": "kubesim.testing.exploration.explorer",

@@ -3,8 +3,8 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from kubesim.hosting.external.timers import NEVER_NS, PendingTimers
 from kubesim.kernel.time import HOUR, MILLISECOND, MINUTE, SECOND
-from kubesim.server.programs.timers import NEVER_NS, PendingTimers
 
 
 def stops(end_ns, timer_ns=NEVER_NS, poll_ns=NEVER_NS, renewal_ns=NEVER_NS, is_contended=False):

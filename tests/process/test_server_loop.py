@@ -8,8 +8,8 @@ from contextlib import closing
 
 import pytest
 
+from kubesim.hosting.process import Processes
 from kubesim.kernel import SECOND, Kernel
-from kubesim.process import Processes
 
 
 @pytest.fixture

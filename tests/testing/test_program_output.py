@@ -2,7 +2,7 @@
 
 import pytest
 
-from kubesim.server.programs.output import shorten_stack_traces, without_debug
+from kubesim.hosting.external.output import shorten_stack_traces, without_debug
 
 LIBRARY = "sigs.k8s.io/controller-runtime/pkg.(*Controller[...]).Reconcile\n\t/go/pkg/mod/sigs.k8s.io/controller-runtime@v0.24.1/c.go:221\n"
 

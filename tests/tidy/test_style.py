@@ -6,7 +6,8 @@ from pathlib import Path
 import pytest
 
 PACKAGE = Path(__file__).resolve().parents[2] / "kubesim"
-IO_LAYER = ("process/", "drive/", "cli/", "server/", "studies/", "output.py", "filesystem.py", "collector.py", "__main__.py")
+IO_LAYER = ("hosting/process/", "hosting/external/", "hosting/api/", "hosting/kopf/",
+            "drive/", "cli/", "server/", "studies/", "output.py", "filesystem.py", "collector.py", "__main__.py")
 AMBIENT = {"time", "random", "os", "threading", "asyncio", "socket", "uuid", "secrets", "multiprocessing", "subprocess"}
 WITHOUT_NUMPY = ("kernel/", "api/", "etcd/", "apiserver/", "client/", "controllers/", "kubelet/", "proxy/", "network/", "cloud/", "server/")
 
@@ -40,7 +41,7 @@ def test_only_the_io_layer_uses_clocks_randomness_threads_and_sockets(modules):
 
 
 def test_plain_python_components_do_not_import_numpy(modules):
-    assert [name for name, tree in modules.items() if name.startswith(WITHOUT_NUMPY) and "numpy" in imports(tree)] == []
+    assert [name for name, tree in modules.items() if name.startswith((*WITHOUT_NUMPY, "hosting/")) and "numpy" in imports(tree)] == []
 
 
 def test_public_names_have_a_docstring_unless_they_implement_a_documented_interface(modules):

@@ -44,7 +44,7 @@ class SimulatedWebhooks:
         if (namespace, name) not in self._reported:
             self._reported.add((namespace, name))
             for listener in self.listeners:
-                listener(Problem(f"Service {namespace}/{name}", WARNING))
+                listener(Problem(f"Service {namespace}/{name}", WARNING, code="webhooks-not-called"))
         return True
 
 

@@ -23,8 +23,9 @@ from kubesim.api.limits import BODY_BYTES_MAX
 from kubesim.apiserver.registry import no_such_resource
 from kubesim.apiserver.requests import Suspended
 from kubesim.apiserver.server import ApiServer
-from kubesim.faults.interceptor import RequestInfo
-from kubesim.process.loop import SteppedLoop
+from kubesim.faults.api import EXEC
+from kubesim.faults.interceptor import Hit, RequestInfo
+from kubesim.hosting.process.loop import SteppedLoop
 from kubesim.server.apiserver.admitting import CONNECTIONS, admit_connection
 from kubesim.server.apiserver.audit import Audit
 from kubesim.server.apiserver.auth.rbac import AlwaysAllow, Attributes, Rbac, forbidden_message
@@ -490,6 +491,7 @@ class App:
         protocol = next((each for each in PROTOCOLS if each in scope["subprotocols"]), "")
         backend = self.server.api_services.backend_at(call.path)
         response: Response | None = None
+        hit = Hit()
         try:
             self.wake()
             if backend is not None:
@@ -507,6 +509,7 @@ class App:
                 options = await self._run_until_complete(admit, call)
                 if not protocol:
                     raise ApiError(403, "Forbidden", f"no protocol is known among {scope['subprotocols']}; expected one of {PROTOCOLS}")
+                hit = await self._apply_exec_faults(call)
         except ApiError as error:
             response = self.error_response(call, error)
         if response is not None:
@@ -516,9 +519,23 @@ class App:
             await send({"type": "websocket.http.response.body", "body": response.body})
             return
         self._audit_start(call)
-        await send({"type": "websocket.accept", "subprotocol": protocol})
-        await self.streaming.serve(call, options, receive, send)
+        if not hit.loses_request:
+            await send({"type": "websocket.accept", "subprotocol": protocol})
+            await self.streaming.serve(call, options, receive, _discard if hit.loses_response else send)
+        if hit.loses_request or hit.loses_response:
+            DroppedConnection(scope.get("kubesim.abort")).abort()
         self._audit_response(call, 101)
+
+    async def _apply_exec_faults(self, call: Call) -> Hit:
+        """Return the effect of the injected faults on an exec request, after their delay. Raises ApiError."""
+        if self.faults is None or call.target.subresource != "exec":
+            return Hit()
+        hit = self.faults.hit(request_info_of(call)._replace(verb=EXEC))
+        if hit.delay_ns:
+            await self._sleep_on_cluster_clock(hit.delay_ns)
+        if hit.error is not None:
+            raise hit.error
+        return hit
 
     def _admit_container_connection(self, call: Call, is_translated: bool) -> dict[str, Any]:
         """Admit a connection to a container and return its options. Raises ApiError, Suspended."""
@@ -622,6 +639,10 @@ class App:
             stream.wake()
         for task in self.disconnect_tasks:
             task.cancel()
+
+
+async def _discard(message: object) -> None:
+    pass
 
 
 async def _wait_for_disconnect(receive: Receive) -> None:

@@ -35,7 +35,6 @@ from kubesim.cluster.apply import Applier
 from kubesim.cluster.assemble import LocalControlPlane, add_storage, start_controllers, start_kubelets, start_scheduler
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.config import SEED_MAX, ClusterConfig, configure
-from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.controllers.certificate_requests import set_authority
 from kubesim.controllers.root_ca_publisher import RootCaPublisher
 from kubesim.controllers.service_account_tokens import TokensController
@@ -46,6 +45,7 @@ from kubesim.drive.session import GC_THRESHOLDS
 from kubesim.drive.stepped import SteppedDriver
 from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.local import LocalEtcd
+from kubesim.hosting.cluster.supervisor import Supervisor
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import EPOCH_NS, SECOND
 from kubesim.kubelet.kubelets import Kubelets

@@ -166,4 +166,5 @@ class SocketProtocol(WSProtocol):
     def handle_connect(self, event: Any) -> None:
         """Start the session. Its task runs in a later loop iteration, and so sees the values set here."""
         super().handle_connect(event)
+        self.scope["kubesim.abort"] = self.transport.abort  # type: ignore[typeddict-unknown-key]
         self.scope["kubesim.certificate"] = self._certificate  # type: ignore[typeddict-unknown-key]

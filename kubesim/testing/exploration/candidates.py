@@ -12,11 +12,8 @@ from collections.abc import Iterator, Mapping
 from itertools import pairwise
 
 from kubesim.api import meta
-from kubesim.cluster.custom.contract import Controller
-from kubesim.cluster.custom.external import ExternalProgram
-from kubesim.cluster.custom.reconciler import Reconciler
-from kubesim.cluster.custom.spawned import SpawnedFunction
 from kubesim.faults import api
+from kubesim.hosting.contract import Capability, Program
 from kubesim.testing.exploration.plan import Injection, Plan
 from kubesim.testing.exploration.trace import FaultPoint, Trace, Write
 
@@ -24,7 +21,7 @@ SHORT_FAULT_SECONDS = 2
 LONG_FAULT_SECONDS = 60  # outlasts the start of a Pod, a short Job and the default grace period
 
 
-def candidates(trace: Trace, controllers: Mapping[str, Controller]) -> list[Plan]:
+def candidates(trace: Trace, controllers: Mapping[str, Program]) -> list[Plan]:
     """Return the fault plans for the part of a run after its last fault, the simplest first."""
     write_points = [point for point in trace.points if point.request.verb in api.WRITES]
     writes_by_step: dict[int, list[Write]] = {}
@@ -43,9 +40,9 @@ def candidates(trace: Trace, controllers: Mapping[str, Controller]) -> list[Plan
             plans += [
                 plan
                 for step in later_steps
-                for plan in _plans_with_stale_restart(trace, controller_points, step, isinstance(controller, ExternalProgram))
+                for plan in _plans_with_stale_restart(trace, controller_points, step, Capability.OS_PROCESS in controller.capabilities)
             ]
-        if isinstance(controller, Reconciler | SpawnedFunction | ExternalProgram) and not trace.fault_count:
+        if Capability.LEVEL_TRIGGERED in controller.capabilities and not trace.fault_count:
             plans += _plans_across_steps(name, controller_points, {step: writes_by_step[step] for step in later_steps})
             plans += _plans_with_unseen_edit(trace, name, writes_by_step)
             plans += _plans_with_unseen_create(trace, name, writes_by_step)

@@ -6,8 +6,8 @@ and not as violations, since the user cannot fix them.
 
 from typing import Any
 
-from kubesim.cluster.custom.progress import IGNORED_METADATA
 from kubesim.faults.interceptor import RequestInfo
+from kubesim.hosting.cluster.progress import IGNORED_METADATA
 from kubesim.types import Object
 
 KOPF_AGENT = "kopf/"

@@ -9,8 +9,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from kubesim.cluster.cluster import Cluster, NotConverged
-from kubesim.cluster.custom.contract import AWAITED_TIMER_NS_MAX, Controller
-from kubesim.cluster.custom.external import ExternalProgram
+from kubesim.hosting.contract import AWAITED_TIMER_NS_MAX, Capability, Program
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import HOUR, MINUTE, format_duration
 from kubesim.testing.exploration.run import Run, Setup
@@ -21,11 +20,11 @@ EXTRA_RUN_NS = 25 * HOUR  # how long to wait for a late write; long enough for a
 
 def caveats(run: Run) -> dict[str, str]:
     """Return a warning for each thing that could not be checked in a run, keyed by the warning's name."""
-    warnings = {name: text for program in run.programs for name, text in program.caveats().items()}
+    warnings = {name: text for program in run.cluster.supervisor.controllers.values() for name, text in program.caveats().items()}
     for warning in run.cluster.warnings if run.programs else ():
-        if "another date" in str(warning):
+        if warning.code == "date":
             warnings["date"] = f"{warning.source} runs on the real clock, and start_time gives the cluster another date"
-        if "webhooks are skipped" in str(warning) or "webhook is not called" in str(warning):
+        if warning.code == "webhooks-not-called":
             warnings[f"webhooks-not-called/{warning.source.rpartition(' ')[2]}"] = f"{warning.source} is not served by the operator"
     return warnings
 
@@ -35,10 +34,10 @@ def ports(run: Run) -> set[int]:
     return {port for program in run.programs for port in program.listening_ports()}
 
 
-def has_virtual_clock(controllers: Iterable[Controller]) -> bool:
+def has_virtual_clock(controllers: Iterable[Program]) -> bool:
     """Return whether there is at least one program, and all programs use the cluster's virtual clock."""
-    wall_clocks = [each.wall_clock_ns for each in controllers if isinstance(each, ExternalProgram)]  # None if on the virtual clock
-    return bool(wall_clocks) and not any(wall_clocks)
+    processes = [each for each in controllers if Capability.OS_PROCESS in each.capabilities]
+    return bool(processes) and all(Capability.VIRTUAL_CLOCK in each.capabilities for each in processes)
 
 
 def is_fault_misplaced(run: Run, reference: Trace) -> bool:

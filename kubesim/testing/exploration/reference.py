@@ -12,8 +12,7 @@ from dataclasses import replace
 from functools import cached_property
 
 from kubesim.api import meta
-from kubesim.cluster.custom.external import ExternalProgram
-from kubesim.cluster.custom.reconciler import Reconciler
+from kubesim.hosting.contract import Capability
 from kubesim.testing.exploration.difference import Difference
 from kubesim.testing.exploration.generated import GeneratedValues
 from kubesim.testing.exploration.run import Run, Setup
@@ -38,7 +37,7 @@ class Reference:
 
         For an external program it makes the additional reference runs now, so that two copies of the program never run at once.
         """
-        if any(isinstance(each, ExternalProgram) for each in self.controllers.values()):
+        if any(Capability.OS_PROCESS in each.capabilities for each in self.controllers.values()):
             self._generated_values  # noqa: B018 (evaluates the cached property)
 
     def is_comparable(self, run: Run) -> bool:
@@ -101,7 +100,7 @@ class Reference:
         """The end states when objects that are queued together are reconciled in other orders."""
         numbers = range(
             RECONCILE_ORDER_COUNT
-            if any(isinstance(each, Reconciler) and each.had_multiple_queued for each in self.controllers.values())
+            if any(each.had_multiple_queued for each in self.controllers.values())
             else 0
         )
         return [*filter(None, (end_state(replace(self.setup, variation=number, shuffles_work=True)) for number in numbers))]

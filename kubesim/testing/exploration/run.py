@@ -22,15 +22,14 @@ from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
 from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.cluster.config import ClusterConfig, Duration, duration_ns
-from kubesim.cluster.custom.contract import Controller, OperatorError
-from kubesim.cluster.custom.external import ExternalProgram
-from kubesim.cluster.custom.progress import NOISY_RESOURCES
 from kubesim.faults.api import Fault
 from kubesim.faults.contract import Undo
 from kubesim.faults.interceptor import CATCH_UP_NS, RequestInfo
+from kubesim.hosting.cluster.progress import NOISY_RESOURCES
+from kubesim.hosting.contract import Capability, OperatorError, Program
+from kubesim.hosting.process import in_process
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import EPOCH_NS, HOUR, MINUTE, SECOND
-from kubesim.process import in_process
 from kubesim.testing.exploration import timeline
 from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.plan import Injection, Plan
@@ -80,10 +79,10 @@ class ExploredCluster(Cluster):
 
     _exploration_run: "Run"
 
-    def add_operator(self, *arguments: Any, **options: Any) -> Controller:
+    def add_operator(self, *arguments: Any, **options: Any) -> Program:
         """See ``Cluster.add_operator``."""
         controller = super().add_operator(*arguments, **options)
-        if isinstance(controller, ExternalProgram):
+        if Capability.OS_PROCESS in controller.capabilities:
             if isinstance(self.apiserver, ApiServer):  # delay compaction: a stale-restart fault needs revisions from minutes ago
                 self.apiserver.compactor.interval_ns = 1000 * HOUR
             if controller.wall_clock_ns is not None and self.config.start_ns == EPOCH_NS and self.config.snapshot is None:
@@ -174,9 +173,9 @@ class Run:
         self.cluster.kernel.rng("kube-apiserver/uid").reseed(seed, f"explore/{phase}")
 
     @property
-    def programs(self) -> list[ExternalProgram]:
+    def programs(self) -> list[Program]:
         """The controllers that run as processes."""
-        return [each for each in self._supervisor.controllers.values() if isinstance(each, ExternalProgram)]
+        return [each for each in self._supervisor.controllers.values() if Capability.OS_PROCESS in each.capabilities]
 
     def play(self) -> None:
         """Run the scenario, and then until the cluster has converged."""
@@ -304,7 +303,7 @@ class Run:
 
     def _lag_of(self, fault: Injection) -> int:
         """Return a fault's lag in revisions. For a program, Leases and Events are not counted, since their number varies."""
-        if not isinstance(self._supervisor.controllers[fault.user], ExternalProgram):
+        if Capability.OS_PROCESS not in self._supervisor.controllers[fault.user].capabilities:
             return fault.lag
         unseen_revisions = self.trace.revisions[-fault.lag :]  # the last ``lag`` writes, other than those to Leases and Events
         return self.cluster.parts.store.revision - unseen_revisions[0] + 1

@@ -12,8 +12,7 @@ from dataclasses import replace
 from functools import cached_property
 from itertools import zip_longest
 
-from kubesim.cluster.custom.contract import AWAITED_TIMER_NS_MAX, OperatorError
-from kubesim.cluster.custom.reconciler import Reconciler
+from kubesim.hosting.contract import AWAITED_TIMER_NS_MAX, Capability, OperatorError
 from kubesim.kernel.time import HOUR
 from kubesim.testing.exploration import oracles, programs
 from kubesim.testing.exploration.difference import Difference
@@ -98,7 +97,8 @@ class RunChecker:
         supervisor = run.cluster.supervisor
         if not supervisor.controllers:
             return []
-        if not run.trace.controller_writes and not any(isinstance(each, Reconciler) for each in supervisor.controllers.values()):
+        is_called = any(Capability.CALLED_DIRECTLY in each.capabilities for each in supervisor.controllers.values())
+        if not run.trace.controller_writes and not is_called:
             patience = max(each.patience for each in supervisor.controllers.values())
             sleeps = f"it sleeps for longer than --patience (patience=), which is {patience:g} s, " if patience else ""
             raise OperatorError(f"the operator wrote nothing: {sleeps}it hangs, or the scenario gives it no work{supervisor.errors()}")

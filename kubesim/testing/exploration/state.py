@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 import orjson
 
 from kubesim.api import meta
-from kubesim.cluster.custom.progress import TIMESTAMP
+from kubesim.hosting.cluster.progress import TIMESTAMP
 from kubesim.testing.exploration.difference import Difference
 from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.trace import Trace, display_name

@@ -12,9 +12,9 @@ from typing import NamedTuple
 from kubesim.api import meta
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.cluster import USER, Cluster
-from kubesim.cluster.custom.progress import NOISY_RESOURCES
 from kubesim.faults.api import LOST_ANSWER, READS, WRITES
 from kubesim.faults.interceptor import RequestInfo
+from kubesim.hosting.cluster.progress import NOISY_RESOURCES
 from kubesim.kernel.time import SECOND
 from kubesim.testing.exploration import frameworks
 from kubesim.types import Object

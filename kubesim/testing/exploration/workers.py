@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING
 
-from kubesim.cluster.custom.contract import OperatorError
+from kubesim.hosting.contract import OperatorError
 from kubesim.testing.exploration.plan import Plan
 from kubesim.testing.exploration.run_checker import RunChecker
 from kubesim.testing.exploration.trial import Outcome, Trials

@@ -9,10 +9,10 @@ from typing import NamedTuple
 
 from hypothesis import strategies as st
 
-from kubesim.cluster.custom.progress import NOISY_RESOURCES
-from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.faults import api
 from kubesim.faults.interceptor import RequestInfo
+from kubesim.hosting.cluster.progress import NOISY_RESOURCES
+from kubesim.hosting.cluster.supervisor import Supervisor
 from kubesim.kernel.time import SECOND
 from kubesim.testing.exploration.candidates import LONG_FAULT_SECONDS, SHORT_FAULT_SECONDS
 from kubesim.testing.exploration.frameworks import KOPF_AGENT

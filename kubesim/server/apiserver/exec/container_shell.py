@@ -38,17 +38,19 @@ class Shell(Session):
     def __init__(self, files: ContainerFiles, now_text: str, rules: Sequence[ExecRule] = ()) -> None:
         super().__init__(files, now_text)
         self._rules = rules
+        self.missing: dict[str, None] = {}  # an ordered set of the programs that were not found
 
-    def _exec_call(self, command: Sequence[str], stdin: bytes = b"") -> ExecCall:
+    def exec_call(self, command: Sequence[str], stdin: bytes = b"") -> ExecCall:
+        """Describe a command in this container."""
         return ExecCall(self.files.pod, self.files.container["name"], list(command), stdin)
 
     def has_rule_reading_stdin(self, command: Sequence[str]) -> bool:
         """Whether an ``on_exec`` rule matches this command and needs its standard input."""
-        return any(rule.reads_stdin and rule.matches(self._exec_call(command)) for rule in self._rules)
+        return any(rule.reads_stdin and rule.matches(self.exec_call(command)) for rule in self._rules)
 
     def run(self, command: Sequence[str], stdin: bytes = b"") -> CommandResult:
         """Run a command, given as a list of arguments."""
-        if rule_result := first_result(self._rules, self._exec_call(command, stdin)):
+        if rule_result := first_result(self._rules, self.exec_call(command, stdin)):
             return CommandResult(_as_bytes(rule_result.stdout), _as_bytes(rule_result.stderr), rule_result.exit_code)
         name = command[0].rpartition("/")[2] if command else ""
         arguments = list(command[1:])
@@ -62,6 +64,7 @@ class Shell(Session):
                 self._depth -= 1
         program = PROGRAMS.get(name)
         if program is None:
+            self.missing[name] = None
             return failure(f"{name or 'command'}: executable file not found in $PATH: a container of kubesim is a model", NOT_FOUND)
         return program(self, arguments, stdin)
 
@@ -76,7 +79,7 @@ class Shell(Session):
     def _run_built_in(self, name: str, arguments: list[str], stdin: bytes) -> CommandResult:
         if name in ("which", "type") or (name == "command" and arguments[:1] in (["-v"], ["-V"])):
             names = [word.rpartition("/")[2] for word in arguments if word[:1] != "-"]
-            rule_programs = [rule.prefix[0] for rule in self._rules if rule.prefix and rule.matches(self._exec_call(rule.prefix))]
+            rule_programs = [rule.prefix[0] for rule in self._rules if rule.prefix and rule.matches(self.exec_call(rule.prefix))]
             found = [word for word in names if word in (*SHELLS, *BUILT_INS, *PROGRAMS, *rule_programs)]
             return CommandResult("".join(f"/bin/{word}\n" for word in found).encode(), code=int(found != names))
         if name == "env":

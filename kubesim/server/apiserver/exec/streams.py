@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 import orjson
 
 from kubesim.api.errors import ApiError, too_large
+from kubesim.kubelet.exec_rules import Executed
 from kubesim.server.apiserver.call import Call
 from kubesim.server.apiserver.exec.container_files import WRITTEN_BYTES_MAX
 from kubesim.server.apiserver.exec.container_shell import is_session, reads_input
@@ -51,6 +52,7 @@ class StreamingSubresources:
         self._containers = containers
         self._wake = wake
         self._is_stopping = is_stopping
+        self.on_exec: Callable[[Executed], object] = lambda executed: None
 
     def log(self, call: Call) -> StreamingResponse | Response:
         """Return the log of a container, or 204 if its Pod is not scheduled. Raises ApiError."""
@@ -140,7 +142,9 @@ class StreamingSubresources:
         if not (has_input and is_session(command)):  # a single command, which may still start an interactive shell
             # The user can register rules that handle commands in Python. Such a rule may read stdin too.
             wants_input = has_input and (reads_input(command) or shell.has_rule_reading_stdin(command))
-            outcome = shell.run(command, await stdin.read_all() if wants_input else b"")
+            text = await stdin.read_all() if wants_input else b""
+            outcome = shell.run(command, text)
+            self.on_exec(Executed(call.user.name, shell.exec_call(command, text), outcome.code, tuple(shell.missing)))
             await send_output(outcome)
             if not (has_input and shell.wants_session):
                 return _exit_status(outcome.code)
@@ -152,6 +156,8 @@ class StreamingSubresources:
             await send_output(terminal.feed(data))
         if not has_terminal and not shell.has_ended:
             await send_output(terminal.feed(b"\n"))  # a last line without a newline
+        if is_session(command):
+            self.on_exec(Executed(call.user.name, shell.exec_call(command), shell.code, tuple(shell.missing)))
         return _exit_status(shell.code)
 
     async def _attach(self, call: Call, options: Options, receive: Receive, send: Send) -> None:

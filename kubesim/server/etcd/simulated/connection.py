@@ -11,10 +11,10 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, cast
 
+from kubesim.hosting.process.server_loop import ServerLoop
 from kubesim.kernel.loop import PRIORITY_BACKGROUND
 from kubesim.kernel.network import Network
 from kubesim.kernel.time import MILLISECOND
-from kubesim.process.server_loop import ServerLoop
 from kubesim.server.etcd.front import ClientConnection
 from kubesim.server.etcd.simulated.api import MemberApi
 

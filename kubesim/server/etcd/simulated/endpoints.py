@@ -10,8 +10,8 @@ import asyncio
 from functools import partial
 
 from kubesim.etcd.membership import cluster_id_of
-from kubesim.process import Processes
-from kubesim.process.current import outside_process
+from kubesim.hosting.process import Processes
+from kubesim.hosting.process.current import outside_process
 from kubesim.quorum.environment import Driver, Environment, member_name
 from kubesim.quorum.serving import EXTERNAL, Endpoint
 from kubesim.server.etcd.simulated.api import MemberApi

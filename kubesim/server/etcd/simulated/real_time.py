@@ -6,10 +6,10 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
+from kubesim.hosting.process import in_process
+from kubesim.hosting.process.server_loop import ServerLoop
 from kubesim.kernel.loop import PRIORITY_BACKGROUND, Kernel
 from kubesim.kernel.time import MILLISECOND, SECOND, format_duration
-from kubesim.process import in_process
-from kubesim.process.server_loop import ServerLoop
 from kubesim.quorum.environment import Driver, Result
 
 POLL_SECONDS = 0.002  # between two checks of a predicate

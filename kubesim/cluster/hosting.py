@@ -1,0 +1,166 @@
+"""The methods of ``Cluster`` that run user code: controllers, operators, spawned functions and handlers for ``kubectl exec``."""
+
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from kubesim.api.problems import Problem
+from kubesim.cluster.journal import Journal, recorded
+from kubesim.extras import advice
+from kubesim.hosting.cluster.reconciler import Mapper, Reconciler
+from kubesim.hosting.cluster.spawned import ClusterProcess
+from kubesim.hosting.cluster.supervisor import Supervisor
+from kubesim.hosting.contract import OperatorError, Program
+from kubesim.hosting.process.process import TIMEOUT_SECONDS, Process, bind, default_name
+from kubesim.kernel.time import HOUR
+from kubesim.kubelet.exec_rules import ExecResult, ExecRule, Respond, command_prefix, responder
+
+
+class UserCodeMixin:
+    """Adds ``spawn``, ``add_controller``, ``add_operator`` and ``on_exec`` to ``Cluster``.
+
+    ``supervisor`` manages the user code. ``journal`` records the ``@recorded`` calls, so that ``Cluster.fork`` can repeat them on a copy.
+    """
+
+    supervisor: Supervisor
+    journal: Journal
+    _closed: bool
+    warnings: list[Problem]
+    run_until: Callable[..., Any]
+
+    def spawn(self, function: Callable[..., Any], *arguments: Any, name: str | None = None, timeout: float = TIMEOUT_SECONDS) -> Process:
+        """Run a plain or ``async`` function on the cluster's clock, until it returns or the cluster's ``with`` block ends.
+
+        The function starts when the simulation next runs, and never runs concurrently with it. It can use ``time.sleep``, ``asyncio``, the
+        clocks, this cluster's methods and the Kubernetes clients. An exception in it propagates from the current ``run_*`` call.
+
+        Args:
+            function: Called as ``function(*arguments)``, and again after each crash that a fault causes.
+            *arguments: Its arguments.
+            name: The name in the timeline and in faults; by default the function's.
+            timeout: The function counts as hanging if it runs for this many real seconds without waiting for the cluster.
+
+        Returns:
+            A ``Process``, with ``join``, ``kill``, ``pause``, ``resume`` and ``restart``.
+
+        Raises:
+            TypeError: ``function`` is not callable.
+            ValueError: The name is taken.
+        """
+        call = bind(function, arguments)
+        if self._closed:
+            raise RuntimeError("the cluster is closed; spawn inside its with block")
+        previous = self.supervisor.controllers.get(name or "")
+        if isinstance(previous, ClusterProcess) and not previous.is_alive and not previous.is_crashed:
+            self.supervisor.remove(previous.name)
+        name = self.supervisor.unused_name(name, default_name(function))
+        process = ClusterProcess(self.supervisor, call, name, timeout, self.run_until)
+        self.journal.abandon("a function was spawned in it")  # the reason why the cluster can no longer be forked
+        self.supervisor.add(process)
+        return process
+
+    @recorded
+    def add_controller(
+        self,
+        kind: str,
+        reconcile: Callable[..., Any],
+        owns: Sequence[str] = (),
+        *,
+        watches: Mapping[str, Mapper] | None = None,
+        name: str | None = None,
+    ) -> Program:
+        """Call ``reconcile(client, namespace, name)`` whenever an object of ``kind`` changes, as controller-runtime does.
+
+        An exception requeues the object with back-off (5 ms, doubling up to 1000 s). A returned duration (``"30s"``, a timedelta,
+        or nanoseconds) requeues it after that time.
+
+        Args:
+            kind: The kind to reconcile. Its CRD must have been applied.
+            reconcile: A function, or a class with a ``reconcile`` or ``__call__`` method, which is instantiated anew after each crash.
+            owns: Kinds whose changes reconcile the owner named by their ownerReference with ``controller: true``.
+            watches: Further kinds, each with a function from ``(client, obj)`` to the ``(namespace, name)`` pairs to reconcile.
+            name: The name in the timeline and in faults; ``site-controller`` for the kind Site by default.
+
+        Raises:
+            ValueError: A kind is unknown, or the name is taken.
+            TypeError: ``reconcile`` does not take these three arguments.
+        """
+        controller = Reconciler(self.supervisor, name, kind, reconcile, owns, watches or {})
+        self.supervisor.add(controller)
+        return controller
+
+    def add_operator(
+        self,
+        operator: str | Path | Callable[[], object] | Sequence[str | Path],
+        *more: str | Path,
+        namespaces: Sequence[str] = (),
+        env: Mapping[str, str] | None = None,
+        name: str | None = None,
+        timeout: float = 30,
+        patience: float = 5,
+    ) -> Program:
+        """Run an unchanged operator against this cluster until the end of its ``with`` block. Needs the ``server`` extra.
+
+        Args:
+            operator: A kopf operator, which runs on the cluster's clock: its file, the name of its module (as for ``kopf run -m``),
+                or a function that declares handlers. Or a command as a list: it runs as a process, with KUBECONFIG set.
+            *more: Further files and modules of a kopf operator.
+            namespaces: The namespaces or patterns that a kopf operator watches (``kopf run -n``); all by default.
+            env: Environment variables for the operator.
+            name: The name in the timeline and in faults; ``operator`` by default.
+            timeout: An operator that has not started, or is still busy, after this many real seconds counts as hanging.
+            patience: A command's timers run on the real clock. To let them fire, the simulation runs at real speed for this many seconds
+                after each change. A Go program from ``kubesim go build`` follows the cluster's clock instead.
+
+        Raises:
+            OperatorError: The operator does not start. The ``run_*`` methods raise this too, if it later exits or hangs.
+        """
+        controller: Program
+        try:
+            if isinstance(operator, str | Path) or callable(operator):
+                from kubesim.hosting.kopf.operator import Code, KopfOperator
+
+                controller = KopfOperator(self.supervisor, name, Code([operator, *more], namespaces, env), timeout)
+            elif more or namespaces:
+                raise ValueError("further files and namespaces apply to kopf operators; give a command its own arguments")
+            else:
+                from kubesim.hosting.api.command import CommandOperator
+
+                controller = CommandOperator(self.supervisor, name, operator, timeout, patience, env or {})
+        except ModuleNotFoundError as error:
+            raise OperatorError(f"an operator needs {error.name}; {advice('server,clients')}") from None
+        self.supervisor.add(controller)
+        if controller.wall_clock_ns is not None and abs(controller.wall_clock_ns() - self.supervisor.kernel.now_ns) >= HOUR:
+            message = "it runs on the real clock, but the cluster has another date; pass start_time=datetime.now(UTC)"
+            self.warnings.append(Problem(controller.name, message, code="date"))
+        return controller
+
+    @recorded
+    def on_exec(
+        self,
+        command: str | Sequence[str],
+        result: ExecResult | Respond | str | bytes = "",
+        *,
+        pod: str = "*",
+        container: str = "*",
+        namespace: str = "*",
+        reads_stdin: bool = False,
+    ) -> ExecRule:
+        """Set what a command returns when a client execs it in a running container, also within ``sh -c``. A later rule wins.
+
+        Args:
+            command: The start of the command, such as ``"redis-cli ping"``. With ``""`` the rule answers every command.
+            result: Its standard output, or an ``ExecResult``. Or a function from an ``ExecCall`` to one of these; if that returns
+                None, earlier rules and then the built-in programs answer. If it raises, the command exits with 1, and the exception
+                propagates from the current ``run_*`` call, or from the next call of a served cluster.
+            pod: The Pod's name, or a pattern such as ``"db-*"``.
+            container: The same for the container.
+            namespace: The same for the namespace.
+            reads_stdin: Wait until the client has closed standard input, and pass it in ``ExecCall.stdin``.
+
+        Returns:
+            The rule. Its ``calls`` are the commands that it has answered.
+        """
+        rule = ExecRule(command_prefix(command), responder(result), namespace, pod, container, reads_stdin, on_error=self.supervisor.fail)
+        self.supervisor.plane.kubelets.exec_rules.append(rule)
+        return rule

@@ -1,0 +1,132 @@
+"""Runs a command as an operator of a simulated cluster. It gets a kubeconfig for a loopback server, the ``Gateway``."""
+
+import time
+from collections.abc import Callable, Mapping, Sequence
+
+from kubesim.api import meta
+from kubesim.api.problems import Problem
+from kubesim.apiserver.requests import Request
+from kubesim.errors import Error
+from kubesim.faults.interceptor import RequestInfo
+from kubesim.hosting.api.advice import advice_for
+from kubesim.hosting.api.endpoint import Endpoint
+from kubesim.hosting.api.gateway import Gateway, application
+from kubesim.hosting.api.leases import LEASES, HeldLeases
+from kubesim.hosting.api.requests import RequestMiddleware
+from kubesim.hosting.api.webhooks import ProgramWebhooks
+from kubesim.hosting.cluster.supervisor import Supervisor
+from kubesim.hosting.contract import OperatorError
+from kubesim.hosting.external.program import ExternalProgram
+from kubesim.hosting.process.loop import SteppedLoop
+from kubesim.kernel.time import MILLISECOND
+from kubesim.types import Object
+
+TEST_USER = "kubectl"  # the API user of the writes that the user's test makes
+START_STEP_NS = 100 * MILLISECOND
+STARTUP_SILENCE_SECONDS = 0.25  # a program counts as started after this long without a request of a new kind
+
+
+class CommandOperator(ExternalProgram):
+    """Runs ``command`` with KUBECONFIG set. ``Cluster.add_operator`` documents the arguments."""
+
+    first_request = "asked for no resource"
+    traffic: RequestMiddleware
+
+    def __init__(
+        self, supervisor: Supervisor, name: str | None, command: Sequence[object], timeout: float, patience: float, env: Mapping[str, str]
+    ) -> None:
+        super().__init__(supervisor, supervisor.unused_name(name, "operator"), command, timeout, patience)
+        self.supervisor = supervisor
+        self.gateway = Gateway(application(supervisor), Endpoint(uses_tls=True), self.name, SteppedLoop(time.monotonic, self.wakeup.set))
+        self.traffic = RequestMiddleware(self.gateway, supervisor.progress)
+        self.webhooks = ProgramWebhooks(self.gateway, self)
+        self._env = env
+        self._leases = HeldLeases(supervisor.plane)
+        self._change_count = 0  # the cluster's, at the last write
+        supervisor.faults.observers.append(self._on_request)
+        supervisor.plane.apiserver.audit.append(self._on_write)
+
+    def start(self) -> None:
+        super().kill()
+        self.gateway.release()  # rejects the pending requests of the previous process
+        self._leases.release()
+        deadline, endpoint = time.monotonic() + self.timeout, self.gateway.endpoint
+        env = {**self.webhooks.certificate_environment(), **self._env, "KUBECONFIG": str(endpoint.kubeconfig)}
+        self.gateway.is_open = True
+        self.launch(self.command, env, endpoint.home / "output")
+        if self.is_alive and self.start_count == 1 and not self.kernel.is_running:
+            self._run_until_started(deadline)
+
+    def _run_until_started(self, deadline: float) -> None:
+        """Run the cluster until the program has filled its caches and serves its webhooks."""
+        distinct_count, last_new_request_seconds = -1, 0.0
+        while self.is_alive:
+            if self.traffic.distinct_count != distinct_count:
+                distinct_count, last_new_request_seconds = self.traffic.distinct_count, self.clock.seconds()
+            silence = self.clock.seconds() - last_new_request_seconds
+            has_begun = self.traffic.first_count > 0
+            if has_begun and silence > STARTUP_SILENCE_SECONDS and (silence > self.patience_seconds or self.webhooks.is_ready()):
+                return
+            if time.monotonic() > deadline:
+                if has_begun:
+                    return
+                raise self.startup_timeout_error()
+            if self.wall_clock_ns is not None:
+                self.on_change(is_external=True)  # keeps the cluster's clock at the pace of real time
+            self.before_run(self.kernel.now_ns + START_STEP_NS)
+            self.kernel.run_due(self.kernel.now_ns + START_STEP_NS)
+
+    def failure(self, what: str) -> Error:
+        """Kill the program, and return the error to raise, with a hint if its last output shows a known cause."""
+        error = super().failure(what)
+        advice = advice_for(self.last_error)
+        return OperatorError(f"{error}\nhint: {advice}") if advice else error
+
+    def kill(self) -> None:
+        if self.traffic.completion_callbacks is None:
+            super().kill()
+        else:  # a fault crashes the program during one of its writes; keep it alive until its own webhooks have admitted that write
+            self.traffic.completion_callbacks.append(super().kill)
+
+    def close(self) -> None:
+        super().kill()
+        self.webhooks.close()
+        self.gateway.close()
+        self.gateway.endpoint.close()
+
+    def pause(self) -> Callable[[], object]:
+        self.traffic.pause()
+        return super().pause()
+
+    def resume(self) -> None:
+        super().resume()
+        self.disruption_count += 1
+        if not self.is_paused:
+            self.traffic.resume()
+        self.supervisor.progress.note(self.kernel.now_ns)
+        self.on_change(is_external=True)
+
+    def _on_request(self, request: RequestInfo, fault: str) -> None:
+        if request.user != self.name:
+            if request.resource == LEASES and self._leases.holds(request.namespace, request.name):
+                self.traffic.is_lease_contended = True  # the other client would take the Lease if it were not renewed in time
+                self.wakeup.set()
+            return
+        if request.verb != "event":  # "event" is the delivery of a watch event, not a request of the program
+            self.read_output()
+            self.traffic.first_count += 1
+        if fault:
+            self.on_change(is_external=True)
+
+    def _on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
+        self.traffic.on_write(request.resource, revision)
+        if request.resource == LEASES and request.user == self.name:
+            self._leases.on_write(obj)
+        if request.verb == "delete" and request.user == TEST_USER:
+            self.failures.on_deleted(meta.name_of(obj))
+        if self._change_count != self.supervisor.change_count:
+            self._change_count = self.supervisor.change_count
+            self.on_change(is_external=request.user == TEST_USER)
+
+    def problems(self) -> list[Problem]:
+        return [*super().problems(), *self.webhooks.problems()]

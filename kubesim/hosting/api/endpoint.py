@@ -1,0 +1,96 @@
+"""The address and credentials with which one program reaches a simulated cluster: a loopback port, a bearer token and a kubeconfig."""
+
+import os
+import shutil
+import socket
+import ssl
+import tempfile
+import weakref
+from base64 import b64encode
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import orjson
+
+from kubesim.hosting.process.variables import LOOPBACK
+from kubesim.types import Object
+
+
+class Endpoint:
+    """A listening socket and its kubeconfig, which exist until ``close`` is called.
+
+    Go programs need ``uses_tls``, because client-go sends a token only over TLS. Python's clients also send it over plain HTTP.
+    """
+
+    def __init__(self, uses_tls: bool) -> None:
+        # asyncio sets TCP_NODELAY only if the protocol is given explicitly.
+        self.socket = socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP)
+        self.socket.bind((LOOPBACK, 0))
+        self.socket.listen()
+        self.home = Path(tempfile.mkdtemp(prefix="kubesim-"))
+        self.close = weakref.finalize(self, _remove, self.socket, self.home)
+        self.port: int = self.socket.getsockname()[1]
+        self.url = f"{'https' if uses_tls else 'http'}://{LOOPBACK}:{self.port}"
+        self.token = os.urandom(32).hex()  # not from `secrets`, which is made deterministic for simulated processes
+        self.tls: ssl.SSLContext | None = None
+        self.kubeconfig = self.home / "kubeconfig"
+        tls_fields = {"certificate-authority-data": self._set_up_tls()} if uses_tls else {}
+        self.kubeconfig.write_bytes(orjson.dumps(self._build_kubeconfig(tls_fields)))
+
+    def _set_up_tls(self) -> str:
+        """Create the server's certificate and TLS context. Return the CA certificate in base64."""
+        from kubesim.server.apiserver.auth import certificates  # needs the optional dependencies of kubesim[server]
+
+        authority = certificates.make_authority(is_always_valid=True)
+        server = certificates.make_server(authority, [LOOPBACK], is_always_valid=True)
+        certificates.write_private(self.home / "server.pem", server.certificate + server.key)
+        self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        self.tls.load_cert_chain(self.home / "server.pem")
+        return b64encode(authority.certificate).decode()
+
+    def _build_kubeconfig(self, tls_fields: Object) -> Object:
+        return {
+            "apiVersion": "v1",
+            "kind": "Config",
+            "current-context": "kubesim",
+            "clusters": [{"name": "kubesim", "cluster": {"server": self.url, **tls_fields}}],
+            "users": [{"name": "operator", "user": {"token": self.token}}],
+            "contexts": [{"name": "kubesim", "context": {"cluster": "kubesim", "user": "operator", "namespace": "default"}}],
+        }
+
+
+FREE_ENDPOINTS_MAX = 16
+_free_endpoints: list[Endpoint] = []
+
+
+def _forget_endpoints() -> None:
+    """Empty the pool in a forked child, which must neither accept connections at its parent's ports nor remove its files."""
+    while _free_endpoints:
+        endpoint = _free_endpoints.pop()
+        endpoint.close.detach()
+        endpoint.socket.close()
+
+
+os.register_at_fork(after_in_child=_forget_endpoints)
+
+
+@contextmanager
+def reused_endpoint() -> Iterator[Endpoint]:
+    """Borrow an endpoint without TLS from a pool.
+
+    Endpoints are reused because client libraries cache their configuration for the life of the interpreter.
+    """
+    endpoint = _free_endpoints.pop() if _free_endpoints else Endpoint(uses_tls=False)
+    try:
+        yield endpoint
+    finally:
+        if len(_free_endpoints) < FREE_ENDPOINTS_MAX:
+            _free_endpoints.append(endpoint)
+        else:
+            endpoint.close()
+
+
+def _remove(listener: socket.socket, home: Path) -> None:
+    listener.close()
+    shutil.rmtree(home, ignore_errors=True)

@@ -1,0 +1,82 @@
+"""Gives a function started with ``Cluster.spawn`` an HTTP API server, so that it can use ordinary Kubernetes client libraries."""
+
+import selectors
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from typing import TYPE_CHECKING
+
+from kubesim.extras import advice
+from kubesim.hosting.api import cluster_dns
+from kubesim.hosting.api.endpoint import reused_endpoint
+from kubesim.hosting.api.login import Login
+from kubesim.hosting.cluster.supervisor import Supervisor
+from kubesim.hosting.process import Process, ProcessError
+from kubesim.hosting.process.current import outside_process
+from kubesim.hosting.process.server_loop import ServerLoop
+
+if TYPE_CHECKING:
+    from kubesim.hosting.api.gateway import Gateway
+
+
+class FunctionApi:
+    """A port and a kubeconfig for one run of a spawned function.
+
+    The HTTP server starts at the first connection, so functions that use no client library do not pay for it.
+    """
+
+    def __init__(self, supervisor: Supervisor, process: Process) -> None:
+        self._supervisor = supervisor
+        self._process = process
+        self._gateway: Gateway | None = None
+        self._resources = ExitStack()
+        self._resources.enter_context(cluster_dns.patched())  # resolves the names of the ``kubernetes`` Service to the loopback address
+        self._endpoint = self._resources.enter_context(reused_endpoint())
+        self._login = Login(self._endpoint, variables={})
+
+    @contextmanager
+    def activated(self) -> Iterator[None]:
+        """Point the client libraries at this API while the function runs. Afterwards the caller's configuration is restored."""
+        try:
+            with self._login.activated():
+                yield
+        finally:
+            self._login.close()
+
+    def on_connect(self, port: int) -> None:
+        """Start the server if the function is about to connect to its port. Raises ProcessError if it cannot be started."""
+        if port == self._endpoint.port and self._gateway is None:
+            with outside_process():
+                self._gateway = self._start()
+
+    def start_if_connection_pending(self) -> None:
+        """Start the server if a subprocess or a library's own thread has connected to it."""
+        with selectors.DefaultSelector() as selector:
+            selector.register(self._endpoint.socket, selectors.EVENT_READ)
+            if selector.select(0):
+                self.on_connect(self._endpoint.port)
+
+    def _start(self) -> "Gateway":
+        name = self._process.name
+        if self._supervisor.plane.hosts is not None:  # the control plane runs on several simulated hosts
+            raise ProcessError(f"{name}: HTTP clients need a Cluster without control_planes or etcd_members; use the cluster's methods")
+        try:
+            from kubesim.hosting.api.gateway import Gateway, application
+        except ModuleNotFoundError as error:
+            raise ProcessError(f"{name}: HTTP clients need {error.name}; {advice('server')}") from None
+        loop = ServerLoop(self._supervisor.kernel, self._process.wake)
+        # ``is_open`` makes it serve requests at once
+        gateway = Gateway(application(self._supervisor), self._endpoint, name, loop, is_open=True)
+        self._resources.callback(gateway.close)
+        self._process.servers.append(loop)
+        self._resources.callback(self._process.servers.remove, loop)
+        return gateway
+
+    def disconnect(self) -> None:
+        """Abort all connections to the server, even those with a request in progress."""
+        if self._gateway is not None:
+            self._gateway.disconnect()
+
+    def close(self) -> None:
+        """Stop the server, and release the port for reuse."""
+        with outside_process():
+            self._resources.close()

@@ -1,0 +1,166 @@
+"""Serves a simulated cluster's HTTP API to one Kubernetes operator that is being tested against that cluster.
+
+The server has no thread. Its event loop, a ``SteppedLoop``, runs only when the simulation runs it, so requests are handled inside
+simulation events.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any
+
+from uvicorn.server import ServerState
+
+from kubesim.api.limits import BODY_BYTES_MAX
+from kubesim.apiserver.server import ApiServer
+from kubesim.hosting.api.endpoint import Endpoint
+from kubesim.hosting.cluster.supervisor import Supervisor
+from kubesim.hosting.process.loop import SteppedLoop
+from kubesim.server.apiserver.app import App, Receive, Scope, Send
+from kubesim.server.apiserver.auth.issuer import Issuer
+from kubesim.server.apiserver.auth.rbac import AlwaysAllow
+from kubesim.server.apiserver.auth.reviews import Reviews
+from kubesim.server.apiserver.auth.users import Authenticator, User, authenticated
+from kubesim.server.apiserver.discovery.custom_routes import CustomRoutes
+from kubesim.server.apiserver.discovery.groups import Groups
+from kubesim.server.apiserver.discovery.openapi import OpenApi
+from kubesim.server.apiserver.discovery.routes import Routes
+from kubesim.server.apiserver.exec.containers import Containers
+from kubesim.server.apiserver.exec.streams import StreamingSubresources
+from kubesim.server.apiserver.pages import NonResourceHandler
+from kubesim.server.apiserver.protocol import Protocol, configuration
+
+KEEP_ALIVE_SECONDS = 10**8  # in effect, idle connections are never closed
+
+
+def _do_nothing() -> None:
+    """Stand in for a callback that is not needed."""
+
+
+def application(supervisor: Supervisor) -> App:
+    """Build the HTTP API, without RBAC, of a cluster that is not served yet. Raises ValueError for a multi-host control plane."""
+    server = supervisor.plane.apiserver  # the supervisor runs the user's controllers; ``plane`` is the control plane
+    if not isinstance(server, ApiServer):
+        raise ValueError("add_operator needs a control plane in one process; expected a Cluster without control_planes or etcd_members")
+    routes, issuer = Routes(), Issuer(server, "https://kubernetes.default.svc")
+    # These two objects attach themselves, and then keep ``routes`` up to date with the custom resources and the API groups.
+    CustomRoutes(routes, server.custom_resources)
+    Groups(routes, server)
+    app = App(server, wake=_do_nothing, routes=routes, authenticator=Authenticator({}, anonymous=False), authorizer=AlwaysAllow())
+    app.faults, app.on_response = supervisor.faults, supervisor.on_response
+    app.streaming = StreamingSubresources(Containers(server, supervisor.plane.kubelets), wake=_do_nothing, is_stopping=lambda: False)
+    app.streaming.on_exec = supervisor.on_exec
+    no_server_address = ""
+    app.pages = NonResourceHandler(routes, app.encoder, no_server_address, app.failing_checks, app.metrics, OpenApi(routes), issuer)
+    app.reviews = Reviews(server, app.encoder, app.authenticator, app.authorizer, issuer)
+    return app
+
+
+class Gateway:
+    """Serves ``app`` at an endpoint whenever ``loop`` is run.
+
+    ``endpoint`` has the listening socket, the TLS context and the operator's token. That token authenticates as ``user``, an admin.
+
+    Attributes:
+        ordered_ports: Client ports whose requests wait for ``release``, so that their order does not depend on thread scheduling.
+        waiting: The requests from those ports, each as (sort key, the event that lets it proceed).
+        open_count: The number of requests in progress, not counting those from ``ordered_ports``.
+        is_open: Whether the gateway accepts requests. While it is false, a request's connection is aborted.
+        serve: The ASGI application that handles a request; ``app`` by default.
+    """
+
+    def __init__(self, app: App, endpoint: Endpoint, user: str, loop: SteppedLoop, is_open: bool = False) -> None:
+        self.app = app
+        self.serve: Callable[[Scope, Receive, Send], Awaitable[None]] = app
+        self.endpoint = endpoint
+        self.loop = loop
+        self.is_open = is_open
+        self.ordered_ports: set[int] = set()
+        self.open_count = 0
+        self.waiting: list[tuple[tuple[Any, ...], asyncio.Event]] = []
+        app.authenticator.tokens[endpoint.token] = authenticated(User(user, ("system:masters",)))
+        config = configuration(self, log_config=None, timeout_keep_alive=KEEP_ALIVE_SECONDS)
+        loop.ports.add(endpoint.port)  # the ports that this loop serves
+        loop.has_open_requests = lambda: self.is_open and self.open_count > 0
+        self._state = ServerState()
+        lifespan_state: dict[str, Any] = {}  # uvicorn's protocol requires it; unused here
+        protocol = partial(_Connection, config, self._state, lifespan_state, loop)
+        self._server = loop.create_task(loop.create_server(protocol, sock=endpoint.socket.dup(), ssl=endpoint.tls))
+        loop.run_until_idle()
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve one request."""
+        is_ordered = scope["type"] == "http" and scope["client"] is not None and scope["client"][1] in self.ordered_ports
+        body, receive = await _read_ahead(receive)
+        if is_ordered:
+            released = asyncio.Event()
+            self.waiting.append(((scope["path"], scope["method"], scope["query_string"], body), released))
+            await released.wait()
+        if not self.is_open:
+            abort_connection = scope.get("kubesim.abort", _do_nothing)
+            abort_connection()
+            return
+        if not is_ordered:
+            self.open_count += 1
+        try:
+            await self.serve(scope, receive, send)
+        finally:
+            if not is_ordered:
+                self.open_count -= 1
+
+    def release(self) -> None:
+        """Serve the waiting requests, in the order of their path, method, query and body."""
+        self.loop.run_until_idle()
+        waiting, self.waiting = self.waiting, []
+        for _, released in sorted(waiting, key=lambda each: each[0]):
+            self.loop.call_soon_threadsafe(released.set)
+        self.loop.run_until_idle()
+
+    @property
+    def connection_count(self) -> int:
+        """The number of open client connections."""
+        return len(self._state.connections)
+
+    @property
+    def is_awaiting_webhook(self) -> bool:
+        """Whether a request waits for a webhook over HTTP, which takes real time."""
+        return any(task.get_loop() is self.loop for task in getattr(self.app.server.outbound_client, "_tasks", ()))
+
+    def disconnect(self) -> None:
+        """Break all connections, and refuse requests until ``is_open`` is set again."""
+        self.is_open = False
+        self.loop.abort_connections()
+
+    def close(self) -> None:
+        """Stop serving. The endpoint stays open."""
+        self.loop.on_work = _do_nothing  # callbacks that are scheduled from now on no longer wake the loop's owner
+        self.is_open = False
+        self.release()
+        self._server.result().close()
+        self.disconnect()
+        self.loop.run_until_idle()
+        while self.loop.cancel_tasks():
+            self.loop.run_until_idle()
+        self.loop.close()
+        del self.app.authenticator.tokens[self.endpoint.token]
+
+
+async def _read_ahead(receive: Receive) -> tuple[bytes, Receive]:
+    """Read a request's body. Return it with an ASGI ``receive`` function that replays it."""
+    messages = [await receive()]
+    while messages[-1].get("more_body") and sum(len(each["body"]) for each in messages) <= BODY_BYTES_MAX:
+        messages.append(await receive())
+
+    async def receive_again() -> Any:
+        return messages.pop(0) if messages else await receive()
+
+    return b"".join(each.get("body", b"") for each in messages), receive_again
+
+
+class _Connection(Protocol):
+    """An HTTP connection that removes its client port from ``ordered_ports`` when it closes, since another client may reuse the port."""
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        if self.client is not None:
+            self.app.ordered_ports.discard(self.client[1])
+        super().connection_lost(exc)

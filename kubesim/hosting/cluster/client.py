@@ -1,0 +1,84 @@
+"""The Kubernetes client that is passed to a reconcile function registered with ``Cluster.add_controller``."""
+
+from typing import Any, Unpack
+
+from kubesim.api import meta, selectors
+from kubesim.api.errors import bad_request
+from kubesim.api.plain import Interner, copy
+from kubesim.apiserver.requests import Request
+from kubesim.cluster.names import resource_of
+from kubesim.cluster.options import DeleteOptions
+from kubesim.hosting.cluster.connection import Connection
+from kubesim.kernel.time import format_time
+from kubesim.types import Object
+
+
+class Client:
+    """Reads from caches and writes to the apiserver, like controller-runtime's client.
+
+    A cache may lag, even behind this client's own writes. Results are copies. A failed request raises ``ApiError``.
+    """
+
+    def __init__(self, connection: Connection) -> None:
+        self._connection = connection
+        self._apiserver = connection.plane.apiserver  # ``plane`` is the simulated control plane
+        self._intern = Interner()  # copies a request body, so that equal parts become one shared read-only object
+
+    def __repr__(self) -> str:
+        return f"<Client at {self.now}>"
+
+    @property
+    def now(self) -> str:
+        """The cluster's virtual time in RFC 3339 format."""
+        return format_time(self._connection.plane.kernel.now_ns)
+
+    def get(self, kind: str, name: str, namespace: str = "default") -> Object | None:
+        """The cached object, or None."""
+        resource, namespace = self._resolve(kind, namespace)
+        return copy(self._connection.informer(resource).objects.get(meta.key(namespace, name)))
+
+    def list(self, kind: str, namespace: str = "", label_selector: str = "") -> list[Object]:
+        """The cached objects of a kind in the order of their names, from all namespaces if ``namespace`` is empty."""
+        resource, namespace = self._resolve(kind, namespace)
+        matches = selectors.parse(label_selector).matches
+        objects = self._connection.informer(resource).objects
+        keys = [key for key, obj in objects.items() if namespace in ("", meta.namespace_of(obj)) and matches(meta.labels_of(obj))]
+        return [copy(objects[key]) for key in sorted(keys)]
+
+    def create(self, obj: Object) -> Object:
+        """Create an object and return it as stored."""
+        return self._write("create", obj)
+
+    def update(self, obj: Object) -> Object:
+        """Replace an object and return it as stored. A stale resourceVersion raises 409."""
+        return self._write("update", obj)
+
+    def update_status(self, obj: Object) -> Object:
+        """Replace the status subresource of an object and return the object as stored."""
+        return self._write("update", obj, "status")
+
+    def patch(
+        self, kind: str, name: str, body: Any, namespace: str = "default", patch_type: str = "strategic", *, subresource: str = ""
+    ) -> Object:
+        """Patch an object as ``Cluster.patch`` does, and return it as stored."""
+        options = {"patchType": patch_type, **({"fieldManager": self._connection.user, "force": True} if patch_type == "apply" else {})}
+        request = Request("patch", *self._resolve(kind, namespace), name, self._intern(body), subresource, options)
+        return copy(self._connection.call(request))
+
+    def delete(self, kind: str, name: str, namespace: str = "default", **options: Unpack[DeleteOptions]) -> None:
+        """Delete an object as ``Cluster.delete`` does; ``preconditions={"uid": ...}`` protects a successor of the same name."""
+        fields = {"propagationPolicy": "Background", **options}
+        self._connection.call(Request("delete", *self._resolve(kind, namespace), name, options=fields))
+
+    def _resolve(self, kind: str, namespace: str) -> tuple[str, str]:
+        """Return the resource name of a kind, and the namespace to use, which is empty for a cluster-scoped kind."""
+        resource = resource_of(self._apiserver, kind)
+        return resource.name, (namespace or "") if resource.namespaced else ""
+
+    def _write(self, verb: str, obj: Object, subresource: str = "") -> Object:
+        body = self._intern(obj)
+        resource = self._apiserver.registry.of(body)
+        if resource is None or not isinstance(body.get("metadata"), dict):
+            raise bad_request(f"cannot {verb} {obj!r:.100}; expected an object with metadata and a served apiVersion and kind")
+        namespace = (body["metadata"].get("namespace") or "default") if resource.namespaced else ""
+        return copy(self._connection.call(Request(verb, resource.name, namespace, body["metadata"].get("name", ""), body, subresource)))

@@ -1,0 +1,246 @@
+"""The controller behind ``Cluster.add_controller``. It runs a user's reconcile function as controller-runtime does.
+
+Watch events add keys to a work queue, an exception requeues the key with back-off, and a returned duration requeues it after that time. The
+controller also detects hot loops, and tracks which requeues the simulation must wait for before the cluster counts as converged.
+"""
+
+import inspect
+import traceback
+from collections.abc import Callable, Mapping, Sequence
+from datetime import timedelta
+from functools import partial
+from typing import Any, NamedTuple
+
+from kubesim.api import meta
+from kubesim.api.errors import ApiError
+from kubesim.api.plain import copy
+from kubesim.client.workqueue import WorkQueue
+from kubesim.cluster.config import duration_ns
+from kubesim.cluster.names import resource_of
+from kubesim.hosting.cluster.client import Client
+from kubesim.hosting.cluster.connection import Connection, Crashed
+from kubesim.hosting.cluster.supervisor import Supervisor
+from kubesim.hosting.contract import AWAITED_TIMER_NS_MAX, Capability, HotLoop, Program
+from kubesim.kernel.time import MILLISECOND, SECOND
+from kubesim.types import Object
+
+Mapper = Callable[[Client, Object], Sequence[tuple[str, str]]]  # maps a watched object to the (namespace, name) pairs to reconcile
+WORK = "the reconcile"
+HOT_LOOP_GAP_NS = 50 * MILLISECOND
+HOT_LOOP_RECONCILES = 5_000  # this many reconciles of one object, each within HOT_LOOP_GAP_NS of the previous one, are a hot loop
+
+
+class _Requeue(NamedTuple):
+    """A pending requeue that a reconcile has requested by returning a delay.
+
+    Attributes:
+        due_ns: When the object is reconciled again.
+        is_idle_poll: Whether that reconcile ran on a timer and found nothing changed. Convergence need not wait for another such poll.
+        change_count: The value of ``Reconciler._change_count`` when that reconcile began.
+    """
+
+    due_ns: int
+    is_idle_poll: bool
+    change_count: int
+
+
+class Reconciler(Program):
+    """A controller that calls a reconcile function, or the ``reconcile`` or ``__call__`` method of a user's class.
+
+    ``kind`` is the kind to reconcile, and ``name`` defaults to "KIND-controller". A change to an object of a kind in ``owns`` enqueues its
+    owner. ``watches`` maps further kinds to a function that returns the objects to enqueue.
+    """
+
+    capabilities = Program.capabilities | Capability.CALLED_DIRECTLY
+
+    def __init__(
+        self, supervisor: Supervisor, name: str | None, kind: str, reconcile: Any, owns: Sequence[str], watches: Mapping[str, Mapper]
+    ) -> None:
+        resolve = partial(resource_of, supervisor.plane.apiserver)
+        self._resource = resolve(kind)
+        super().__init__(supervisor, supervisor.unused_name(name, f"{self._resource.kind.kind.lower()}-controller"))
+        self._handlers: list[tuple[str, Callable[[Object], object]]] = [
+            (self._resource.name, lambda obj: self._queue.add(meta.key_of(obj))),
+            *((resolve(each).name, self._enqueue_owner) for each in ([owns] if isinstance(owns, str) else owns)),
+            *((resolve(each).name, partial(self._queue_for_mapping, mapper)) for each, mapper in watches.items()),
+        ]
+        self._supervisor = supervisor
+        self._reconcile_or_class = reconcile
+        self._connection: Connection | None = None
+        self._requeues: dict[str, _Requeue] = {}
+
+    def start(self) -> None:
+        self._reconcile = _reconcile_function_of(self._reconcile_or_class)
+        self.start_count += 1
+        self._connection = Connection(self._supervisor, self.name, self.start_count)
+        self._client = Client(self._connection)
+        self._queue: WorkQueue = WorkQueue(self.kernel, self.wakeup.set)
+        self._pending_watches = list(self._handlers)
+        self._pending_mappings: list[tuple[Mapper, Object]] = []
+        self._rapid_reconciles: dict[str, tuple[int, int]] = {}  # key -> (time of its last reconcile, number of rapid reconciles in a row)
+        if self._connection.is_remote:  # requests cross the simulated network, so starting the watches would block
+            self.wakeup.set()
+        else:
+            self._start_watches_and_map_events(self._connection)
+
+    def kill(self) -> None:
+        if self._connection is not None:
+            self._connection.close()
+            self._connection = None
+            self._queue.close()
+            self._requeues.clear()
+
+    @property
+    def is_alive(self) -> bool:
+        return self._connection is not None
+
+    @property
+    def _change_count(self) -> int:
+        """A counter that grows when the cluster changes, and again when that change reaches the controller's cache."""
+        return self._supervisor.progress.count + (self._connection.delivered_count if self._connection else 0)
+
+    def busy_until_ns(self) -> int:
+        """Return the time of the last requeue that convergence must wait for, or 0. Idle polls count only after a new change."""
+        count = self._change_count
+        awaited = (each for each in self._requeues.values() if not each.is_idle_poll or each.change_count != count)
+        return max((each.due_ns for each in awaited), default=0)
+
+    def _enqueue_owner(self, obj: Object) -> None:
+        owner, kind = meta.controller_of(obj), self._resource.kind
+        if owner is not None and (owner["kind"], owner["apiVersion"].rpartition("/")[0]) == (kind.kind, kind.group):
+            self._queue.add(meta.key(meta.namespace_of(obj) if self._resource.namespaced else "", owner["name"]))
+
+    def _queue_for_mapping(self, mapper: Mapper, obj: Object) -> None:
+        self._pending_mappings.append((mapper, obj))
+        self.wakeup.set()
+
+    def turn(self) -> None:
+        if self._connection is not None and self._connection.is_remote:
+            self._supervisor.blocking.append(self._work)  # it will wait for the network, so it must run between kernel events
+        else:
+            self._work()
+
+    def _start_watches_and_map_events(self, connection: Connection) -> bool:
+        """Start pending watches and map pending events to keys. On an API error, schedule a retry and return False."""
+        try:
+            while self._pending_watches:
+                resource, handler = self._pending_watches[0]
+                connection.informer(resource).add_handler(partial(_call_with_old_and_new, handler))
+                del self._pending_watches[0]
+            while self._pending_mappings:
+                mapper, obj = self._pending_mappings[0]
+                for namespace, name in mapper(self._client, copy(obj)):
+                    self._queue.add(meta.key(namespace, name))
+                del self._pending_mappings[0]
+        except ApiError as error:
+            self.last_error = _traceback_of(error)
+            self.kernel.after(SECOND, self.wakeup.set)
+            return False
+        return True
+
+    def _work(self) -> None:
+        if self._connection is None or self.is_paused:
+            return
+        try:
+            if self._start_watches_and_map_events(self._connection) and self._queue:
+                self.had_multiple_queued |= len(self._queue) > 1
+                if self._supervisor.shuffles_work:  # take a random key next, as if there were several workers
+                    self._queue.keys.rotate(self.kernel.rng(f"{self.name}/order").below(len(self._queue)))
+                self._reconcile_next(self._connection, self._queue)
+        except Crashed:  # the controller was killed in the middle of its work
+            pass
+
+    def _reconcile_next(self, connection: Connection, queue: WorkQueue) -> None:
+        key = queue.get()
+        changes_before = self._change_count
+        error_count = connection.transient_error_count
+        try:
+            result = self._reconcile(self._client, *meta.split_key(key))
+        except Exception as error:
+            self.last_error = _traceback_of(error)
+            self.failures.fail(WORK, key, f"raised {type(error).__name__}: {error}")
+            result = True  # requeue with back-off
+        else:
+            if self.failures.is_failing(WORK, key) and self._is_live(connection, key):
+                self.failures.succeed(WORK, key)
+        finally:
+            queue.done(key)
+            if queue:
+                self.wakeup.set()
+        if not connection.is_closed:
+            self._requeue(key, result, changes_before, has_failed=connection.transient_error_count > error_count)
+            self._check_hot_loop(key)
+
+    def _is_live(self, connection: Connection, key: str) -> bool:
+        """Return whether the object exists and is not terminating. Otherwise a success does not show that an earlier error is fixed."""
+        obj = connection.informer(self._resource.name).objects.get(key)
+        return obj is not None and not meta.is_terminating(obj)
+
+    def _requeue(self, key: str, result: Any, changes_before: int, has_failed: bool) -> None:
+        """Requeue a key according to the result of its reconcile: True retries with back-off, and a duration requeues after that time.
+
+        ``changes_before`` is ``_change_count`` from before the reconcile. ``has_failed`` means that an API request had a transient error.
+        """
+        now_ns, requeue = self.kernel.now_ns, self._requeues.get(key)
+        is_idle_poll = False
+        if requeue is not None and requeue.due_ns <= now_ns:
+            is_idle_poll = requeue.change_count == changes_before and not has_failed  # a failed request has left work undone
+            del self._requeues[key]
+        if result is True:
+            # Cancel any earlier timed requeue. It is a background timer, so the cluster would count as idle while the retry is pending.
+            self._queue.set_after(key, delay_ns=None)
+            self._queue.add_rate_limited(key)
+            return
+        if self._queue.retries(key):  # a success after failures: cancel the pending retry and reset the back-off
+            self._queue.set_after(key, delay_ns=None)
+            self._queue.forget(key)
+            self._requeues.pop(key, None)
+        if delay_ns := _delay_ns(result):
+            self._queue.add_after(key, delay_ns, is_background=True)
+            if delay_ns <= AWAITED_TIMER_NS_MAX:  # convergence does not wait for a longer timer, such as an hourly resync
+                is_rapid = delay_ns < HOT_LOOP_GAP_NS  # convergence waits for rapid polls, so that they are detected as a hot loop
+                requeue = _Requeue(now_ns + delay_ns, is_idle_poll and not is_rapid, changes_before)
+                self._requeues[key] = min(self._requeues.get(key, requeue), requeue)  # keep the one that is due first
+
+    def _check_hot_loop(self, key: str) -> None:
+        last_ns, count = self._rapid_reconciles.pop(key, (0, 0))
+        is_watch_delayed = self._supervisor.faults.watch_delay_until_ns > self.kernel.now_ns
+        count = count + 1 if self.kernel.now_ns - last_ns < HOT_LOOP_GAP_NS and not is_watch_delayed else 1
+        if count >= HOT_LOOP_RECONCILES:
+            raise HotLoop(f"hot loop: {self.name} reconciled {key} {count} times without a pause")
+        self._rapid_reconciles[key] = self.kernel.now_ns, count
+
+
+def _call_with_old_and_new(handler: Callable[[Object], object], old: Object | None, new: Object | None) -> None:
+    for obj in (old, new):
+        if obj is not None:
+            handler(obj)
+
+
+def _reconcile_function_of(source: Any) -> Callable[[Client, str, str], Any]:
+    instance = source() if isinstance(source, type) else source
+    function: Callable[..., Any] = getattr(instance, "reconcile", instance)
+    expected = "expected a function of (client, namespace, name), or a class with such a reconcile or __call__ method"
+    if inspect.iscoroutinefunction(function) or inspect.isgeneratorfunction(function):
+        raise TypeError(f"reconcile is async or a generator; {expected}")
+    try:
+        inspect.signature(function).bind(None, "", "")
+    except TypeError:
+        raise TypeError(f"reconcile is {source!r}; {expected}") from None
+    return function
+
+
+def _delay_ns(result: Any) -> int:
+    if not result or isinstance(result, dict):  # as from ``return client.update(obj)``
+        return 0
+    if isinstance(result, timedelta):
+        return max(round(result.total_seconds() * SECOND), 0)
+    if isinstance(result, int | float) and result < MILLISECOND:
+        raise ValueError(f'reconcile returned {result}, and numbers are nanoseconds; expected a duration such as "{result}s"')
+    return duration_ns("the result of reconcile", result)
+
+
+def _traceback_of(error: Exception) -> str:
+    """The traceback without kubesim's own frames."""
+    frames = [each for each in traceback.walk_tb(error.__traceback__) if not each[0].f_globals.get("__name__", "").startswith("kubesim.")]
+    return "".join([*traceback.StackSummary.extract(iter(frames)).format(), *traceback.format_exception_only(error)]).rstrip()

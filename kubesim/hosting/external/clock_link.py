@@ -1,0 +1,100 @@
+"""The Unix socket over which kubesim sets the clock of a Go program that was built with ``kubesim go build``.
+
+The program responds to each new time with its pending timers. go/kubesim_clock.go is the other end, and describes the protocol.
+"""
+
+import math
+import os
+import socket
+import sys
+from typing import NamedTuple
+
+ADDRESS_VARIABLE = "KUBESIM_CLOCK"
+
+
+class ClockReport(NamedTuple):
+    """A program's response to a new time: the timers and the network calls that it waits for."""
+
+    call_age_seconds: float  # the real age of its latest unanswered request to another server; infinite if there is none
+    renewal_ns: int  # when it next renews a leader election Lease; centuries ahead if it holds none
+    timers_ns: list[int]  # when its other timers are due, earliest first, without the housekeeping of its libraries
+
+
+class ClockSocket:
+    """Sets the clock of one process at a time, between ``listen`` and ``close``. It waits ``timeout`` real seconds for each response.
+
+    Attributes:
+        fallback_reason: Why a program that was built with the virtual clock stays on the real one, or "".
+        has_timed_out: Whether the program has failed to respond in time.
+    """
+
+    def __init__(self, timeout: float) -> None:
+        self.fallback_reason = ""
+        self.has_timed_out = False
+        self._timeout = timeout
+        self._listener: socket.socket | None = None
+        self._connection: socket.socket | None = None
+
+    def listen(self, now_ns: int) -> dict[str, str]:
+        """Open a new socket, and return the environment variables that lead a process to it."""
+        self.close()
+        self.fallback_reason, self.has_timed_out = "", False
+        if sys.platform != "linux":
+            return {}
+        name = f"kubesim-{os.urandom(16).hex()}"  # an abstract address, since the path of a socket may have only 107 bytes
+        self._listener = socket.socket(socket.AF_UNIX)
+        self._listener.bind(f"\0{name}")
+        self._listener.listen()
+        self._listener.setblocking(False)
+        return {ADDRESS_VARIABLE: f"@{name}"}
+
+    def accept(self, now_ns: int) -> bool:
+        """Accept a waiting process and send it the time. Return whether one has connected and now uses the cluster's clock."""
+        connection = self._next_connection()
+        if connection is None:
+            return False
+        self._disconnect()
+        self._connection = connection
+        connection.settimeout(self._timeout)
+        response = self._exchange(now_ns)
+        if response != "ok":
+            self.fallback_reason = response
+        return response == "ok"
+
+    def set(self, now_ns: int, ports: set[int]) -> ClockReport | None:
+        """Move the program's clock forward. Return its report, or None if it does not respond. ``ports`` are the simulation's."""
+        response = self._exchange(now_ns, min(ports))
+        if not response:
+            return None
+        if (other := self._next_connection()) is not None:  # a second process stays on the real clock
+            other.close()
+        call_ms, renewal_ns, *timers_ns = map(int, response.split())
+        return ClockReport(call_ms / 1000 if call_ms >= 0 else math.inf, renewal_ns, timers_ns)
+
+    def _next_connection(self) -> socket.socket | None:
+        try:
+            return self._listener and self._listener.accept()[0]
+        except BlockingIOError:
+            return None
+
+    def _exchange(self, now_ns: int, port: int = 0) -> str:
+        if self._connection is None:
+            return ""
+        try:
+            self._connection.sendall(b"%d %d\n" % (now_ns, port))
+            return self._connection.recv(4096).decode().strip()  # the program writes each line with one call
+        except OSError as error:
+            self.has_timed_out = isinstance(error, TimeoutError)
+            return ""
+
+    def _disconnect(self) -> None:
+        if self._connection is not None:
+            self._connection.close()
+            self._connection = None
+
+    def close(self) -> None:
+        """Close the sockets. A connected program then exits."""
+        self._disconnect()
+        if self._listener is not None:
+            self._listener.close()
+            self._listener = None

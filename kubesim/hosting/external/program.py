@@ -1,0 +1,220 @@
+"""``ExternalProgram`` runs a command in any simulation. In its turn, its requests are served until all its threads sleep."""
+
+import shlex
+import time
+from collections import deque
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from kubesim.errors import Error
+from kubesim.hosting.contract import Capability, Simulation
+from kubesim.hosting.external import output, procfs
+from kubesim.hosting.external.child import ChildProcess
+from kubesim.hosting.external.clock_link import ClockSocket
+from kubesim.hosting.external.contract import Clock, Traffic
+from kubesim.hosting.external.real_clock import RealClock
+from kubesim.hosting.external.virtual_clock import VirtualClock
+from kubesim.hosting.monitored import OUTPUT_LINES_MAX, MonitoredProgram
+from kubesim.kernel.time import MINUTE, SECOND
+
+POLL_SECONDS_MIN, POLL_SECONDS_MAX = 0.0001, 0.004
+IDLE_WITHOUT_PROCFS_SECONDS = 0.02  # without /proc, a program counts as idle after this long without a request
+TURN_REQUESTS_MAX = 100  # ends the turn of a program that never sleeps
+
+
+class ExternalProgram(MonitoredProgram):
+    """An operating system process. A subclass sets ``traffic``, and calls ``launch`` in its ``start``.
+
+    Attributes:
+        clock: A ``VirtualClock`` if the program connects to kubesim's clock socket when it starts, and otherwise a ``RealClock``.
+        patience_seconds: How many real seconds to wait for the program after a change. On the virtual clock it applies only to the
+            program's calls to other servers and to its subprocesses.
+    """
+
+    capabilities = Capability.OS_PROCESS | Capability.LEVEL_TRIGGERED
+    combinations = 2
+    first_request = "sent no request"  # what a program that did not start has failed to do
+    traffic: Traffic
+
+    def __init__(self, simulation: Simulation, name: str, command: Sequence[object], timeout: float, patience: float) -> None:
+        super().__init__(simulation, name, timeout)
+        if not command:
+            raise ValueError("the command is empty; expected a program and its arguments")
+        self.command = [str(each) for each in command]
+        self.patience = self.patience_seconds = patience
+        self.child: ChildProcess | None = None
+        self.clock: Clock = RealClock(self)
+        self._clock_socket = ClockSocket(timeout)
+        self._ports: frozenset[int] = frozenset()  # the ports on which the program has been seen to listen
+        self._last_lines: deque[str] = deque(maxlen=OUTPUT_LINES_MAX)  # unlike ``last_error``, these include debug lines
+
+    @property
+    def is_alive(self) -> bool:
+        return self.child is not None
+
+    @property
+    def process_ids(self) -> frozenset[int]:
+        """The ids of the program's process and its descendants, as of the last time that it was idle."""
+        return frozenset(self.child.tree.pids if self.child is not None else ())
+
+    # -- start and end --
+
+    def launch(self, command: Sequence[str], env: Mapping[str, str], log: Path | None) -> None:
+        """Start a process, and choose its clock. Its output goes to the file ``log``, or else to that of this process."""
+        self.start_count += 1
+        start_seconds = time.monotonic()
+        clock_variables = self._clock_socket.listen(self.kernel.now_ns)
+        try:
+            self.child = ChildProcess(command, {**clock_variables, **env}, log)
+        except OSError as error:
+            self._clock_socket.close()
+            raise self.error_type(f"{self.name} did not start: {shlex.join(self.command)}: {error.strerror}") from None
+        self.traffic.first_count = 0
+        self._choose_clock(start_seconds if self.start_count == 1 else None)
+
+    def _choose_clock(self, start_seconds: float | None = None) -> None:
+        """Serve until the program connects to the virtual clock. If it begins its work first, use the real clock.
+
+        ``start_seconds`` is the monotonic time of the program's first start, and None after a restart.
+        """
+        deadline = time.monotonic() + self.timeout
+        first_count = self.traffic.first_count
+        while not self._clock_socket.accept(self.kernel.now_ns):
+            self.serve_for(POLL_SECONDS_MAX / 2)
+            if not self.is_alive:
+                return
+            if self.traffic.first_count > first_count:
+                self._clock_socket.close()
+                self._use_clock(RealClock(self, start_seconds, self._clock_socket.fallback_reason), is_virtual=False)
+                return
+            if time.monotonic() > deadline:
+                raise self.startup_timeout_error()
+        if self.child is not None:
+            self.child.tree.find_pids()
+        self._use_clock(VirtualClock(self, self._clock_socket), is_virtual=True)
+
+    def _use_clock(self, clock: Clock, is_virtual: bool) -> None:
+        self.clock = clock
+        self.capabilities = type(self).capabilities | (Capability.VIRTUAL_CLOCK if is_virtual else Capability(0))
+        self.patience, self.wall_clock_ns = (0, None) if is_virtual else (self.patience_seconds, time.time_ns)
+        self.failures.lasting_ns = MINUTE if is_virtual else int(min(MINUTE, self.patience * SECOND / 4))
+
+    def startup_timeout_error(self) -> Error:
+        """Kill a program that has not begun its work in time, and return the error to raise."""
+        return self.failure(f"did not start, or hangs: it {self.first_request} within {self.timeout:g} s (timeout=, --timeout)")
+
+    def failure(self, what: str) -> Error:
+        """Kill the program, and return the error to raise, with the rest of its output."""
+        self.kill()
+        self.last_error = "\n".join(self._last_lines)
+        return super().failure(what)
+
+    def on_clock_lost(self) -> None:
+        """Handle a process that no longer responds on the clock's socket. If the program is a script, it may start another process."""
+        if self._clock_socket.has_timed_out:
+            raise self.timeout_failure(" without reading its clock")
+        self._choose_clock()
+
+    def on_process_exit(self, status: int) -> None:
+        """Handle the end of the process."""
+        self.on_exit(f"{'has exited' if self.traffic.first_count else 'did not start: it exited'} with status {status}")
+
+    def kill(self) -> None:
+        if self.child is not None:
+            self.child.kill()
+            self.read_output()
+            self.child = None
+        self._clock_socket.close()
+        self.traffic.disconnect()
+        self.set_timer(None)
+
+    # -- time --
+
+    def turn(self) -> None:
+        self.clock.turn()
+
+    def before_run(self, until_ns: int) -> None:
+        if self.is_alive:
+            self.clock.before_run(until_ns)
+
+    def busy_until_ns(self) -> int:
+        return self.clock.busy_until_ns() if self.is_alive and not self.is_paused else 0
+
+    def wait_in_real_time(self) -> None:
+        self.on_change(is_external=True)
+
+    def on_change(self, is_external: bool) -> None:
+        """Tell the clock of a change. ``is_external`` is true if the user's test or a fault made it."""
+        if self.is_alive:
+            self.clock.on_change(is_external)
+
+    # -- serving --
+
+    def serve_for(self, seconds: float) -> None:
+        """Serve requests for ``seconds`` of real time, or until the simulation changes."""
+        end, change_count = time.monotonic() + seconds, self.simulation.change_count
+        while self._serve_pending() and change_count == self.simulation.change_count and (remaining_seconds := end - time.monotonic()) > 0:
+            self.traffic.loop.wait_for_traffic(remaining_seconds)
+
+    def serve_until_idle(self) -> bool:
+        """Answer requests until all threads of the program sleep. False if it keeps sending requests, or has exited."""
+        with self.traffic.events_in_order():
+            while self._serve_until_asleep():
+                if not self.traffic.send_next_events():
+                    return True
+        return False
+
+    def _serve_until_asleep(self) -> bool:
+        traffic = self.traffic
+        deadline, request_limit = time.monotonic() + self.timeout, traffic.count + TURN_REQUESTS_MAX
+        pause_seconds = POLL_SECONDS_MIN
+        while self.child is not None and traffic.count < request_limit:
+            tree, previous_request_count = self.child.tree, traffic.count
+            cpu_times = tree.cpu_times() if procfs.IS_AVAILABLE else []
+            if not self._serve_pending():
+                break
+            if procfs.IS_AVAILABLE and tree.has_slept_since(cpu_times):
+                self.read_output()
+                return True
+            if previous_request_count != traffic.count:
+                deadline, pause_seconds = time.monotonic() + self.timeout, POLL_SECONDS_MIN
+            elif time.monotonic() > deadline:
+                raise self.timeout_failure(" without a new request")
+            has_traffic = traffic.loop.wait_for_traffic(pause_seconds if procfs.IS_AVAILABLE else IDLE_WITHOUT_PROCFS_SECONDS)
+            if not procfs.IS_AVAILABLE and not has_traffic:
+                return True
+            pause_seconds = min(pause_seconds * 1.5, POLL_SECONDS_MAX)
+        return False
+
+    def _serve_pending(self) -> bool:
+        """Serve the pending requests; return whether the program still runs."""
+        self.traffic.loop.run_until_idle()
+        if self.child is not None and (status := self.child.exit_status()) is not None:
+            self.on_process_exit(status)
+        return self.is_alive
+
+    def read_output(self) -> None:
+        """Record what the program has printed since the last call. Output before its first request is left out of ``log``."""
+        if self.child is not None and (text := self.child.new_output()):
+            text = output.shorten_stack_traces(text)
+            self._last_lines.extend(text.splitlines())
+            text = output.without_debug(text)
+            self.record(text)
+            for line in text.splitlines() if self.traffic.first_count else ():
+                self.log.append((self.kernel.now_ns, line))
+                self.failures.read_line(line)
+
+    def waits_only_for_the_simulation(self) -> bool:
+        """Return True only if the program certainly has no timer, and no connection to another server."""
+        if self.child is None or not self.child.tree.waits_without_timeout():
+            return False
+        return self.child.tree.socket_count() <= self.traffic.connection_count + len(self._ports or self.listening_ports())
+
+    def listens_on(self, port: int) -> bool:
+        """Return whether the program listens on a port, or did before a crash. Without /proc this is always True."""
+        return port in self._ports or port in self.listening_ports() or not procfs.IS_AVAILABLE
+
+    def listening_ports(self) -> frozenset[int]:
+        if self.child is not None:
+            self._ports |= self.child.tree.listening_ports()
+        return self._ports

@@ -1,0 +1,129 @@
+"""Runs a Go program from ``kubesim go build`` on the simulation's clock. Whenever the program is idle, both jump to its next timer.
+
+``timers.py`` decides when the next turn is due. A *request* goes to a simulated server, and a *call* to any other server.
+"""
+
+import math
+import time
+from typing import TYPE_CHECKING
+
+from kubesim.hosting.contract import AWAITED_TIMER_NS_MAX
+from kubesim.hosting.external.clock_link import ClockSocket
+from kubesim.hosting.external.contract import Clock
+from kubesim.hosting.external.timers import PendingTimers
+from kubesim.kernel.time import HOUR, MILLISECOND, SECOND
+
+if TYPE_CHECKING:
+    from kubesim.hosting.external.program import ExternalProgram
+
+CALL_POLL_SECONDS = 0.005
+HORIZON_NS = 100 * 365 * 24 * HOUR  # a later timer is never scheduled
+
+
+class VirtualClock(Clock):
+    """Sets the program's clock before each turn, and reads its pending timers afterwards. ``Clock`` documents the public methods.
+
+    ``clock_socket`` sends the time to the program, which replies with its timers.
+    Timers fire with a resolution of one millisecond, so a time that must be past a timer has ``MILLISECOND`` added.
+    """
+
+    def __init__(self, program: "ExternalProgram", clock_socket: ClockSocket) -> None:
+        self._program = program
+        self._kernel = program.kernel
+        self._clock_socket = clock_socket
+        self._now_ns = self._kernel.now_ns  # the program's time, which is ahead of the cluster's while a webhook waits for a timer
+        self._timers = PendingTimers(self._now_ns)
+        self._start_ns = self._now_ns
+        self._run_end_ns = 0  # where the current ``run_*`` call of the cluster ends
+        self._last_distinct_count = -1  # the program's number of requests at the last turn, not counting repeats on an unchanged cluster
+        self._call_age_seconds = math.inf  # the real age of the program's latest unanswered call to another server
+        self._known_processes = program.process_ids  # present from the start, such as a wrapper script; these are not waited for
+        self._gave_up_at_seconds = 0.0  # when a wait last timed out, in real time; older calls are not waited for again
+        program.wakeup.set()  # schedules the first turn
+
+    def seconds(self) -> float:
+        return (max(self._now_ns, self._kernel.now_ns) - self._start_ns) / SECOND
+
+    def on_change(self, is_external: bool) -> None:
+        if self._timers.last_activity_ns != self._kernel.now_ns:
+            self._timers.note_activity(self._kernel.now_ns)
+            self._schedule_turn()
+
+    def before_run(self, until_ns: int) -> None:
+        self._run_end_ns = until_ns
+        self._schedule_turn()
+
+    def turn(self) -> None:
+        if self._program.is_paused:
+            self._program.serve_for(0)  # serve what is pending, such as Lease renewals, without waiting
+            return
+        self.catch_up()
+        self._serve_until_settled()
+        # The program counts as active if it made a new request, or if a fault may still be holding back its watch events. Activity resets
+        # the idle time, with which ``PendingTimers`` postpones timers that repeat without an effect.
+        if self._last_distinct_count != self._program.traffic.distinct_count or self._program.simulation.is_delaying_events:
+            self._last_distinct_count = self._program.traffic.distinct_count
+            self._timers.note_activity(self._kernel.now_ns)
+        self._schedule_turn()
+
+    def catch_up(self) -> None:
+        if self._now_ns < self._kernel.now_ns:
+            self._send_time(self._kernel.now_ns)
+
+    def wait(self, until_seconds: float) -> None:
+        until_ns = self._start_ns + int(until_seconds * SECOND) + MILLISECOND
+        self._serve_until_settled()
+        if self._program.traffic.webhook_count:
+            self._send_time(min(self._timers.next_ns + MILLISECOND, until_ns))
+        self._program.serve_until_idle()
+
+    @property
+    def _is_active_clock(self) -> bool:
+        return self._program.is_alive and self._program.clock is self
+
+    def _serve_until_settled(self) -> None:
+        """Serve until the program is idle. Wait up to ``patience_seconds`` seconds for its subprocesses and its calls to other servers."""
+        program, start = self._program, time.monotonic()
+        while program.serve_until_idle():
+            self._send_time(self._now_ns)
+            is_waiting_externally = self._call_age_seconds < time.monotonic() - self._gave_up_at_seconds
+            is_waiting_externally |= not program.process_ids <= self._known_processes
+            if not is_waiting_externally or not self._is_active_clock:
+                return
+            if time.monotonic() - start > program.patience_seconds:
+                self._gave_up_at_seconds, self._known_processes = time.monotonic(), program.process_ids
+                wait = f"waited more than {program.patience_seconds:g} s (--patience) for another server or a subprocess"
+                program.warn("slow-call", f"{program.name} {wait}, and its clock moved on meanwhile")
+                return
+            program.serve_for(CALL_POLL_SECONDS)
+        # The program never became idle, so treat it as having a timer that is due at once.
+        self._timers.update(self._now_ns, renewal_ns=self._now_ns, timers_ns=[self._now_ns])
+
+    def _send_time(self, now_ns: int) -> None:
+        self._now_ns = max(self._now_ns, now_ns)
+        if not self._is_active_clock:
+            return
+        report = self._clock_socket.set(self._now_ns, self._program.traffic.loop.ports)
+        if report is None:
+            self._program.on_clock_lost()
+        else:
+            self._call_age_seconds = report.call_age_seconds
+            self._timers.update(self._now_ns, report.renewal_ns, report.timers_ns)
+
+    def _schedule_turn(self) -> None:
+        program = self._program
+        if not self._is_active_clock or program.is_paused:
+            return
+        due_ns = max(self._timers.next_ns, self._now_ns + 1)
+        if program.traffic.has_open_request:  # the clock must not jump past the deadline of a request
+            wake_ns = due_ns + MILLISECOND
+        else:
+            # A Lease renewal may be postponed only while no other client wants that Lease.
+            wake_ns = self._timers.next_stop_ns(program.traffic.is_lease_contended)
+        if due_ns <= self._run_end_ns:  # at the end of a run, every timer that is due has fired
+            wake_ns = min(wake_ns, self._run_end_ns)
+        is_reachable = wake_ns - self._kernel.now_ns < HORIZON_NS
+        program.set_timer(wake_ns if is_reachable else None)
+
+    def busy_until_ns(self) -> int:
+        return self._program.simulation.changed_ns + AWAITED_TIMER_NS_MAX  # allows for the longest timer that convergence waits for

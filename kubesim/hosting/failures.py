@@ -1,0 +1,110 @@
+"""Tracks the work of a program that keeps failing. Such a program ends in the same state with and without faults, and so would pass."""
+
+import re
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from kubesim.api.problems import Problem
+from kubesim.kernel.time import MINUTE, SECOND
+
+FAILING, FAILED = "failing", "failed"  # the codes of a failure that lasts, and of one that may only be waiting for something
+FAILURES_MAX = 3  # this many failures, with no success after them, are serious
+MESSAGE_CHARS_MAX = 300
+STREAKS_MAX = 10_000
+_KOPF_OUTCOME = re.compile(
+    r"(?:\[(?P<object>[^]\s]+)\] )?(?P<work>(?:Handler|Timer|Daemon) '(?P<name>[^']+)') (?P<outcome>succeeded|failed.*)"
+)
+# What controller-runtime, client-go's controllers and Python log when a reconcile fails, and the level of other errors in common formats.
+_RECONCILE_ERROR = re.compile(r"Reconciler error|Unhandled Error|[Ee]rror syncing|^Traceback \(most recent call last\)")
+_ERROR_LEVEL = re.compile(r'^E\d{4} |^(?:\S+\s+){0,3}\W?ERROR\b|"level": ?"(?:error|ERROR)"|\blevel=(?:error|ERROR)\b')
+_OBJECT_NAME = re.compile(r'\bname"?[:=] ?"([^"]+)"')
+
+
+@dataclass(slots=True)
+class _Streak:
+    """The failures of one piece of work since its last success."""
+
+    symptom: str
+    first_ns: int
+    last_ns: int
+    count: int = 0
+    message: str = ""
+    retry_ns: int = 0  # the longest time between two of them
+    ends_silently: bool = False  # a success is not reported, and shows only as a retry that logs no error
+
+
+class Failures:
+    """The failure streaks of the program ``name``, by the kind of work and its object. ``now_ns`` reads the program's clock."""
+
+    def __init__(self, name: str, now_ns: Callable[[], int]) -> None:
+        self.lasting_ns = MINUTE  # work that fails for a shorter time may only be waiting for something
+        self._name = name
+        self._now_ns = now_ns
+        self._streaks: dict[tuple[str, str], _Streak] = {}
+        self._has_succeeded: set[str] = set()
+
+    def fail(self, work: str, subject: str, message: str, symptom: str = "reconcile", ends_silently: bool = False) -> None:
+        """Record that ``work``, such as "the reconcile", has failed for the object ``subject``."""
+        now_ns, streak = self._now_ns(), self._streaks.pop((work, subject), None)
+        if streak is None or self._is_over(streak):
+            streak = _Streak(symptom, now_ns, now_ns)
+        streak.retry_ns = max(streak.retry_ns, now_ns - streak.last_ns)
+        streak.last_ns, streak.message, streak.ends_silently = now_ns, message[:MESSAGE_CHARS_MAX], ends_silently
+        streak.count += 1
+        if len(self._streaks) < STREAKS_MAX:
+            self._streaks[work, subject] = streak
+
+    def succeed(self, work: str, subject: str) -> None:
+        """End a streak."""
+        self._has_succeeded.add(work)
+        self._streaks.pop((work, subject), None)
+
+    def is_failing(self, work: str, subject: str) -> bool:
+        """Whether there is a streak."""
+        return (work, subject) in self._streaks
+
+    def read_line(self, line: str) -> None:
+        """Record the outcome that a line of the program's log reports, if any."""
+        if not self.read_kopf_line(line) and ((is_reconcile := _RECONCILE_ERROR.search(line)) or _ERROR_LEVEL.search(line)):
+            work, symptom = ("the reconcile", "reconcile") if is_reconcile else ("its work", "log")
+            name = _OBJECT_NAME.search(line)
+            error_start = max(line.rfind('"error"'), line.rfind("err="), 0)
+            self.fail(work, name[1] if name else "", f"logged {line[error_start:]}", symptom, ends_silently=True)
+
+    def read_kopf_line(self, line: str) -> bool:
+        """Record the outcome of a kopf handler, and return whether the line has one."""
+        found = _KOPF_OUTCOME.search(line)
+        if found is not None and found["outcome"] == "succeeded":
+            self.succeed(found["work"], found["object"] or "an object")
+        elif found is not None:
+            self.fail(found["work"], found["object"] or "an object", found["outcome"], found["name"])
+        return found is not None
+
+    def on_deleted(self, name: str) -> None:
+        """Keep the streaks of an object that is deleted while it fails: the silence that follows is no success."""
+        for (_, subject), streak in self._streaks.items():
+            if subject == name and not self._is_over(streak) and self._is_lasting(streak):
+                streak.ends_silently = False
+
+    def _is_over(self, streak: _Streak) -> bool:
+        """Whether a retry is overdue. A back-off at most doubles; jitter adds to that, and the first delay is unknown."""
+        patience_ns = 3 * streak.retry_ns + SECOND if streak.count > 1 else 2 * self.lasting_ns
+        return streak.ends_silently and self._now_ns() - streak.last_ns > patience_ns
+
+    def _is_lasting(self, streak: _Streak) -> bool:
+        return streak.count >= FAILURES_MAX and streak.last_ns - streak.first_ns >= self.lasting_ns
+
+    def problems(self) -> list[Problem]:
+        """Return a problem for each streak, with the code ``FAILING`` or ``FAILED``. Its ``label`` is a short name of what fails."""
+        problems = []
+        for (work, subject), streak in self._streaks.items():
+            if self._is_over(streak) or (streak.ends_silently and streak.count < FAILURES_MAX):
+                continue
+            # A kopf handler that raises and has never succeeded for any object is broken, however briefly it has failed.
+            is_broken = work.startswith(("Handler", "Timer")) and work not in self._has_succeeded and "exception" in streak.message
+            what = f"{work} of {subject}" if subject else work
+            message = f"{self._name} keeps failing: {what} failed {streak.count} time(s); at last it {streak.message}"
+            problems.append(
+                Problem(self._name, message, label=streak.symptom, code=FAILING if self._is_lasting(streak) or is_broken else FAILED)
+            )
+        return problems

@@ -1,0 +1,1 @@
+"""Runs unmodified kopf operators inside this interpreter."""

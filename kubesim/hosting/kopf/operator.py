@@ -1,0 +1,188 @@
+"""Runs a kopf operator inside this interpreter, on the simulated cluster's virtual clock. ``Cluster.add_operator`` uses it.
+
+The operator and the cluster take turns. In a *round*, the operator's threads run until all are blocked. Requests from its event loop are
+collected during the round and served afterwards in a fixed order. Requests of a blocking client are served at once, which is also
+deterministic, because nothing else runs meanwhile.
+"""
+
+import logging
+import traceback
+from collections.abc import Callable
+from contextlib import ExitStack
+
+import kopf
+
+from kubesim.errors import Error
+from kubesim.hosting.api.endpoint import reused_endpoint
+from kubesim.hosting.api.gateway import Gateway, application
+from kubesim.hosting.cluster.progress import AwaitedTimers
+from kubesim.hosting.cluster.supervisor import Supervisor
+from kubesim.hosting.contract import AWAITED_TIMER_NS_MAX, Capability
+from kubesim.hosting.kopf.code import Code
+from kubesim.hosting.kopf.environment import Environment
+from kubesim.hosting.kopf.patches import patched
+from kubesim.hosting.kopf.runtime import KopfRuntime, check_kopf
+from kubesim.hosting.kopf.webhooks import OperatorWebhooks
+from kubesim.hosting.monitored import MonitoredProgram
+from kubesim.hosting.process.clock import Clock, whole_microseconds_ns
+from kubesim.hosting.process.loop import SteppedLoop
+from kubesim.hosting.process.runtime import Hang
+from kubesim.kernel.time import SECOND
+from kubesim.server.apiserver.app import App
+
+WEBHOOK_POLL_SECONDS = 0.005
+
+
+class KopfOperator(MonitoredProgram):
+    """Runs a kopf operator.
+
+    Args:
+        supervisor: Manages the operators of the cluster.
+        name: The operator's name, or None for a generated one.
+        code: The operator's code and arguments.
+        timeout: The real seconds after which a round counts as hung.
+        app: The cluster's HTTP API, if it already serves one; otherwise one is created.
+    """
+
+    capabilities = Capability.DETERMINISTIC | Capability.VIRTUAL_CLOCK
+    combinations = 10
+    is_in_lockstep = True  # its requests are served inside ``turn``, so the cluster's clock waits for it
+
+    def __init__(self, supervisor: Supervisor, name: str | None, code: Code, timeout: float, app: App | None = None) -> None:
+        super().__init__(supervisor, supervisor.unused_name(name, "operator"), timeout)
+        self.supervisor = supervisor
+        check_kopf()
+        app = app or application(supervisor)
+        self.runtime: KopfRuntime | None = None
+        self._code = code
+        self._epoch_ns = self.kernel.now_ns // SECOND * SECOND  # the cluster's time at which the event loops' clocks read 0
+        self._clock_lead_ns = 0  # how far the operator's clock is ahead of the cluster's; only a subclass advances it
+        self._awaited = AwaitedTimers(supervisor.progress)
+        with ExitStack() as resources:
+            endpoint = resources.enter_context(reused_endpoint())
+            resources.enter_context(patched())
+            self.gateway = Gateway(app, endpoint, self.name, SteppedLoop(self._clock, self.wakeup.set))
+            resources.callback(self.gateway.close)
+            resources.callback(OperatorWebhooks(app.server, self).close)
+            self._resources = resources.pop_all()
+
+    @property
+    def is_alive(self) -> bool:
+        return self.gateway.is_open
+
+    def _clock(self) -> float:
+        return (self.kernel.now_ns - self._epoch_ns) / SECOND
+
+    def _settings(self) -> kopf.OperatorSettings:
+        return kopf.OperatorSettings()
+
+    def _new_runtime(self) -> KopfRuntime:
+        clock = Clock(lambda: self.kernel.now_ns + self._clock_lead_ns, self._epoch_ns)
+        environment = Environment(self._code, self.gateway.endpoint, self.kernel.rng(f"operator/{self.name}").u64())
+        runtime = KopfRuntime(self.kernel, self.name, clock, self.wakeup.set, environment, self._settings())
+        runtime.is_suspended = self.is_paused
+        runtime.on_output = self._on_output
+        runtime.servers.append(self.gateway.loop)
+        # The runtime adds the client ports of its event loop to this shared set, so that the gateway knows which requests to collect.
+        runtime.async_ports = self.gateway.ordered_ports
+        return runtime
+
+    def start(self) -> None:
+        self._close_runtime()
+        self.runtime = self._new_runtime()
+        self._start_ns = self.kernel.now_ns
+        self.start_count += 1
+        self.gateway.is_open = True
+        self.wakeup.set()
+        if not self.kernel.is_running:  # let the operator open its watches before the caller continues
+            self.kernel.run_due(self.kernel.now_ns)
+
+    def _on_output(self, text: str, level: int) -> None:
+        for line in text.splitlines():
+            self.log.append((self.kernel.now_ns, line))
+            self.failures.read_kopf_line(line)
+        if level >= logging.ERROR:
+            self.record(text)  # appends to ``last_error``
+
+    def failure(self, what: str) -> Error:
+        """Kill the operator, and return the error to raise. The error includes the operator's recent output."""
+        self.last_error = ""
+        self.record("\n".join(line for _, line in self.log))
+        return super().failure(what)
+
+    def turn(self) -> None:
+        """Serve the requests of the last round, run the next round, and schedule the one after it."""
+        runtime, gateway = self.runtime, self.gateway
+        assert runtime is not None
+        if runtime.is_suspended:
+            return
+        gateway.release()  # serve the collected requests
+        if gateway.is_open and not self.run_round(runtime):
+            raise self.timeout_failure(" of real time")  # the text follows the timeout in the error message
+        if not gateway.is_open:  # the operator has been killed
+            return
+        if runtime.exit is not None:
+            self._on_output("".join(traceback.format_exception(runtime.exit, limit=-3)), logging.ERROR)
+            self.on_exit("has exited" if runtime.ready.is_set() else "did not start")
+        elif not runtime.ready.is_set() and self.kernel.now_ns >= self._start_ns + AWAITED_TIMER_NS_MAX:
+            raise self.failure("did not start: its startup handlers have not succeeded in 10 minutes of the cluster's time")
+        elif gateway.waiting or gateway.is_awaiting_webhook:  # requests are still unserved, or wait for a webhook
+            gateway.loop.run_until_idle(wait_seconds=0 if gateway.waiting else WEBHOOK_POLL_SECONDS)
+            self.wakeup.set()
+        else:
+            self._schedule_next_timer(runtime)
+
+    def run_round(self, runtime: KopfRuntime) -> bool:
+        """Run the operator until it is idle or waits for the cluster. If it hangs, end it and return False."""
+        try:
+            runtime.run_round(self.timeout)
+        except Hang as hang:
+            self._on_output(str(hang), logging.ERROR)
+            self.kill()
+            self._close_runtime()
+            return False
+        return True
+
+    def _operator_timers(self, runtime: KopfRuntime) -> list[int]:
+        """Return when the operator's timers are due, on the cluster's clock."""
+        return [time_ns - self._clock_lead_ns for time_ns in runtime.timers_ns()]
+
+    def _schedule_next_timer(self, runtime: KopfRuntime) -> None:
+        """Schedule a wake-up for the earliest timer of the operator or its HTTP server."""
+        operator_timers = self._operator_timers(runtime)
+        server_timers = [self._epoch_ns + whole_microseconds_ns(when) for when in self.gateway.loop.timers()]
+        if not runtime.ready.is_set():
+            operator_timers.append(self._start_ns + AWAITED_TIMER_NS_MAX)
+        self.set_timer(min((*operator_timers, *server_timers), default=None))
+        self._awaited.update(self.kernel.now_ns, operator_timers)
+
+    def busy_until_ns(self) -> int:
+        return self._awaited.busy_until_ns(self.supervisor.changed_ns)
+
+    def kill(self) -> None:
+        self.gateway.disconnect()
+        self.set_timer(None)
+        if self.runtime is not None:
+            self.runtime.is_dead = True
+
+    def pause(self) -> Callable[[], object]:
+        if self.runtime is not None:
+            self.runtime.is_suspended = True
+        return super().pause()
+
+    def resume(self) -> None:
+        super().resume()
+        if self.runtime is not None:
+            self.runtime.is_suspended = self.is_paused
+
+    def _close_runtime(self) -> None:
+        """End the threads of a killed operator. ``kill`` cannot do so, because a fault may call it in the middle of a request."""
+        runtime, self.runtime = self.runtime, None
+        if runtime is not None:
+            runtime.close()
+        self.gateway.release()
+
+    def close(self) -> None:
+        with self._resources:
+            self.kill()
+            self._close_runtime()

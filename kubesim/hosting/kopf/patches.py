@@ -1,0 +1,106 @@
+"""Monkeypatches that kopf operators need to run in virtual time, in addition to those of ``kubesim.hosting.process``.
+
+The replacements apply only in an operator's threads. Each receives the calling thread and the ``real`` function, followed by the original
+arguments.
+"""
+
+import asyncio
+import builtins
+import inspect
+import logging
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager
+from importlib import import_module
+from importlib.util import find_spec
+from typing import Any
+
+from kubesim.hosting.api import cluster_dns
+from kubesim.hosting.kopf.output import captured_log
+from kubesim.hosting.kopf.runtime import KopfRuntime
+from kubesim.hosting.process.patches.redirect import Function, Replacement, SharedPatches, redirected
+from kubesim.hosting.process.process_loop import ProcessLoop
+from kubesim.hosting.process.thread import ProcessThread
+from kubesim.hosting.process.variables import IN_CLUSTER_VARIABLES
+from kubesim.server.apiserver.discovery.groups import built_in
+
+_discovery_cache: dict[tuple[str, str], Any] = {}  # by API group and version
+
+
+@contextmanager
+def _installed() -> Iterator[None]:
+    replacements: list[Replacement] = [
+        (builtins, "print", _print),
+        (logging.Logger, "isEnabledFor", _is_enabled_for),
+        (import_module("kopf._cogs.aiokits.aioenums").SyncFlagWaiter, "wait", _wait_until_stopped),
+        (import_module("kopf._cogs.aiokits.aiotasks").Scheduler, "spawn", _spawn),
+        (import_module("kopf._cogs.clients.scanning"), "_read_version", _discover),
+    ]
+    if find_spec("anyio"):  # kr8s and httpx use anyio's thread pool, which the virtual clock would not wait for
+        replacements.append((import_module("anyio.to_thread"), "run_sync", _run_in_worker))
+    # Hide the environment variables that would make a client connect to a real cluster that this interpreter runs in.
+    hidden_variables = {name: os.environ.pop(name) for name in IN_CLUSTER_VARIABLES if name in os.environ}
+    try:
+        with captured_log(), cluster_dns.patched(), redirected(replacements, KopfRuntime):
+            yield
+    finally:
+        os.environ.update(hidden_variables)
+
+
+_shared = SharedPatches(_installed)
+
+
+def patched() -> AbstractContextManager[None]:
+    """Return a context manager that applies the patches. Several may be active at once, and may exit in any order."""
+    return _shared.use()
+
+
+def _wait_until_stopped(thread: ProcessThread, real: Function, stopped: Any, timeout: float | None = None) -> Any:
+    """Implement ``stopped.wait(timeout)`` of a synchronous daemon in virtual time."""
+    thread.block(stopped._setter.async_event.is_set, thread.runtime.clock.deadline_ns(timeout))
+    return stopped
+
+
+def _run_in_worker(thread: ProcessThread, real: Function, function: Function, *arguments: Any, **options: Any) -> Any:
+    """Replace anyio's ``run_sync`` with ``asyncio.to_thread`` in a simulated event loop, so that the virtual clock waits for it."""
+    is_simulated_loop = isinstance(asyncio._get_running_loop(), ProcessLoop)
+    return asyncio.to_thread(function, *arguments) if is_simulated_loop else real(function, *arguments, **options)
+
+
+async def _discover(thread: ProcessThread, real: Function, **options: Any) -> Any:
+    """Cache the discovery of built-in API groups. It is the same in every cluster, and takes a quarter of a short run."""
+    key = options["group"], options["version"]
+    if key not in built_in():
+        return await real(**options)
+    if key not in _discovery_cache:
+        _discovery_cache[key] = await real(**options)
+    return _discovery_cache[key]
+
+
+def _print(thread: ProcessThread, real: Function, *values: object, **options: Any) -> None:
+    """Print, and also record the text as the operator's output."""
+    real(*values, **options)
+    if options.get("file") in (None, sys.stdout, sys.stderr) and not thread.runtime.is_dead:
+        thread.runtime.on_output((options.get("sep") or " ").join(map(str, values)), logging.NOTSET)
+
+
+def _is_enabled_for(thread: ProcessThread, real: Function, logger: logging.Logger, level: int) -> bool:
+    """Treat the root logger's default level, WARNING, as INFO, like ``kopf run``."""
+    level_source = logger
+    while not level_source.level and level_source.parent is not None:
+        level_source = level_source.parent
+    is_info_at_default_level = level_source is logging.root and logging.INFO <= level < level_source.level == logging.WARNING
+    return bool(real(logger, logging.WARNING if is_info_at_default_level else level))
+
+
+def _spawn(thread: ProcessThread, real: Function, scheduler: Any, coro: Any, **options: Any) -> Any:
+    """Schedule a coroutine. If the operator was killed, close it at clean-up, so that Python does not warn that it was never awaited."""
+    if thread.runtime.is_dead:
+        thread.runtime.cleanups.callback(_close_if_unstarted, coro)
+    return real(scheduler, coro, **options)
+
+
+def _close_if_unstarted(coro: Any) -> None:
+    if inspect.getcoroutinestate(coro) == inspect.CORO_CREATED:
+        coro.close()

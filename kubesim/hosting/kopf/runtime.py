@@ -1,0 +1,150 @@
+"""One run of a kopf operator, from its start until it exits or is killed. A restart creates a new one, which reloads the handlers."""
+
+import asyncio
+import re
+import threading
+from collections.abc import Callable
+from functools import partial
+from importlib import import_module
+from typing import Any
+
+import aiohttp
+import kopf
+
+from kubesim.hosting.contract import OperatorError
+from kubesim.hosting.kopf.code import SCRIPT_MODULE_PREFIX
+from kubesim.hosting.kopf.environment import Environment
+from kubesim.hosting.kopf.modules import top_package
+from kubesim.hosting.process.clock import Clock
+from kubesim.hosting.process.current import Killed
+from kubesim.hosting.process.process_loop import ProcessLoop
+from kubesim.hosting.process.runtime import EXIT_SECONDS, Runtime
+from kubesim.hosting.process.thread import ProcessThread, interrupt
+from kubesim.kernel.loop import Kernel
+
+FIRST_SUPPORTED_KOPF = (1, 45)
+FIRST_UNSUPPORTED_KOPF = (2,)
+
+
+def check_kopf() -> None:
+    """Raise OperatorError unless the installed kopf is a supported version and has the internals that kubesim patches."""
+    version = str(getattr(kopf, "__version__", None))
+    try:
+        is_supported = FIRST_SUPPORTED_KOPF <= tuple(map(int, re.findall(r"\d+", version)[:2])) < FIRST_UNSUPPORTED_KOPF
+        is_supported &= hasattr(import_module("kopf._cogs.aiokits.aioenums"), "SyncFlagWaiter") and hasattr(kopf, "AiohttpSession")
+        is_supported &= hasattr(import_module("kopf._cogs.clients.scanning"), "_read_version")
+    except ImportError:
+        is_supported = False
+    if not is_supported:
+        raise OperatorError(
+            f"kopf {version} is not supported; run pip install 'kopf>=1.45,<2', or run the operator as a process with its own "
+            'Python: add_operator(["/path/to/kopf", "run", "--standalone", "--all-namespaces", "operator.py"])'
+        )
+
+
+class KopfRuntime(Runtime):
+    """Runs ``kopf.operator`` in its main thread, and each synchronous handler in a separate thread.
+
+    Args:
+        kernel: The simulation's event loop.
+        clock: The operator's virtual clock.
+        on_wake: Called when a thread may be able to run again, so that the owner schedules a round.
+
+    Attributes:
+        ready: kopf sets this event once the operator has started.
+        stopping: Setting this event asks kopf to shut down.
+        exit: Why the operator has ended; None while it runs.
+        on_output: Called with each text that the operator logs or prints, and its ``logging`` level (NOTSET for a print).
+        is_stalled: A function that returns whether to stop waiting for a handler that is blocked on something outside the simulation.
+    """
+
+    # Threads that the operator starts run on the real clock, since a library may keep using them after this operator has ended.
+    adopts_threads = False
+
+    def __init__(
+        self,
+        kernel: Kernel,
+        name: str,
+        clock: Clock,
+        on_wake: Callable[[], object],
+        environment: Environment,
+        settings: kopf.OperatorSettings,
+    ) -> None:
+        super().__init__(kernel, name, clock, environment.seed, on_wake)
+        self.environment = environment
+        self.exit: BaseException | None = None
+        self.on_output: Callable[[str, int], object] = lambda text, level: None
+        self.is_stalled: Callable[[], bool] = lambda: False
+        self.ready, self.stopping = asyncio.Event(), asyncio.Event()
+        self._settings = settings
+        self.loop = ProcessLoop(self)
+        self.after_close.callback(self.loop.close)  # in case the operator is killed before ``_main`` runs
+        self.main = self.start_thread(self._main)
+
+    def _main(self) -> None:
+        asyncio.set_event_loop(self.loop)
+        try:
+            self._run_operator()
+            self.main.block()  # wait to be killed; cancelling the remaining tasks would only add noise to the output
+        finally:
+            self.loop.close()
+
+    def _run_operator(self) -> None:
+        try:
+            self.loop.run_until_complete(self._operate(self.environment.load(self)))
+        except Killed:
+            raise
+        except BaseException as error:
+            self.exit = self.exit or error
+
+    def run_round(self, timeout: float) -> None:
+        """Run a round with the operator's own modules and variables."""
+        with self.environment.activated():
+            super().run_round(timeout)
+
+    def should_stop_waiting(self, thread: ProcessThread) -> bool:
+        """Return whether to stop waiting for a busy ``thread``. A stalled synchronous handler is detached: later rounds skip it too."""
+        if super().should_stop_waiting(thread):
+            return True
+        thread.is_detached = thread is not self.main and self.is_stalled()
+        return thread.is_detached
+
+    def skip_to_next_timer(self, limit_ns: int | None = None) -> None:
+        """Advance only the operator's clock, to its next timer or to ``limit_ns``, whichever comes first."""
+        candidates = [each for each in (self.next_timer_ns(), limit_ns) if each is not None]
+        self.clock.skip_to(min(candidates, default=0))
+
+    async def _operate(self, registry: kopf.OperatorRegistry) -> None:
+        endpoint, namespaces = self.environment.endpoint, self.environment.code.namespaces
+        headers = {"Authorization": f"Bearer {endpoint.token}"}
+        async with aiohttp.ClientSession(headers=headers, connector=aiohttp.TCPConnector(limit=0)) as session:
+
+            @kopf.on.login(id="kubesim", registry=registry)
+            async def login(**_: Any) -> Any:
+                # The high priority makes kopf prefer this session to the credentials from the operator's own login handlers.
+                return kopf.AiohttpSession(server=endpoint.url, aiohttp_session=session, default_namespace="default", priority=10**9)
+
+            options: dict[str, Any] = {"ready_flag": self.ready, "stop_flag": self.stopping, "identity": "kubesim", "standalone": True}
+            try:
+                await kopf.operator(
+                    registry=registry, settings=self._settings, namespaces=namespaces, clusterwide=not namespaces, **options
+                )
+                self.exit = SystemExit(0)
+            except Exception as error:
+                self.exit = error
+
+    def close(self) -> None:
+        """End the operator and what it has started, and restore the interpreter."""
+        with self.environment.activated():
+            super().close()
+        self.environment.close()
+        for each in self.unmanaged_threads:
+            if each.is_alive() and self._runs_operator_code(each):
+                interrupt(each)
+                each.join(EXIT_SECONDS)
+
+    def _runs_operator_code(self, thread: threading.Thread) -> bool:
+        """Return whether ``thread`` runs the operator's own code. A library's threads are kept for the next operator."""
+        target = getattr(thread, "_target", None) or getattr(thread, "function", None) or type(thread).run
+        module = getattr(target.func if isinstance(target, partial) else target, "__module__", None) or ""
+        return module.startswith(SCRIPT_MODULE_PREFIX) or top_package(module) in self.environment.packages

@@ -1,0 +1,136 @@
+"""An asyncio event loop that reads a supplied clock and that its owner runs step by step with ``run_until_idle``.
+
+Where an ordinary loop would sleep until its next timer, this one stops, so that the simulation can advance virtual time. It is the base of
+the event loops of simulated processes and simulated servers.
+"""
+
+import asyncio
+import math
+import select
+import selectors
+from collections.abc import Callable
+from typing import Any
+
+from kubesim.hosting.process.clock import real_seconds
+
+RESOLUTION_SECONDS = 1e-6
+SELECT_DESCRIPTORS_MAX = 1024  # FD_SETSIZE: select() accepts only file descriptors below this
+
+
+def _return_false() -> bool:
+    return False
+
+
+class _Selector(selectors.DefaultSelector):
+    """A selector that lets its loop decide whether and how long to wait."""
+
+    loop: "SteppedLoop"
+
+    def select(self, timeout: float | None = None) -> Any:
+        return self.loop.wait_for_events(super().select, timeout)
+
+
+class SteppedLoop(asyncio.SelectorEventLoop):
+    """An event loop that stops when it is idle.
+
+    ``clock`` returns the time in seconds. ``on_work`` is called when a callback is scheduled while the loop is not running.
+
+    Attributes:
+        ports: The loopback ports on which this loop listens. A simulated process that blocks on a socket connected to one of them waits
+            in virtual time instead of real time.
+        has_open_requests: Returns whether a client of this loop is waiting for a response.
+    """
+
+    def __init__(self, clock: Callable[[], float], on_work: Callable[[], object] = _return_false) -> None:
+        selector = _Selector()
+        selector.loop = self
+        self.clock = clock
+        self.on_work = on_work
+        self.ports: set[int] = set()
+        self.has_open_requests: Callable[[], bool] = _return_false
+        self.wait_seconds = self.deadline = 0.0  # see ``run_until_idle``
+        self._time_floor = 0.0  # ``time()`` returns at least this
+        self._keeps_waiting: Callable[[], bool] | None = None
+        super().__init__(selector)
+        self._clock_resolution = RESOLUTION_SECONDS
+        self._transports: dict[int, Any] = {}  # replaces asyncio's weak dict, so that abandoned connections can be closed too
+
+    def wait_for_events(self, select: Callable[[float], Any], timeout: float | None) -> Any:
+        """Poll the sockets, and stop the loop where an ordinary one would sleep."""
+        if real_seconds() > self.deadline or (self._keeps_waiting is not None and not self._keeps_waiting()):
+            self.wait_seconds = 0
+        if self.reach_next_timer() or timeout == 0:
+            return select(0)
+        events = select(self.wait_seconds)
+        if not events:
+            self.stop()
+        return events
+
+    def time(self) -> float:
+        """The time of the loop's clock."""
+        return max(self.clock(), self._time_floor)
+
+    def skip_to(self, when: float) -> None:
+        """Let the time be at least ``when``."""
+        self._time_floor = max(self._time_floor, when)
+
+    def reach_next_timer(self) -> bool:
+        """Advance the time to the next timer if that is due within ``RESOLUTION_SECONDS``, and return whether it is.
+
+        Otherwise code that sleeps for the time remaining until a deadline would spin on a tiny remainder.
+        """
+        heap = vars(self)["_scheduled"]  # asyncio's private heap of timers
+        is_due = bool(heap) and heap[0].when() < self.time() + RESOLUTION_SECONDS
+        if is_due:
+            self.skip_to(heap[0].when())
+        return is_due
+
+    def call_soon(self, callback: Any, *arguments: Any, context: Any = None) -> asyncio.Handle:  # type: ignore[override]
+        """Schedule a callback."""
+        if not self.is_running():
+            self.on_work()
+        return super().call_soon(callback, *arguments, context=context)
+
+    def run_until_idle(
+        self, wait_seconds: float = 0.0, deadline: float = math.inf, keeps_waiting: Callable[[], bool] | None = None
+    ) -> None:
+        """Run until no callback is due and no socket has been ready for ``wait_seconds`` of real time.
+
+        The loop stops waiting for sockets at ``deadline``, a real monotonic time, or once ``keeps_waiting()`` is false. This method may be
+        called from a callback or task of another event loop.
+        """
+        outer = asyncio._get_running_loop()
+        task = None if outer is None else asyncio.current_task(outer)
+        if task:  # from Python 3.14 on, a thread has one current task for all its loops
+            asyncio._leave_task(task.get_loop(), task)
+        asyncio._set_running_loop(None)
+        self.wait_seconds, self.deadline, self._keeps_waiting = wait_seconds, deadline, keeps_waiting
+        try:
+            self.run_forever()
+        finally:
+            asyncio._set_running_loop(outer)
+            if task:
+                asyncio._enter_task(task.get_loop(), task)
+
+    def wait_for_traffic(self, seconds: float) -> bool:
+        """Sleep until a socket is ready, at most for ``seconds``, and return whether one is. The selector cannot wait for under 1 ms."""
+        descriptor = vars(self)["_selector"].fileno()
+        if descriptor >= SELECT_DESCRIPTORS_MAX:
+            poll = select.poll()
+            poll.register(descriptor, select.POLLIN)
+            return bool(poll.poll(seconds * 1000))
+        return bool(select.select([descriptor], [], [], seconds)[0])
+
+    def timers(self) -> list[float]:
+        """Return the time at which each pending timer is due."""
+        return [timer.when() for timer in vars(self)["_scheduled"] if not timer.cancelled()]
+
+    def abort_connections(self) -> None:
+        """Close all sockets that the loop has connected or accepted."""
+        for transport in list(self._transports.values()):
+            if hasattr(transport, "abort") and not transport.is_closing():
+                transport.abort()
+
+    def cancel_tasks(self) -> bool:
+        """Cancel all tasks; return whether there were any."""
+        return bool([task.cancel() for task in asyncio.all_tasks(self)])

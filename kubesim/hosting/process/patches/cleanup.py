@@ -1,0 +1,131 @@
+"""Patches that make a simulated process end like a real one, although it is only a group of threads in this interpreter.
+
+Exiting or signalling itself ends only the simulated process. Its subprocesses, listening sockets, log handlers and Prometheus metrics are
+registered in ``runtime.cleanups``, and are removed when it ends. Each function in ``REPLACEMENTS`` receives the calling ``ProcessThread``
+and the original function (``real``), followed by the call's arguments. ``thread.runtime`` is the state of the thread's simulated process.
+"""
+
+import logging
+import os
+import signal
+import socket
+import socketserver
+import subprocess
+from contextlib import suppress
+from typing import Any
+
+import prometheus_client
+
+from kubesim.hosting.process.current import outside_process
+from kubesim.hosting.process.patches.redirect import Function, Replacement
+from kubesim.hosting.process.thread import ProcessThread
+
+_metric_owners: dict[int, Any] = {}  # the id of a collector -> the runtime that has registered it
+
+
+def _exit(thread: ProcessThread, real: Function, status: int) -> None:
+    if os.getpid() != thread.runtime.pid:  # a forked child
+        real(status)
+    raise SystemExit(status)
+
+
+def _kill(thread: ProcessThread, real: Function, pid: int, signal_number: int) -> None:
+    if pid == thread.runtime.pid and signal_number:
+        raise SystemExit(signal.Signals(signal_number).name)
+    real(pid, signal_number)
+
+
+def _in_real_time(thread: ProcessThread, real: Function, *arguments: Any, **options: Any) -> Any:
+    """Call the original function on the real clock. Subprocesses run in real time, so timeouts for them must be real too."""
+    thread.begin_real_wait()
+    with outside_process():
+        return real(*arguments, **options)
+
+
+def _start_process(thread: ProcessThread, real: Function, process: "subprocess.Popen[bytes]", *arguments: Any, **options: Any) -> None:
+    thread.check_alive()
+    _in_real_time(thread, real, process, *arguments, **options)
+    thread.runtime.cleanups.callback(process.wait)
+    thread.runtime.cleanups.callback(process.kill)
+
+
+def _register_metric(thread: ProcessThread, real: Function, registry: Any, collector: Any) -> None:
+    """Register a Prometheus collector as if the process had its own registry.
+
+    A collector with the same metric name, from the test or from another process, is unregistered until this process ends.
+    """
+    runtime = thread.runtime
+    conflicting = dict.fromkeys(registry._names_to_collectors.get(name) for name in registry._get_names(collector))
+    for other in filter(None, conflicting):
+        if _metric_owners.get(id(other)) is not runtime:
+            registry.unregister(other)
+            runtime.cleanups.callback(_register_again, registry, other, _metric_owners.get(id(other)))
+    real(registry, collector)
+    _metric_owners[id(collector)] = runtime
+    runtime.cleanups.callback(_unregister, registry, collector)
+
+
+def _unregister(registry: Any, collector: Any) -> None:
+    _metric_owners.pop(id(collector), None)
+    with suppress(KeyError):  # it was displaced, or unregistered by its owner
+        registry.unregister(collector)
+
+
+def _register_again(registry: Any, collector: Any, owner: Any) -> None:
+    if owner is None or not owner.is_dead:
+        with suppress(ValueError):  # a third process has the name now
+            registry.register(collector)
+
+
+def _add_log_handler(thread: ProcessThread, real: Function, logger: logging.Logger, hdlr: logging.Handler) -> None:
+    """Add a log handler, and remove it when the process ends. Loggers are global, so each restart would otherwise add another.
+
+    A NullHandler is kept, because libraries add it at import time, which happens only once.
+    """
+    if hdlr not in logger.handlers and not isinstance(hdlr, logging.NullHandler):
+        thread.runtime.cleanups.callback(hdlr.close)
+        thread.runtime.cleanups.callback(logger.removeHandler, hdlr)
+    real(logger, hdlr)
+
+
+def _add_log_filter(thread: ProcessThread, real: Function, logger: logging.Logger, log_filter: Any) -> None:
+    if log_filter not in logger.filters:
+        thread.runtime.cleanups.callback(logger.removeFilter, log_filter)
+    real(logger, log_filter)
+
+
+def _handle_record(thread: ProcessThread, real: Function, logger: logging.Logger, record: logging.LogRecord) -> None:
+    if record.levelno >= logging.ERROR and not thread.runtime.is_dead:
+        with suppress(TypeError, ValueError):  # arguments that do not fit the message
+            error = record.exc_info and record.exc_info[1]
+            thread.runtime.on_logged_error(str(record.msg), record.getMessage() + (f": {error!r}" if error else ""))
+    real(logger, record)
+
+
+def _start_server(thread: ProcessThread, real: Function, server: socketserver.TCPServer) -> None:
+    real(server)
+    thread.runtime.cleanups.callback(_stop_server, server)
+
+
+def _stop_server(server: socketserver.TCPServer) -> None:
+    """Free the port of a metrics or health server for the next start. ``shutdown`` would wait for a loop that may never have run."""
+    vars(server)["_BaseServer__shutdown_request"] = True
+    with suppress(OSError):
+        server.socket.shutdown(socket.SHUT_RDWR)
+    server.socket.close()
+
+
+REPLACEMENTS: list[Replacement] = [
+    (os, "_exit", _exit),
+    (os, "kill", _kill),
+    (os, "system", _in_real_time),
+    (signal, "signal", lambda *_: signal.SIG_DFL),  # ignored: the original would raise outside the main thread
+    (subprocess.Popen, "__init__", _start_process),
+    (subprocess.Popen, "wait", _in_real_time),
+    (subprocess.Popen, "communicate", _in_real_time),
+    (logging.Logger, "addHandler", _add_log_handler),
+    (logging.Logger, "addFilter", _add_log_filter),
+    (logging.Logger, "callHandlers", _handle_record),
+    (socketserver.TCPServer, "server_activate", _start_server),
+    (prometheus_client.CollectorRegistry, "register", _register_metric),
+]

@@ -1,0 +1,189 @@
+"""Patches that make the threads and locks of a simulated process wait in virtual time.
+
+``Condition``, ``Event``, ``Semaphore``, ``Queue`` and ``Future`` all wait on a lock that ``Condition.wait`` allocates for that one wait.
+Replacing that lock therefore covers them all, wherever they were created.
+
+A process's *runtime* schedules its threads in virtual time. New threads are *adopted* into it if ``runtime.adopts_threads`` is true;
+otherwise they run freely in real time. ``thread.begin_real_wait()`` announces a wait in real time, so that the simulated servers keep
+running meanwhile.
+"""
+
+import _queue
+import _thread
+import math
+import queue
+import sys
+import threading
+import traceback
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+from typing import Any
+
+from kubesim.hosting.process.clock import real_seconds
+from kubesim.hosting.process.current import Killed, current, open_runtimes, outside_process
+from kubesim.hosting.process.patches.redirect import Function, Replacement, patched_attributes, redirected
+from kubesim.hosting.process.thread import ProcessThread, runs_socketserver
+
+WAIT_SLICE_SECONDS = 0.1
+# kr8s is a Kubernetes client library. Its blocking API hands each call to one thread that serves the whole interpreter, so that thread
+# cannot belong to a simulated process.
+KR8S_THREAD, KR8S_MODULE = "Kr8sSyncRunnerThread", "kr8s._async_utils"
+
+
+class ProcessLock:
+    """A lock that a process waits for in virtual time. It may outlive the process, and is an ordinary lock for other threads."""
+
+    def __init__(self) -> None:
+        self._lock = _thread.allocate_lock()
+        self._waiters: list[ProcessThread] = []
+        self.locked = self._lock.locked
+        self._at_fork_reinit = self._lock._at_fork_reinit  # type: ignore[attr-defined]
+
+    def acquire(self, blocking: bool = True, timeout: float = -1) -> bool:
+        """As ``threading.Lock.acquire``."""
+        thread = current.thread
+        if thread is None or not blocking:
+            return self._lock.acquire(blocking, timeout)
+        if self._lock.acquire(False):
+            return True
+        seconds = None if timeout < 0 else timeout
+        if thread.runtime.adopts_threads and not _is_called_by_kr8s():
+            return self._acquire_in_virtual_time(thread, seconds)
+        return self._acquire_in_real_time(thread, math.inf if seconds is None else seconds)
+
+    def _acquire_in_virtual_time(self, thread: ProcessThread, seconds: float | None) -> bool:
+        self._waiters.append(thread)
+        try:
+            while thread.wait_for(lambda: not self.locked(), seconds):
+                if self._lock.acquire(False):
+                    return True
+            return False
+        finally:
+            self._waiters.remove(thread)
+
+    def _acquire_in_real_time(self, thread: ProcessThread, seconds: float) -> bool:
+        """Wait in slices, so that the process can be killed meanwhile."""
+        thread.begin_real_wait()
+        end = real_seconds() + seconds
+        while (remaining := end - real_seconds()) > 0:
+            if self._lock.acquire(timeout=min(remaining, WAIT_SLICE_SECONDS)):
+                return True
+            thread.check_alive()
+        return False
+
+    def release(self) -> None:
+        """As ``threading.Lock.release``."""
+        self._lock.release()
+        for thread in [*self._waiters]:
+            thread.runtime.wake()
+
+    __enter__ = acquire
+
+    def __exit__(self, *_: object) -> None:
+        self.release()
+
+
+def _is_called_by_kr8s() -> bool:
+    """Whether this thread is inside kr8s's ``Portal.call``, and so waits for kr8s's thread, which runs in real time."""
+    if KR8S_MODULE not in sys.modules:
+        return False
+    callers = traceback.walk_stack(sys._getframe())
+    return any(frame.f_code.co_name == "call" and frame.f_globals.get("__name__") == KR8S_MODULE for frame, _ in callers)
+
+
+def _adopts_threads() -> bool:
+    return current.thread is not None and current.thread.runtime.adopts_threads
+
+
+class _LockFactory(type):
+    """``threading.Lock`` is a class from Python 3.13 on, so its replacement has to work in annotations and ``isinstance``."""
+
+    def __call__(cls) -> Any:
+        return ProcessLock() if _adopts_threads() else _thread.allocate_lock()
+
+    def __instancecheck__(cls, instance: object) -> bool:
+        return isinstance(instance, ProcessLock | _thread.LockType)
+
+
+class Lock(metaclass=_LockFactory):
+    """The replacement for ``threading.Lock``."""
+
+
+class _SimpleQueueFactory(type):
+    """Gives processes the pure Python ``SimpleQueue``, which waits through ``Condition``.
+
+    The C implementation, on which the idle workers of a thread pool block, would bypass the patched locks.
+    """
+
+    def __call__(cls, *arguments: Any, **options: Any) -> Any:
+        if cls is not SimpleQueue:  # a subclass
+            return super().__call__(*arguments, **options)
+        return vars(queue)["_PySimpleQueue"]() if _adopts_threads() else _queue.SimpleQueue()
+
+    def __instancecheck__(cls, instance: object) -> bool:
+        if cls is not SimpleQueue:
+            return super().__instancecheck__(instance)
+        return isinstance(instance, _queue.SimpleQueue | vars(queue)["_PySimpleQueue"])
+
+
+class SimpleQueue(_queue.SimpleQueue, metaclass=_SimpleQueueFactory):
+    """The replacement for ``queue.SimpleQueue``."""
+
+
+def _new_reentrant_lock(thread: ProcessThread, original: Function) -> Any:
+    return vars(threading)["_PyRLock"]() if thread.runtime.adopts_threads else original()
+
+
+def _timeout_clock(thread: ProcessThread, original: Function) -> float:
+    """The clock for the timeouts of ``threading`` and ``queue``: virtual if their locks wait in virtual time, otherwise real."""
+    return original() if thread.runtime.adopts_threads else real_seconds()
+
+
+def _start_thread(thread: ProcessThread, original: Function, new_thread: threading.Thread) -> None:
+    """Replace ``Thread.start``. If possible, the runtime adopts the new thread, which means that it schedules it in virtual time."""
+    thread.check_alive()
+    runtime = thread.runtime
+    if new_thread.ident is not None:  # it was started before, so the original method raises an error
+        original(new_thread)
+    elif runtime.adopts_threads and not runs_socketserver(new_thread) and new_thread.name != KR8S_THREAD:
+        runtime.adopt(new_thread, original)
+    else:  # run it in real time; a socketserver, for example, must respond even while the virtual clock is paused
+        vars(new_thread)["run"] = partial(_run_until_killed, new_thread.run)
+        runtime.unmanaged_threads.append(new_thread)
+        runtime.has_real_time_helpers = True  # the process now depends on code that runs outside virtual time
+        with outside_process():
+            original(new_thread)
+
+
+def _run_until_killed(run: Function) -> None:
+    with suppress(Killed):
+        run()
+
+
+def _join_thread(thread: ProcessThread, original: Function, other: threading.Thread, timeout: float | None = None) -> None:
+    """Replace ``Thread.join``. Wait in virtual time if a runtime schedules ``other``, and otherwise in real time."""
+    adopted = next((each for runtime in open_runtimes for each in runtime.threads if each.thread is other), None)
+    if adopted is None or adopted is thread:
+        if other.is_alive():
+            thread.begin_real_wait()
+        original(other, timeout)
+    elif thread.wait_for(lambda: adopted.is_finished, timeout):
+        original(other)
+
+
+REPLACEMENTS: list[Replacement] = [  # (module or class, attribute name, replacement)
+    (threading, "_allocate_lock", lambda thread, original: ProcessLock()),
+    (threading, "RLock", _new_reentrant_lock),
+    (threading, "_time", _timeout_clock),
+    (queue, "time", _timeout_clock),
+    (threading.Thread, "start", _start_thread),
+    (threading.Thread, "join", _join_thread),
+]
+
+
+@contextmanager
+def installed() -> Iterator[None]:
+    """Apply the patches of this module for the duration of a ``with`` block."""
+    with patched_attributes([(threading, "Lock", Lock), (queue, "SimpleQueue", SimpleQueue)]), redirected(REPLACEMENTS):
+        yield

@@ -1,0 +1,154 @@
+"""The asyncio event loop of a simulated process.
+
+Where an ordinary loop would sleep, this one blocks its thread and yields to the simulation, which resumes it when a socket is ready or a
+timer is due in virtual time.
+"""
+
+import asyncio
+import signal
+import socket
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from kubesim.hosting.process.clock import whole_microseconds_ns
+from kubesim.hosting.process.current import Killed, current
+from kubesim.hosting.process.loop import SteppedLoop
+from kubesim.hosting.process.variables import LOOPBACK
+
+CANCELLATIONS_MAX = 50  # how often ``close`` cancels the remaining tasks, since a task may catch its cancellation and wait again
+
+
+class ProcessLoop(SteppedLoop):
+    """An event loop in a thread of ``runtime``, the process's thread scheduler. Each ``run_in_executor`` call gets a new thread."""
+
+    def __init__(self, runtime: Any) -> None:
+        self.runtime = runtime
+        self._is_closing = False
+        self._executor_calls: dict[asyncio.Future[Any], None] = {}  # an ordered set of the calls in progress
+        self._spawned_tasks: set[asyncio.Task[Any]] = set()
+        super().__init__(runtime.clock.monotonic, runtime.wake)
+
+    def wait_for_events(self, select: Callable[[float], Any], timeout: float | None) -> Any:
+        """Wait in virtual time for a socket, a timer or a callback from another thread."""
+        if self._is_closing:
+            return super().wait_for_events(select, timeout)
+        thread = current.thread
+        events = select(0)
+        # ``reach_next_timer`` advances the loop's time to the next timer, and returns True, if that is due within the clock's resolution.
+        if events or timeout == 0 or self.reach_next_timer():
+            return events
+        callbacks, timers = vars(self)["_ready"], vars(self)["_scheduled"]  # asyncio's private ready queue and timer heap
+        thread.loop = self
+        try:
+            deadline_ns = self._time_ns(timers[0].when()) if timers else None
+            # Yield to the simulation until a callback or a socket is ready, or until the deadline. ``select(0)`` polls without waiting.
+            thread.block(lambda: callbacks or select(0), deadline_ns)
+        finally:
+            thread.loop = None
+        self.reach_next_timer()
+        return select(0)
+
+    def _write_to_self(self) -> None:
+        """``call_soon_threadsafe`` calls this to end the loop's sleep."""
+        self.runtime.wake()
+
+    def timers_ns(self) -> list[int]:
+        """When the pending timers are due, as Unix times."""
+        return [self._time_ns(when) for when in self.timers()]
+
+    def _time_ns(self, when: float) -> int:
+        return self.runtime.clock.origin_ns + whole_microseconds_ns(when)
+
+    def spawn(self, coroutine: Any) -> "asyncio.Task[Any]":
+        """Start a task, and keep a reference to it so that it is not garbage collected."""
+        task = self.create_task(coroutine)
+        self._spawned_tasks.add(task)
+        task.add_done_callback(self._spawned_tasks.discard)
+        return task
+
+    async def create_server(self, factory: Any, host: Any = None, port: Any = None, **options: Any) -> Any:  # type: ignore[override]
+        """Start a server. One that would listen on all interfaces listens only on loopback."""
+        if options.get("sock") is None and host in (None, "", "0.0.0.0", "::"):
+            host = LOOPBACK
+        server = await super().create_server(factory, host, port, **options)
+        self.runtime.cleanups.callback(server.close)
+        # Record the protocol factory and the TLS context by port, so that the simulation can connect to this server.
+        self.runtime.listeners |= {each.getsockname()[1]: (factory, options.get("ssl")) for each in server.sockets}
+        return server
+
+    async def sock_connect(self, sock: socket.socket, address: Any) -> None:
+        """Connect a socket, and record its local port, by which the simulated API server recognizes this process's asyncio connections."""
+        await super().sock_connect(sock, address)
+        if sock.family == socket.AF_INET:
+            self.runtime.async_ports.add(sock.getsockname()[1])
+
+    def add_signal_handler(self, *_: Any) -> None:  # type: ignore[override]
+        """Do nothing, because a simulated process receives no signals."""
+
+    def call_at(self, when: float, callback: Any, *arguments: Any, context: Any = None) -> asyncio.TimerHandle:  # type: ignore[override]
+        """Set a timer, but cancel the one that kopf (the operator framework) sets to kill the whole interpreter if it is slow to exit."""
+        timer = super().call_at(when, callback, *arguments, context=context)
+        if callback is signal.pthread_kill:
+            timer.cancel()
+        return timer
+
+    def run_in_executor(self, executor: Any, function: Any, *arguments: Any) -> Any:  # type: ignore[override]
+        """Make a call in a new thread of the process."""
+        future = self.create_future()
+        if self.runtime.is_dead:
+            future.cancel()
+            return future
+        self._executor_calls[future] = None
+        future.add_done_callback(self._executor_calls.pop)
+        self.runtime.start_thread(partial(self._execute, future, partial(function, *arguments)))
+        return future
+
+    def _execute(self, future: "asyncio.Future[Any]", function: Callable[[], object]) -> None:
+        try:
+            finish = partial(future.set_result, function())
+        except Killed:
+            raise
+        except BaseException as error:
+            finish = partial(future.set_exception, RuntimeError(repr(error)) if isinstance(error, StopIteration) else error)
+
+        def finish_unless_cancelled() -> None:
+            if not future.done():
+                finish()
+
+        with suppress(RuntimeError):  # the loop is closed
+            self.call_soon_threadsafe(finish_unless_cancelled)
+
+    def run_to_end(self, coroutine: Any) -> Any:
+        """Run a coroutine as ``asyncio.run`` does, and close the loop."""
+        asyncio.set_event_loop(self)
+        try:
+            return self.run_until_complete(coroutine)
+        finally:
+            asyncio.set_event_loop(None)
+            self.close()
+
+    def close(self) -> None:
+        """Cancel the tasks that are left and close the connections, without letting time pass."""
+        if self.is_closed() or self.is_running():
+            super().close()
+            return
+        self._is_closing = True
+        self.set_exception_handler(lambda loop, context: None)
+        try:
+            self._cancel_all()
+            self.spawn(self.shutdown_asyncgens())
+            self.abort_connections()
+            self.run_until_idle()
+        finally:
+            super().close()
+
+    def _cancel_all(self) -> None:
+        for future in [*self._executor_calls]:  # a task may shield such a call from its own cancellation
+            future.cancel()
+        for _ in range(CANCELLATIONS_MAX):
+            if not self.cancel_tasks():
+                return
+            with suppress(SystemExit, KeyboardInterrupt):
+                self.run_until_idle()

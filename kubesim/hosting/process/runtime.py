@@ -1,0 +1,278 @@
+"""The cooperative thread scheduler of a simulated process, which is user code (such as an operator) that runs on the virtual clock.
+
+The process's threads are real threads, but only one of them runs at a time, and the simulation waits while it does. That keeps runs
+deterministic. The simulation calls ``run_round``, which alternates between two steps until every thread is blocked:
+
+1. Resume each runnable thread, oldest first, and wait until it blocks again, for example in ``time.sleep`` or on a lock.
+2. Run the simulated servers, such as the apiserver's HTTP endpoint, so that they answer the threads' requests.
+
+A thread can also block in *real* time, in C code or on a subprocess. It may then be waiting for a simulated server, so in this one case the
+servers run concurrently with it.
+"""
+
+import os
+import random
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from queue import Empty, SimpleQueue  # imported now, before ``patched`` replaces it with a virtual-time version
+from typing import Any
+
+from kubesim.hosting.process.clock import Clock, real_seconds
+from kubesim.hosting.process.current import ProcessError, current, open_runtimes, outside_process
+from kubesim.hosting.process.loop import SteppedLoop
+from kubesim.hosting.process.patches import patched
+from kubesim.hosting.process.thread import ProcessThread, interrupt, runs_socketserver
+from kubesim.kernel.loop import Kernel
+
+# A thread that has not yielded after this many real seconds may be blocked in C code, waiting for a simulated server. From then on, the
+# servers run concurrently with it.
+ASSUME_BLOCKED_SECONDS = 0.25
+EXIT_SECONDS = 1.0  # how long to wait for a killed thread to unwind, and again after interrupting it
+
+
+def _do_nothing(*_arguments: object) -> None:
+    pass
+
+
+class Hang(ProcessError):
+    """A round has exceeded its real-time limit. The message is the stack of the thread that was running."""
+
+
+class Runtime:
+    """Owns the threads and resources of a process, from one start until it exits or is killed."""
+
+    # Whether the threads that the process starts are scheduled here too, and its locks and new event loops wait in virtual time.
+    adopts_threads = True
+    poll_seconds = 0.05  # the real time between two calls of ``should_stop_waiting``
+
+    def __init__(self, kernel: Kernel, name: str, clock: Clock, seed: int, on_wake: Callable[[], object]) -> None:
+        self.kernel = kernel  # the simulation's event loop
+        self.name = name
+        self.clock = clock
+        self.pid = os.getpid()  # to detect a fork
+
+        # Callbacks for the owner of this runtime.
+        self.on_wake = on_wake  # a thread may be able to run again, so the owner should schedule a round
+        self.on_connect: Callable[[int], object] = _do_nothing  # the process is about to connect to this loopback port
+        self.on_real_wait: Callable[[], object] = _do_nothing  # called periodically while a thread waits in real time
+        self.on_logged_error: Callable[[str, str], object] = _do_nothing  # gets the template and the text of a log record
+
+        # Threads and connections.
+        self.threads: list[ProcessThread] = []
+        self.unmanaged_threads: list[threading.Thread] = []  # started by the process, but running freely on the real clock
+        self.has_real_time_helpers = False  # the process has started or waited for a subprocess or an unmanaged thread
+        self.servers: list[SteppedLoop] = []  # the event loops of the simulated servers
+        self.async_ports: set[int] = set()  # the local ports of the connections that the process's event loops have made
+        self.listeners: dict[int, tuple[Any, Any]] = {}  # the process's asyncio servers: port -> (protocol factory, TLS context)
+
+        # Seeded randomness.
+        self.entropy = random.Random(seed)  # for ``uuid4`` and ``secrets``
+        self._random_state = random.Random(seed + 1).getstate()  # the process's own state of the ``random`` module
+
+        # Scheduling state.
+        self.error: BaseException | None = None  # the first exception that has ended one of the threads
+        self.is_dead = False  # the process has failed or was killed
+        self.is_suspended = False  # the process is paused, so no thread is resumed
+        self.is_in_round = False
+        self._signals: SimpleQueue[None] = SimpleQueue()  # ``notify`` puts an item here to wake ``_wait``
+        self._is_serving_concurrently = False
+        self._must_close = False  # ``close`` was called during the current round
+
+        # What ``close`` releases.
+        self.cleanups = ExitStack()  # ends the process's subprocesses, servers and connections
+        self.after_close = ExitStack()  # runs once the threads have ended
+        self.after_close.enter_context(patched())  # patches the standard library to use virtual time, until the process is closed
+        open_runtimes.append(self)
+        self.after_close.callback(open_runtimes.remove, self)
+
+    def start_thread(self, function: Callable[[], object]) -> ProcessThread:
+        """Start a thread of the process. It calls ``function`` when it is first resumed."""
+        with outside_process():
+            thread = threading.Thread(target=function, name=f"kubesim-{self.name}", daemon=True)
+            return self.adopt(thread, threading.Thread.start)
+
+    def adopt(self, thread: threading.Thread, start: Callable[[threading.Thread], object]) -> ProcessThread:
+        """Put a new thread under this scheduler's control, and start it with ``start``."""
+        adopted = ProcessThread(self, thread)
+        with outside_process():
+            start(thread)
+        self.threads.append(adopted)
+        return adopted
+
+    def on_error(self, thread: ProcessThread, error: BaseException) -> None:
+        """End the process because of an uncaught exception. As in Python, ``sys.exit`` in a secondary thread ends only that thread."""
+        if not self.is_dead and not isinstance(error, SystemExit):
+            self.error, self.is_dead = error, True
+
+    def wake(self) -> None:
+        """Request a round. Does nothing if called by a thread of this process, because the current round checks all threads again."""
+        caller = current.thread  # None unless the calling thread belongs to a simulated process
+        is_own_thread = caller is not None and caller.runtime is self
+        if not self.is_dead and not is_own_thread:
+            self.on_wake()
+
+    def notify(self, thread: ProcessThread) -> None:
+        """Wake the scheduler, because ``thread`` has blocked, has finished, or has begun to wait in real time."""
+        self._signals.put(None)
+        if self._is_serving_concurrently:
+            for server in self.servers:
+                with suppress(RuntimeError):  # a thread that hung may outlive the loop
+                    server.call_soon_threadsafe(_do_nothing)  # wakes the server's loop
+        elif not self.is_in_round and not self.is_dead:
+            self.on_wake()
+
+    def next_timer_ns(self) -> int | None:
+        """When the first timeout of a blocked thread ends."""
+        return min((each.deadline_ns for each in self.threads if each.deadline_ns is not None), default=None)
+
+    def timers_ns(self) -> list[int]:
+        """Return when all pending timers are due. The timers of an event loop that is stuck in a blocking call are left out."""
+        thread_timeouts = [each.deadline_ns for each in self.threads if each.loop is None and each.deadline_ns is not None]
+        loop_timers = [time_ns for each in self.threads if each.loop is not None for time_ns in each.loop.timers_ns()]
+        return thread_timeouts + loop_timers
+
+    # -- rounds
+
+    def run_round(self, timeout: float) -> None:
+        """Alternate between the threads and the servers until all are blocked. Raises Hang after ``timeout`` real seconds."""
+        if self.pid != os.getpid():
+            raise ProcessError(f"{self.name} cannot run in a forked process, which has none of its threads")
+        try:
+            with self._round():
+                self._run_until_blocked(real_seconds() + timeout)
+        finally:
+            if self._must_close:
+                self.close()
+
+    @contextmanager
+    def _round(self) -> Iterator[None]:
+        """Swap in the process's own state of the ``random`` module for one round.
+
+        Also clear ``current.thread``: the caller may be a thread of another process, and the scheduler needs the unpatched functions.
+        """
+        caller, current.thread = current.thread, None
+        outer_state = random.getstate()
+        random.setstate(self._random_state)
+        self.is_in_round = True
+        try:
+            yield
+        finally:
+            self.is_in_round = False
+            self._random_state = random.getstate()
+            random.setstate(outer_state)
+            current.thread = caller
+
+    def _run_until_blocked(self, deadline: float) -> None:
+        # First wait for threads that are still running from an earlier round. A detached thread waits in real time, and is not waited for.
+        for thread in [each for each in self.threads if each.is_running and not each.is_detached]:
+            self._wait_for_yield(thread, deadline)
+        self._run_runnable_threads(deadline)
+        has_run = True
+        while has_run:
+            self._run_servers()
+            has_run = self._run_runnable_threads(deadline)
+
+    def _run_runnable_threads(self, deadline: float) -> bool:
+        """Run each thread that is not blocked, and return whether there was any."""
+        has_run = False
+        for thread in [*self.threads]:
+            while not self.is_dead and not self.is_suspended and thread.can_run(self.clock.now_ns()):
+                has_run = True
+                self._run_thread(thread, deadline)
+                if not thread.needs_server:
+                    break
+                self._run_servers()  # if the server responds at once, this thread continues before any other
+            if thread.is_finished:
+                self._reap(thread)
+        return has_run
+
+    def _run_thread(self, thread: ProcessThread, deadline: float) -> None:
+        if real_seconds() > deadline:
+            raise Hang(thread.stack())
+        self.clock.read_count = 0  # the clock counts its reads to detect a thread that busy-waits on it
+        thread.resume()
+        self._wait_for_yield(thread, deadline)
+
+    def _run_servers(self) -> None:
+        for server in self.servers:
+            if not server.is_running():
+                server.run_until_idle()
+
+    def _wait_for_yield(self, thread: ProcessThread, deadline: float) -> None:
+        """Wait until the thread blocks or finishes, or ``should_stop_waiting`` is true. Raises Hang at ``deadline``."""
+        self._wait(thread, min(ASSUME_BLOCKED_SECONDS, deadline - real_seconds()), until_real_wait=True)
+        # If the thread is still running now, it may be waiting in real time for a simulated server.
+        while thread.is_running and not self.is_dead:
+            if real_seconds() > deadline:
+                raise Hang(thread.stack())
+            self.on_real_wait()
+            self._serve_concurrently(thread, deadline)
+            if thread.is_running and self.should_stop_waiting(thread):
+                return
+
+    def _wait(self, thread: ProcessThread, seconds: float, until_real_wait: bool = False) -> None:
+        """Wait up to ``seconds`` of real time until the thread stops running or, with ``until_real_wait``, begins to wait in real time."""
+        end = real_seconds() + seconds
+        while thread.is_running and not (until_real_wait and thread.is_in_real_wait):
+            try:
+                self._signals.get(timeout=max(end - real_seconds(), 0))
+            except Empty:
+                return
+
+    def _serve_concurrently(self, thread: ProcessThread, deadline: float) -> None:
+        """Serve requests while a thread runs, until it blocks or the servers have been idle for ``poll_seconds``."""
+        servers = [each for each in self.servers if not each.is_running()]
+        if not servers:
+            self._wait(thread, self.poll_seconds)
+        self._is_serving_concurrently = True
+        try:
+            for server in servers:
+                server.run_until_idle(self.poll_seconds, deadline, lambda: thread.is_running)
+        finally:
+            self._is_serving_concurrently = False
+
+    def should_stop_waiting(self, thread: ProcessThread) -> bool:
+        """Whether the round should go on without a thread that is still running.
+
+        That is necessary if the thread may be waiting for a subprocess or an unmanaged thread whose request to a simulated server can only
+        complete once virtual time passes.
+        """
+        return self.has_real_time_helpers and any(server.has_open_requests() for server in self.servers)
+
+    def _reap(self, thread: ProcessThread) -> None:
+        thread.thread.join(EXIT_SECONDS)
+        self.threads.remove(thread)
+
+    # -- termination
+
+    def close(self) -> None:
+        """Kill the process and wait for its threads to unwind. In the middle of a round, that happens at the round's end."""
+        self.is_dead = self._must_close = True
+        if self.is_in_round:
+            return
+        self._must_close = False
+        with self.after_close, self._round():
+            if self.pid != os.getpid():
+                return
+            self.cleanups.close()  # a thread may be waiting for its subprocess
+            while self.threads:
+                self._unwind(self.threads[-1])
+            self.cleanups.close()
+            # A thread in ``serve_forever`` ends by itself now, because its socket is closed.
+            server_threads = [each for each in self.unmanaged_threads if runs_socketserver(each)]
+            for server_thread in server_threads:
+                server_thread.join(EXIT_SECONDS)
+
+    def _unwind(self, thread: ProcessThread) -> None:
+        """End one thread of a killed process: resume it so that it can exit, and interrupt it if it does not."""
+        if not thread.is_running and not thread.is_finished:
+            thread.resume()
+            self._wait(thread, EXIT_SECONDS)
+        if thread.is_running:
+            interrupt(thread.thread)
+            self._wait(thread, EXIT_SECONDS)
+        if thread.is_running:  # it is blocked in C code, and ends when that returns
+            self.threads.remove(thread)
+        elif thread.is_finished:
+            self._reap(thread)

@@ -1,0 +1,157 @@
+"""One thread of a simulated process.
+
+The thread and the simulation's main thread run alternately, like coroutines. The process's scheduler, ``Runtime``, calls ``resume`` and
+waits; the thread runs until it calls ``block``, which yields control back. To kill a process, ``Killed`` is raised in its threads.
+"""
+
+import _thread
+import ctypes
+import os
+import sys
+import threading
+import traceback
+from collections.abc import Callable
+from types import FrameType
+from typing import Any, NoReturn
+
+from kubesim.hosting.process.current import Killed, current
+
+# Limits on how often a killed thread may catch ``Killed`` before stronger measures are taken; see ``check_alive``.
+KILLS_BEFORE_TRACING = 200  # well above what finally blocks and the cancellation of tasks need
+KILLS_MAX = 1_000
+
+
+def _never_ready() -> bool:
+    return False
+
+
+class ProcessThread:
+    """Wraps a ``threading.Thread`` that has not started yet, so that it runs only between ``resume`` and its next ``block``.
+
+    Attributes:
+        is_running: The thread has been resumed and has not blocked since, even if the scheduler has stopped waiting for it.
+        is_in_real_wait: Since it was resumed, the thread has begun to wait in real time, for example for a subprocess.
+        is_detached: The thread waits in real time, and the scheduler no longer waits for it.
+        needs_server: The thread has blocked on a socket whose simulated server has not seen the request yet.
+        loop: The event loop in which the thread is blocked, if any. Its timers count as timers of the process.
+    """
+
+    def __init__(self, runtime: Any, thread: threading.Thread) -> None:
+        self.runtime = runtime
+        self.thread = thread
+        self.is_running = self.is_finished = self.is_in_real_wait = self.is_detached = self.needs_server = False
+        self.deadline_ns: int | None = None
+        self.loop: Any = None
+        self._is_ready: Callable[[], object] = lambda: True  # the condition that the blocked thread waits for
+        self._kill_count = 0
+        self._resume_lock = _thread.allocate_lock()  # the thread blocks on this lock, and ``resume`` releases it
+        self._resume_lock.acquire()
+        self._target = thread.run
+        vars(thread)["run"] = self._run  # overrides ``run`` on this instance only, so that ``thread.start`` calls the wrapper
+
+    def _run(self) -> None:
+        current.thread = self
+        try:
+            self._resume_lock.acquire()
+            self.check_alive()
+            self._target()
+        except Killed:
+            pass
+        except BaseException as error:
+            self.runtime.on_error(self, error)
+        finally:
+            current.thread = None
+            del vars(self.thread)["run"]
+            self.is_finished = True
+            self._yield_to_scheduler()
+
+    def block(self, is_ready: Callable[[], object] = _never_ready, deadline_ns: int | None = None) -> None:
+        """Yield to the scheduler until ``is_ready()`` is true or the virtual time is ``deadline_ns``.
+
+        Code outside the process that makes ``is_ready()`` true must call ``runtime.wake``.
+        """
+        self.check_alive()
+        self._is_ready, self.deadline_ns = is_ready, deadline_ns
+        self._yield_to_scheduler()
+        self._resume_lock.acquire()
+        self.check_alive()
+
+    def wait_for(self, is_ready: Callable[[], object], seconds: float | None) -> bool:
+        """Block unless ``is_ready()`` is true already; return False if the timeout passes first."""
+        if not is_ready() and (seconds is None or seconds > 0):
+            self.block(is_ready, self.runtime.clock.deadline_ns(seconds))
+        return bool(is_ready())
+
+    def _yield_to_scheduler(self) -> None:
+        self.is_running = False
+        self.runtime.notify(self)
+
+    def begin_real_wait(self) -> None:
+        """Announce a real-time wait for another thread or program, so that the simulated servers keep running meanwhile."""
+        if not self.is_in_real_wait:
+            self.is_in_real_wait = True
+            self.runtime.has_real_time_helpers = True  # the process now depends on code that runs outside virtual time
+            self.runtime.notify(self)
+
+    def can_run(self, now_ns: int) -> bool:
+        """Whether the thread is blocked, and its condition is true or its deadline has passed."""
+        if self.is_running or self.is_finished:
+            return False
+        return (self.deadline_ns is not None and self.deadline_ns <= now_ns) or bool(self._is_ready())
+
+    def resume(self) -> None:
+        """Let the thread run until it next blocks."""
+        self.is_running = True
+        self.is_in_real_wait = self.is_detached = self.needs_server = False
+        self.deadline_ns = None
+        self._resume_lock.release()
+
+    def check_alive(self) -> None:
+        """Raise Killed if the process is dead.
+
+        A retry loop with a bare ``except`` would swallow that exception forever. So after ``KILLS_BEFORE_TRACING`` attempts, a trace
+        function raises it again inside the handler. After ``KILLS_MAX`` attempts, the thread is blocked permanently as a last resort.
+        """
+        if not self.runtime.is_dead:
+            return
+        self._kill_count += 1
+        if self._kill_count > KILLS_MAX:
+            self.is_finished = True
+            self._yield_to_scheduler()
+            self._resume_lock.acquire()  # blocks forever, because a finished thread is never resumed
+        if self._kill_count > KILLS_BEFORE_TRACING:
+            _raise_in_next_handler()
+        raise Killed
+
+    def stack(self) -> str:
+        """Format the thread's last four stack frames, leaving out those of this package and of ``threading``."""
+        frames = traceback.extract_stack(sys._current_frames().get(self.thread.ident or 0))
+        hidden = (os.path.dirname(__file__), threading.__file__)
+        shown = [frame for frame in frames if not frame.filename.startswith(hidden)]
+        return "".join(traceback.format_list(shown[-4:]))
+
+
+def _raise_in_next_handler() -> None:
+    """Install a trace function that raises Killed at the next line of user code, which is normally the exception handler."""
+
+    def trace(frame: FrameType, event: str, argument: object) -> Any:
+        return _raise_killed() if event == "line" else trace
+
+    for frame, _ in traceback.walk_stack(sys._getframe()):
+        if not frame.f_globals.get("__name__", "").startswith(("kubesim.", "threading")):
+            frame.f_trace = trace
+    sys.settrace(lambda *_: None)  # Python calls a frame's ``f_trace`` only while the thread has a global trace function
+
+
+def _raise_killed() -> NoReturn:
+    raise Killed
+
+
+def runs_socketserver(thread: threading.Thread) -> bool:
+    """Whether a thread runs a ``socketserver``, such as that of a metrics or health endpoint."""
+    return getattr(getattr(thread, "_target", None), "__name__", "") == "serve_forever"
+
+
+def interrupt(thread: threading.Thread) -> None:
+    """Raise ``Killed`` in a thread as soon as it executes Python code."""
+    ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread.ident or 0), ctypes.py_object(Killed))
