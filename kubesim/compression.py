@@ -5,7 +5,8 @@ The codec (gzip, bzip2, xz or zstd) is detected from the first bytes of the data
 
 import io
 import zlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 from importlib import import_module
 from typing import Any
 
@@ -13,6 +14,7 @@ from kubesim.extras import advice
 
 CHUNK_BYTES = 1 << 20
 CODECS = {b"\x1f\x8b": "gzip", b"BZh": "bz2", b"\xfd7zXZ\0": "lzma", b"\x28\xb5\x2f\xfd": "zstd"}  # magic bytes -> codec
+CODECS |= {(0x184D2A50 + number).to_bytes(4, "little"): "zstd" for number in range(16)}  # skippable frames, with which pzstd begins
 MAGIC = tuple(CODECS)
 SUFFIXES = (".gz", ".bz2", ".xz", ".zst")
 
@@ -34,17 +36,15 @@ def chunks(file: Any) -> Iterator[bytes]:
     if codec is None:
         yield from iter(lambda: file.read(CHUNK_BYTES), b"")
         return
-    reader, errors = _open(codec, file)
-    # read1 returns the intact data before it raises, so that an error message can name the line at which the damage begins.
-    read = getattr(reader, "read1", reader.read)
+    content, errors = _open(codec, file)
     try:
-        yield from iter(lambda: read(CHUNK_BYTES), b"")
+        yield from content
     except errors as error:
         raise Unreadable(f"the {codec.replace('lzma', 'xz')} data is damaged or truncated: {error}") from error
 
 
-def _open(codec: str, file: Any) -> tuple[Any, tuple[type[Exception], ...]]:
-    """Return a decompressing reader, and the exception types that it raises for bad data.
+def _open(codec: str, file: Any) -> tuple[Iterator[bytes], tuple[type[Exception], ...]]:
+    """Return the decompressed chunks, and the exception types that they raise for bad data.
 
     The codec's module is imported only here, because Python can be built without it.
     """
@@ -54,5 +54,26 @@ def _open(codec: str, file: Any) -> tuple[Any, tuple[type[Exception], ...]]:
         remedy = advice("tables") if codec == "zstd" else "unpack it first"
         raise Unreadable(f"it is compressed with {codec}, and the module for that is not installed; {remedy}") from None
     if codec == "zstd":
-        return module.CompressedInputStream(module.BufferReader(file.read()), "zstd"), (OSError, module.ArrowException)
-    return module.open(file), (OSError, EOFError, zlib.error, getattr(module, "LZMAError", OSError))
+        reader = module.CompressedInputStream(module.BufferReader(file.read()), "zstd")
+        return iter(lambda: reader.read(CHUNK_BYTES), b""), (OSError, module.ArrowException)
+    if codec == "gzip":
+        # read1 returns the intact data before it raises, so that an error message can name the line at which the damage begins.
+        return iter(partial(module.open(file).read1, CHUNK_BYTES), b""), (OSError, EOFError, zlib.error)
+    new_decompressor = module.BZ2Decompressor if codec == "bz2" else partial(module.LZMADecompressor, module.FORMAT_XZ)
+    return _all_streams(file, new_decompressor), (OSError, EOFError, getattr(module, "LZMAError", OSError))
+
+
+def _all_streams(file: Any, new_decompressor: Callable[[], Any]) -> Iterator[bytes]:
+    """Decompress consecutive streams, which zero bytes may follow. ``bz2.open`` and ``lzma.open`` silently stop at a bad later stream."""
+    data = file.read(CHUNK_BYTES)
+    while data:
+        decompressor = new_decompressor()
+        while not decompressor.eof:
+            if not data and decompressor.needs_input and not (data := file.read(CHUNK_BYTES)):
+                raise EOFError("the file ends in the middle of a stream")
+            chunk, data = decompressor.decompress(data, CHUNK_BYTES), b""
+            if chunk:
+                yield chunk
+        data = decompressor.unused_data.lstrip(b"\0")
+        while not data and (more := file.read(CHUNK_BYTES)):
+            data = more.lstrip(b"\0")
