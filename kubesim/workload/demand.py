@@ -4,6 +4,7 @@ A demand is given as a constant, a function of virtual seconds, or a time series
 from its time until the next. Files are parsed by the table reader for traces, into a ``Grid``: a header and columns of unparsed cells.
 """
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import pairwise
 from pathlib import Path
@@ -12,16 +13,17 @@ from typing import Any
 from kubesim.api import quantity
 from kubesim.callables import check_sync_function
 from kubesim.workload.amounts import Function, StepSeries, read_amount
+from kubesim.workload.demand_columns import KNOWN_HEADERS, RESOURCES, classify, names_time, resource_of, unit_of
 from kubesim.workload.demand_exports import columns_of
 from kubesim.workload.demand_times import CELL, cell_rows, is_time_of_day, read_times_ns
+from kubesim.workload.traces.cells import BYTE_UNITS, UNITLESS_MEMORY_BYTES_MIN
 from kubesim.workload.traces.csv_rows import EMPTY, Row
-from kubesim.workload.traces.tables.content import Content, header_key
+from kubesim.workload.traces.tables.content import Content
 from kubesim.workload.traces.tables.grid import Grid, from_memory
 
-TIME_COLUMNS = ("time", "timestamp", "seconds", "date", "datetime", "t")
-WORKLOAD = "workload"
-# Columns that monitoring tools add to their exports. Such a column is ignored if it has the same value in every row.
-LABEL_COLUMNS = ("series", "name", "tags", "label", "metric", "unit")
+# A cell as Grafana formats it: "512 MiB", "1.2 K" or "300 req/s". The groups are the number and its unit, without a rate's name.
+_NUMBER_AND_UNIT = re.compile(r"(.*?\d\.?)\s?([a-zA-Z]{0,3}?)(?:\s?(?:req/s|ops/s|rps|cores?))?")
+_COUNT_UNITS = {"K": "k", "Mil": "M", "Bil": "G"}  # Grafana's abbreviations -> the suffixes of a quantity
 
 
 def read_demand(metric: str, source: Any) -> StepSeries | Function:
@@ -43,10 +45,10 @@ def read_demand(metric: str, source: Any) -> StepSeries | Function:
 def read_demands(source: Any) -> dict[str, dict[str, StepSeries]]:
     """Read a table with a time column, metric columns and an optional ``workload`` column. Return the series by workload and metric."""
     grid = _read_grid(source)
-    time_columns, workload_column, metrics = _classify_columns(grid)
+    time_columns, workload_column, metrics = classify(grid)
     rows = _rows_by_workload(grid, time_columns, workload_column)
     times_ns = read_times_ns(grid, time_columns)
-    amounts = {metric: _amounts(grid, column) for metric, column in metrics.items()}
+    amounts = {metric: _amounts(grid, column, metric) for metric, column in metrics.items()}
     by_workload = {}
     for name, indices in rows.items():
         by_workload[name] = {metric: _step_series(grid, times_ns, amounts[metric], indices) for metric in metrics}
@@ -56,10 +58,7 @@ def read_demands(source: Any) -> dict[str, dict[str, StepSeries]]:
 
 
 def _as_table(source: Any) -> Any:
-    """Convert pairs, a mapping from time to value, a pandas Series or a DataFrame with a time index into columns."""
-    if hasattr(source, "columns") and hasattr(source, "reset_index"):
-        has_time_column = {*map(header_key, map(str, source.columns))} & {*TIME_COLUMNS}
-        return source if has_time_column or len(source.columns) > 1 else source.reset_index()
+    """Convert pairs, a mapping from time to value, or a pandas Series into columns."""
     if isinstance(source, str | Path) or hasattr(source, "columns"):
         return source
     items = list(source.items() if hasattr(source, "items") else source)
@@ -72,49 +71,43 @@ def _as_table(source: Any) -> Any:
     return {"seconds": [_time_cell(time) for time, _ in items], "value": [value for _, value in items]}
 
 
+def _with_index_as_column(frame: Any) -> Any:
+    """Return a DataFrame with its index as a column, unless that only numbers the rows of a table that has its own time column."""
+    titles = [str(title) for title in frame.columns]
+    if any(frame.index.names):
+        return frame if {*frame.index.names} & {*titles} else frame.reset_index()
+    may_begin_with_times = frame.index.dtype.kind in "iu" and len(titles) > 1 and not resource_of(titles[0])
+    return frame if may_begin_with_times or any(map(names_time, titles)) else frame.reset_index()
+
+
 def _time_cell(time: Any) -> Any:
     return time.total_seconds() if hasattr(time, "total_seconds") else time
 
 
 def _read_grid(source: Any) -> Grid:
-    content = Content(source)
+    content = Content(_with_index_as_column(source) if hasattr(source, "columns") and hasattr(source, "reset_index") else source)
     if isinstance(content.json, dict):
         grid = from_memory(columns_of(content.json, content.name), content.name)
     else:
-        grid = content.grid((*TIME_COLUMNS, WORKLOAD, "cpu", "memory", "value"))
+        grid = content.grid(KNOWN_HEADERS)
     if all(map(quantity.is_quantity, grid.header[1:])):
         # The first row has numbers, so it is data and the header is missing.
         raise ValueError(f"{grid.source}:{grid.header_line}: expected a header with a time column and a metric, such as time,cpu")
     return grid
 
 
-def _classify_columns(grid: Grid) -> tuple[list[int], int | None, dict[str, int]]:
-    """Return the indices of the time columns, of the workload column (or None), and of each metric's column by name.
-
-    There are two time columns if the date and the time of day are separate. If no header names a time, the first column is used.
-    """
-    keys = [header_key(title) for title in grid.header]
-    for title in grid.header:
-        if title and grid.header.count(title) > 1:
-            raise ValueError(f"{grid.source}:{grid.header_line}: the column {title!r} appears twice; expected different names")
-    times = [next((keys.index(name) for name in TIME_COLUMNS if name in keys), 0)]
-    if "date" in keys and keys[times[0]] != "date" and is_time_of_day(grid.columns[times[0]][0]):
-        times.insert(0, keys.index("date"))
-    workload = keys.index(WORKLOAD) if WORKLOAD in keys else None
-    labels = [index for index, name in enumerate(keys) if name in LABEL_COLUMNS and len(set(grid.columns[index].texts())) == 1]
-    names = [name if name in ("cpu", "memory") else title for name, title in zip(keys, grid.header)]
-    return times, workload, {name: index for index, name in enumerate(names) if name and index not in (*times, workload, *labels)}
-
-
 def _single_series(metric: str, grid: Grid) -> StepSeries:
     """Return the series of ``metric`` from a table about one workload. If there is only one metric column, it may have any name."""
-    time_columns, workload_column, metrics = _classify_columns(grid)
-    if metric not in metrics and len(metrics) != 1:
+    time_columns, workload_column, metrics = classify(grid)
+    column = next((index for name, index in metrics.items() if metric in (name, grid.header[index])), None)
+    if column is None and len(metrics) == 1 and not (metric in RESOURCES and metrics.keys() & RESOURCES):
+        [column] = metrics.values()
+    if column is None:
         raise ValueError(f"{grid.source}: the columns are {', '.join(grid.header)}; expected one called {metric}, or only one of values")
     if len(groups := _rows_by_workload(grid, time_columns, workload_column)) > 1:
         raise ValueError(f"{grid.source}: there are rows for {len(groups)} workloads; expected those of one")
     times_ns = read_times_ns(grid, time_columns)
-    amounts = _amounts(grid, metrics.get(metric, next(iter(metrics.values()))))
+    amounts = _amounts(grid, column, metric)
     steps = _step_series(grid, times_ns, amounts, range(len(times_ns)))
     if not steps.values:
         raise ValueError(f"{grid.source}: there are no values for {metric}; expected at least one")
@@ -140,18 +133,33 @@ def _reject_midnight_wrap(grid: Grid, times_ns: Sequence[int], groups: Iterable[
                 raise ValueError(f"{grid.source}:{grid.lines[row]}: the time of day goes back; expected {expected}")
 
 
-def _amounts(grid: Grid, column: int) -> list[float | None]:
+def _amounts(grid: Grid, column: int, metric: str) -> list[float | None]:
     """Parse a column of amounts. An empty cell gives None, which means that the previous value still applies."""
-    return [_amount(row) for row in cell_rows(grid, grid.header[column], grid.columns[column].texts())]
+    title = grid.header[column]
+    unit = unit_of(title, metric)
+    rows = list(cell_rows(grid, title, grid.columns[column].texts()))
+    if unit == "%":
+        raise rows[0].error(CELL, f"{'cores' if metric == 'cpu' else 'bytes'} of the whole workload: a percentage does not say of what")
+    amounts = [_amount(row, metric, unit or "") for row in rows]
+    is_tiny = metric == "memory" and 0 < max(filter(None, amounts), default=0) < UNITLESS_MEMORY_BYTES_MIN
+    if is_tiny and unit is None and not any(row.cells[CELL][-1].isalpha() for row, amount in zip(rows, amounts) if amount):
+        raise rows[0].error(CELL, "a unit, as in 512Mi or 4Gi, or the header memory_mib or memory_gib: a bare number means bytes")
+    return amounts
 
 
-def _amount(row: Row) -> float | None:
+def _amount(row: Row, metric: str, header_unit: str) -> float | None:
     text = row.cells[CELL]
     if text.lower() in EMPTY:
         return None
-    number = row.number(CELL)
+    parts = _NUMBER_AND_UNIT.fullmatch(text)
+    number = None if parts is None else row.number(CELL, parts[1])
+    amount: str | float = text
+    if parts is not None and number is not None:
+        unit = header_unit if parts[1] == text else parts[2]
+        suffix = _COUNT_UNITS.get(unit, unit if metric == "cpu" else BYTE_UNITS.get(unit.lower(), unit))
+        amount = f"{number:f}{suffix}" if suffix else float(number)
     try:
-        return read_amount(text if number is None else float(number))
+        return read_amount(amount)
     except ValueError as error:
         raise row.error(CELL, str(error).removeprefix("expected ")) from None
 

@@ -1,0 +1,123 @@
+"""Decide what the columns of a demand table are: its time, its workload, and its metrics with their units.
+
+Headers are compared as those of traces are, without case and punctuation, and a trace's headers for time, CPU and memory all apply.
+"""
+
+import re
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from kubesim.workload.demand_times import is_time_of_day
+from kubesim.workload.traces.cells import BYTE_UNITS
+from kubesim.workload.traces.rows import PODS
+from kubesim.workload.traces.tables.content import header_key
+from kubesim.workload.traces.tables.grid import Grid
+
+RESOURCES = ("cpu", "memory")
+WORKLOAD = "workload"
+TIME_COLUMNS = ("time", "timestamp", "seconds", "date", "datetime", "t", "ds")
+# Columns that monitoring tools add to their exports. Such a column is ignored if it has the same value in every row.
+LABEL_COLUMNS = ("series", "name", "tags", "label", "metric", "unit")
+ROW_NUMBER_COLUMNS = ("", "unnamed0", "index", "level0", "id", "row", "no")  # ignored if they count the rows
+CPU_UNITS = {"m": "m", "milli": "m", "millicores": "m", "millicpu": "m", "mcpu": "m", "mcores": "m", "nanocores": "n", "cores": ""}
+_TRACE_COLUMNS = {header_key(title): column for title, column in {**PODS.fallbacks, **PODS.columns}.items() if column}
+_TIME_WITH_UNIT = re.compile(r"(time|timestamp|elapsed|offset)(s|secs?|seconds|ms|us|ns|min|minutes|h|hours|days|utc)?")
+_DATE = re.compile(r"\d{4}[-/]\d\d[-/]\d\d.*")
+_FILLER_WORDS = frozenset(("usage", "used", "demand", "load", "total", "in"))
+KNOWN_HEADERS = (*TIME_COLUMNS, WORKLOAD, "value", *(key for key, column in _TRACE_COLUMNS.items() if column.field in RESOURCES))
+
+
+class Columns(NamedTuple):
+    """The indices of a table's columns. There are two ``times`` if the date and the time of day are separate."""
+
+    times: list[int]
+    workload: int | None
+    metrics: dict[str, int]  # "cpu", "memory", or the header of a custom metric
+
+
+def classify(grid: Grid) -> Columns:
+    """Return what each column is. Raises ValueError if there is no time column, or two columns give one metric."""
+    where = f"{grid.source}:{grid.header_line}"
+    keys = [header_key(title) for title in grid.header]
+    for title in grid.header:
+        if title and grid.header.count(title) > 1:
+            raise ValueError(f"{where}: the column {title!r} appears twice; expected different names")
+    workload = keys.index(WORKLOAD) if WORKLOAD in keys else None
+    free = [index for index, key in enumerate(keys) if index != workload and not _is_label_or_row_number(key, grid, index)]
+    times = [_time_column(grid, keys, [index for index in free if not resource_of(grid.header[index])], has_workloads=workload is not None)]
+    if "date" in keys and keys[times[0]] != "date" and is_time_of_day(grid.columns[times[0]][0]):
+        times.insert(0, keys.index("date"))
+    metrics: dict[str, int] = {}
+    for index in free:
+        title = grid.header[index]
+        if title and index not in times and (first := metrics.setdefault(resource_of(title) or title, index)) != index:
+            raise ValueError(f"{where}: columns {grid.header[first]!r} and {title!r} both give the {resource_of(title)}; expected one")
+    return Columns(times, workload, metrics)
+
+
+def _is_label_or_row_number(key: str, grid: Grid, index: int) -> bool:
+    if key in LABEL_COLUMNS:
+        return len(set(grid.columns[index].texts())) == 1
+    if key not in ROW_NUMBER_COLUMNS:
+        return False
+    texts = list(grid.columns[index].texts())
+    counts_rows = any(texts == [str(first + row) for row in range(len(texts))] for first in (0, 1))
+    return counts_rows and (len(texts) > 1 or len(grid.header) > 2)
+
+
+def names_time(title: str) -> bool:
+    """Whether a header is one of those for a time."""
+    key = header_key(title)
+    trace_field = _TRACE_COLUMNS[key].field if key in _TRACE_COLUMNS else ""
+    return key in TIME_COLUMNS or trace_field in ("arrival", "start") or bool(_TIME_WITH_UNIT.fullmatch(key))
+
+
+def _time_column(grid: Grid, keys: Sequence[str], candidates: Sequence[int], has_workloads: bool) -> int:
+    """Choose the column whose header names a time, else one of dates, else the first if its values could be times."""
+    named = [keys.index(name) for name in TIME_COLUMNS if name in keys] or [each for each in candidates if names_time(grid.header[each])]
+    found = named or [each for each in candidates if _DATE.fullmatch(grid.columns[each][0]) or is_time_of_day(grid.columns[each][0])]
+    if found:
+        return found[0]
+    if candidates and candidates[0] < len(keys) - 1 and (has_workloads or _is_in_order(list(grid.columns[candidates[0]].texts()))):
+        return candidates[0]
+    titles = ", ".join(grid.header)
+    raise ValueError(f"{grid.source}:{grid.header_line}: none of the columns {titles!r:.200} has times; expected one called time")
+
+
+def _is_in_order(texts: Sequence[str]) -> bool:
+    """Whether the cells ascend or descend. Cells that are not plain numbers, such as durations, are not judged."""
+    try:
+        numbers = [float(text) for text in texts]
+    except ValueError:
+        return True
+    return sorted(numbers) in (numbers, numbers[::-1])
+
+
+def _words(title: str) -> list[str]:
+    return re.findall(r"[^\W_]+|%", title.lower())
+
+
+def resource_of(title: str) -> str:
+    """Return "cpu" or "memory" for a header such as ``cpu_milli`` or ``Memory usage (GiB)``, and "" for any other."""
+    column = _TRACE_COLUMNS.get(header_key(title))
+    if column is None or "%" in title:
+        words = [word for word in _words(title) if word not in _FILLER_WORDS]
+        column = _TRACE_COLUMNS.get(words[0]) if words else None
+        if column is None or len(words) > 2 or (len(words) == 2 and _unit_of_word(words[1], column.field) is None):
+            return ""
+    return column.field if column.field in RESOURCES else ""
+
+
+def unit_of(title: str, metric: str) -> str | None:
+    """Return the unit that a header gives to bare numbers of a metric, as the suffix of a quantity or "%". None if it gives none."""
+    column = _TRACE_COLUMNS.get(header_key(title))
+    words = [column.unit] if column is not None and column.field == metric and column.unit else _words(title)
+    return next((unit for word in reversed(words) if (unit := _unit_of_word(word, metric)) is not None), None)
+
+
+def _unit_of_word(word: str, metric: str) -> str | None:
+    if metric not in RESOURCES:
+        return None
+    if word in ("%", "percent", "pct"):
+        return "%"
+    return CPU_UNITS.get(word) if metric == "cpu" else BYTE_UNITS.get("b" if word == "bytes" else word)
