@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from kubesim.cluster.cluster import NotConverged as NotConverged
     from kubesim.cluster.config import ClusterConfig as ClusterConfig
     from kubesim.cluster.options import ClusterOptions as ClusterOptions
+    from kubesim.errors import BrokenSimulation as BrokenSimulation
     from kubesim.errors import Error as Error
     from kubesim.errors import ForkError as ForkError
     from kubesim.errors import PluginError as PluginError
@@ -67,6 +68,7 @@ _MODULE_BY_NAME = {
     "ClusterOptions": "kubesim.cluster.options",
     "PluginError": "kubesim.errors",
     "UnitWarning": "kubesim.kernel.durations",
+    "BrokenSimulation": "kubesim.errors",
     "ForkError": "kubesim.errors",
     "ManifestError": "kubesim.workload.manifests",
     "NotConverged": "kubesim.cluster.cluster",
@@ -95,6 +97,7 @@ _MODULE_BY_NAME = {
 __all__ = [
     "ApiError",
     "BatchQueue",
+    "BrokenSimulation",
     "Change",
     "Client",
     "Cluster",

@@ -27,5 +27,9 @@ class PluginError(Error, ValueError):
     """A user's scheduler plugin, policy or queue order returned an invalid value. The message names the culprit."""
 
 
+class BrokenSimulation(Error, RuntimeError):
+    """An exception from a signal handler has interrupted a change of the simulation, which therefore cannot go on."""
+
+
 class ForkError(Error, RuntimeError):
     """A simulation cannot be forked or branched, or a callback of a fork acts on its parent."""

@@ -49,6 +49,7 @@ from kubesim.cluster.options import DeleteOptions
 from kubesim.cluster.selecting import select_nodes, stored_object, stored_objects
 from kubesim.drive import virtual
 from kubesim.drive.render import render
+from kubesim.drive.signals import SignalGuard, check_intact
 from kubesim.errors import PicklableError
 from kubesim.hosting.cluster import spawned
 from kubesim.hosting.cluster.supervisor import Supervisor
@@ -482,8 +483,10 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
             raise RuntimeError("the cluster is closed; run it inside its with block")
         if in_process(self.kernel):  # the caller is itself simulated, such as a spawned function, so it must wait and not run the loop
             return spawned.wait_for_cluster(self.kernel, until_ns, **stop_condition)
+        check_intact(self.kernel)
         try:
-            return self.supervisor.drive(partial(self._run, progress=progress), until_ns, **stop_condition)
+            with SignalGuard(self.kernel):
+                return self.supervisor.drive(partial(self._run, progress=progress), until_ns, **stop_condition)
         except HotLoop as error:
             raise NotConverged(f"{error}{self.supervisor.errors()}", ()) from None
 
@@ -585,6 +588,8 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         faults = self.faults.log if "faults" in vars(self) else ()  # do not create the cached property just to read it
         scaling = self.autoscaler.history if self.autoscaler else None
         warnings = [*self.warnings, *(each for each in self._demand_warnings() if each not in self.warnings)]
+        if self.kernel.interruption:
+            warnings.append(Problem("cluster", f"these results may be inconsistent: {self.kernel.interruption}"))
         results = tabulate(self.recorder, self.kernel.now_ns, faults, warnings, scaling=scaling)
         return with_services(results, self._replicas.groups.values(), self.parts.usage.demands.values(), self.start_ns, self.kernel.now_ns)
 

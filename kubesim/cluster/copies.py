@@ -21,6 +21,7 @@ from kubesim.cluster.control_plane import ControlPlane
 from kubesim.cluster.journal import Journal, recorded
 from kubesim.cluster.options import ClusterOptions
 from kubesim.drive.branching import Branching
+from kubesim.drive.signals import check_intact
 from kubesim.errors import ForkError
 from kubesim.hosting.cluster.supervisor import Supervisor
 from kubesim.kernel.loop import Kernel
@@ -154,6 +155,7 @@ class CopyMixin(Branching):
         Code is not saved: callbacks, controllers, webhook functions and scheduled faults. What is left out is added to ``warnings``, now
         and after loading. Raises SnapshotError if the file cannot be written.
         """
+        check_intact(self.parts.kernel)
         snapshot = _capture(self.parts, self.config)
         unsaved_code = {
             "callbacks": self.callbacks.functions,

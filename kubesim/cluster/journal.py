@@ -11,6 +11,7 @@ from functools import partial, wraps
 from typing import Any, NamedTuple, TypeVar, cast
 
 from kubesim.cluster.callbacks import CALLER
+from kubesim.drive.signals import SignalGuard, check_intact
 from kubesim.errors import ForkError
 from kubesim.hosting.process.current import check_alive
 from kubesim.kernel.loop import Kernel
@@ -55,8 +56,13 @@ class Journal:
         caller = CALLER.get()
         if caller is not None and self._lineage[-1] in caller.journal._lineage[:-1]:
             raise ForkError("a callback of a fork changes the parent cluster; use the cluster that the callback receives")
-        if self._in_call or self.obstacle or self._kernel.is_running:
+        if self._in_call or self._kernel.is_running:
             return invoke(*args, **kwargs)
+        check_intact(self._kernel)
+        with SignalGuard(self._kernel, is_atomic=True):
+            return invoke(*args, **kwargs) if self.obstacle else self._record(function, invoke, args, kwargs)
+
+    def _record(self, function: Callable[..., Any], invoke: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
         args = tuple(map(_copy_argument, args))
         kwargs = {name: _copy_argument(value) for name, value in kwargs.items()}
         self._calls.append(Call(self._kernel.dispatched_count, self._kernel.now_ns, function, args, kwargs))
@@ -80,6 +86,7 @@ class Journal:
 
     def replay(self, cluster: Any) -> None:
         """Bring a new cluster with the same configuration to this cluster's state. Raises ForkError if its history turns out different."""
+        check_intact(self._kernel)
         kernel = cluster.kernel
         cluster.journal._lineage = (*self._lineage, object())
         for call in self._calls:

@@ -8,6 +8,7 @@ from numbers import Integral
 from typing import NoReturn, Self, SupportsIndex, TypeVar
 
 from kubesim.callables import check_sync_function, check_sync_result
+from kubesim.drive.signals import check_intact
 from kubesim.errors import ForkError
 from kubesim.kernel.loop import Kernel
 
@@ -49,7 +50,7 @@ class Branching:
 
         Raises:
             ForkError: The simulation is served over the network, has running spawned functions or operators, or is in the middle of an
-                event; or the result cannot be pickled.
+                event; or the result cannot be pickled; or the process dies.
         """
         return self._run_branches([(function, seed)], workers=1, progress=progress)[0]
 
@@ -84,10 +85,14 @@ class Branching:
         for function, seed in pairs:
             check_sync_function("the function of a branch", function)
             _check_seed(seed)
+        check_intact(self._branch_kernel())
         obstacle = self._branch_obstacle() if hasattr(os, "fork") else "this system has no os.fork"
         if obstacle:
             raise ForkError(f"the {type(self).__name__} cannot be copied: {obstacle}")
-        return in_children((partial(self._call_in_child, *pair) for pair in pairs), workers, progress)
+        names = [f"the branch with seed {seed}" if seed is not None else f"branch {number}" for number, (_, seed) in enumerate(pairs, 1)]
+        if len(pairs) == 1 and pairs[0][1] is None:
+            names = [f"the branch of the simulation with seed {self._branch_kernel().seed}"]
+        return in_children((partial(self._call_in_child, *pair) for pair in pairs), workers, progress, names)
 
     def _call_in_child(self, function: Callable[[Self], Result], seed: int | None) -> Result:
         if seed is not None:

@@ -13,7 +13,7 @@ import threading
 import time
 import traceback
 import warnings
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from importlib import import_module
 from itertools import islice
@@ -47,10 +47,13 @@ def in_child(function: Callable[[Progress], Result], progress: Progress | None =
     return in_children([lambda: function(report)], workers=1, progress=progress)[0]
 
 
-def in_children(functions: Iterable[Callable[[], Result]], workers: int, progress: Progress | None = None) -> list[Result]:
+def in_children(
+    functions: Iterable[Callable[[], Result]], workers: int, progress: Progress | None = None, names: Sequence[str] = ()
+) -> list[Result]:
     """Call each function in a separate child process, ``workers`` at a time, and return the results in order.
 
     If several functions raise, the exception of the one that comes first in ``functions`` is raised, regardless of their timing.
+    ``names`` has, for each function, what to call it if its process dies.
     """
     unstarted = enumerate(functions)
     running: dict[Any, _Child] = {}  # by connection
@@ -60,7 +63,7 @@ def in_children(functions: Iterable[Callable[[], Result]], workers: int, progres
         while True:
             free_slots = workers - len(running) if failure is None else 0
             for index, function in islice(unstarted, free_slots):
-                child = _Child(index, function)
+                child = _Child(index, function, names[index] if names else "the simulation")
                 running[child.connection] = child
             if not running:
                 break
@@ -111,8 +114,9 @@ def end_with_parent(parent: int) -> None:
 class _Child:
     """A forked process that calls one function."""
 
-    def __init__(self, index: int, function: Callable[[], object]) -> None:
+    def __init__(self, index: int, function: Callable[[], object], name: str) -> None:
         self.index = index
+        self._name = name
         parent = os.getpid()
         random_state = random.getstate()
         _flush_output()  # otherwise both processes would write the buffered output
@@ -133,19 +137,36 @@ class _Child:
         try:
             message = self.connection.recv_bytes()
         except (EOFError, OSError):
-            return ERROR, ForkError("the process that ran the simulation died; the machine may be out of memory")
+            return ERROR, ForkError(f"the process that ran {self._name} died{self._cause_of_death()}")
         try:
             kind, value = pickle.loads(message)
         except Exception as error:
             return ERROR, ForkError(f"the result of the branch cannot be unpickled: {error!r}. Return plain data")
         return kind, value
 
+    def _cause_of_death(self) -> str:
+        """Reap a process whose pipe has closed, and return the end of a sentence about its signal or exit status."""
+        status = self._reap()
+        if status is None:
+            return ""
+        if status >= 0:
+            return f": it exited with status {status}"
+        name = next((each.name for each in signal.Signals if each == -status), f"signal {-status}")
+        return f" of {name}; the machine may be out of memory" if -status == signal.SIGKILL else f" of {name}"
+
+    def _reap(self) -> int | None:
+        """Kill the process unless it is dying already. Return its exit status, which is negative for a signal, or None if unknown."""
+        pid, self._pid = self._pid, 0
+        if pid:
+            with suppress(ProcessLookupError, ChildProcessError):  # the host program may reap children itself
+                os.kill(pid, signal.SIGKILL)
+                return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+        return None
+
     def end(self) -> None:
         """Kill the process and release it."""
         self.connection.close()
-        with suppress(ProcessLookupError, ChildProcessError):  # the host program may reap children itself
-            os.kill(self._pid, signal.SIGKILL)
-            os.waitpid(self._pid, 0)
+        self._reap()
 
 
 def _child_main(function: Callable[[], object], writer: Connection, parent: int) -> NoReturn:

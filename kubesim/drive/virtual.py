@@ -34,7 +34,8 @@ def run(
     Calling ``kernel.stop()`` from an event avoids that cost. ``progress()`` is called about every BATCH_EVENTS events. The clock advances
     to ``until_ns`` even if the event queue empties earlier.
 
-    Raises ValueError if ``until_ns`` is in the past. Ctrl-C raises KeyboardInterrupt between two events, and the run can be resumed.
+    Raises ValueError if ``until_ns`` is in the past. Ctrl-C, or the exception of another signal handler, is raised between two
+    events, and the run can be resumed.
     """
     if until_ns is not None and until_ns < kernel.now_ns:
         raise ValueError(f"until_ns is {until_ns}; expected at least the present time, {kernel.now_ns}")

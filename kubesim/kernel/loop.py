@@ -37,7 +37,7 @@ class Kernel(EventQueue):
     1
     """
 
-    __slots__ = ("_streams", "on_reseed", "seed", "shuffle_ties", "start_ns", "trace")
+    __slots__ = ("_streams", "interruption", "on_reseed", "seed", "shuffle_ties", "start_ns", "trace")
 
     def __new__(cls, seed: int = 0, start_ns: int = EPOCH_NS, shuffle_ties: bool = False) -> Self:
         """Allocate the event queue, which takes its parameters here and not in ``__init__``."""
@@ -49,6 +49,7 @@ class Kernel(EventQueue):
         self.start_ns = start_ns
         self.shuffle_ties = shuffle_ties
         self.trace = Trace()
+        self.interruption = ""  # why the simulation's state cannot be trusted any more; see drive/signals.py
         self._streams = Streams(seed)
         self.on_reseed: list[Callable[[], object]] = []  # called after ``reseed``, so that components can redraw their random deadlines
 

@@ -4,6 +4,7 @@ import copy
 import os
 import pickle
 import random
+import signal
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -77,7 +78,7 @@ def test_the_first_exception_in_order_comes_back_with_its_traceback():
     assert "in slow" in caught.value.__notes__[0]
 
 
-@pytest.mark.parametrize(("function", "message"), [(lambda own: own, "cannot be pickled"), (lambda own: os._exit(3), "died")])
+@pytest.mark.parametrize(("function", "message"), [(lambda own: own, "cannot be pickled"), (lambda own: os._exit(3), "died.* 3")])
 def test_a_branch_without_a_result_says_why(function, message):
     with pytest.raises(ForkError, match=message):
         Cluster(nodes=0).branch(function)
@@ -151,3 +152,9 @@ def test_a_generator_or_coroutine_is_refused_as_a_callback(call, function):
         call(cluster, function)
         cluster.add_nodes(1)
         cluster.run_for("2s")
+
+
+@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGUSR1])
+def test_a_branch_that_dies_names_its_seed_and_signal(number):
+    with pytest.raises(ForkError, match=f"the branch with seed 7 died of {number.name}"):
+        Cluster(nodes=0).branches([bool, lambda own: os.kill(os.getpid(), number), bool], seeds=[5, 7, 9])
