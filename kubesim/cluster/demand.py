@@ -1,6 +1,6 @@
 """The load that ``Cluster.set_demand`` puts on one workload for one metric, such as CPU or requests per second.
 
-The load is shared equally by the serving Pods: those that are Ready, not terminating, and on a reachable node. Integer amounts are in
+The load is shared equally by the serving Pods, as ``observe/replicas.py`` defines them. Integer amounts are in
 thousandths of the metric's unit (millicores for CPU).
 """
 
@@ -81,10 +81,20 @@ class Demand:
             value, next_ns = self._call(source, offset_ns), offset_ns + SAMPLE_NS
         self._timer = 0
         if next_ns is not None:
-            self._timer = self._kernel.at(origin_ns + next_ns, self._sample, source, origin_ns, priority=PRIORITY_BACKGROUND)
+            self._timer = self._kernel.at(origin_ns + next_ns, self._on_timer, source, origin_ns, priority=PRIORITY_BACKGROUND)
         if value != self.value:
             self.value = value
             self._log_and_notify()
+
+    def _on_timer(self, source: StepSeries | Function, origin_ns: int) -> None:
+        """Sample again. If the user's function raises, the value stays, and the function is called again after the next period."""
+        timer = self._timer
+        try:
+            self._sample(source, origin_ns)
+        finally:
+            if self._timer == timer:
+                next_ns = self._kernel.now_ns + SAMPLE_NS
+                self._timer = self._kernel.at(next_ns, self._on_timer, source, origin_ns, priority=PRIORITY_BACKGROUND)
 
     def _call(self, function: Function, offset_ns: int) -> float:
         """Return the demand that the user's function gives for a time. Raises ValueError if that is not a valid amount."""

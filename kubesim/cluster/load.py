@@ -4,15 +4,18 @@ from collections.abc import Mapping
 from functools import cached_property
 
 from kubesim.api.errors import not_found
-from kubesim.api.meta import controller_of
+from kubesim.api.meta import controller_of, key_of
 from kubesim.api.problems import Problem
 from kubesim.cluster.control_plane import ControlPlane
 from kubesim.cluster.journal import recorded
 from kubesim.cluster.names import resource_of
 from kubesim.controllers.horizontal_pod_autoscaler.evaluation import RESOURCE as AUTOSCALERS
 from kubesim.controllers.horizontal_pod_autoscaler.metric_errors import source_of
+from kubesim.kernel.time import SECOND, format_duration
 from kubesim.observe.replicas import WORKLOADS, Key, Replicas
 from kubesim.workload.amounts import Amount, DemandSource, Function, StepSeries, read_amount
+
+CANNOT_SCALE_REASONS = ("FailedGet", "FailedUpdateScale", "AmbiguousSelector", "InvalidSelector")  # how they begin, in an HPA's conditions
 
 
 class DemandMixin:
@@ -25,9 +28,12 @@ class DemandMixin:
     def _replicas(self) -> Replicas:
         """The counter of each workload's replicas. It starts on first access, which is at start-up if the cluster records results."""
         kernel, kubelets, apiserver = self.parts.kernel, self.parts.kubelets, self.parts.apiserver
-        replicas = Replicas(kernel.now_ns, apiserver.peek_all, [name for name in kubelets.nodes if not kubelets.is_reachable(name)])
+        unreachable = [name for name in kubelets.nodes if not kubelets.is_reachable(name)]
+        has_endpoints = "endpointslice-controller" in self.parts.controller_names
+        replicas = Replicas(kernel.now_ns, apiserver.peek_all, unreachable, kubelets.unready_pods, has_endpoints)
         apiserver.audit.append(replicas)  # call it after each API write
         kubelets.reachability_listeners.append(lambda node: replicas.set_reachable(node, kubelets.is_reachable(node), kernel.now_ns))
+        kubelets.readiness_listeners.append(lambda uid: replicas.recheck(uid, kernel.now_ns))
         return replicas
 
     def set_demand(
@@ -97,7 +103,7 @@ class DemandMixin:
 
     @recorded  # ``Cluster.fork`` repeats this call on the copy
     def _set_demand(self, key: Key, sources: Mapping[str, StepSeries | Function], capacities: Mapping[str, float], container: str) -> None:
-        group = self._replicas.group(key)  # the workload's replicas; ``group.ready`` counts those that are Ready and reachable
+        group = self._replicas.group(key)  # the workload's replicas; ``group.ready`` counts those that serve
         pods = self._replicas.serving(group) if group.ready else []  # the check avoids a scan of all Pods
         for metric, source in sources.items():
             self.parts.usage.demand(group, metric).set(source, self.start_ns, pods, container, capacities.get(metric))
@@ -107,17 +113,22 @@ class DemandMixin:
         return [*self._unused_metric_warnings(), *self._failing_autoscaler_warnings()]
 
     def _failing_autoscaler_warnings(self) -> list[Problem]:
-        """A warning for each HorizontalPodAutoscaler that cannot get the metrics of a workload with a demand."""
-        workloads_with_demand = {key for key, _ in self.parts.usage.demands}
-        found = []
-        autoscalers = self.parts.apiserver.peek_all(AUTOSCALERS) if workloads_with_demand else ()
-        for autoscaler in autoscalers:
-            metadata, target = autoscaler["metadata"], autoscaler["spec"]["scaleTargetRef"]
-            if (metadata["namespace"], target["kind"], target["name"]) in workloads_with_demand:
+        """A warning for each HorizontalPodAutoscaler under a load that cannot scale now, or has lacked a metric before."""
+        usage = self.parts.usage
+        workloads_with_demand = {key for key, _ in usage.demands}
+        lacking = {key for key, _ in usage.missing}
+        failing: dict[str, list[str]] = {}  # by HPA key
+        for autoscaler in self.parts.apiserver.peek_all(AUTOSCALERS) if workloads_with_demand or lacking else ():
+            key, target = key_of(autoscaler), autoscaler["spec"]["scaleTargetRef"]
+            if key in lacking or (autoscaler["metadata"]["namespace"], target["kind"], target["name"]) in workloads_with_demand:
                 conditions = (autoscaler.get("status") or {}).get("conditions") or ()
-                messages = [each["message"] for each in conditions if each.get("reason", "").startswith("FailedGet")]
-                found += [Problem("demand", f"HorizontalPodAutoscaler {metadata['name']} cannot scale: {text}") for text in messages]
-        return found
+                failing[key] = [each["message"] for each in conditions if each.get("reason", "").startswith(CANNOT_SCALE_REASONS)]
+        texts = [(key, f"cannot scale: {message}") for key, messages in failing.items() for message in messages]
+        for (key, _), (time_ns, error) in usage.missing.items():
+            if not any(error in message for message in failing.get(key, ())):
+                when = format_duration(max(time_ns - self.start_ns, 0) // SECOND * SECOND)
+                texts.append((key, f"lacked a metric, first at {when}, and does not scale down without it: {error}"))
+        return [Problem("demand", f"HorizontalPodAutoscaler {key.partition('/')[2]} {text}") for key, text in texts]
 
     def _unused_metric_warnings(self) -> list[Problem]:
         """A warning for each custom metric that has a demand and that no HorizontalPodAutoscaler names."""

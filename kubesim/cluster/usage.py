@@ -53,6 +53,7 @@ class KubeletUsage(Usage):
         """
         if (group.key, metric) not in self.demands:
             demand = self.demands[group.key, metric] = Demand(self._kubelets.kernel, group, metric)
+            group.listeners += (lambda pod, serves: self.changed(pod),)  # a Pod can start or stop serving without a write to it
             if metric == MEMORY:
                 # The Wakeup merges all changes of one instant into one call.
                 previous_pods: dict[str, Object] = {}  # by uid; each call updates it for the next one
@@ -115,16 +116,14 @@ class KubeletUsage(Usage):
         curves = ((each, curve) for each in containers for curve in worker.behaviour.of(each.parsed.name).usage.values())
         return any(curve.changes_after(now_ns - container.started_ns) for container, curve in curves)
 
-    def total(self, namespace: str, reference: Object, metric: str) -> Callable[[], int] | None:
-        """Return a function that reads the total demand for a metric, or None if the namespace has no demand for it.
+    def totals(self, namespace: str, metric: str) -> Mapping[tuple[str, str], Callable[[], int]]:
+        """Return, by the kind and name of each workload with a demand for a metric, a function that reads it in milli-units."""
+        return {(key[1], key[2]): demand.total for (key, name), demand in self.demands.items() if (key[0], name) == (namespace, metric)}
 
-        The demand on the workload that ``reference`` names by kind and name is preferred to others in the namespace.
-        """
-        # A workload's key is (namespace, kind, name).
-        target_demand = self.demands.get(((namespace, reference["kind"], reference["name"]), metric))
-        others = (demand for (workload, name), demand in self.demands.items() if (workload[0], name) == (namespace, metric))
-        demand = target_demand or next(others, None)
-        return None if demand is None else demand.total
+    def has_demand(self, pod: Object) -> bool:
+        """Whether a Pod's workload has a demand for any metric."""
+        workload = workload_of(pod)
+        return any(key == workload for key, _ in self.demands)
 
     def varies(self, namespace: str) -> bool:
         """Return whether a demand in the namespace changes over time."""

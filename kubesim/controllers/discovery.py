@@ -5,7 +5,7 @@ The garbage collector and the namespace and quota controllers use it where upstr
 Upstream: client-go/discovery, restmapper; GarbageCollector.Sync and QuotaMonitor.SyncMonitors.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from functools import lru_cache
 from typing import Any, NamedTuple
 
@@ -15,6 +15,12 @@ from kubesim.types import Object
 
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 BUILT_IN_CACHE_SIZE = 1024
+SCALABLE_RESOURCES = {  # the built-in kinds with a scale subresource
+    "Deployment": "deployments.apps",
+    "ReplicaSet": "replicasets.apps",
+    "ReplicationController": "replicationcontrollers",
+    "StatefulSet": "statefulsets.apps",
+}
 
 
 class ServedKind(NamedTuple):
@@ -25,6 +31,12 @@ class ServedKind(NamedTuple):
     version: str
     plural: str
     namespaced: bool
+    scale_paths: Mapping[str, str] | None = None  # the scale subresource of a custom kind, as its CRD declares it
+
+    @property
+    def is_scalable(self) -> bool:
+        """Whether it has a scale subresource."""
+        return self.scale_paths is not None or self.resource in SCALABLE_RESOURCES.values()
 
 
 def served_kind_of(definition: Object | None) -> ServedKind | None:
@@ -32,9 +44,10 @@ def served_kind_of(definition: Object | None) -> ServedKind | None:
     if definition is None or not conditions.is_true(definition, "Established"):
         return None
     spec = definition["spec"]
-    storage_version = next(version["name"] for version in spec["versions"] if version.get("storage"))
+    storage_version = next(version for version in spec["versions"] if version.get("storage"))
+    scale_paths = (storage_version.get("subresources") or {}).get("scale")
     plural, group = spec["names"]["plural"], spec["group"]
-    return ServedKind(f"{plural}.{group}", group, storage_version, plural, spec["scope"] == "Namespaced")
+    return ServedKind(f"{plural}.{group}", group, storage_version["name"], plural, spec["scope"] == "Namespaced", scale_paths)
 
 
 @lru_cache(BUILT_IN_CACHE_SIZE)  # called for the owner of every new object
@@ -43,6 +56,11 @@ def _built_in(api_version: str, kind: str) -> ServedKind | None:
     return (
         None if built_in is None else ServedKind(built_in.resource, built_in.group, built_in.version, built_in.plural, built_in.namespaced)
     )
+
+
+@lru_cache(BUILT_IN_CACHE_SIZE)
+def _built_in_of_group(group: str, kind: str) -> ServedKind | None:
+    return next((_built_in(each.api_version, kind) for each in KINDS.all() if (each.group, each.kind) == (group, kind)), None)
 
 
 class Discovery:
@@ -65,6 +83,11 @@ class Discovery:
     def find(self, api_version: str, kind: str) -> ServedKind | None:
         """Return the kind with this ``apiVersion`` (any served version) and ``kind``, or None if it is not served. O(1)."""
         return _built_in(api_version, kind) or self._by_type.get((api_version, kind))
+
+    def find_in_group(self, group: str, kind: str) -> ServedKind | None:
+        """Return the kind with this name in an API group, whatever its versions, or None. O(custom kinds)."""
+        custom = (served for (_, name), served in self._by_type.items() if (served.group, name) == (group, kind))
+        return _built_in_of_group(group, kind) or next(custom, None)
 
     def namespaced(self) -> Iterable[ServedKind]:
         """The custom kinds that live in namespaces."""

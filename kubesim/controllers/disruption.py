@@ -14,24 +14,20 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from kubesim.api.conditions import set_condition
+from kubesim.api.crd import paths
 from kubesim.api.meta import controller_of, key_of
 from kubesim.api.selectors import as_go_prints
 from kubesim.apiserver.requests import update
 from kubesim.client.informer import triggered_by
 from kubesim.controllers.budget_members import BUDGETS, BudgetMembers, Members
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, Result, View, enqueue_nothing, enqueue_own_key
+from kubesim.controllers.discovery import SCALABLE_RESOURCES, Discovery
 from kubesim.controllers.view import BUDGET_MEMBERS
 from kubesim.kernel.time import MINUTE, format_time, parse_time
 from kubesim.types import Object
 
 DELETION_TIMEOUT_NS = 2 * MINUTE
 MULTI_PDB_POD = "pods "  # a work queue key with this prefix names a Pod that matches several PDBs, instead of a PDB
-SCALABLE_RESOURCES = {
-    "Deployment": "deployments.apps",
-    "ReplicaSet": "replicasets.apps",
-    "ReplicationController": "replicationcontrollers",
-    "StatefulSet": "statefulsets.apps",
-}
 
 
 @triggered_by(BUDGET_MEMBERS)  # called only for the Pod events that affect a PDB, as determined by ``BudgetMembers``
@@ -56,7 +52,7 @@ class DisruptionController(ControllerBase):
         "pods": pod_to_budget,
         **dict.fromkeys(SCALABLE_RESOURCES.values(), enqueue_nothing),  # only cached: as upstream, a change of scale alone triggers no sync
     }
-    derived_views: Sequence[Callable[[Any], Any]] = (BudgetMembers,)  # indexes that see each event before the functions in ``watches``
+    derived_views: Sequence[Callable[[Any], Any]] = (BudgetMembers, Discovery)  # indexes that see each event before ``watches``
     rate_limited_resources = frozenset((BUDGETS,))  # the controller's updates of these are rate-limited
 
     def __init__(self, dumped_counts: Mapping[str, int] | None = None) -> None:
@@ -151,13 +147,16 @@ def expected_scale(pods: Sequence[Object], view: View) -> tuple[int, list[str], 
         if reference["uid"] in scales:
             continue
         namespace = pod["metadata"]["namespace"]
-        resource = SCALABLE_RESOURCES.get(reference["kind"])
-        if resource is None:
+        kind = view.derived(Discovery).find_in_group(reference["apiVersion"].rpartition("/")[0], reference["kind"])
+        if kind is None or not kind.is_scalable:
             group = reference["apiVersion"].partition("/")[0]
             return 0, [], f"{reference['kind'].lower()}s.{group} does not implement the scale subresource"
-        owner = view.get(resource, f"{namespace}/{reference['name']}")
+        owner = view.get(kind.resource, f"{namespace}/{reference['name']}")
         if owner is None or owner["metadata"]["uid"] != reference["uid"]:
             return 0, [], f'found no controllers for pod "{pod["metadata"]["name"]}"'
+        if kind.scale_paths is not None:
+            scales[reference["uid"]] = next(iter(paths.find(owner, kind.scale_paths["specReplicasPath"])), 0)
+            continue
         owners_owner = controller_of(owner)
         if reference["kind"] == "ReplicaSet" and owners_owner is not None and owners_owner["kind"] == "Deployment":
             deployment = view.get(SCALABLE_RESOURCES["Deployment"], f"{namespace}/{owners_owner['name']}")

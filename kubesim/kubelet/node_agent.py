@@ -238,6 +238,7 @@ class NodeAgent:
         """Drop the worker of a Pod that was deleted and has terminated."""
         self.workers.pop(worker.uid, None)
         self.resizes.pop(worker.uid, None)
+        self.kubelets.unready_pods.discard(worker.uid)
         if isinstance(worker, StaticPodWorker):
             worker.on_containers_stopped()
         self.runtime.set_behaviour(worker.uid, DEFAULT_BEHAVIOUR)
@@ -488,6 +489,7 @@ class NodeAgent:
         self.recorder.event(self.node, "Normal", "NodeReady", f"Node {self.name} status is now: NodeReady")
         inbox, self.inbox = self.inbox, {}
         for uid, worker in list(self.workers.items()):
+            worker.has_rebooted = not worker.is_static
             latest_pod = inbox.pop(uid, worker.pod)
             if latest_pod is None:  # it was deleted while the node was off
                 worker.state.gone = True

@@ -57,6 +57,9 @@ class SharedState:
         self.isolated: set[str] = set()  # nodes that run, but that a partition cuts off from clients
         # These are called with the name of a node that has stopped, booted, been cut off or joined.
         self.reachability_listeners: list[Callable[[str], object]] = []
+        # The uids of the Pods that are not ready, whatever the API shows. Only a Pod whose status could not be written at once is entered.
+        self.unready_pods: set[str] = set()
+        self.readiness_listeners: list[Callable[[str], object]] = []  # called with each uid that enters or leaves that set
         # These are called with a Pod whose simulated behaviour (such as usage) has changed.
         self.behaviour_listeners: list[Callable[[Object], object]] = []
         self._waiters: dict[tuple[str, str], list[Callable[[], None]]] = {}  # (resource, namespace/name) -> what to call on a change

@@ -240,12 +240,17 @@ def _is_initialized(container: Container) -> bool:
     return container.ready if container.parsed.kind == INIT else container.started
 
 
+def unready_containers(state: PodState) -> list[str]:
+    """The names of the regular containers and sidecars that are not ready."""
+    return [c.parsed.name for c in state.containers if c.parsed.kind not in (INIT, EPHEMERAL) and not c.ready]
+
+
 def _containers_ready(state: PodState) -> tuple[str, str, str]:
     if state.phase == "Failed":
         return "False", "PodFailed", ""
     if state.phase == "Succeeded":
         return "False", "PodCompleted", ""
-    unready = [c.parsed.name for c in state.containers if c.parsed.kind not in (INIT, EPHEMERAL) and not c.ready]
+    unready = unready_containers(state)
     if unready:
         return "False", "ContainersNotReady", f"containers with unready status: {_format_names(unready)}"
     return "True", "", ""

@@ -1,12 +1,17 @@
 """Count the replicas of each workload and the endpoints of each Service over time. The apiserver's audit hook reports each write.
 
-A Pod "serves" while it is Ready, is not terminating, and its node is running and reachable. This is stricter than the API, which shows the
-Pods of a lost node as Ready for another 50 seconds although they no longer respond. ``Cluster.results``, ``Cluster.set_demand`` and the
-what-if analyses all use this definition. Counting sends no request and schedules no event, so it cannot affect the simulation.
+A Pod "serves" while traffic both reaches it and is answered:
+
+- The API shows it as Ready and not terminating. If a Service selects it, an EndpointSlice has listed it since, so the proxies know of it.
+- Its node is running and reachable, and its kubelet finds its containers ready. The API learns of a lost node only after 50 seconds, and of
+  nothing while the control plane is down.
+
+``Cluster.results``, ``Cluster.set_demand`` and the what-if analyses all use this definition. Counting sends no request and schedules no
+event, so it cannot affect the simulation.
 """
 
 from array import array
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from typing import NamedTuple
 
 from kubesim._core.support.tally import WriteObserver
@@ -14,6 +19,7 @@ from kubesim.api import selectors
 from kubesim.api.meta import controller_of, labels_of
 from kubesim.api.selector_index import SelectorIndex
 from kubesim.apiserver.requests import Request
+from kubesim.observe.endpoints import SLICES, ReadyEndpoints
 from kubesim.observe.pod_outcome import FINISHED
 from kubesim.observe.recorder import is_removal
 from kubesim.observe.summary import condition_is_true
@@ -81,10 +87,11 @@ class Group:
 class _TrackedPod:
     """A Pod that has a node and has not ended, with the groups that it is a member of."""
 
-    __slots__ = ("groups", "is_ready", "pod", "serves")
+    __slots__ = ("groups", "is_ready", "is_routed", "pod", "serves")
 
     def __init__(self, pod: Object, is_ready: bool, groups: tuple[Group, ...]) -> None:
         self.pod, self.is_ready, self.groups = pod, is_ready, groups
+        self.is_routed = False  # whether it ``is_ready`` in the API, and the proxies have learnt so
         self.serves = False
 
 
@@ -103,23 +110,50 @@ class Replicas(WriteObserver):
     """Observes the apiserver's writes, and keeps a ``Group`` for each workload and each Service with a selector.
 
     ``objects(resource)`` returns the objects that exist at the start, and ``unreachable`` names the nodes that are down or cut off then.
+    ``unready`` has, at any time, the uids of the Pods that their kubelets know not to be ready; ``recheck`` must follow each change of it.
+    Without ``has_endpoints``, no controller writes EndpointSlices, and no Pod waits for one.
     """
 
-    def __init__(self, now_ns: int, objects: Callable[[str], Iterable[Object]], unreachable: Iterable[str]) -> None:
+    def __init__(
+        self,
+        now_ns: int,
+        objects: Callable[[str], Iterable[Object]],
+        unreachable: Iterable[str],
+        unready: Container[str] = (),
+        has_endpoints: bool = False,
+    ) -> None:
         self.groups: dict[Key, Group] = {}
         self._selectors: SelectorIndex[Key] = SelectorIndex()
         self._tracked_pods: dict[str, _TrackedPod] = {}  # by uid
         self._unreachable = set(unreachable)
+        self._unready = unready
+        self._endpoints: ReadyEndpoints | None = None
         self._indexes: tuple[dict[object, dict[str, _TrackedPod]], ...] = ()  # by node and by label; built on first use
         for resource in (*WORKLOADS, "services", "pods"):
             for obj in objects(resource):
                 self._observe_object(now_ns, resource, obj, is_removed=False)
+        if has_endpoints:  # only now, so that the Pods of a dump without EndpointSlices serve
+            self._endpoints = ReadyEndpoints()
+            for slice_ in objects(SLICES):
+                self._endpoints.observe(slice_, is_removed=False)
 
     def group(self, key: Key) -> Group:
         """Return the group with this key, creating an empty one if necessary."""
         if key not in self.groups:
             self.groups[key] = Group(key)
         return self.groups[key]
+
+    def stop_awaiting_endpoints(self, time_ns: int) -> None:
+        """Let Pods serve without an endpoint from now on, because the EndpointSlice controller was stopped to save time."""
+        self._endpoints = None
+        for tracked in self._tracked_pods.values():
+            if tracked.is_ready and not tracked.is_routed:
+                self._update_serving(tracked, time_ns)
+
+    @property
+    def awaits_endpoints(self) -> bool:
+        """Whether a Pod that a Service selects serves only once it has an endpoint."""
+        return self._endpoints is not None
 
     def serves(self, uid: str) -> bool:
         """Whether a Pod serves."""
@@ -140,6 +174,15 @@ class Replicas(WriteObserver):
             self._observe_pod(time_ns, obj, is_removal(request, obj, revision))
         elif resource in WORKLOADS or resource == "services":
             self._observe_object(time_ns, resource, obj, is_removal(request, obj, revision))
+        elif resource == SLICES and self._endpoints is not None:
+            for uid in self._endpoints.observe(obj, is_removal(request, obj, revision)):
+                self.recheck(uid, time_ns)
+
+    def recheck(self, uid: str, time_ns: int) -> None:
+        """Update the counts after a change of a Pod's endpoint, or of what its kubelet knows."""
+        tracked = self._tracked_pods.get(uid)
+        if tracked is not None:
+            self._update_serving(tracked, time_ns)
 
     def _observe_object(self, time_ns: int, resource: str, obj: Object, is_removed: bool) -> None:
         metadata, spec = obj["metadata"], obj.get("spec") or {}
@@ -163,20 +206,23 @@ class Replicas(WriteObserver):
         is_tracked = not is_removed and phase not in FINISHED
         is_ready = phase == "Running" and "deletionTimestamp" not in metadata and condition_is_true(pod, "Ready")
         tracked = self._tracked_pods.get(metadata["uid"])
+        was_routed = False
         if tracked is not None:
             before = tracked.pod["metadata"]
             if is_tracked and before.get("labels") == metadata.get("labels") and controller_of(tracked.pod) == controller_of(pod):
                 tracked.pod, tracked.is_ready = pod, is_ready
                 self._update_serving(tracked, time_ns)
                 return
+            was_routed = tracked.is_routed
             self._remove_pod(tracked, time_ns)
         if is_tracked:
-            self._add_pod(pod, is_ready, time_ns)
+            self._add_pod(pod, is_ready, was_routed, time_ns)
 
-    def _add_pod(self, pod: Object, is_ready: bool, time_ns: int) -> None:
+    def _add_pod(self, pod: Object, is_ready: bool, was_routed: bool, time_ns: int) -> None:
         workload = workload_of(pod)
         keys = self.selecting(pod) if workload is None else (workload, *self.selecting(pod))
         tracked = self._tracked_pods[pod["metadata"]["uid"]] = _TrackedPod(pod, is_ready, tuple(map(self.group, keys)))
+        tracked.is_routed = was_routed
         self._index(tracked)
         for group in tracked.groups:
             group.replicas += 1
@@ -197,7 +243,9 @@ class Replicas(WriteObserver):
                 del index[value]
 
     def _update_serving(self, tracked: _TrackedPod, time_ns: int) -> None:
-        serves = tracked.is_ready and tracked.pod["spec"]["nodeName"] not in self._unreachable
+        serves = tracked.is_routed = tracked.is_ready and (tracked.is_routed or not self._awaits_endpoint(tracked))
+        if serves:
+            serves = tracked.pod["spec"]["nodeName"] not in self._unreachable and tracked.pod["metadata"]["uid"] not in self._unready
         if serves != tracked.serves:
             tracked.serves = serves
             for group in tracked.groups:
@@ -205,6 +253,11 @@ class Replicas(WriteObserver):
                 group.record_counts(time_ns)
                 for listener in group.listeners:
                     listener(tracked.pod, serves)
+
+    def _awaits_endpoint(self, tracked: _TrackedPod) -> bool:
+        if self._endpoints is None or not self._selectors.selectors or tracked.pod["metadata"]["uid"] in self._endpoints:
+            return False
+        return any(group.key[1] == SERVICE for group in tracked.groups)
 
     def set_reachable(self, node: str, is_reachable: bool, time_ns: int) -> None:
         """Record that a node has stopped or is cut off, or that it is back, and update the counts of its Pods."""
@@ -236,6 +289,8 @@ class Replicas(WriteObserver):
                 tracked.groups += (group,)
                 group.replicas += 1
                 group.ready += tracked.serves
+        for tracked in old_members:  # it may have waited for an endpoint of this Service
+            self._update_serving(tracked, time_ns)
         group.record_counts(time_ns)
 
     def _matching(self, namespace: str, selector: selectors.Selector) -> list[_TrackedPod]:

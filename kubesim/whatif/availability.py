@@ -1,6 +1,6 @@
 """Measure how long Services and PodDisruptionBudgets have too few serving Pods during a what-if experiment, such as the loss of a node.
 
-A Pod *serves* while it is Ready, is not terminating, and its node is reachable. The counts come from ``observe/replicas.py``, where a
+The counts come from ``observe/replicas.py``, which defines when a Pod *serves*. There, a
 *group* is the Pods that one object selects, keyed by (namespace, kind, name), and ``group.ready`` is how many of them serve.
 """
 
@@ -21,10 +21,12 @@ class Availability:
     """Tracks the Pods of Services or PodDisruptionBudgets from the time of construction.
 
     A group has a shortage while it has fewer serving Pods than it needs, and also fewer than it had at the start.
+    ``lag_ns`` is added to each shortage, for the time until an endpoint is written where that is not simulated.
     """
 
-    def __init__(self, replicas: Replicas, needs: dict[Key, int], now_ns: int) -> None:
+    def __init__(self, replicas: Replicas, needs: dict[Key, int], now_ns: int, lag_ns: int = 0) -> None:
         self._replicas = replicas
+        self._lag_ns = lag_ns
         self._start_ns = now_ns
         self._needed = {key: min(count, replicas.groups[key].ready) for key, count in needs.items()}
         replicas.ensure_indexes()  # build the indexes once now, instead of in each forked copy of the cluster
@@ -41,9 +43,10 @@ class Availability:
             if group.ready < needed:
                 ongoing.append(_name(key))
             elif group.changed_ns >= self._start_ns:
-                # Each row of the group's history, with how long it was current since the start.
-                spans = ((row, after.time_ns - max(row.time_ns, self._start_ns)) for row, after in pairwise(group.rows(self._start_ns)))
-                shortage_ns[_name(key)] = sum(span_ns for row, span_ns in spans if row.ready < needed)
+                # Each row of the group's history since the start, with the row that ended it.
+                rows = list(pairwise(group.rows(self._start_ns)))
+                total_ns = sum(after.time_ns - max(row.time_ns, self._start_ns) for row, after in rows if row.ready < needed)
+                shortage_ns[_name(key)] = total_ns + self._lag_ns * sum(row.ready < needed <= after.ready for row, after in rows)
         longest_first = sorted(shortage_ns.items(), key=lambda item: -item[1])
         return dict.fromkeys(sorted(ongoing)) | {name: round(short_ns / SECOND, 3) for name, short_ns in longest_first if short_ns}
 
@@ -58,7 +61,7 @@ def track_services(cluster: Cluster) -> Availability:
     replicas = cluster._replicas
     # ``desired`` is 0 for a Service that is deleted or has no selector.
     needs = {(namespace, kind, name): 1 for (namespace, kind, name), group in replicas.groups.items() if kind == SERVICE and group.desired}
-    return Availability(replicas, needs, cluster.kernel.now_ns)
+    return Availability(replicas, needs, cluster.kernel.now_ns, 0 if replicas.awaits_endpoints else cluster.config.watch_latency_ns)
 
 
 def track_disruption_budgets(cluster: Cluster) -> Availability:

@@ -45,11 +45,14 @@ def run_on_copy(cluster: Cluster, experiment: Callable[[Progress], Result], prog
 
 def _stop_endpoint_controllers(cluster: Cluster) -> None:
     """Stop the endpoint controllers, unless the user's controllers or webhooks may read their objects, or the control plane runs on several
-    hosts.
+    hosts or is down.
 
     Experiments derive a Service's availability from its Pods, so writing endpoints would only double the run time.
     """
-    if cluster.parts.hosts is None and not cluster.supervisor.controllers and not any(any(cluster.objects(each)) for each in WEBHOOKS):
+    if cluster.parts.hosts is not None or cluster.parts.controllers.link.is_halted:  # type: ignore[attr-defined]
+        return
+    if not cluster.supervisor.controllers and not any(any(cluster.objects(each)) for each in WEBHOOKS):
+        cluster._replicas.stop_awaiting_endpoints(cluster.kernel.now_ns)
         for worker in cluster.parts.controllers.workers:
             if worker.controller.name in ENDPOINT_CONTROLLERS:
                 worker.stop()

@@ -13,15 +13,18 @@ resource that must have objects for the function to matter. A ``View`` is the co
 Upstream: pkg/controller/podautoscaler (horizontal.go, replica_calculator.go).
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any
 
 from kubesim.api.meta import key_of, labels_of
 from kubesim.api.selector_index import SelectorIndex
 from kubesim.client.informer import IndexFunction, only_while_any, reads_fields
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, enqueue_own_key
+from kubesim.controllers.discovery import SCALABLE_RESOURCES, Discovery
 from kubesim.controllers.horizontal_pod_autoscaler.behaviour import PERIOD_NS, History
-from kubesim.controllers.horizontal_pod_autoscaler.evaluation import AMBIGUOUS, RESOURCE, SCALABLE_RESOURCES, Evaluation
+from kubesim.controllers.horizontal_pod_autoscaler.evaluation import AMBIGUOUS, RESOURCE, Evaluation
 from kubesim.controllers.horizontal_pod_autoscaler.steady import SteadyState
+from kubesim.controllers.horizontal_pod_autoscaler.targets import INGRESSES, ROUTE_KINDS
 from kubesim.controllers.horizontal_pod_autoscaler.usage import Usage
 from kubesim.types import Object
 
@@ -38,6 +41,13 @@ def namespace_if_ambiguous(autoscaler: Object) -> tuple[str, ...]:
     """Index function: the namespace of an HPA whose status reports AmbiguousSelector."""
     conditions = (autoscaler.get("status") or {}).get("conditions") or ()
     return (autoscaler["metadata"]["namespace"],) if any(condition.get("reason") == AMBIGUOUS for condition in conditions) else ()
+
+
+@reads_fields("spec")
+def namespace_if_object_metric(autoscaler: Object) -> tuple[str, ...]:
+    """Index function: the namespace of an HPA that has an Object metric."""
+    metrics = autoscaler["spec"].get("metrics") or ()
+    return (autoscaler["metadata"]["namespace"],) if any(each["type"] == "Object" for each in metrics) else ()
 
 
 @only_while_any(RESOURCE)
@@ -58,7 +68,10 @@ class HorizontalController(ControllerBase):
     resource = RESOURCE
     activated_by = (resource,)  # the controller gets no events until an HPA exists
     watches: Mapping[str, Mapper] = {}  # all are in ``batched_watches``, whose keys are enqueued ``batch_period_ns`` after the event
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {RESOURCE: {"target": by_target, "ambiguous": namespace_if_ambiguous}}
+    indexes: Mapping[str, Mapping[str, IndexFunction]] = {
+        RESOURCE: {"target": by_target, "ambiguous": namespace_if_ambiguous, "object-metric": namespace_if_object_metric}
+    }
+    derived_views: Sequence[Callable[[Any], Any]] = (Discovery,)
     batch_period_ns = PERIOD_NS
     back_off_ns = (PERIOD_NS, PERIOD_NS)
 
@@ -69,9 +82,14 @@ class HorizontalController(ControllerBase):
         self.target_selectors: SelectorIndex[str] = SelectorIndex()  # HPA key -> its target's selector, once metrics were fetched
         self.batched_watches = {
             RESOURCE: self._on_autoscaler,
-            **dict.fromkeys(SCALABLE_RESOURCES, target_to_autoscalers),
+            **dict.fromkeys(SCALABLE_RESOURCES.values(), target_to_autoscalers),
+            **dict.fromkeys(("services", INGRESSES), self._on_route),
             "pods": self._on_pod,
         }
+
+    def custom_resource_mapper(self, resource: str) -> Mapper:
+        """Watch every custom resource, since its CRD may have a scale subresource, or get one later."""
+        return self._on_custom_object
 
     def set_metrics_source(self, usage: Usage, queue: Callable[[str], object]) -> None:
         """Set the metrics source. ``queue`` enqueues a key after one sync period."""
@@ -130,6 +148,20 @@ class HorizontalController(ControllerBase):
             return (key,)
         overlapping = self.hpas_selecting(view.selected("pods", namespace, selector).values())
         return self._invalidate([key, *overlapping, *view.indexed(RESOURCE, "ambiguous", namespace)])
+
+    @only_while_any(RESOURCE)
+    def _on_custom_object(self, view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+        """Enqueue the HPAs that scale a custom object, or whose Object metric may depend on it."""
+        obj = new or old or {}
+        if obj["kind"] in ROUTE_KINDS:
+            return self._on_route(view, old, new)
+        return view.indexed(RESOURCE, "target", f"{obj['kind']} {key_of(obj)}")
+
+    @only_while_any(RESOURCE)
+    @reads_fields("spec")
+    def _on_route(self, view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+        """Enqueue the HPAs whose Object metric may now have other workloads behind it."""
+        return self._invalidate(list(view.indexed(RESOURCE, "object-metric", (new or old or {})["metadata"].get("namespace", ""))))
 
     @only_while_any(RESOURCE)
     @reads_fields("metadata.annotations", "metadata.labels", "metadata.deletionTimestamp", "spec", "status.phase", "status.conditions")

@@ -5,13 +5,12 @@ Metric values come from the simulated load on the Pods (``controller.usage``). A
 creates a new ``Evaluation`` only when the check is not enough.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from kubesim.api.conditions import set_condition
 from kubesim.api.errors import ApiError
-from kubesim.api.kinds import KINDS
-from kubesim.api.selectors import Selector, as_go_prints, from_labels, from_object
+from kubesim.api.selectors import Selector, as_go_prints, parse
 from kubesim.apiserver.requests import Request, update
 from kubesim.controllers.contract import Action, RecordEvent, RequestBatch, Result, View
 from kubesim.controllers.horizontal_pod_autoscaler.behaviour import MESSAGES, PERIOD_NS, History, tolerances
@@ -33,6 +32,7 @@ from kubesim.controllers.horizontal_pod_autoscaler.replicas import (
     cpu_sample_counts_later,
 )
 from kubesim.controllers.horizontal_pod_autoscaler.steady import SteadyState
+from kubesim.controllers.horizontal_pod_autoscaler.targets import Target, find_target, group_of, kind_of, workloads_behind
 from kubesim.controllers.owned_pods import TERMINAL_PHASES
 from kubesim.kernel.time import format_time
 from kubesim.types import Object
@@ -41,7 +41,6 @@ if TYPE_CHECKING:
     from kubesim.controllers.horizontal_pod_autoscaler import HorizontalController
 
 RESOURCE = "horizontalpodautoscalers.autoscaling"
-SCALABLE_RESOURCES = ("deployments.apps", "replicasets.apps", "replicationcontrollers", "statefulsets.apps")
 RESOURCE_METRICS = ("Resource", "ContainerResource")
 AMBIGUOUS = "AmbiguousSelector"
 UNAVAILABLE_METRIC_STATUS: Object = {"type": ""}
@@ -59,8 +58,7 @@ class Proposal(NamedTuple):
 class Evaluation:
     """One full evaluation of one autoscaler.
 
-    Once the target is found, ``resource`` is the target's resource, and ``history`` holds the HPA's recent recommendations and scale
-    events.
+    Once the target is found, ``history`` holds the HPA's recent recommendations and scale events.
     """
 
     def __init__(self, controller: "HorizontalController", key: str, autoscaler: Object, view: View, now_ns: int) -> None:
@@ -81,11 +79,17 @@ class Evaluation:
     def result(self) -> Result:
         """Run the evaluation and return its actions: the scale update, if any, and the status update."""
         reference = self.spec["scaleTargetRef"]
-        target = self._target(reference)
+        namespace, kind = self.autoscaler["metadata"]["namespace"], kind_of(reference, self.view)
+        if kind is None:
+            return Result(self.report_get_scale_failure(f'no matches for kind "{reference["kind"]}" in group "{group_of(reference)}"'))
+        try:
+            target = find_target(kind, f"{namespace}/{reference['name']}", self.view)
+        except ApiError as error:
+            return Result(self.report_get_scale_failure(error.message))
         if target is None:
-            return Result(self.handle_missing_target(reference))
+            return Result([self.handle_missing_target(Request("get", kind.resource, namespace, reference["name"], subresource="scale"))])
         self.put_condition("AbleToScale", "True", "SucceededGetScale", "the HPA controller was able to get the target's current scale")
-        current = target["spec"].get("replicas", 1)
+        current = target.replicas
         self.history = self.controller.histories.setdefault(self.key, History(current, self.now_ns))
         self.history.begin_evaluation(self.now_ns)
         self.status |= {"currentReplicas": current, "currentMetrics": None}  # refilled if this evaluation fetches metrics
@@ -120,22 +124,9 @@ class Evaluation:
         requeue_ns = PERIOD_NS if self.depends_on_time or self.load_varies else None
         return Result([*self.actions, *self.status_update()], requeue_ns, is_background=not self.depends_on_time)
 
-    def _target(self, reference: Object) -> Object | None:
-        namespace = self.autoscaler["metadata"]["namespace"]
-        kind = KINDS.find_gvk(reference["apiVersion"], reference["kind"]) if reference.get("apiVersion") else None
-        if kind is None or kind.resource not in SCALABLE_RESOURCES:
-            return None
-        self.resource = kind.resource
-        return self.view.get(kind.resource, f"{namespace}/{reference['name']}")
-
-    def handle_missing_target(self, reference: Object) -> Sequence[Action]:
+    def handle_missing_target(self, get_scale: Request) -> Action:
         """Handle a target that is not in the informer cache: GET its scale subresource, and report the error that this returns."""
-        kind = KINDS.find_gvk(reference.get("apiVersion", ""), reference["kind"])
-        if kind is None:
-            group = reference.get("apiVersion", "").rpartition("/")[0]
-            return self.report_get_scale_failure(f'no matches for kind "{reference["kind"]}" in group "{group}"')
-        request = Request("get", kind.resource, self.autoscaler["metadata"]["namespace"], reference["name"], subresource="scale")
-        return [RequestBatch([request], on_failure=lambda error: self.report_get_scale_failure(error.message), expected=("NotFound",))]
+        return RequestBatch([get_scale], on_failure=lambda error: self.report_get_scale_failure(error.message), expected=("NotFound",))
 
     def report_get_scale_failure(self, error_message: str) -> Sequence[Action]:
         """Report FailedGetScale in a condition and an Event."""
@@ -146,13 +137,12 @@ class Evaluation:
 
     # -- metrics --
 
-    def propose(self, target: Object, current: int) -> tuple[int, str] | None:
+    def propose(self, target: Target, current: int) -> tuple[int, str] | None:
         """Return the desired replicas and the rescale reason, or None if the metrics do not allow a decision."""
-        selector = target["spec"].get("selector") or {}
-        pod_selector: Selector = (
-            from_object(selector) if "matchLabels" in selector or "matchExpressions" in selector else from_labels(selector)
-        )
-        pods = list(self.view.selected("pods", target["metadata"]["namespace"], pod_selector).values())
+        pod_selector = self.parse_selector(target.selector)
+        if pod_selector is None:
+            return None
+        pods = list(self.view.selected("pods", self.autoscaler["metadata"]["namespace"], pod_selector).values())
         if self.is_ambiguous(pod_selector, pods):
             return None
         usage, now_ns = self.controller.usage, self.now_ns
@@ -165,6 +155,9 @@ class Evaluation:
         self.status["currentMetrics"] = [proposal.metric_status for _, proposal in proposals] or None
         failed = [(metric, f"FailedGet{metric['type']}Metric", proposal.error) for metric, proposal in proposals if proposal.error]
         self.actions += [RecordEvent(self.autoscaler, "Warning", reason, error) for _, reason, error in failed]
+        if failed and (valid or any(map(usage.has_demand, pods))):  # otherwise this HPA's load is not modelled at all
+            for metric, _, error in failed:
+                usage.missing.setdefault((self.key, _metric_name(metric)), (now_ns, error))
         best = max(valid, key=lambda each: each[1].replicas, default=None)
         if best is None or (failed and best[1].replicas < current):  # never scale down while a metric is unavailable
             metric, reason, first_error = failed[0]
@@ -186,8 +179,21 @@ class Evaluation:
             reason = "All metrics below target"
         if self.load_varies and not failed and not self.depends_on_time:
             estimates = [proposal.estimate for _, proposal in valid if proposal.estimate is not None]
-            self.steady_state = SteadyState(self.spec, self.resource, target, self.history, estimates)
+            self.steady_state = SteadyState(self.spec, target, self.history, estimates)
         return self.normalize(current, recommended), reason
+
+    def parse_selector(self, text: str) -> Selector | None:
+        """Return the selector of the target's Scale. If that is missing or invalid, as it can be for a custom resource, report so."""
+        reason, error, message = "SelectorRequired", "selector is required", "the HPA target's scale is missing a selector"
+        if text:
+            try:
+                return parse(text)
+            except (ApiError, ValueError) as cause:
+                reason = "InvalidSelector"
+                error = message = f"couldn't convert selector into a corresponding internal selector object: {cause}"
+        self.put_condition("ScalingActive", "False", "InvalidSelector", message)
+        self.actions += [RecordEvent(self.autoscaler, "Warning", each, error) for each in (reason, "FailedComputeMetricsReplicas")]
+        return None
 
     def is_ambiguous(self, selector: Selector, pods: Sequence[Object]) -> bool:
         """Whether another HPA's target selects any of the same Pods. If so, report AmbiguousSelector; neither HPA scales."""
@@ -201,7 +207,7 @@ class Evaluation:
             self.actions.append(RecordEvent(self.autoscaler, "Warning", reason, text))
         return True
 
-    def propose_for_metric(self, metric: Object, pods: Sequence[Object], target: Object) -> Proposal:
+    def propose_for_metric(self, metric: Object, pods: Sequence[Object], target: Target) -> Proposal:
         """Compute one metric's proposal."""
         source, is_resource = source_of(metric), metric["type"] in RESOURCE_METRICS
         try:
@@ -214,23 +220,37 @@ class Evaluation:
         status_entry = {"type": metric["type"], field_of(metric): {**identity, "current": estimate.metric_status(value)}}
         return Proposal(estimate.replicas(value), status_entry, estimate=estimate)
 
-    def estimate(self, metric: Object, pods: Sequence[Object], target: Object) -> Estimate:
+    def estimate(self, metric: Object, pods: Sequence[Object], target: Target) -> Estimate:
         """Build the estimator that turns one metric's value into a replica count. Raises MetricUnavailable."""
         source = source_of(metric)
         namespace = self.autoscaler["metadata"]["namespace"]
-        current = target["spec"].get("replicas", 1)
+        current = target.replicas
         is_resource = metric["type"] in RESOURCE_METRICS
         name = source["name"] if is_resource else source["metric"]["name"]
         if metric["type"] in ("Object", "External"):
-            value = self.controller.usage.total(namespace, source.get("describedObject") or self.spec["scaleTargetRef"], name)
+            value = self.total(name, source.get("describedObject"))
             if value is not None:
-                observed = (target.get("status") or {}).get("replicas", 0)
-                return TotalEstimate(source["target"], value, pods, current, observed, tolerances(self.spec))
+                return TotalEstimate(source["target"], value, pods, current, target.observed_replicas, tolerances(self.spec))
         else:
             samples = self.samples(name, source.get("container"), pods)
             if samples:
                 return PodsEstimate(source, pods, samples, current, tolerances(self.spec), self.now_ns)
         raise MetricUnavailable(resource_metric_error(name, self.view) if is_resource else custom_metric_error(metric, namespace))
+
+    def total(self, metric: str, described: Object | None) -> Callable[[], int] | None:
+        """Return a function that reads an Object or External metric, or None if it is unavailable.
+
+        It is the demand on the workloads behind the ``described`` object. If that does not tell, it is the demand on the scale target, or
+        else the namespace's only demand for the metric.
+        """
+        namespace, reference = self.autoscaler["metadata"]["namespace"], self.spec["scaleTargetRef"]
+        totals = self.controller.usage.totals(namespace, metric)
+        workloads = None if described is None else workloads_behind(described, namespace, totals, self.view)
+        if workloads is None:
+            target = (reference["kind"], reference["name"])
+            workloads = [target] if target in totals else list(totals) if len(totals) == 1 else []
+        readers = [totals[each] for each in workloads]
+        return (lambda: sum([read() for read in readers])) if readers else None
 
     def samples(self, metric: str, container: str | None, pods: Sequence[Object]) -> Samples:
         """Return each Pod's samples of a metric, for one container or for all containers and sidecars."""
@@ -256,16 +276,16 @@ class Evaluation:
 
     # -- writes --
 
-    def rescale(self, target: Object, current: int, desired: int, reason: str) -> Action:
+    def rescale(self, target: Target, current: int, desired: int, reason: str) -> Action:
         """Update the target's scale subresource, then record an Event and the status."""
-        metadata = target["metadata"]
+        metadata = target.obj["metadata"]
         scale = {
             "kind": "Scale",
             "apiVersion": "autoscaling/v1",
             "metadata": {"name": metadata["name"], "namespace": metadata["namespace"]},
         }
         request = Request(
-            "update", self.resource, metadata["namespace"], metadata["name"], {**scale, "spec": {"replicas": desired}}, "scale"
+            "update", target.resource, metadata["namespace"], metadata["name"], {**scale, "spec": {"replicas": desired}}, "scale"
         )
 
         def on_scaled(_: Object) -> Sequence[Action]:

@@ -11,6 +11,7 @@ from kubesim.api.meta import key_of
 from kubesim.controllers.contract import Result, View
 from kubesim.controllers.horizontal_pod_autoscaler.behaviour import PERIOD_NS, History
 from kubesim.controllers.horizontal_pod_autoscaler.replicas import Estimate
+from kubesim.controllers.horizontal_pod_autoscaler.targets import Target
 from kubesim.kernel.time import MINUTE
 from kubesim.types import Object
 
@@ -26,15 +27,15 @@ CHANGE_PENDING = Result(requeue_after_ns=PERIOD_NS)
 class SteadyState:
     """The estimates of a full evaluation. They are valid while the Pods, the scale target and the HPA's spec stay the same."""
 
-    def __init__(self, spec: Object, resource: str, target: Object, history: History, estimates: Sequence[Estimate]) -> None:
+    def __init__(self, spec: Object, target: Target, history: History, estimates: Sequence[Estimate]) -> None:
         self.is_idle = True  # false while a stabilization window or a scaling policy delays a change
         self._spec = spec
         self._history = history  # the HPA's past recommendations and scale events; its ``now_ns`` is the time of the last evaluation
         self._estimates = estimates  # one per metric
-        self._resource = resource  # the resource of the scale target
-        self._target_key = key_of(target)
-        self._target = target
-        self._current_replicas: int = target["spec"].get("replicas", 1)
+        self._resource = target.resource
+        self._target_key = key_of(target.obj)
+        self._target = target.obj
+        self._current_replicas = target.replicas
         self._values = [estimate.value() for estimate in estimates]  # the latest metric values
         self._changed_ns = history.now_ns  # when they last changed
         self._status_values = self._values  # the values in the HPA's status

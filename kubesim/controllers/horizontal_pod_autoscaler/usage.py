@@ -41,6 +41,8 @@ class Usage:
 
     def __init__(self) -> None:
         self.listener: Callable[[Object | None], object] | None = None
+        # (HPA key, the metric's name) -> when an HPA first lacked that metric although its Pods had a load, and the error.
+        self.missing: dict[tuple[str, str], tuple[int, str]] = {}
 
     def changed(self, pod: Object | None) -> None:
         """Notify the listener."""
@@ -58,12 +60,13 @@ class Usage:
         """Whether the ``base`` of a Pod's samples will change as time passes."""
         return any(curve.changes_after(_age_ns(pod, now_ns)) for _, _, curve in _curves(pod))
 
-    def total(self, namespace: str, reference: Object, metric: str) -> Callable[[], int] | None:
-        """Return a function that reads an Object or External metric in milli-units, or None if the metric is unavailable.
+    def totals(self, namespace: str, metric: str) -> Mapping[tuple[str, str], Callable[[], int]]:
+        """Return, by the kind and name of each workload with a demand for a metric, a function that reads it in milli-units."""
+        return {}
 
-        The metric is that of the referenced workload, or else of any workload in the namespace. The base class has no such metrics.
-        """
-        return None
+    def has_demand(self, pod: Object) -> bool:
+        """Whether a Pod's workload has a demand for any metric."""
+        return False
 
     def varies(self, namespace: str) -> bool:
         """Whether the demand on some workload in the namespace changes as time passes."""

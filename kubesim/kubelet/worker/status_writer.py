@@ -16,7 +16,7 @@ from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import NO_OPTIONS, Request, get
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.pod_state import Call
-from kubesim.kubelet.status import render
+from kubesim.kubelet.status import render, unready_containers
 from kubesim.kubelet.worker.context import PodContext
 from kubesim.types import Object
 
@@ -32,13 +32,26 @@ class StatusWriter(PodContext):
         """Send the status. If an update is in flight, this is called again after its response."""
         self.is_status_queued = False
         state, node = self.state, self.node
-        if self.is_status_in_flight or not state.dirty or not node.connected:
-            return
-        status = render(state, self.pod, node.host, node.kernel.now_ns)
-        self.is_status_in_flight = True
-        body = {**self.pod, "status": status}
-        request = Request("update", "pods", self.namespace, self.name, body, "status", NO_OPTIONS, node.user)
-        node.link.send(request.trusted(), self._on_written)
+        if state.dirty and node.connected and not self.is_status_in_flight:
+            status = render(state, self.pod, node.host, node.kernel.now_ns)
+            self.is_status_in_flight = True
+            body = {**self.pod, "status": status}
+            request = Request("update", "pods", self.namespace, self.name, body, "status", NO_OPTIONS, node.user)
+            node.link.send(request.trusted(), self._on_written)
+        if self.is_status_in_flight or state.dirty or self.api_uid in node.kubelets.unready_pods:
+            self._share_readiness()
+
+    def _share_readiness(self) -> None:
+        """Tell observers whether the Pod is ready, since the API lags behind.
+
+        A real kubelet learns its Pods from the apiserver when it boots. So a Pod is not ready after a reboot until that has answered.
+        """
+        kubelets, uid = self.node.kubelets, self.api_uid
+        is_unready = self.has_rebooted or self.state.done or bool(unready_containers(self.state))
+        if is_unready != (uid in kubelets.unready_pods) and not self.state.gone:
+            kubelets.unready_pods ^= {uid}
+            for listener in kubelets.readiness_listeners:
+                listener(uid)
 
     def _on_written(self, outcome: Any) -> None:
         self.is_status_in_flight = False
@@ -46,6 +59,9 @@ class StatusWriter(PodContext):
             self._write_failed(outcome)
             return
         self.pod = outcome
+        if self.has_rebooted:
+            self.has_rebooted = False
+            self._share_readiness()
         if self.state.dirty:
             self.queue_status()
         elif self.is_delete_pending:

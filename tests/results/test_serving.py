@@ -1,0 +1,91 @@
+"""Serving is what the kubelets and the proxies do, whatever the apiserver was told."""
+
+import random
+
+import pytest
+from hypothesis import Phase, given, settings
+from hypothesis import strategies as st
+from pytest import approx
+
+from kubesim import Cluster
+from kubesim.testing import builders
+
+
+def slow_starter(replicas=1, nodes=1, **options):
+    """Replicas that take a minute to become ready."""
+    deployment = builders.deployment("web", replicas)
+    template = deployment["spec"]["template"]
+    template["metadata"]["annotations"] = {"kubesim.dev/ready-after": "60s"}
+    template["spec"]["containers"][0]["readinessProbe"] = {"tcpSocket": {"port": 80}, "periodSeconds": 1}
+    cluster = Cluster(nodes=nodes, **options)
+    cluster.apply(deployment, builders.service("web"))
+    return cluster
+
+
+def answering_pods(cluster):
+    agents = [agent for name, agent in cluster.parts.kubelets.nodes.items() if cluster.parts.kubelets.is_reachable(name)]
+    return sum(all(each.ready for each in worker.state.containers) for agent in agents for worker in agent.workers.values())
+
+
+def run_with(faults, **shape):
+    """Return the metrics of a run, in which no more Pods ever count as serving than can answer."""
+    cluster = slow_starter(**shape).run_for("2m")
+    cluster.set_demand("Deployment", "web", cpu=0.1 * shape["replicas"])
+    for kind, parameters in faults:
+        cluster.inject(kind, **parameters)
+    service = cluster._replicas.groups["default", "Service", "web"]
+    for _ in range(90):
+        cluster.run_for("10s")
+        assert service.ready <= answering_pods(cluster)
+    return cluster.results().metrics
+
+
+def drawn_window(rng, longest_seconds):
+    return {"at": f"{rng.randrange(1, 200)}s", "duration": f"{rng.randrange(5, longest_seconds)}s"}
+
+
+def check_no_downtime_disappears(seed, control_planes):
+    rng = random.Random(seed)
+    shape = {"replicas": rng.choice([1, 1, 2]), "nodes": rng.choice([1, 2]), "control_planes": control_planes, "seed": seed}
+    node = {"node": f"node-{rng.randrange(shape['nodes']) + 1}"}
+    harms = [("fail-node", node), ("partition", node), ("crash-loop", {"selector": "app=web"})]
+    faults = [(kind, target | drawn_window(rng, 200)) for kind, target in rng.sample(harms, rng.choice([1, 2]))]
+    component = rng.choice(["kube-apiserver", "kube-apiserver", "etcd", "kube-controller-manager", "kube-scheduler"])
+    kind, window = rng.choice(["crash", "pause"]), drawn_window(rng, 400)
+    hosts = [{}] if control_planes == 1 else [{"host": f"master-{number}"} for number in (1, 2, 3)]
+    without = run_with(faults, **shape)
+    with_outage = run_with([*faults, *((kind, {"component": component, **host, **window}) for host in hosts)], **shape)
+    assert with_outage["downtime_seconds"] >= without["downtime_seconds"] - 3  # probes and restarts keep other phases
+    assert with_outage["unserved_demand"] >= without["unserved_demand"] - 3 / 900
+
+
+@settings(max_examples=25, phases=[Phase.generate])
+@given(st.integers(0, 2**32))
+def test_a_control_plane_fault_hides_no_downtime(seed):
+    check_no_downtime_disappears(seed, control_planes=1)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [1, 2])
+def test_a_fault_of_all_three_control_planes_hides_no_downtime(seed):
+    check_no_downtime_disappears(seed, control_planes=3)
+
+
+def test_a_container_that_crashes_during_an_outage_is_down_for_as_long_as_without():
+    crash = ("crash-loop", {"selector": "app=web", "at": "1m", "duration": "3m"})
+    outage = ("crash", {"component": "kube-apiserver", "duration": "10m"})
+    downtime = run_with([crash], replicas=1)["downtime_seconds"]
+    assert downtime > 240 and run_with([crash, outage], replicas=1)["downtime_seconds"] == approx(downtime, abs=0.01)
+
+
+def test_a_node_that_boots_during_an_outage_serves_nothing_until_that_ends():
+    reboot = ("fail-node", {"node": "node-1", "at": "1m", "duration": "20s"})
+    outage = ("crash", {"component": "kube-apiserver", "duration": "10m"})
+    assert run_with([reboot, outage], replicas=1)["downtime_seconds"] == approx(540, abs=1)
+
+
+def test_a_pod_serves_only_once_it_has_an_endpoint():
+    cluster = slow_starter().run_for("10s")
+    cluster.inject("crash", component="kube-controller-manager", duration="5m")
+    rows = [row for row in cluster.run_for("10m").results().replicas if row["kind"] == "Service"]
+    assert next(row["time"] for row in rows if row["ready"]) == approx(310, abs=1)
