@@ -1,4 +1,4 @@
-"""Headless Chromium, cut off from the network."""
+"""Headless Chromium, cut off from all but 127.0.0.1."""
 
 import os
 import shutil
@@ -8,7 +8,7 @@ from selenium import webdriver
 
 CHROMIUM, DRIVER = shutil.which("chromium") or shutil.which("chromium-browser"), shutil.which("chromedriver")
 FLAGS = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-sync"]
-FLAGS += ["--disable-component-update", "--host-resolver-rules=MAP * ~NOTFOUND", "--window-size=1200,900"]
+FLAGS += ["--disable-component-update", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--window-size=1200,900"]
 
 
 def chromium(profile):

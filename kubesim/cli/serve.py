@@ -36,6 +36,10 @@ def _flag_option(name: str, metavar: str, help_text: str, *aliases: str) -> Call
 @_flag_option("nodes", "N|FILE", "Number of nodes, or a file as for --nodes-file.")
 @click.option("--nodes-file", metavar="FILE", help=shared.NODES_FILE_HELP)
 @_flag_option("zones", "N", "Spread the nodes that have no zone label over this many zones.")
+@_flag_option("control-planes", "N", "Number of control plane nodes. Several run on simulated hosts, which can fail.")
+@_flag_option("etcd-members", "N", "Run etcd on N simulated hosts of its own; with 0, it runs on the control plane nodes.")
+@click.option("--ui", is_flag=True, help="Also serve a live page of the cluster on 127.0.0.1, and print its address.")
+@_flag_option("ui-port", "PORT", "Port of the page; 0 picks a free one.")
 @shared.scheduler_options
 @shared.recursive_option
 @_flag_option("time", "real|stepped", "With stepped, the clock moves only on POST /kubesim/advance.")
@@ -80,14 +84,15 @@ def _flag_option(name: str, metavar: str, help_text: str, *aliases: str) -> Call
 @_flag_option("cert-dir", "DIR", "Directory of certificates and keys; missing ones are created. Default: pki in --data-dir.")
 @_flag_option("seed", "N", "Seed for all random choices.")
 @click.option("--outbound-loopback-only", is_flag=True, help="Connect to webhooks, aggregated APIs and etcd on loopback addresses only.")
-@click.option("--json", "as_json", is_flag=True, help="Print the URL and the kubeconfig path as one line of JSON when ready.")
+@click.option("--json", "as_json", is_flag=True, help="Print the URLs and the kubeconfig path as one line of JSON when ready.")
 def serve(manifests: tuple[str, ...], nodes_file: str | None, as_json: bool, **flag_values: Any) -> None:
     """Serve a simulated cluster to kubectl, helm and other Kubernetes clients.
 
     MANIFESTS are applied at startup. Separate the items of a LIST with commas. Stop the server with Ctrl-C.
 
     \b
-    Example:
+    Examples:
+      kubesim serve --ui --control-planes 3
       kubesim serve --nodes 100 --kubeconfig cluster.kubeconfig &
       kubectl --kubeconfig cluster.kubeconfig get nodes
     """

@@ -56,10 +56,11 @@ class Flow:
     """The trace of the next Deployment to be created.
 
     ``peek`` reads an object from the apiserver. ``via``, if given, returns the route of the current write as text. The default route is
-    "apiserver → etcd".
+    "apiserver → etcd". ``root`` names another resource to start from.
     """
 
-    def __init__(self, peek: Peek, via: Callable[[], str] | None = None) -> None:
+    def __init__(self, peek: Peek, via: Callable[[], str] | None = None, root: str = "deployments.apps") -> None:
+        self._root = root
         self._peek = peek
         self._via = via
         self.namespace = ""
@@ -77,7 +78,7 @@ class Flow:
     def on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
         """Audit hook: add a step if the write concerns a traced object."""
         resource = request.resource
-        if resource in TRACED_RESOURCES:
+        if resource in TRACED_RESOURCES or resource == self._root:
             self._object_written(time_ns, request, obj, revision)
         elif resource in EVENT_RESOURCES:
             self._event_written(time_ns, obj, revision)
@@ -111,7 +112,7 @@ class Flow:
     def _object_written(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
         metadata = obj["metadata"]
         uid = metadata["uid"]
-        if not self.name and request.resource == "deployments.apps" and request.verb == "create":
+        if not self.name and request.resource == self._root and request.verb == "create":
             self.namespace, self.name, self._start_ns = metadata["namespace"], metadata["name"], time_ns
         elif uid not in self._traced and not self._start_tracing(request, obj):
             return
@@ -184,7 +185,7 @@ def flow_section(steps: Sequence[Step]) -> Section:
     routes = Counter(route for route in all_routes if route not in ("", "CRI"))
     usual_route = routes.most_common(1)[0][0] if routes else ""
     rows = []
-    for step in _main_steps(steps):
+    for step in main_steps(steps):
         component, _, route = step.component.partition(" → ")
         kind, _, name = step.object.partition(" ")
         text = f"runtime: {step.text.partition(': ')[2]}" if route == "CRI" else step.text
@@ -196,7 +197,7 @@ def flow_section(steps: Sequence[Step]) -> Section:
     return Section(heading, ("time", "component", "object", "step"), rows, note)
 
 
-def _main_steps(steps: Sequence[Step]) -> Iterator[Step]:
+def main_steps(steps: Sequence[Step]) -> Iterator[Step]:
     """Leave out Events that repeat a write, a controller's later reconciles, and its status updates that change no readiness."""
     reconciled: set[str] = set()
     for step in sorted(steps, key=lambda step: step.time_ns):

@@ -62,6 +62,7 @@ class Embedded:
     Attributes:
         kubeconfig (Path): An administrator's kubeconfig file, for kubectl or any other client.
         url (str): The server's URL.
+        ui_url (str): With ``ui=True``, the address of the live page.
         cluster (ClusterInThread): The cluster behind the server.
         faults (FaultsInThread): Fault injection.
 
@@ -102,6 +103,7 @@ class Embedded:
             raise
         self.kubeconfig = self._process.kubeconfig_path
         self.url = self._process.url
+        self.ui_url = self._process.page.url if self._process.page else ""
         self.cluster = ClusterInThread(self)
         self.faults = FaultsInThread(self)
 

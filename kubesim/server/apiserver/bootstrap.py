@@ -16,6 +16,7 @@ from kubesim.api.errors import ApiError
 from kubesim.apiserver.bootstrap import bootstrap_requests as common_requests
 from kubesim.apiserver.requests import Request, create
 from kubesim.apiserver.server import ApiServer
+from kubesim.cluster.api_client import ApiClient
 from kubesim.kernel.loop import PRIORITY_BACKGROUND
 from kubesim.kernel.time import SECOND
 from kubesim.server.apiserver.auth.certificates import FRONT_PROXY
@@ -78,13 +79,13 @@ def network_requests(service_cidr: str, address: str, port: int) -> Iterator[Req
     yield Request("create", "endpointslices.discovery.k8s.io", "default", "kubernetes", endpoint_slice, user=USER)
 
 
-def is_missing(server: ApiServer, request: Request) -> bool:
+def is_missing(server: ApiClient, request: Request) -> bool:
     """Whether a bootstrap request is needed: the object is absent, or the request patches a status that has no conditions."""
     found = server.peek(request.resource, request.namespace, request.name)
     return found is None or (request.verb == "patch" and not (found.get("status") or {}).get("conditions"))
 
 
-def bootstrap(server: ApiServer, requests: Iterable[Request]) -> list[str]:
+def bootstrap(server: ApiClient, requests: Iterable[Request]) -> list[str]:
     """Create the objects that are missing, and patch those in ``UPDATED_AT_EACH_START``.
 
     Return a message for each failed request instead of raising, because a stored admission policy must not prevent the server from

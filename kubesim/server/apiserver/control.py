@@ -1,16 +1,19 @@
 """kubesim's own HTTP endpoints under ``/kubesim/``, with which a test advances the cluster's clock and injects faults.
 
 - ``GET /kubesim/time`` returns the cluster's time, and whether the clock is ``real`` or ``stepped`` (paused until it is advanced).
+- ``POST /kubesim/time`` with ``{"time": "stepped"}`` pauses the clock, and with ``"real"`` lets it run.
 - ``POST /kubesim/advance`` with ``{"duration": "5m"}`` advances the clock. With ``"until": "Deployment web available"``, it stops early
   when that condition is true.
 - ``GET /kubesim/faults`` returns the active API faults, and a log of the requests that they affected.
 - ``POST /kubesim/faults`` adds faults. The body is one fault, a list of faults, ``{"random": {"rate": 0.1}}`` or a FaultScenario.
-- ``DELETE /kubesim/faults`` removes all faults, and ``DELETE /kubesim/faults/NUMBER`` removes one.
+- ``DELETE /kubesim/faults`` removes all faults, and ``DELETE /kubesim/faults/ID`` the API fault with that ``id``.
+- ``DELETE /kubesim/faults/active/NUMBER`` ends the fault with that ``number``, such as the failure of a node.
+- ``/kubesim/ui/`` has the routes of the page, with ``--ui``.
 
 RBAC must allow these paths, so by default only the administrator can use them. Faults do not apply to them.
 """
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 import orjson
@@ -20,16 +23,16 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.cluster.conditions import is_in_state, parse_condition
 from kubesim.cluster.durations import duration_ns, unit_warning
 from kubesim.cluster.names import resource_of
-from kubesim.drive.guest import RealTimeDriver
-from kubesim.drive.stepped import SteppedDriver
 from kubesim.kernel.time import DAY, format_micro_time
 from kubesim.server.apiserver.call import Call
+from kubesim.server.apiserver.clock import Clock
 from kubesim.server.apiserver.responses import Response
 from kubesim.server.apiserver.served_faults import ServedFaults
+from kubesim.server.apiserver.storage.remote import RemoteServer
+from kubesim.types import Object
 
 PREFIX = "/kubesim/"
 ADVANCE_DAYS_MAX = 3660
-Driver = RealTimeDriver | SteppedDriver  # runs the simulation on an asyncio loop, in real time or with a paused clock
 
 
 def condition(server: ApiServer, text: str) -> Callable[[], bool]:
@@ -43,9 +46,10 @@ def condition(server: ApiServer, text: str) -> Callable[[], bool]:
 class Control:
     """Serves the paths under ``/kubesim/``."""
 
-    def __init__(self, server: ApiServer, driver: Driver, faults: ServedFaults) -> None:
+    def __init__(self, server: ApiServer, clock: Clock, faults: ServedFaults) -> None:
         self._server = server
-        self._driver = driver
+        self._clock = clock
+        self.page: Callable[[str, Call], Awaitable[Object | None]] | None = None  # responds to a route of the page
         self.faults = faults
         self.add_faults, self.clear_faults = faults.add, faults.clear
 
@@ -57,7 +61,13 @@ class Control:
                 return await self._advance(_parse_body(call))
             if path == "time" and call.method == "GET":
                 return _json_response(self._time_fields())
+            if path == "time" and call.method == "POST":
+                return self._set_mode(_parse_body(call))
             name, _, number = path.partition("/")
+            if name == "ui" and self.page is not None and (document := await self.page(number, call)) is not None:
+                return _json_response(self._time_fields() | document)
+            if name == "faults" and call.method == "DELETE" and number.startswith("active/"):
+                return self._end_fault(number.removeprefix("active/"))
             if name == "faults" and (not number or (number.isdecimal() and call.method == "DELETE")):
                 return self._handle_faults(call, int(number or 0))
         except ValueError as error:
@@ -67,8 +77,22 @@ class Control:
     def _time_fields(self) -> dict[str, Any]:
         return {
             "now": format_micro_time(self._server.kernel.now_ns),
-            "time": "stepped" if isinstance(self._driver, SteppedDriver) else "real",
+            "time": "stepped" if self._clock.is_stepped else "real",
         }
+
+    def _set_mode(self, document: object) -> Response:
+        if document not in ({"time": "real"}, {"time": "stepped"}):
+            raise ValueError(f'the body is {document!r:.60}; expected {{"time": "real"}} or {{"time": "stepped"}}')
+        if isinstance(self._server, RemoteServer):
+            raise ValueError("the clock stays real with --etcd-servers, because etcd's clock cannot be paused")
+        self._clock.set_stepped(document == {"time": "stepped"})
+        return _json_response(self._time_fields())
+
+    def _end_fault(self, number: str) -> Response:
+        if not (number.isdecimal() and self.faults.end(int(number))):
+            raise ApiError(404, "NotFound", f"no active fault has the number {number:.20}", {})
+        self._clock.wake()
+        return _json_response({"removed": 1})
 
     async def _advance(self, document: Any) -> Response:
         if not isinstance(document, dict) or document.keys() not in ({"duration"}, {"duration", "until"}):
@@ -77,7 +101,7 @@ class Control:
         span_ns = duration_ns("duration", document["duration"])
         if span_ns > ADVANCE_DAYS_MAX * DAY:
             raise ValueError(f"duration is {document['duration']!r}; expected at most {ADVANCE_DAYS_MAX}d in one request")
-        reached = await self._driver.advance(span_ns, until)
+        reached = await self._clock.advance(span_ns, until)
         # For backward compatibility, an integer duration means nanoseconds. The response may warn about the missing unit.
         warning = unit_warning("duration", document["duration"])
         extra_fields: dict[str, Any] = {}
@@ -93,6 +117,7 @@ class Control:
         if call.method == "POST":
             # Each item is the new fault's number or, for an API fault without ``at`` or ``duration``, its rule for matching requests.
             added = self.faults.add(_parse_body(call))
+            self._clock.wake()
             return _json_response({"faults": [{"number": each} if isinstance(each, int) else each.as_dict() for each in added]}, 201)
         if call.method == "DELETE":
             removed = self.faults.remove(number) if number else self.faults.clear()

@@ -86,6 +86,10 @@ class Flags:
     runtime_config: str = ""
     v: int = 0  # kube-apiserver's log level, which is accepted but has no effect
     unsupported: tuple[str, ...] = ()  # unsupported kube-apiserver flags that were passed
+    control_planes: int = 1
+    etcd_members: int = 0
+    ui: bool = False
+    ui_port: int = 0
     for_envtest: bool = False  # the server was started by controller-runtime's envtest, in place of kube-apiserver
 
     def check(self) -> None:
@@ -102,6 +106,7 @@ class Flags:
             raise BadFlags(f"{name} does not apply to a served cluster; of the options of Cluster, expected {', '.join(CLUSTER_OPTIONS)}")
         self.chosen_components()  # this and the other getters below are called only because they validate
         self._check_etcd()
+        self._check_whole_cluster()
         self.compaction_ns()
         self.allows_privileged()
         self._check_addresses()
@@ -122,6 +127,7 @@ class Flags:
             ("controllers", "controller-manager in --components", "controller-manager" in running),
             ("nodes", "kubelet in --components", "kubelet" in running or self.nodes == "0"),
             ("zones", "kubelet in --components", "kubelet" in running),
+            ("ui_port", "--ui", self.ui),
             ("recursive", "MANIFESTS", has_manifests),
             ("etcd_cafile", "https in --etcd-servers", "https:" in self.etcd_servers),
             ("etcd_certfile", "https in --etcd-servers", "https:" in self.etcd_servers),
@@ -188,6 +194,24 @@ class Flags:
             for name in enabled:
                 if name not in known:
                     raise BadFlags(f"--controllers has {name!r}; expected * or some of {', '.join(known)}")
+
+    @property
+    def is_on_hosts(self) -> bool:
+        """Whether the control plane runs on simulated hosts."""
+        return self.control_planes > 1 or self.etcd_members > 0
+
+    def _check_whole_cluster(self) -> None:
+        """Refuse the flags that the page and a control plane on several hosts do not work with."""
+        if not 0 <= self.ui_port <= 65535:
+            raise BadFlags(f"--ui-port is {self.ui_port}; expected a number from 0 (any free one) to 65535")
+        conflicts = {"--etcd-servers": self.etcd_servers, "--components": set(COMPONENTS[1:]) - set(self.chosen_components())}
+        for flag in (flag for flag, is_given in conflicts.items() if is_given and self.ui):
+            raise BadFlags(f"--ui shows a cluster that is simulated as a whole; expected no {flag}")
+        conflicts |= {"--data-dir": self.data_dir, "--from": self.dumps}
+        for name in ("service_cluster_ip_range", "etcd_compaction_interval"):
+            conflicts[f"--{name.replace('_', '-')}"] = getattr(self, name) != getattr(Flags(), name)
+        for flag in (flag for flag, is_given in conflicts.items() if is_given and self.is_on_hosts):
+            raise BadFlags(f"--control-planes and --etcd-members start a new cluster on simulated hosts; expected no {flag}")
 
     def _check_etcd(self) -> None:
         if not self.etcd_servers:

@@ -10,7 +10,9 @@ from typing import Any
 import uvicorn
 
 from kubesim.server.apiserver.app import App
+from kubesim.server.apiserver.files import CannotStart
 from kubesim.server.apiserver.protocol import configuration
+from kubesim.server.apiserver.ui.gate import Gate
 
 BACKLOG = 2048
 KEEP_ALIVE_SECONDS = 180
@@ -18,13 +20,26 @@ STOP_SECONDS_MAX = 2
 TICK_SECONDS = 0.1
 
 
+def bound_socket(address: str, port: int) -> socket.socket:
+    """Return a TCP socket that is bound, but does not listen yet. Raises CannotStart."""
+    # asyncio disables Nagle's algorithm only if the protocol is explicit. Otherwise a two-part response waits 40 ms for an ACK.
+    bound = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP)
+    bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    try:
+        bound.bind((address, port))
+    except OSError as error:
+        bound.close()
+        raise CannotStart(f"cannot listen on {address}:{port}: {error.strerror}") from None
+    return bound
+
+
 class Listener(uvicorn.Server):
-    """A uvicorn server for the API. ``handles_signals`` makes it stop on SIGINT and SIGTERM.
+    """A uvicorn server for the API, or without TLS for the page. ``handles_signals`` makes it stop on SIGINT and SIGTERM.
 
     A signal first ends all watches and other streams, so that graceful shutdown waits only for ordinary requests.
     """
 
-    def __init__(self, app: App, context: ssl.SSLContext, handles_signals: bool) -> None:
+    def __init__(self, app: App | Gate, context: ssl.SSLContext | None, handles_signals: bool) -> None:
         config = configuration(app, backlog=BACKLOG, timeout_keep_alive=KEEP_ALIVE_SECONDS, timeout_graceful_shutdown=STOP_SECONDS_MAX)
         config.load()
         config.ssl = context

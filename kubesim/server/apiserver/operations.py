@@ -87,7 +87,7 @@ class Operations:
                 raise not_found(resource.name, target.name)
             obj = stored_object(found)
         else:
-            obj = self.server.call(self._request(call, resource, "get", body=None, options=call.query))
+            obj = call.run_once(self.server.call, self._request(call, resource, "get", body=None, options=call.query))
         if target.subresource not in ("", "status"):
             return self.subresource_response(call, obj)
         return self.object_response(call, resource.kind, obj, view)
@@ -98,7 +98,8 @@ class Operations:
         options = self._list_options(call, view)
         if call.stale_read_revision and not options.get("continue"):
             options |= {"resourceVersion": str(call.stale_read_revision), "resourceVersionMatch": "Exact"}
-        result = self.server.call(Request("list", resource.name, _namespace(resource, call.target), options=options, user=call.user.name))
+        request = Request("list", resource.name, _namespace(resource, call.target), options=options, user=call.user.name)
+        result = call.run_once(self.server.call, request)
         return self._list_response(call, result, resource.kind, view)
 
     def _list_response(self, call: Call, result: Object, kind: Kind, view: View | None) -> Response:

@@ -1,8 +1,7 @@
 """The lifecycle of ``kubesim serve``: build a simulated cluster from the flags, serve it over HTTPS, and shut it down.
 
-The cluster's components run on the kernel, which is the simulation's event queue and virtual clock. A driver (``Process.driver``) runs the
-kernel on the server's asyncio loop, either in real time (``RealTimeDriver``) or with a clock that is paused until a client advances it
-(``SteppedDriver``).
+The cluster's components run on the kernel, which is the simulation's event queue and virtual clock. ``Process.clock`` runs the
+kernel on the server's asyncio loop, either in real time or paused until a client advances it.
 """
 
 import asyncio
@@ -16,9 +15,10 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property
+from itertools import chain
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, NamedTuple
 
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KindRegistry
@@ -32,17 +32,16 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.client.link import DirectLink
 from kubesim.cluster import metrics_api
 from kubesim.cluster.apply import Applier
-from kubesim.cluster.assemble import LocalControlPlane, add_storage, start_controllers, start_kubelets, start_scheduler
+from kubesim.cluster.assemble import LocalControlPlane, add_storage, start_controllers, start_kubelets, start_scheduler, storage_requests
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.config import SEED_MAX, ClusterConfig, configure
+from kubesim.cluster.control_plane import ControlPlane
 from kubesim.controllers.certificate_requests import set_authority
 from kubesim.controllers.root_ca_publisher import RootCaPublisher
 from kubesim.controllers.service_account_tokens import TokensController
 from kubesim.drive import virtual
-from kubesim.drive.guest import RealTimeDriver
 from kubesim.drive.render import render
 from kubesim.drive.session import GC_THRESHOLDS
-from kubesim.drive.stepped import SteppedDriver
 from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.local import LocalEtcd
 from kubesim.hosting.cluster.supervisor import Supervisor
@@ -61,6 +60,7 @@ from kubesim.server.apiserver.auth.signing import CertificateAuthority
 from kubesim.server.apiserver.auth.users import Authenticator, User, read_token_file
 from kubesim.server.apiserver.bootstrap import USER, bootstrap, is_missing, maintain_kubernetes_service
 from kubesim.server.apiserver.bootstrap import bootstrap_requests as served_bootstrap_requests
+from kubesim.server.apiserver.clock import Clock, Driver
 from kubesim.server.apiserver.control import Control
 from kubesim.server.apiserver.discovery.aggregation import CrdApiServices
 from kubesim.server.apiserver.discovery.custom_routes import CustomRoutes
@@ -73,15 +73,18 @@ from kubesim.server.apiserver.faults import Faults
 from kubesim.server.apiserver.files import CannotStart, ServerFiles, file_errors
 from kubesim.server.apiserver.flags import BadFlags, Flags
 from kubesim.server.apiserver.flow_control import FlowSchemaStatus
+from kubesim.server.apiserver.ha import FrontServer, ServedPlane
 from kubesim.server.apiserver.identity import IdentityLease
-from kubesim.server.apiserver.listener import BACKLOG, Listener
+from kubesim.server.apiserver.listener import BACKLOG, Listener, bound_socket
 from kubesim.server.apiserver.outbound.dialer import Dialer
 from kubesim.server.apiserver.outbound.hooks import HttpOutboundClient
 from kubesim.server.apiserver.pages import NonResourceHandler
 from kubesim.server.apiserver.served_faults import ServedFaults
 from kubesim.server.apiserver.storage.journal import SavedState
-from kubesim.server.apiserver.storage.remote import ExternalEtcd, RemoteServer
+from kubesim.server.apiserver.storage.remote import ExternalEtcd, RemoteServer, ReplicaServer
 from kubesim.server.apiserver.storage.resume import simulated_nodes, start_nodes
+from kubesim.server.apiserver.ui.history import History
+from kubesim.server.apiserver.ui.page import Page
 from kubesim.server.etcd.client import RemoteEtcd
 from kubesim.snapshot import Snapshot, read_snapshot
 from kubesim.snapshot.restore import restored_store
@@ -96,6 +99,15 @@ WATCH_HISTORY_EVENTS_MAX = 10_000
 Authorizer = Rbac | AlwaysAllow
 
 
+class Started(NamedTuple):
+    """A cluster that runs, but is not served yet."""
+
+    server: ApiServer
+    authorizer: Authorizer
+    kubelets: Kubelets | None
+    is_restored: bool  # from a data directory or a dump
+
+
 class Process:
     """One API server and the cluster behind it. ``run`` starts it, and ``close`` releases its resources.
 
@@ -108,13 +120,14 @@ class Process:
         self._sources = sources
         self.socket: socket.socket
         self.app: App
-        self.driver: RealTimeDriver | SteppedDriver  # runs the kernel on the asyncio loop
-        self._has_driver = False  # startup may fail before the driver is created
+        self.clock: Clock
+        self.page: Page | None = None  # set with --ui
+        self._page_socket: socket.socket
         self.server: Listener  # the HTTPS server; elsewhere in this class, a local ``server`` is the ApiServer behind it
         self.has_fallen_behind = False  # the external etcd compacted revisions that this server had not read
         self._remote: ExternalEtcd | None = None  # set with --etcd-servers
         self.certificates: certificates.CertificateDirectory
-        self._config_and_plane: tuple[ClusterConfig, LocalControlPlane] | None = None  # set only if all components and etcd run here
+        self._config_and_plane: tuple[ClusterConfig, ControlPlane] | None = None  # set only if all components and etcd run here
         self.kubeconfig_path: Path
         self._files: ServerFiles
         self._issuer: Issuer
@@ -126,6 +139,11 @@ class Process:
         host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(self.flags.bind_address, self.flags.bind_address)
         url_host = f"[{host}]" if ":" in host else host
         return f"https://{url_host}:{self.socket.getsockname()[1]}"
+
+    @property
+    def driver(self) -> Driver:
+        """What runs the kernel on the asyncio loop at present."""
+        return self.clock.driver
 
     @cached_property
     def cluster(self) -> Cluster:
@@ -146,16 +164,10 @@ class Process:
         return Supervisor(control_plane, self.app.faults)
 
     def listen(self) -> None:
-        """Bind the port. This is the first step of startup, so that a port in use is reported early. Raises CannotStart."""
-        flags = self.flags
-        family = socket.AF_INET6 if ":" in flags.bind_address else socket.AF_INET
-        # asyncio disables Nagle's algorithm only if the protocol is explicit. Otherwise a two-part response waits 40 ms for an ACK.
-        self.socket = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
-        self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
-            self.socket.bind((flags.bind_address, flags.port))
-        except OSError as error:
-            raise CannotStart(f"cannot listen on {flags.bind_address}:{flags.port}: {error.strerror}") from None
+        """Bind the ports. This is the first step of startup, so that a port in use is reported early. Raises CannotStart."""
+        self.socket = self._cleanup.enter_context(bound_socket(self.flags.bind_address, self.flags.port))
+        if self.flags.ui:
+            self._page_socket = self._cleanup.enter_context(bound_socket("127.0.0.1", self.flags.ui_port))
 
     async def build(self, loop: asyncio.AbstractEventLoop) -> None:
         """Build the cluster and the application. Raises CannotStart, BadFlags."""
@@ -164,49 +176,92 @@ class Process:
             tokens = read_token_file(flags.token_auth_file) if flags.token_auth_file else {}
             policy = read_policy(flags.audit_policy_file) if flags.audit_policy_file else None
             nodes = int(flags.nodes) if flags.nodes.removeprefix("-").isdecimal() else flags.nodes
-            snapshot = self._read_dumps()
-            config = configure(**{"nodes": nodes, **flags.cluster}, seed=flags.seed, zones=flags.zones, snapshot=snapshot)
+            options = {"nodes": nodes, "control_planes": flags.control_planes, "etcd_members": flags.etcd_members, **flags.cluster}
+            config = configure(**options, seed=flags.seed, zones=flags.zones, snapshot=self._read_dumps())
             manifest = load(*self._sources, render=render, recursive=flags.recursive)
         except ValueError as error:
             raise BadFlags(str(error)) from None
-        kinds = config.kinds
-        remote = await self._connect_to_etcd() if flags.etcd_servers else None
-        with file_errors():
-            saved = self._files.journal.read() if self._files.journal is not None else None
-            kernel, etcd = self._start_store(saved) if snapshot is None else restored_store(snapshot, flags.seed, snapshot.now_ns, kinds)
-        server = await self._start_apiserver(kernel, etcd, loop, kinds)
-        modes = flags.authorization_mode.split(",")
-        authorizer: Authorizer
-        if "AlwaysAllow" in modes:
-            authorizer = AlwaysAllow()
-        elif "RBAC" in modes:
-            authorizer = Rbac(server)
-        else:
-            authorizer = AlwaysDeny(server)
-        self._issuer = Issuer(server, flags.service_account_issuer, self._files.token_keys)
-        kubelets = self._start_components(config, etcd, server, authorizer)
         brings_storage_classes = any(item.object.get("kind") == "StorageClass" for item in manifest.items)
-        brings_storage_classes |= snapshot is not None and not snapshot.may_omit_kind("StorageClass")
-        if flags.default_storage_class and self._config_and_plane is not None and saved is None and not brings_storage_classes:
-            add_storage(config, kernel, server)
-        is_stepped = flags.time == "stepped"
-        if remote is None:
-            if saved is None and snapshot is None:  # a new cluster: let it boot, then move its clock to the time at which serving starts
-                virtual.run(kernel, kernel.now_ns + BOOT_NS_MAX, until_idle=True)
-                kernel.run_due(EPOCH_NS + BOOT_NS_MAX if is_stepped else max(kernel.now_ns, time.time_ns()))
-            self.driver = SteppedDriver(kernel, loop) if is_stepped else RealTimeDriver(kernel, loop, flags.time_scale)
-            self._has_driver = True
+        brings_storage_classes |= config.snapshot is not None and not config.snapshot.may_omit_kind("StorageClass")
+        needs_storage = flags.default_storage_class and not brings_storage_classes
+        if flags.is_on_hosts:
+            started = self._start_on_hosts(config, loop, needs_storage)
+        else:
+            started = await self._start_in_process(config, loop, needs_storage)
+        server, authorizer, kubelets, is_restored = started
+        _, plane = self._config_and_plane or (None, None)
+        history = History(plane) if flags.ui and plane is not None else None
         try:
             warnings = list(config.all_warnings())
-            Applier(server, kubelets).apply(manifest, warnings)
+            Applier(plane.apiserver if plane else server, kubelets).apply(manifest, warnings)
             _warn(deduplicate_warnings(warnings))
         except (ApiError, ValueError) as error:
             raise CannotStart(error.message if isinstance(error, ApiError) else str(error)) from None
         self._start_outbound(server, kubelets is not None)
         self._start_app(server, authorizer, kubelets, tokens, policy)
+        if history is not None and self.app.control is not None:
+            self.page = Page(self.app, self.cluster, self.clock, history, self._page_socket)
+            self.app.control.page = self.page.respond
         # Resume a stored cluster last, because the components' writes may call webhooks, which needs the outbound client.
-        if saved is not None or snapshot is not None:
-            await self.driver.advance(RESUME_NS)
+        if is_restored:
+            await self.clock.advance(RESUME_NS)
+
+    async def _start_in_process(self, config: ClusterConfig, loop: asyncio.AbstractEventLoop, needs_storage: bool) -> Started:
+        """Start one apiserver, and the components that ``--components`` selects."""
+        flags, snapshot, kinds = self.flags, config.snapshot, config.kinds
+        remote = await self._connect_to_etcd() if flags.etcd_servers else None
+        with file_errors():
+            saved = self._files.journal.read() if self._files.journal is not None else None
+            kernel, etcd = self._start_store(saved) if snapshot is None else restored_store(snapshot, flags.seed, snapshot.now_ns, kinds)
+        server = await self._start_apiserver(kernel, etcd, loop, kinds)
+        authorizer = self._start_authorization(server)
+        kubelets = self._start_components(config, etcd, server, authorizer)
+        if needs_storage and self._config_and_plane is not None and saved is None:
+            add_storage(config, kernel, server)
+        is_restored = saved is not None or snapshot is not None
+        if remote is None:
+            if not is_restored:
+                virtual.run(kernel, kernel.now_ns + BOOT_NS_MAX, until_idle=True)
+                self._skip_to_serving_time(kernel)
+            self._start_clock(kernel, loop)
+        return Started(server, authorizer, kubelets, is_restored)
+
+    def _start_on_hosts(self, config: ClusterConfig, loop: asyncio.AbstractEventLoop, needs_storage: bool) -> Started:
+        """Start a control plane on simulated hosts, and the server in front of it."""
+        flags, options = self.flags, self._server_options(config.kinds)
+        config = replace(config, start_ns=self._boot_time_ns())
+        plane = ServedPlane(config, flags, options)
+        kernel, server = plane.kernel, FrontServer(plane, **options)
+        authorizer = self._start_authorization(server)
+        plane.on_controllers = lambda controllers: self._give_credentials(controllers, authorizer)
+        plane.kubelets.on_warning.append(lambda warning: _warn([str(warning)]))
+        plane.outbound_client.simulated.listeners.append(lambda warning: _warn([str(warning)]))
+        _warn(bootstrap(plane.apiserver, chain(self._served_bootstrap_requests(server), storage_requests() if needs_storage else ())))
+        virtual.run(kernel, kernel.now_ns + BOOT_NS_MAX, lambda: plane.is_settled)
+        self._skip_to_serving_time(kernel)
+        maintain_kubernetes_service(server, flags.service_cluster_ip_range, flags.advertise_address, flags.advertise_port)
+        self._config_and_plane = config, plane
+        server.clock = self._start_clock(kernel, loop)
+        return Started(server, authorizer, plane.kubelets, is_restored=False)
+
+    def _boot_time_ns(self) -> int:
+        """Return when a new cluster boots. In real time, that is in the past, so that it has booted by now."""
+        return EPOCH_NS if self.flags.time == "stepped" else time.time_ns() - BOOT_NS_MAX - READY_DELAY_NS
+
+    def _skip_to_serving_time(self, kernel: Kernel) -> None:
+        kernel.run_due(max(kernel.now_ns, EPOCH_NS + BOOT_NS_MAX if self.flags.time == "stepped" else time.time_ns()))
+
+    def _start_clock(self, kernel: Kernel, loop: asyncio.AbstractEventLoop) -> Clock:
+        self.clock = Clock(kernel, loop, self.flags.time == "stepped", self.flags.time_scale)
+        self._cleanup.callback(lambda: self.driver.stop())  # noqa: PLW0108 (the driver can change)
+        return self.clock
+
+    def _start_authorization(self, server: ApiServer) -> Authorizer:
+        """Create the issuer of tokens, and return the authorizer."""
+        modes = self.flags.authorization_mode.split(",")
+        authorizer = AlwaysAllow() if "AlwaysAllow" in modes else Rbac(server) if "RBAC" in modes else AlwaysDeny(server)
+        self._issuer = Issuer(server, self.flags.service_account_issuer, self._files.token_keys)
+        return authorizer
 
     def _read_dumps(self) -> Snapshot | None:
         """Read the cluster dumps of ``--from``, if any. Their Service CIDR replaces ``--service-cluster-ip-range``."""
@@ -230,8 +285,8 @@ class Process:
         elif self._remote is not None:
             seed ^= self._remote.identity << 1  # ``identity`` is the revision that this server wrote at startup
             start_ns = time.time_ns()
-        else:  # in real time, start in the past, so that the cluster has booted by now
-            start_ns = EPOCH_NS if is_stepped else time.time_ns() - BOOT_NS_MAX - READY_DELAY_NS
+        else:
+            start_ns = self._boot_time_ns()
         kernel = Kernel(seed & SEED_MAX, start_ns)
         etcd = LocalEtcd(kernel)
         if self._files.journal is not None:
@@ -240,15 +295,16 @@ class Process:
             self._files.journal.attach(etcd.store, kernel)
         return kernel, etcd
 
-    async def _start_apiserver(
-        self, kernel: Kernel, etcd: LocalEtcd, loop: asyncio.AbstractEventLoop, all_kinds: KindRegistry
-    ) -> ApiServer:
-        flags, remote = self.flags, self._remote
+    def _server_options(self, all_kinds: KindRegistry) -> dict[str, Any]:
+        flags = self.flags
         kinds = all_kinds if flags.allows_privileged() else forbid_privileged(all_kinds)
-        options: dict[str, Any] = {
+        return {
             "kinds": kinds, "profile": flags.profile(), "service_cidr": flags.service_cluster_ip_range,
             "compaction_ns": flags.compaction_ns(), "track_fields": True, "watch_history_events_max": WATCH_HISTORY_EVENTS_MAX,
         }  # fmt: skip
+
+    async def _start_apiserver(self, kernel: Kernel, etcd: LocalEtcd, loop: asyncio.AbstractEventLoop, kinds: KindRegistry) -> ApiServer:
+        flags, remote, options = self.flags, self._remote, self._server_options(kinds)
         server = ApiServer(kernel, etcd, **options) if remote is None else await self._start_remote_apiserver(kernel, loop, remote, options)
         server.admission.disabled = flags.disabled_plugins()
         server.dynamic.mark_stale()  # compile the stored admission webhooks and policies before the next request
@@ -273,9 +329,7 @@ class Process:
         controllers = None
         if "controller-manager" in chosen:
             controllers = start_controllers(config, kernel, server, flags.chosen_controllers(), links=links)
-            authority = CertificateAuthority(self.certificates.authority, authorizer)
-            set_authority((worker.controller for worker in controllers.workers), authority)
-            self._publish_credentials(worker.controller for worker in controllers.workers)
+            self._give_credentials([worker.controller for worker in controllers.workers], authorizer)
         scheduler = start_scheduler(config, kernel, server, links) if "scheduler" in chosen else None
         kubelets = self._start_kubelets(config, server, links) if "kubelet" in chosen else None
         if kubelets is not None:
@@ -285,8 +339,9 @@ class Process:
             self._config_and_plane = config, plane
         return kubelets
 
-    def _publish_credentials(self, controllers: Iterable[object]) -> None:
-        """Use the server's CA and token signer for ``kube-root-ca.crt`` and token Secrets."""
+    def _give_credentials(self, controllers: Sequence[Any], authorizer: Authorizer) -> None:
+        """Use the server's CA and token signer for signed certificates, ``kube-root-ca.crt`` and token Secrets."""
+        set_authority(controllers, CertificateAuthority(self.certificates.authority, authorizer))
         root_ca = self.certificates.authority.certificate.decode()
         for controller in controllers:
             if isinstance(controller, RootCaPublisher):
@@ -317,9 +372,11 @@ class Process:
             usage = plane.usage if plane is not None else None
             pod_functions.register(metrics_api.PATH, metrics_api.MetricsApi(server, usage))
         client_certificate = self.certificates.pair_files(certificates.FRONT_PROXY)
-        client = server.outbound_client = HttpOutboundClient(server, self.driver.wake, client_certificate, pod_functions)
+        client = server.outbound_client = HttpOutboundClient(server, self.clock.wake, client_certificate, pod_functions)
         reserved = (flags.service_cluster_ip_range, Flags().advertise_address)  # addresses that exist only in the simulation
         client.dialer = Dialer(server.peek_all, runs_kubelets, flags.outbound_loopback_only, reserved)
+        if self._config_and_plane is not None and isinstance(self._config_and_plane[1], ServedPlane):
+            self._config_and_plane[1].share_outbound_client()
 
     def _start_app(
         self, server: ApiServer, authorizer: Authorizer, kubelets: Kubelets | None, tokens: dict[str, User], policy: Policy | None
@@ -331,13 +388,13 @@ class Process:
         Groups(routes, server)
         CrdApiServices(server, USER)
         FlowSchemaStatus(server, USER)
-        if self._remote is not None and isinstance(authorizer, Rbac):
+        if isinstance(server, ReplicaServer) and isinstance(authorizer, Rbac):
             authorizer.watch_other_servers()
         issuer = self._issuer
         authenticator = Authenticator(tokens, issuer.user_of, flags.anonymous_auth)
         server.api_services.start()
         server.dynamic.decide = cel_authorizer(authorizer)  # for the variable ``authorizer`` in admission policies
-        app = self.app = App(server, self.driver.wake, routes, authenticator, authorizer)
+        app = self.app = App(server, self.clock.wake, routes, authenticator, authorizer)
         app.journal = self._files.journal
         app.remote = self._remote
         if flags.for_envtest:
@@ -351,15 +408,15 @@ class Process:
             self._cleanup.callback(app.audit.close)
         app.faults = Faults(kernel.rng, server.store, lambda: kernel.now_ns)
         served_faults = ServedFaults(kernel, app.faults, (lambda: self.cluster.faults) if self._config_and_plane else None, _warn)
-        app.control = Control(server, self.driver, served_faults)
+        app.control = Control(server, self.clock, served_faults)
         try:
             served_faults.add_file(flags.api_faults)
         except ValueError as error:
             raise BadFlags(f"--api-faults {error}") from None
-        self.driver.is_watched = lambda: bool(app.streams)
+        self.clock.is_watched = lambda: bool(app.streams)
         app.operations.components = flags.chosen_components()
         app.operations.writes.disabled_plugins = flags.disabled_plugins()
-        app.streaming = StreamingSubresources(Containers(server, kubelets), self.driver.wake, lambda: app.is_stopping)
+        app.streaming = StreamingSubresources(Containers(server, kubelets), self.clock.wake, lambda: app.is_stopping)
         server_address = f"{flags.advertise_address}:{flags.advertise_port}"
         app.pages = NonResourceHandler(routes, app.encoder, server_address, app.failing_checks, app.metrics, OpenApi(routes), issuer)
         app.reviews = Reviews(server, app.encoder, authenticator, authorizer, issuer)
@@ -387,9 +444,7 @@ class Process:
         self, kernel: Kernel, loop: asyncio.AbstractEventLoop, remote: ExternalEtcd, options: dict[str, Any]
     ) -> RemoteServer:
         """Start an apiserver on an external etcd and ensure that the default objects exist. Raises CannotStart."""
-        self.driver = RealTimeDriver(kernel, loop, self.flags.time_scale)
-        self._has_driver = True
-        remote.wake = self.driver.wake
+        remote.wake = self._start_clock(kernel, loop).wake
         remote.on_compacted = self._exit_after_compaction
         server = RemoteServer(kernel, remote, **options)
         for request in (*bootstrap_requests(self.flags.service_cluster_ip_range), *self._served_bootstrap_requests(server)):
@@ -435,25 +490,27 @@ class Process:
         await self.build(loop)
         files.write_kubeconfig(self.url)
         listener = self.server = Listener(self.app, files.context, handles_signals=on_ready is None)
-        self.driver.wake()
+        self.clock.wake()
         self.socket.listen(BACKLOG)
-        if on_ready is None:
-            gc.collect()
-            gc.freeze()
-            gc.set_threshold(*GC_THRESHOLDS)
-            ready = {"url": self.url, "kubeconfig": str(self.kubeconfig_path)}
-            print(json.dumps(ready) if self._as_json else "kubesim serve: {url} kubeconfig {kubeconfig}".format_map(ready), flush=True)
-        else:
-            on_ready()
-        await listener.serve([self.socket])
+        async with self.page.served() if self.page else contextlib.nullcontext():
+            (on_ready or self._announce)()
+            await listener.serve([self.socket])
+
+    def _announce(self) -> None:
+        """Tune the garbage collector, and print the server's addresses."""
+        gc.collect()
+        gc.freeze()
+        gc.set_threshold(*GC_THRESHOLDS)
+        ready = {"url": self.url, "kubeconfig": str(self.kubeconfig_path)}
+        text = "kubesim serve: {url} kubeconfig {kubeconfig}"
+        if self.page is not None:
+            ready["ui"] = self.page.url
+            text += "\nOpen in a browser: {ui}"
+        print(json.dumps(ready) if self._as_json else text.format_map(ready), flush=True)
 
     def close(self) -> None:
         """Stop the clock, close open resources and remove temporary files."""
-        if self._has_driver:
-            self.driver.stop()
         self._cleanup.close()
-        if hasattr(self, "socket"):
-            self.socket.close()
 
 
 def _warn(messages: Iterable[str]) -> None:

@@ -75,6 +75,12 @@ class ServedFaults:
         self._injector().end(self._fault_number_by_rule_id.pop(rule_id, 0))  # no fault has the number 0, so ending it does nothing
         return count
 
+    def end(self, number: int) -> bool:
+        """End the fault that has this number. Return whether it was active."""
+        is_active = number in self._injector().active()
+        self._injector().end(number)
+        return is_active
+
     def clear(self) -> int:
         """End all faults, and return the number of API fault rules that were removed."""
         count = self.api.remove()

@@ -257,14 +257,13 @@ class ExternalEtcd:
         self.client.close()
 
 
-class RemoteServer(ApiServer):
-    """An apiserver that stores its objects in an external etcd."""
+class ReplicaServer(ApiServer):
+    """An apiserver that reads from a replica, and whose other requests have to wait."""
 
-    def __init__(self, kernel: Kernel, remote: ExternalEtcd, **options: Any) -> None:
-        self.remote = remote
-        super().__init__(kernel, remote.replica, name=f"kube-apiserver-{remote.identity}", bootstrap=False, **options)
-        self.quorum = remote  # makes the request driver send storage requests there, and not to a local etcd
-        remote.on_replica_updated = self.on_replica_change
+    @staticmethod
+    def can_serve_from_replica(request: Request) -> bool:
+        """Whether a request is a read that writes nothing."""
+        return request.verb in ("get", "list") and request.resource not in LAZILY_RENEWED
 
     def call(self, request: Request) -> Any:
         """Serve a get or list from the replica. Raises ApiError.
@@ -272,20 +271,9 @@ class RemoteServer(ApiServer):
         Any other request has to wait for etcd, so it raises Suspended with a function that submits it asynchronously. That includes reads
         of Leases, because kubesim may renew a Lease when it is read.
         """
-        if request.verb in ("get", "list") and request.resource not in LAZILY_RENEWED:
+        if self.can_serve_from_replica(request):
             return super().call(request)
         raise Suspended(partial(self.submit, request))
-
-    async def execute_with_retries(self, request: Request) -> Any:
-        """Execute a request, retrying 5xx errors up to ATTEMPTS_MAX times. Returns the object or the ApiError."""
-        for _ in range(ATTEMPTS_MAX):
-            future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
-            self.submit(request, future.set_result)
-            outcome = await future
-            if not isinstance(outcome, ApiError) or outcome.code < 500:
-                break
-            await asyncio.sleep(RETRY_SECONDS)
-        return outcome
 
     def watch_list(
         self, resource: str, *, namespace: str = "", label_selector: str = "", field_selector: str = "", on_ready: OnReady
@@ -297,3 +285,24 @@ class RemoteServer(ApiServer):
         items = [obj for obj in self.peek_all(resource, namespace) if matches is None or matches(obj)]
         selection = {"namespace": namespace, "label_selector": label_selector, "field_selector": field_selector}
         return items, revision, self.watch(resource, revision=revision, on_ready=on_ready, **selection)
+
+
+class RemoteServer(ReplicaServer):
+    """An apiserver that stores its objects in an external etcd."""
+
+    def __init__(self, kernel: Kernel, remote: ExternalEtcd, **options: Any) -> None:
+        self.remote = remote
+        super().__init__(kernel, remote.replica, name=f"kube-apiserver-{remote.identity}", bootstrap=False, **options)
+        self.quorum = remote  # makes the request driver send storage requests there, and not to a local etcd
+        remote.on_replica_updated = self.on_replica_change
+
+    async def execute_with_retries(self, request: Request) -> Any:
+        """Execute a request, retrying 5xx errors up to ATTEMPTS_MAX times. Returns the object or the ApiError."""
+        for _ in range(ATTEMPTS_MAX):
+            future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+            self.submit(request, future.set_result)
+            outcome = await future
+            if not isinstance(outcome, ApiError) or outcome.code < 500:
+                break
+            await asyncio.sleep(RETRY_SECONDS)
+        return outcome

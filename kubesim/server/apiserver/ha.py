@@ -1,0 +1,125 @@
+"""``kubesim serve --control-planes N``: the HTTP server in front of a control plane on simulated hosts.
+
+The HTTP server outlives every host, so it is none of their apiservers. It sends each write through the simulated load balancer, where it
+takes virtual time and meets the faults. Reads and watches come from a replica of what etcd has committed.
+"""
+
+import asyncio
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any
+
+from kubesim.apiserver.driver import Done, Hops
+from kubesim.apiserver.replica import Replica
+from kubesim.apiserver.requests import Request, Suspended
+from kubesim.apiserver.server import ApiServer
+from kubesim.client.network_link import NetworkLink
+from kubesim.cluster.config import ClusterConfig
+from kubesim.cluster.ha import HAControlPlane
+from kubesim.controllers import all_controllers
+from kubesim.controllers.runner import ControllerManager
+from kubesim.kernel.loop import PRIORITY_BACKGROUND
+from kubesim.kernel.time import MINUTE
+from kubesim.server.apiserver.clock import Clock
+from kubesim.server.apiserver.flags import Flags
+from kubesim.server.apiserver.storage.remote import ReplicaServer
+
+CLIENT = "kubesim-serve"  # the HTTP server's address on the simulated network
+ALL_KEYS = (b"\0", b"\0")
+
+
+class ServedPlane(HAControlPlane):
+    """A control plane on several hosts, whose apiservers and controllers follow the flags of ``kubesim serve``.
+
+    ``on_controllers`` is called with the controllers of each controller manager that becomes the leader.
+    """
+
+    def __init__(self, config: ClusterConfig, flags: Flags, server_options: dict[str, Any]) -> None:
+        self._flags, self._server_options = flags, server_options
+        self.on_controllers: Callable[[Sequence[Any]], object] = lambda controllers: None
+        self.front: FrontServer | None = None
+        super().__init__(config, audit=[])
+
+    def _make_server(self, replica: Replica, name: str) -> ApiServer:
+        server = ApiServer(self.kernel, replica, name=name, bootstrap=False, audit=self.audit, **self._server_options)
+        server.admission.disabled = self._flags.disabled_plugins()
+        server.outbound_client = self.front.outbound_client if self.front else self.outbound_client
+        # In managedFields, the writes of every controller appear under the name of the controller manager.
+        names = (each.name for each in all_controllers(for_clients=True, for_cloud=True))
+        server.fields.managers.update(dict.fromkeys(names, "kube-controller-manager"))
+        return server
+
+    def _make_controllers(self, link: NetworkLink) -> ControllerManager:
+        is_chosen = self._flags.chosen_controllers()
+        controllers = [each for each in all_controllers(for_clients=True, for_cloud=True) if is_chosen(each.name)]
+        manager = ControllerManager(self.kernel, link, controllers)
+        manager.observers = self.observers
+        self.usage.connect(manager)
+        self.on_controllers([worker.controller for worker in manager.workers])
+        return manager
+
+    def share_outbound_client(self) -> None:
+        """Let the running apiservers call webhooks with the front server's client. Those that start later get it too."""
+        for process in self.apiservers.values():
+            if process.server is not None and self.front is not None:
+                process.server.outbound_client = self.front.outbound_client
+
+
+class FrontServer(ReplicaServer):
+    """The ``ApiServer`` that the HTTP handlers use. It stores nothing itself. Its creator must set ``clock`` before it serves."""
+
+    def __init__(self, plane: ServedPlane, **options: Any) -> None:
+        self._plane = plane
+        self._link = plane.link(CLIENT)
+        self._waits: set[asyncio.Task[bool]] = set()
+        self.clock: Clock
+        replica = Replica(forward=lambda request: None)  # the hosts' apiservers compact etcd
+        replica.fill(plane.store.range(*ALL_KEYS).kvs, plane.store.revision)
+        super().__init__(plane.kernel, replica, name=CLIENT, bootstrap=False, **options)
+        self.outbound_client = plane.outbound_client
+        plane.front = self
+        plane.audit.append(lambda *write: self.catch_up())
+        self._poll()
+        self.custom_resources.start()
+
+    def catch_up(self) -> None:
+        """Copy the changes that etcd has committed into the replica."""
+        committed = self._plane.store
+        if committed.revision > self.store.revision:
+            self.store.replicate(committed.changes(self.store.revision))
+            self.on_replica_change()
+
+    def _poll(self) -> None:
+        """Catch up with the changes that no apiserver makes, such as the expiry of Events, before etcd compacts them."""
+        self.catch_up()
+        self.kernel.after(MINUTE, self._poll, priority=PRIORITY_BACKGROUND)
+
+    def call(self, request: Request) -> Any:
+        """Serve a read from the replica while the control plane is up. Raises ApiError, or Suspended for any other request."""
+        if self._plane.is_serving and self.can_serve_from_replica(request):
+            self.catch_up()
+            return super().call(request)
+        raise Suspended(partial(self._submit_and_wait, request))
+
+    def submit(self, request: Request, done: Done, hops: Hops = ()) -> None:
+        """Send a request to the control plane once. ``done`` gets the response, or 503 or 504 if there is none."""
+
+        def on_response(outcome: Any) -> None:
+            self.catch_up()
+            done(outcome)
+
+        self._link.send_once(request, on_response)
+
+    def _submit_and_wait(self, request: Request, done: Done) -> None:
+        """Send a request. A paused clock moves until the response has arrived, since the request would otherwise wait forever."""
+        responses: list[object] = []
+
+        def on_response(outcome: Any) -> None:
+            responses.append(outcome)
+            done(outcome)
+
+        self.submit(request, on_response)
+        timeout_ns = self._link.settings.send_once_timeout_ns
+        wait = asyncio.get_running_loop().create_task(self.clock.advance(timeout_ns, until=lambda: bool(responses)))
+        self._waits.add(wait)
+        wait.add_done_callback(self._waits.discard)

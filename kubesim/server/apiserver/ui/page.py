@@ -1,0 +1,101 @@
+"""The routes of the page under ``/kubesim/ui/``, and its listener.
+
+- ``GET cluster?search=TEXT&start=N`` returns the cluster's state, with one page of its nodes.
+- ``GET pod?namespace=NAMESPACE&name=NAME&node=NODE`` returns a Pod's state, the scheduler plugins' results and its steps.
+- ``POST apply`` applies the YAML or JSON in the body, as ``Cluster.apply`` does.
+"""
+
+import asyncio
+import contextlib
+import secrets
+import socket
+from collections.abc import AsyncIterator
+
+from kubesim.api import files
+from kubesim.api.errors import ApiError, bad_request, not_found
+from kubesim.apiserver.requests import Request, Suspended
+from kubesim.cluster.cluster import Cluster
+from kubesim.observe.waits import name_of
+from kubesim.server.apiserver.app import App
+from kubesim.server.apiserver.auth.users import AUTHENTICATED, MASTERS, User
+from kubesim.server.apiserver.call import Call
+from kubesim.server.apiserver.clock import Clock
+from kubesim.server.apiserver.listener import BACKLOG, Listener
+from kubesim.server.apiserver.ui import views
+from kubesim.server.apiserver.ui.gate import Gate
+from kubesim.server.apiserver.ui.history import History
+from kubesim.types import Object
+from kubesim.workload import manifests
+
+USER = User("kubesim-ui", (MASTERS, AUTHENTICATED))
+SOURCE = "manifest"  # what error messages call the pasted text
+UNSHOWN_RESOURCES = ("leases.coordination.k8s.io", "events", "events.events.k8s.io")
+
+
+class Page:
+    """The live page of one cluster. ``url`` has a new administrator's token, in the part that a browser does not send."""
+
+    def __init__(self, app: App, cluster: Cluster, clock: Clock, history: History, listening: socket.socket) -> None:
+        self._app, self._cluster, self._clock, self._history, self._socket = app, cluster, clock, history, listening
+        self._census: views.Census | None = None
+        token = secrets.token_urlsafe(24)
+        app.authenticator.tokens[token] = USER
+        self.url = f"http://127.0.0.1:{listening.getsockname()[1]}/#token={token}"
+        cluster.apiserver.audit.append(self._on_write)
+
+    def _on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
+        if request.resource not in UNSHOWN_RESOURCES:
+            self._census = None
+
+    @contextlib.asynccontextmanager
+    async def served(self) -> AsyncIterator[None]:
+        """Serve the page during a block."""
+        listener = Listener(Gate(self._app), context=None, handles_signals=False)
+        self._socket.listen(BACKLOG)
+        serving = asyncio.create_task(listener.serve([self._socket]))
+        try:
+            yield
+        finally:
+            listener.end()
+            await serving
+
+    async def respond(self, route: str, call: Call) -> Object | None:
+        """Return the response of a route, or None if there is no such route. Raises ApiError, ValueError."""
+        query = call.query
+        if (call.method, route) == ("GET", "cluster"):
+            return self._state(query.get("search", ""), query.get("start", "0"))
+        if (call.method, route) == ("GET", "pod"):
+            pod = self._cluster.apiserver.peek("pods", query.get("namespace", "default"), query.get("name", ""))
+            if pod is None:
+                raise not_found("pods", query.get("name", ""))
+            return views.pod_details(self._cluster, pod, self._history.steps(pod), query.get("node", ""))
+        if (call.method, route) == ("POST", "apply"):
+            try:
+                return self._apply(call.body)
+            finally:
+                await self._clock.advance(0)  # on several hosts the writes have taken time; a running clock continues from there
+        return None
+
+    def _state(self, search: str, start: str) -> Object:
+        if not start.isdecimal():
+            raise ValueError(f"start is {start!r:.60}; expected a node's position, from 0")
+        census = self._census = self._census or views.take_census(self._cluster)
+        return {
+            **census.summary,
+            "scale": self._clock.scale,
+            "nodes": views.node_page(census, search, int(start)),
+            "faults": views.active_faults(self._cluster),
+            "control_plane": views.control_plane(self._cluster),
+        }
+
+    def _apply(self, body: bytes) -> Object:
+        cluster = self._cluster
+        manifest = manifests.parse(files.decode(body, SOURCE), SOURCE)  # ``Cluster.apply`` would take one line for the name of a file
+        if not cluster.parts.is_serving:
+            raise ApiError(503, "ServiceUnavailable", "the control plane is down; advance the clock, or restore its hosts")
+        known = len(cluster.warnings)
+        try:
+            applied = cluster.apply(manifest)
+        except Suspended:
+            raise bad_request("an admission webhook has to be called for this manifest; apply it with kubectl") from None
+        return {"applied": [name_of(obj["kind"], obj) for obj in applied], "warnings": list(map(str, cluster.warnings[known:]))}

@@ -1,0 +1,346 @@
+// The live page of `kubesim serve --ui`. It polls the server, and builds all content from text nodes, so no name can become markup.
+
+const POLL_MS = 500;
+const IDLE_FACTOR = 4; // wait at least this many times as long as a poll took, so that the cluster gets most of the server's time
+const NAMED_PODS_MAX = 8; // a node with more Pods shows them as plain tiles
+const $ = (id) => document.getElementById(id);
+const count = (number) => number.toLocaleString("en");
+const plural = (number, noun) => `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
+
+let state = null;
+let selected = null; // the namespace and name of the Pod that is shown
+let start = 0; // the position of the first node that is shown
+let polls = 0;
+let tiles = null; // the geometry of the map
+
+// ---- requests
+
+function takeToken() {
+  const token = new URLSearchParams(location.hash.slice(1)).get("token");
+  if (token) {
+    sessionStorage.setItem("token", token);
+    history.replaceState(null, "", "/");
+  }
+}
+
+async function request(method, path, body) {
+  const type = method === "PATCH" ? "application/merge-patch+json" : "application/json";
+  const headers = { Authorization: `Bearer ${sessionStorage.getItem("token") ?? "none"}`, "Content-Type": type };
+  const response = await fetch(path, { method, headers, body: typeof body === "string" ? body : JSON.stringify(body) }).catch(() => {
+    throw new Error("The server does not respond. Is kubesim serve still running?");
+  });
+  if (response.status === 401) throw new Error("Open the whole address that kubesim serve printed, with its token.");
+  const result = await response.json();
+  if (!response.ok) throw Object.assign(new Error(result.message), { status: response.status });
+  return result;
+}
+
+const read = (route, query) => request("GET", `/kubesim/ui/${route}?${new URLSearchParams(query)}`);
+
+function showError(source, message) {
+  if (message || $("error").dataset.source === source) {
+    $("error").textContent = message;
+    $("error").dataset.source = source;
+  }
+}
+
+async function act(method, path, body) {
+  document.body.classList.add("busy");
+  showError("action", "");
+  await request(method, path, body).catch((error) => showError("action", error.message));
+  await refresh();
+  document.body.classList.remove("busy");
+}
+
+const inject = (fault) => act("POST", "/kubesim/faults", fault);
+const endFault = (fault) => act("DELETE", `/kubesim/faults/active/${fault.number}`);
+
+async function refresh() {
+  const poll = ++polls;
+  try {
+    const cluster = await read("cluster", { search: $("search").value.trim(), start });
+    const pod = selected && (await read("pod", { ...selected, node: $("versus").value.trim() }).catch(nullIfGone));
+    if (poll !== polls) return; // a later poll has begun
+    state = cluster;
+    start = cluster.nodes.start;
+    showCluster();
+    showPod(pod);
+    showError("poll", "");
+  } catch (error) {
+    showError("poll", error.message);
+  }
+}
+
+function nullIfGone(error) {
+  if (error.status !== 404) throw error;
+  return null;
+}
+
+async function pollForever() {
+  const began = performance.now();
+  if (!document.hidden) await refresh();
+  setTimeout(pollForever, Math.max(POLL_MS, IDLE_FACTOR * (performance.now() - began)));
+}
+
+// ---- elements
+
+function h(tag, attributes, ...children) {
+  const element = document.createElement(tag);
+  for (const [name, value] of Object.entries(attributes)) {
+    if (typeof value === "function") element[name] = value;
+    else if (value !== false) element.setAttribute(name, value);
+  }
+  element.append(...children.flat().filter((child) => child || child === 0));
+  return element;
+}
+
+// Make the children of `old` equal to `children`. Elements are kept where possible, and with them a click, the focus and typed text.
+function update(old, children) {
+  children.flat().filter(Boolean).forEach((child, index) => {
+    const present = old.childNodes[index];
+    if (!present) old.append(child);
+    else if (present.nodeName !== child.nodeName || present.dataset?.key !== child.dataset?.key) present.replaceWith(child);
+    else if (child.nodeType !== Node.TEXT_NODE) updateElement(present, child);
+    else if (present.data !== child.data) present.data = child.data;
+  });
+  while (old.childNodes.length > children.flat().filter(Boolean).length) old.lastChild.remove();
+}
+
+function updateElement(old, element) {
+  for (const { name } of [...old.attributes]) if (!element.hasAttribute(name)) old.removeAttribute(name);
+  for (const { name, value } of element.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
+  old.onclick = element.onclick;
+  old.onsubmit = element.onsubmit;
+  update(old, [...element.childNodes]);
+}
+
+const show = (id, ...children) => update($(id), children);
+const note = (text) => h("p", { class: "note" }, text);
+const more = (total, shown) => total > shown && note(`… and ${count(total - shown)} more`);
+const badge = (text, look = text) => h("span", { class: `badge ${look}` }, text);
+const button = (text, label, onclick) => h("button", { class: "small", "aria-label": label, onclick }, text);
+const table = (head, rows) => h("div", { class: "table" }, h("table", {}, h("thead", {}, h("tr", {}, head)), h("tbody", {}, rows)));
+
+// A button that starts a fault, or ends the one that is active.
+function faultButton(name, active, fault) {
+  return active ? button("Restore", `Restore ${name}`, () => endFault(active)) : button("Fail", `Fail ${name}`, () => inject(fault));
+}
+
+function podButton(pod, isNamed) {
+  const isSelected = selected?.name === pod.name && selected?.namespace === pod.namespace;
+  const label = `${pod.namespace}/${pod.name}: ${pod.state}`;
+  const shortName = pod.name.replace(/-[a-z0-9]{8,10}(-[a-z0-9]{5})$/, "$1"); // without the hash of its template
+  const attributes = { class: `pod ${pod.state}`, title: label, "aria-label": label, "aria-pressed": String(isSelected) };
+  return h("button", { ...attributes, onclick: () => select(pod) }, isNamed && shortName);
+}
+
+async function select(pod) {
+  selected = pod && { namespace: pod.namespace, name: pod.name };
+  await refresh();
+  if (pod) $("pod").scrollIntoView({ block: "nearest" });
+}
+
+// ---- the cluster
+
+function showCluster() {
+  const { nodes, ready, bound, pending } = state.counts;
+  $("counts").textContent = `${count(ready)} of ${plural(nodes, "node")} ready · ${plural(bound, "Pod")} on nodes · ${count(pending)} pending`;
+  $("now").textContent = `${state.now.slice(0, 10)} ${state.now.slice(11, 19)} UTC`;
+  $("mode").textContent = state.time === "stepped" ? "paused" : `running ×${state.scale}`;
+  $("pause").textContent = state.time === "stepped" ? "Run" : "Pause";
+  showControlPlane(state.control_plane);
+  showNodes(state.nodes);
+  showWorkloads();
+  $("waiting").hidden = !state.waits.length && !pending;
+  const pods = h("div", { class: "pods" }, state.pending.map((pod) => podButton(pod, pending <= NAMED_PODS_MAX)));
+  const waits = h("div", { class: "list" }, state.waits.map((text) => h("p", {}, text)), more(state.counts.waits, state.waits.length));
+  show("waits", waits, pending > 0 && pods, more(pending, state.pending.length));
+  $("faulty").hidden = !state.faults.length;
+  show("faults", h("div", { class: "list" }, state.faults.map(faultRow)));
+}
+
+function faultRow(fault) {
+  const text = [fault.kind, ...fault.nodes.slice(0, 5), fault.host, fault.process, fault.component].filter(Boolean).join(" ");
+  const hint = fault.kind === "fail-node" && note("A node becomes NotReady within a minute. By default, its Pods are evicted 5 min later.");
+  return h("div", { class: "row" }, h("div", { class: "grow" }, text, hint), button("End", `End ${text}`, () => endFault(fault)));
+}
+
+function showControlPlane(plane) {
+  const revision = `revision ${count(plane.revision)}`;
+  if (!plane.hosts.length) {
+    $("etcd").textContent = `etcd: one member, ${revision}. For hosts and elections, start with --control-planes 3.`;
+    show("hosts", ["kube-controller-manager", "kube-scheduler"].map(componentCard));
+    return;
+  }
+  $("etcd").textContent = `etcd: ${plane.leader ? `leader ${plane.leader}` : "no leader"}, term ${plane.term}, ${revision}`;
+  $("etcd").className = plane.serving ? "" : "bad";
+  show("hosts", plane.hosts.map(hostCard));
+}
+
+function componentCard(component) {
+  const active = state.faults.find((fault) => fault.kind === "crash" && fault.component === component);
+  const title = [h("b", { class: "grow" }, component), badge(active ? "down" : "running"), faultButton(component, active, { fault: "crash", component })];
+  return h("div", { class: active ? "card down" : "card" }, h("div", { class: "row" }, title));
+}
+
+function hostCard(host) {
+  const active = state.faults.find((fault) => fault.kind === "fail-host" && fault.host === host.name && !fault.process);
+  const title = h("div", { class: "row" }, h("b", {}, host.name), faultButton(host.name, active, { fault: "fail-host", host: host.name }));
+  const processes = host.processes.map((process) =>
+    h("div", { class: "row" }, h("span", {}, process.name, " ", h("span", { class: "note" }, process.detail)), badge(process.state)));
+  return h("div", { class: host.up ? "card" : "card down" }, title, processes);
+}
+
+function showNodes({ items, found, size }) {
+  const turn = (text, label, to) =>
+    h("button", { class: "small", "aria-label": label, disabled: (to < 0 || to >= found) && "", onclick: () => showFrom(to) }, text);
+  const range = note(`${count(start + 1)} to ${count(start + items.length)} of ${count(found)}`);
+  show("pager", found > size && [turn("‹", "Previous nodes", start - size), turn("›", "Next nodes", start + size), range]);
+  $("nodes").classList.toggle("few", state.counts.nodes < 4);
+  show("nodes", items.map(nodeCard), !found && note(state.counts.nodes ? "No node or Pod has this in its name." : "The cluster has no nodes."));
+  $("overview").hidden = state.counts.nodes <= size;
+  if (!$("overview").hidden) drawMap(state.map, $("search").value.trim() ? 0 : items.length);
+}
+
+function showFrom(position) {
+  start = position;
+  return refresh();
+}
+
+function nodeCard(node) {
+  const active = state.faults.find((fault) => fault.kind === "fail-node" && fault.nodes.includes(node.name));
+  const status = node.ready ? active && badge("off", "down") : badge("NotReady", "down");
+  const title = [h("b", { class: "grow" }, node.name), status, faultButton(node.name, active, { fault: "fail-node", node: node.name })];
+  const details = [node.zone, ...node.taints].filter(Boolean).join(", ");
+  const pods = node.pods.map((pod) => podButton(pod, node.pod_count <= NAMED_PODS_MAX));
+  return h("div", { class: node.ready && !active ? "card" : "card down", "data-key": node.name },
+    h("div", { class: "row" }, title), details && note(details), Object.entries(node.allocation).map(meter),
+    h("div", { class: "pods" }, pods), more(node.pod_count, node.pods.length));
+}
+
+function meter([resource, [used, total]]) {
+  const [divisor, unit] = { cpu: [1000, ""], memory: [2 ** 30, " Gi"] }[resource] ?? [1, ""];
+  const amount = (value) => count(Number((value / divisor).toPrecision(3)));
+  return h("div", { class: "meter", title: `Requested and allocatable ${resource}` }, h("span", {}, resource.split("/").pop()),
+    h("progress", { value: used, max: total, "aria-label": resource }), h("span", {}, `${amount(used)} / ${amount(total)}${unit}`));
+}
+
+// Draw a tile for each node, and mark the `shown` ones from `start`. A fullness is a percentage, or -1 for a node that is not ready.
+function drawMap(fullness, shown) {
+  const canvas = $("map");
+  const width = canvas.clientWidth;
+  const size = Math.max(3, Math.min(18, Math.floor(Math.sqrt((width * 220) / fullness.length))));
+  const columns = Math.floor(width / size);
+  tiles = { size, columns };
+  canvas.width = width * devicePixelRatio;
+  canvas.height = Math.ceil(fullness.length / columns) * size * devicePixelRatio;
+  const context = canvas.getContext("2d");
+  context.scale(devicePixelRatio, devicePixelRatio);
+  fullness.forEach((percent, index) => {
+    const [x, y] = [(index % columns) * size, Math.floor(index / columns) * size];
+    if (index >= start && index < start + shown) {
+      context.fillStyle = "#e69f00";
+      context.fillRect(x - 1, y - 1, size + 1, size + 1);
+    }
+    context.fillStyle = percent < 0 ? "#d3281e" : percent ? `hsl(209 75% ${82 - 0.58 * percent}%)` : "#e3e8ef";
+    context.fillRect(x, y, size - 1, size - 1);
+  });
+}
+
+function showWorkloads() {
+  const rows = state.workloads.map((workload) => {
+    const { kind, namespace, name, have, want, word, scale } = workload;
+    const text = h("div", { class: "grow" }, h("b", {}, namespace === "default" ? name : `${namespace}/${name}`),
+      note(`${kind}, ${count(have)} of ${count(want)} ${word}`));
+    const input = h("input", { type: "number", min: 0, required: "", value: want, "aria-label": `Replicas of ${name}`, "data-key": want });
+    const onsubmit = (event) => {
+      event.preventDefault();
+      act("PATCH", scale, { spec: { replicas: event.target.querySelector("input").valueAsNumber } });
+    };
+    const attributes = { class: "row", "data-key": `${kind} ${namespace}/${name}`, onsubmit };
+    return h("form", attributes, text, scale && [input, h("button", { "aria-label": `Scale ${name}` }, "Scale")]);
+  });
+  const empty = note("None yet. Apply the manifest below, or use kubectl.");
+  show("workloads", rows.length ? h("div", { class: "list" }, rows, more(state.counts.workloads, rows.length)) : empty);
+}
+
+// ---- one Pod
+
+function showPod(pod) {
+  $("pod").hidden = !selected;
+  if (!selected) return;
+  $("pod-name").textContent = `Pod ${selected.namespace}/${selected.name}`;
+  if (!pod) {
+    $("pod-state").textContent = "This Pod has been deleted.";
+    show("scores");
+    show("steps");
+    return;
+  }
+  const place = `${pod.state}${pod.node && ` on ${pod.node}`}${pod.owner && `, owned by ${pod.owner}`}.`;
+  $("pod-state").textContent = pod.waits_for ? `${place} It waits for ${pod.waits_for}` : place;
+  show("scores", pod.error ? note(pod.error) : scores(pod));
+  show("steps", pod.steps.length ? steps(pod.steps) : note("This Pod is older than the writes that the page has seen."));
+}
+
+function scores(pod) {
+  const wrappable = (name) => name.split(/(?<=[a-z])(?=[A-Z])/).flatMap((word) => [word, h("wbr", {})]);
+  const plugins = pod.feasible ? pod.plugins : [];
+  const head = [h("th", {}, "node"), h("th", {}, "filters"), ...["total", ...plugins].map((name) => h("th", { class: "number" }, wrappable(name)))];
+  const rows = pod.rows.map((row) => {
+    const results = row.scores
+      ? [h("td", {}, "pass"), ...[row.total, ...plugins.map((name) => row.scores[name])].map((score) => h("td", { class: "number" }, score))]
+      : h("td", { class: "bad", colspan: plugins.length + 2 }, `${row.plugin}: ${row.reason}`);
+    return h("tr", { class: row.node === pod.node && "chosen" }, h("td", { class: "name" }, row.node), results);
+  });
+  const summary = `${count(pod.feasible)} of ${plural(state.counts.nodes, "node")} can take it${pod.node && ", if it were scheduled again now"}.`;
+  return [
+    h("p", {}, summary, pod.why && ` ${pod.why}.`),
+    pod.unknown_node && h("p", { class: "bad" }, `The scheduler knows no node ${pod.unknown_node}.`),
+    table(head, rows),
+    ...pod.rejections.map(([nodes, plugin, reason]) => note(`${plugin} rejects ${plural(nodes, "node")}: ${reason}.`)),
+    note(`Scores include their weights. The filters run in this order, until one rejects the node: ${pod.filters.join(", ")}.`),
+  ];
+}
+
+function steps(all) {
+  const rows = all.map((step) => {
+    const [component, ...route] = step.component.split(" → ");
+    const via = route.length > 0 && `→ ${route.join(" → ")}`;
+    return h("tr", {}, h("td", { class: "number" }, step.seconds.toFixed(3)),
+      h("td", { class: "name" }, component, h("span", { class: "note" }, via)), h("td", { class: "number" }, step.resourceVersion),
+      h("td", { title: step.object }, step.object.split(" ")[0]), h("td", {}, step.step));
+  });
+  const head = ["seconds", "component", "revision", "object", "step"];
+  return table(head.map((name) => h("th", { class: ["seconds", "revision"].includes(name) && "number" }, name)), rows);
+}
+
+// ---- controls
+
+$("pause").onclick = () => act("POST", "/kubesim/time", { time: state?.time === "stepped" ? "real" : "stepped" });
+for (const step of document.querySelectorAll("[data-advance]")) {
+  step.onclick = () => act("POST", "/kubesim/advance", { duration: step.dataset.advance });
+}
+$("search").oninput = () => showFrom(0);
+$("versus").onchange = $("versus").onsearch = refresh;
+$("close").onclick = () => select(null);
+$("map").onclick = ({ offsetX, offsetY }) => {
+  $("search").value = "";
+  showFrom(Math.floor(offsetY / tiles.size) * tiles.columns + Math.min(Math.floor(offsetX / tiles.size), tiles.columns - 1));
+};
+$("apply").onclick = async () => {
+  $("apply").disabled = true;
+  try {
+    const { applied, warnings, time } = await request("POST", "/kubesim/ui/apply", $("manifest").value);
+    const hint = time === "stepped" ? ["The clock is paused: advance it to see what follows."] : [];
+    $("applied").textContent = [`Applied ${applied.join(", ")}.`, ...warnings.map((text) => `Warning: ${text}`), ...hint].join("\n");
+    $("applied").className = "";
+  } catch (error) {
+    $("applied").textContent = error.message;
+    $("applied").className = "bad";
+  }
+  await refresh();
+  $("apply").disabled = false;
+};
+onhashchange = takeToken;
+takeToken();
+pollForever();

@@ -1,0 +1,203 @@
+"""What the page shows, as JSON values. Nothing here sends a request or changes the cluster."""
+
+from collections import Counter, defaultdict
+from itertools import islice
+from typing import NamedTuple
+
+from kubesim.api.meta import controller_of, name_of
+from kubesim.api.resources import CPU, MEMORY, PODS, node_amounts, pod_requests
+from kubesim.cluster.cluster import Cluster
+from kubesim.cluster.ha import HAControlPlane
+from kubesim.faults.node_sets import named_nodes
+from kubesim.observe.flow import Step
+from kubesim.observe.summary import condition_is_true
+from kubesim.observe.waits import pod_reason
+from kubesim.scheduler import Explanation
+from kubesim.types import Object
+
+NODES_PER_PAGE = 12
+ROWS_MAX = 50  # of the workloads, of what waits, and of the pending Pods
+NODE_PODS_MAX = 110
+SCORED_NODES_MAX, REJECTED_NODES_MAX = 8, 5
+WORKLOADS = ("deployments.apps", "statefulsets.apps", "daemonsets.apps", "jobs.batch")
+
+
+class Census(NamedTuple):
+    """The part of the page that takes a pass over all objects, and so is computed only after they have changed."""
+
+    nodes: list[Object]
+    pods: dict[str, list[Object]]  # by node, without those that have ended
+    summary: Object
+
+
+def take_census(cluster: Cluster) -> Census:
+    """Group the Pods by node, and list the workloads and what waits. O(objects)."""
+    nodes = list(cluster.objects("nodes"))
+    pods: dict[str, list[Object]] = defaultdict(list)
+    for pod in cluster.objects("pods"):
+        if pod["status"].get("phase") not in ("Succeeded", "Failed"):
+            pods[pod["spec"].get("nodeName", "")].append(pod)
+    pending = pods.pop("", [])
+    workloads = [(resource, obj) for resource in WORKLOADS for obj in cluster.objects(resource)]
+    waits = cluster.waits()
+    is_ready = [condition_is_true(node, "Ready") for node in nodes]
+    summary = {
+        "counts": {
+            "nodes": len(nodes), "ready": sum(is_ready), "bound": sum(map(len, pods.values())), "pending": len(pending),
+            "workloads": len(workloads), "waits": len(waits),
+        },
+        "map": [_fullness(node, pods.get(name_of(node), [])) if ready else -1 for node, ready in zip(nodes, is_ready)],
+        "workloads": [_workload(*each) for each in workloads[:ROWS_MAX]],
+        "pending": [_pod(pod) for pod in pending[:ROWS_MAX]],
+        "waits": [str(wait) for wait in waits[:ROWS_MAX]],
+    }  # fmt: skip
+    return Census(nodes, dict(pods), summary)
+
+
+def _allocation(node: Object, pods: list[Object]) -> dict[str, tuple[int, int]]:
+    """Return the requested and the allocatable amount of CPU, memory and each extended resource."""
+    requested: Counter[str] = Counter()
+    for pod in pods:
+        requested.update(pod_requests(pod["spec"]))
+    amounts = node_amounts(node.get("status", {}).get("allocatable"))
+    return {name: (requested[name], total) for name, total in amounts.items() if total and (name in (CPU, MEMORY) or "/" in name)}
+
+
+def _fullness(node: Object, pods: list[Object]) -> int:
+    """Return the percentage that is requested of a node's scarcest resource; at least 1 if it has a Pod."""
+    if not pods:
+        return 0
+    shares = [used / total for used, total in _allocation(node, pods).values()]
+    shares.append(len(pods) / (node_amounts(node.get("status", {}).get("allocatable")).get(PODS) or len(pods)))
+    return max(1, min(100, round(100 * max(shares))))
+
+
+def _workload(resource: str, obj: Object) -> Object:
+    spec, status = obj["spec"], obj.get("status") or {}
+    counts = {
+        "daemonsets.apps": (status.get("numberReady", 0), status.get("desiredNumberScheduled", 0), "ready"),
+        "jobs.batch": (status.get("succeeded", 0), spec.get("completions", 1), "done"),
+    }
+    have, want, word = counts.get(resource, (status.get("readyReplicas", 0), spec.get("replicas", 1), "ready"))
+    namespace, name = obj["metadata"]["namespace"], name_of(obj)
+    scale = "" if resource in counts else f"/apis/apps/v1/namespaces/{namespace}/{resource.partition('.')[0]}/{name}/scale"
+    return {"kind": obj["kind"], "namespace": namespace, "name": name, "have": have, "want": want, "word": word, "scale": scale}
+
+
+def _pod(pod: Object) -> Object:
+    if "deletionTimestamp" in pod["metadata"]:
+        state = "Terminating"
+    elif pod["status"].get("phase") == "Running":
+        state = "Running" if condition_is_true(pod, "Ready") else "NotReady"
+    else:
+        state = pod["status"].get("phase", "Pending")
+    return {"namespace": pod["metadata"]["namespace"], "name": name_of(pod), "state": state}
+
+
+def node_page(census: Census, search: str, start: int) -> Object:
+    """Return some nodes from position ``start``, among those whose name, or the name of one of whose Pods, contains ``search``."""
+    found = census.nodes
+    if search:
+        found = [node for node in found if any(search in name_of(each) for each in (node, *census.pods.get(name_of(node), ())))]
+    start = max(0, min(start, len(found) - 1)) // NODES_PER_PAGE * NODES_PER_PAGE
+    items = [_node(node, census.pods.get(name_of(node), [])) for node in found[start : start + NODES_PER_PAGE]]
+    return {"items": items, "start": start, "found": len(found), "size": NODES_PER_PAGE}
+
+
+def _node(node: Object, pods: list[Object]) -> Object:
+    spec = node.get("spec") or {}
+    return {
+        "name": name_of(node),
+        "ready": condition_is_true(node, "Ready"),
+        "zone": node["metadata"].get("labels", {}).get("topology.kubernetes.io/zone", ""),
+        "taints": [f"{taint['key'].removeprefix('node.kubernetes.io/')}:{taint['effect']}" for taint in spec.get("taints", ())],
+        "allocation": _allocation(node, pods),
+        "pods": [_pod(pod) for pod in pods[:NODE_PODS_MAX]],
+        "pod_count": len(pods),
+    }
+
+
+def active_faults(cluster: Cluster) -> list[Object]:
+    """Return the faults that can be ended, with what each has hit."""
+    faults = []
+    for number, fault in cluster.faults.active().items():
+        given = fault.parameters
+        nodes = named_nodes(given) if given.keys() >= {"node", "nodes"} else []
+        names = {name: given.get(name) or "" for name in ("host", "process", "component")}
+        faults.append({"number": number, "kind": fault.kind.name, "nodes": nodes, **names})
+    return faults
+
+
+def control_plane(cluster: Cluster) -> Object:
+    """Return etcd's leader, term and revision, and the processes of each host. A control plane in one process has no hosts."""
+    plane = cluster.parts
+    if not isinstance(plane, HAControlPlane):
+        return {"revision": plane.store.revision, "hosts": []}
+    leader = plane.etcd_cluster.leader
+    members = [machine.member for machine in plane.etcd_cluster.machines.values()]
+    return {
+        "revision": plane.store.revision,
+        "leader": leader.name.removesuffix("/etcd") if leader else "",
+        "term": leader.node.raft.term if leader else max(member.node.raft.term for member in members),
+        "serving": plane.is_serving,
+        "hosts": [_host(plane, name) for name, host in plane.hosts.items() if "haproxy" not in host.processes],
+    }
+
+
+def _host(plane: HAControlPlane, name: str) -> Object:
+    processes = []
+    if "etcd" in plane.hosts[name].processes:
+        member = plane.etcd_cluster.member(f"{name}/etcd")
+        state = "leader" if member.is_leader else "follower" if member.is_running else "down"
+        detail = f"term {member.node.raft.term}, revision {member.state.store.revision:,}" if member.is_running else ""
+        processes.append({"name": "etcd", "state": state, "detail": detail})
+    if process := plane.apiservers.get(name):
+        processes.append({"name": "kube-apiserver", "state": "serving" if process.server else "starting" if process.is_running else "down"})
+    for each in plane.candidates:
+        if each.host_name == name:
+            processes.append({"name": each.name, "state": "leader" if each.is_leader else "standby" if each.link else "down"})
+    return {"name": name, "up": plane.hosts[name].is_up, "processes": processes}
+
+
+def pod_details(cluster: Cluster, pod: Object, steps: list[Step], node: str) -> Object:
+    """Return a Pod's state, the plugins' results for it, and its steps. ``node`` is one more node to show the results of."""
+    owner = controller_of(pod)
+    details = {
+        **_pod(pod),
+        "node": pod["spec"].get("nodeName", ""),
+        "owner": f"{owner['kind']} {owner['name']}" if owner else "",
+        "waits_for": pod_reason(pod, cluster.parts.kubelets.config.volume_plugins),
+        "steps": [step.as_dict() for step in steps],
+    }
+    engine = cluster.parts.scheduler.engine
+    try:
+        explanation = engine.explanation(pod)
+    except ValueError as error:  # the Pod names another scheduler
+        return details | {"error": str(error)}
+    filters = [plugin.name for plugin in engine.frameworks[pod["spec"]["schedulerName"]].filter]
+    return details | {"filters": filters, **_plugin_results(explanation, node)}
+
+
+def _plugin_results(explanation: Explanation, node: str) -> Object:
+    names = [node, explanation.bound_to, *(name for name, _, _ in explanation.top(SCORED_NODES_MAX))]
+    names += (name for name, _, _ in islice(explanation.rejected(), REJECTED_NODES_MAX))
+    rows, unknown = [], ""
+    for name in filter(None, dict.fromkeys(names)):
+        try:
+            first, second = explanation.node(name)
+        except ValueError:
+            unknown = name
+            continue
+        if isinstance(second, dict):
+            rows.append({"node": name, "total": first, "scores": second})
+        else:
+            rows.append({"node": name, "plugin": first, "reason": ", ".join(second.reasons)})
+    is_other_node = node not in ("", unknown, explanation.bound_to)
+    return {
+        "plugins": explanation.plugins,
+        "feasible": explanation.feasible_count,
+        "why": explanation.comparison(versus=node if is_other_node else None),
+        "rows": rows,
+        "unknown_node": unknown,
+        "rejections": [(count, name, ", ".join(each.reasons)) for name, each, count in explanation.rejections()],
+    }

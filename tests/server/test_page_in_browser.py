@@ -1,0 +1,134 @@
+"""The page of ``serve --ui`` in headless Chromium."""
+
+import json
+import re
+import threading
+from functools import partial
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+from selenium.common.exceptions import StaleElementReferenceException
+from selenium.webdriver.support.wait import WebDriverWait
+
+from tests.browser import chromium
+from tests.server.test_page import Page
+
+pytestmark = pytest.mark.slow
+MARKUP = "<img src=x><b>bold</b>"
+
+
+@pytest.fixture(scope="module")
+def browser(tmp_path_factory):
+    with chromium(tmp_path_factory.mktemp("profile")) as driver:
+        yield driver
+
+
+@pytest.fixture(scope="module")
+def served():
+    with Page(3, control_planes=3) as page:
+        yield page
+
+
+def until(browser, condition):
+    return WebDriverWait(browser, 90, 0.1, [StaleElementReferenceException]).until(lambda _: condition())
+
+
+def texts(browser, selector):
+    return browser.execute_script("return [...document.querySelectorAll(arguments[0])].map(each => each.textContent)", selector)
+
+
+def click(browser, selector):
+    script = "const found = document.querySelector(arguments[0]); found?.scrollIntoView({block: 'center'}); return found"
+    until(browser, lambda: (element := browser.execute_script(script, selector)) and not element.click())
+    until(browser, lambda: not texts(browser, "body.busy, #apply:disabled"))
+
+
+def test_a_deployment_is_applied_explained_and_replaced_after_a_node_fails(browser, served):
+    browser.get(served.ui_url)
+    click(browser, "#apply")
+    assert texts(browser, "#applied")[0].startswith("Applied Deployment default/web.") and "token" not in browser.current_url
+    click(browser, "[data-advance='1m']")
+    until(browser, lambda: len(texts(browser, "#nodes .pod.Running")) == 6)
+    doomed = set(texts(browser, "[data-key=node-1] .pod"))
+
+    click(browser, "[data-key=node-1] .pod")
+    row = until(browser, lambda: texts(browser, "#scores .chosen td"))
+    name = texts(browser, "#pod-name")[0].partition("/")[2]
+    expected = served.cluster.explain(name)
+    assert row[:3] == ["node-1", "pass", str(expected["totals"]["node-1"])]
+    assert dict(zip(texts(browser, "#scores th")[3:], map(int, row[3:]))) == expected["scores"]["node-1"]
+    path = "kubectl.*etcd master.*deployment-controller.*replicaset-controller.*kube-scheduler.*kubelet node-1"
+    assert re.search(path, texts(browser, "#steps")[0])
+
+    click(browser, "[aria-label='Fail node-1']")
+    click(browser, "[data-advance='6m']")
+    click(browser, "[data-advance='1m']")
+    until(browser, lambda: set(texts(browser, "[data-key=node-1] .pod.Terminating")) == doomed)
+    assert len(set(texts(browser, "#nodes .pod.Running")) - doomed) == 6 and texts(browser, "#nodes .badge") == ["NotReady"]
+
+    replicas = browser.find_element("css selector", "[aria-label='Replicas of web']")
+    replicas.clear()
+    replicas.send_keys("9")
+    click(browser, "[aria-label='Scale web']")
+    click(browser, "[data-advance='1m']")
+    until(browser, lambda: "Insufficient cpu" in texts(browser, "#waits")[0])
+    click(browser, "#waits .pod")
+    until(browser, lambda: "NodeResourcesFit: Insufficient cpu" in texts(browser, "#scores td"))
+    click(browser, "[aria-label='Restore node-1']")
+    click(browser, "[data-advance='1m']")
+    until(browser, lambda: len(texts(browser, "#nodes .pod.Running")) == 9)
+    assert texts(browser, "#error") == [""] and browser.get_log("browser") == []
+
+
+def test_a_new_leader_is_elected_after_etcds_leader_is_killed(browser, served):
+    def leader_and_term():
+        return re.match(r"etcd: leader (\S+), term (\d+)", texts(browser, "#etcd")[0])
+
+    browser.get(served.ui_url)
+    leader, term = until(browser, leader_and_term).groups()
+    click(browser, f"[aria-label='Fail {leader}']")
+    until(browser, lambda: texts(browser, "#etcd")[0].startswith("etcd: no leader"))
+    click(browser, "[data-advance='10s']")
+    successor, next_term = until(browser, leader_and_term).groups()
+    assert successor != leader and int(next_term) > int(term)
+    click(browser, f"[aria-label='Restore {leader}']")
+    click(browser, "[data-advance='1m']")
+    until(browser, lambda: texts(browser, "#hosts .badge").count("follower") == 2)
+
+
+def test_users_text_stays_text(browser, served):
+    spec = {"containers": [{"name": "main", "image": MARKUP.replace(" ", "/")}], "nodeSelector": {"no": "where"}}
+    served.cluster.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "marked"}, "spec": spec})
+    browser.get(served.ui_url)
+    click(browser, "[aria-label='default/marked: Pending']")
+    until(browser, lambda: "<b>bold</b>" in texts(browser, "#steps")[0])
+    browser.execute_script("document.getElementById('manifest').value = arguments[0]", json.dumps({"apiVersion": "v1", "kind": MARKUP}))
+    click(browser, "#apply")
+    assert texts(browser, "#applied.bad") and texts(browser, "img, #applied b, #steps b") == []
+
+
+def test_a_page_from_another_origin_can_neither_read_nor_act(browser, served, tmp_path):
+    """Not even with the token."""
+    (tmp_path / "index.html").write_text("<!doctype html><title>other</title>")
+    attempts = """
+        const [base, token, done] = arguments, headers = {Authorization: `Bearer ${token}`}, body = '{"duration": "1h"}';
+        Promise.allSettled([
+            fetch(`${base}/kubesim/ui/cluster`, {headers}), fetch(`${base}/kubesim/ui/cluster`), fetch(`${base}/page.js`),
+            fetch(`${base}/kubesim/advance`, {method: "POST", headers, body}),
+            fetch(`${base}/kubesim/advance`, {method: "POST", mode: "no-cors", body}).then(reply => reply.json()),
+            new Promise((framed, refused) => {
+                const frame = Object.assign(document.createElement("iframe"), {src: `${base}/#token=${token}`, onload: refused});
+                document.body.append(frame);
+            }),
+        ]).then(results => done(results.map(each => each.status)));
+    """
+    before = served.state()["now"]
+    with ThreadingHTTPServer(("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=tmp_path)) as other:
+        threading.Thread(target=other.serve_forever, daemon=True).start()
+        browser.get(f"http://127.0.0.1:{other.server_port}/")
+        outcomes = browser.execute_async_script(attempts, f"http://{served.host}", served.token)
+        other.shutdown()
+    assert outcomes == ["rejected"] * 6 and served.state()["now"] == before
+    browser.switch_to.frame(0)
+    assert texts(browser, "#apply") == []
+    browser.switch_to.default_content()
