@@ -1,6 +1,7 @@
 """``kubesim compare``: run one workload under several schedulers, batch queues, autoscalers or sets of nodes.
 
 The options give a list of choices for each of three axes: scheduler, queue and nodes. Every combination of choices is a variant.
+``--vary`` adds an axis for any option of ``kubesim replay``.
 """
 
 from collections.abc import Sequence
@@ -12,9 +13,13 @@ import click
 
 from kubesim.cli import options as shared
 from kubesim.cli.errors import BadInput, Interrupted
-from kubesim.cli.reporting import print_json, print_report, print_warnings, report_option, write_report
+from kubesim.cli.reporting import print_json, print_report, print_text, print_warnings, report_option, write_report
 
 DEFAULT = "default"
+# The options of ``kubesim replay`` that are no input of a run, or that have an axis of their own.
+NOT_VARIED = (
+    "--generate", "--seed", "--json", "--output", "--format", "--report", "--scheduler-config", "--plugin", "--autoscaler-option",
+)  # fmt: skip
 Choices = list[tuple[str, dict[str, Any]]]  # the choices of one axis, each as (display name, keyword arguments of Cluster)
 
 
@@ -35,6 +40,9 @@ Choices = list[tuple[str, dict[str, Any]]]  # the choices of one axis, each as (
 @shared.run_options
 @shared.trace_options
 @click.option("--seeds", type=click.IntRange(1), default=5, metavar="N", help="Run each variant with the seeds 0 to N-1.  [default: 5]")
+@click.option("--slice", metavar="7d|1000jobs", help="Each seed draws a part of the trace of this length.")
+@click.option("--shuffle-nodes", is_flag=True, help="Each seed draws the order of the nodes.")
+@click.option("--vary", "varied", multiple=True, metavar="OPTION=A,B", help='Values of an option of replay, or "none"; repeatable.')
 @click.option("--workers", type=click.IntRange(1), metavar="N", help="Local processes.  [default: one per CPU]")
 @click.option("--dask", metavar="ADDRESS", help="Run on the dask.distributed scheduler at this address instead.")
 @shared.json_option
@@ -49,6 +57,7 @@ def compare(
     autoscalers: tuple[str, ...],
     flags: tuple[str, ...],
     queues: tuple[str, ...],
+    varied: tuple[str, ...],
     workers: int | None,
     dask: str | None,
     as_json: bool,
@@ -61,12 +70,15 @@ def compare(
     set of nodes. The first variant is the baseline; a lone one is compared with the default. With --output, the same command resumes an
     interrupted study. The exit status is 1 if a run failed. See docs/guides/studies.md.
 
+    With --vary, all variants run with each value, and the report draws the metrics against the first varied option.
+
     Each --autoscaler runs with each file of --pools. The baseline is fixed nodes: the other sets of nodes, or the pools' counts, or the
     workload's own.
 
     \b
     Examples:
       kubesim compare examples/trace --scheduler-config examples/packing.yaml --report report.html
+      kubesim compare log.swf --queue fifo --queue sjf --vary load=1,1.5,2 --slice 7d --report report.html
       kubesim compare shop.yaml --nodes-file small.yaml --nodes-file large.yaml
       kubesim compare --from dump.json --scheduler-config examples/packing.yaml
       kubesim compare examples/trace --autoscaler cluster-autoscaler --autoscaler karpenter
@@ -79,10 +91,10 @@ def compare(
     try:
         with shared.bad_input():
             node_sets = _with_autoscalers(_node_choices(counts, node_files), autoscalers, shared.flag_values(flags))
-            variants = _variants(_scheduler_choices(configs, plugins), _queue_choices(queues), node_sets)
-            comparison = run_comparison(
-                variants, executor=workers or dask, **_split_trace_and_manifests(workload), **shared.cluster_arguments(), **options
-            )
+            vary = _varied_values(varied)
+            variants = _variants([_scheduler_choices(configs, plugins), _queue_choices(queues), node_sets], needs_baseline=not vary)
+            inputs = {**_split_trace_and_manifests(workload), **shared.cluster_arguments(), **options}
+            comparison = run_comparison(variants, vary=vary, executor=workers or dask, **inputs)
     except KeyboardInterrupt:
         hint = "the same command resumes the study" if options["output"] else "with --output DIR, finished runs would have been kept"
         raise Interrupted(f"interrupted; {hint}") from None
@@ -92,10 +104,13 @@ def compare(
     print_warnings(comparison.warnings)
     if as_json:
         # The table "owners" has the job metrics of each user or team in the trace.
-        tables = {"comparison": list(comparison.table), "owners": list(comparison.owners), "runs": list(comparison.runs)}
-        print_json({"answer": document.answer, "variants": comparison.variants, "warnings": comparison.warnings, **tables})
+        rows = {"comparison": list(comparison.table), "owners": list(comparison.owners), "runs": list(comparison.runs)}
+        print_json({"answer": document.answer, "variants": comparison.variants, "warnings": comparison.warnings, **rows})
     else:
-        print_report(document.answer, document.sections[:1])
+        tables = [section for section in document.sections if section.columns][:1]
+        print_report(document.answer, tables)
+        if tables[0].heading == "Overview":
+            print_text("--report and --json have all metrics, with their intervals.")
     return int(any(comparison.runs["error"]))
 
 
@@ -175,16 +190,54 @@ def _queue_choices(specs: Sequence[str]) -> Choices:
     return [(spec.rpartition(":")[2], {"queue": load_queue(spec)}) for spec in specs]
 
 
-def _variants(*axes: Choices) -> dict[str, dict[str, Any]]:
+def _varied_values(specs: Sequence[str]) -> dict[str, dict[str, Any]]:
+    """Parse ``--vary`` into the values of each argument of ``replay``, by label. Values that contain "=" are not split at commas."""
+    vary: dict[str, dict[str, Any]] = {}
+    for spec in specs:
+        name, _, texts = spec.partition("=")
+        labels = [texts] if "=" in texts else [text.strip() for text in texts.split(",")]
+        if not all(labels):
+            raise ValueError(f'--vary is "{spec}"; expected an option and its values, such as load=1,1.5,2')
+        for text in labels:
+            argument, value = _replay_argument(f"--{name.removeprefix('--').replace('_', '-')}", text)
+            if text in vary.setdefault(argument, {}):
+                raise ValueError(f"--vary has {name}={text} twice; expected different values")
+            vary[argument][text] = value
+    return vary
+
+
+def _replay_argument(flag: str, text: str) -> tuple[str, Any]:
+    """Return the name and the value of the argument that ``kubesim replay FLAG TEXT`` would pass on."""
+    from kubesim.cli.replay import replay
+
+    options = {each.opts[0]: each for each in replay.params if isinstance(each, click.Option) and each.opts[0] not in NOT_VARIED}
+    if flag not in options:
+        raise ValueError(f"--vary has {flag[2:]}; expected one of {', '.join(name[2:] for name in options)}")
+    option = options[flag]
+    name = "nodes" if flag == "--nodes-file" else str(option.name)
+    if click.get_current_context().get_parameter_source(name) is click.core.ParameterSource.COMMANDLINE:
+        raise ValueError(f"{flag} is also varied; expected it in one place")
+    if text == "none":
+        return name, None
+    try:
+        if option.is_flag:
+            return name, click.BOOL.convert(text, option, None)
+        with replay.make_context("replay", [f"{flag}={text}"]) as context:
+            return name, context.params[name] if option.expose_value else shared.cluster_arguments()[name]
+    except click.UsageError as error:
+        raise ValueError(f"--vary {flag[2:]}={text}: {error.message}") from None
+
+
+def _variants(axes: Sequence[Choices], needs_baseline: bool) -> dict[str, dict[str, Any]]:
     """Return the arguments of ``Cluster`` for every combination of the axes' choices, keyed by the variant's name.
 
-    A name mentions only the axes that have several choices. If there is only one combination, the default is added as a baseline.
+    A name mentions only the axes that have several choices. With ``needs_baseline``, a lone combination gets the default as one.
     """
     used_axes = [choices for choices in axes if choices]
-    if not used_axes:
-        expected = "--scheduler-config, --plugin, --queue, --autoscaler, --nodes or --nodes-file"
+    if not used_axes and needs_baseline:
+        expected = "--scheduler-config, --plugin, --queue, --autoscaler, --nodes, --nodes-file or --vary"
         raise ValueError(f"there is nothing to compare; expected {expected}")
-    if all(len(choices) == 1 for choices in used_axes):
+    if needs_baseline and all(len(choices) == 1 for choices in used_axes):
         used_axes[0].insert(0, (DEFAULT, {}))
     variants = {}
     for combination in product(*used_axes):

@@ -4,10 +4,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from html import escape
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubesim.output import write_file
 from kubesim.report.charts import Chart
+
+if TYPE_CHECKING:
+    from plotly.graph_objects import Figure
 
 FORMATS = ("html", "md")
 WIDTH = 100  # the line width of plain-text output
@@ -45,6 +48,19 @@ class Report:
     sections: Sequence[Section] = ()
     warnings: Sequence[str] = ()
 
+    @property
+    def charts(self) -> list[Chart]:
+        """The charts of all sections. Each has a ``title``, and ``to_plotly()``."""
+        return [chart for section in self.sections for chart in section.charts]
+
+    def to_plotly(self, title: str) -> "Figure":
+        """Return the first chart with this title as a plotly figure. Raises ValueError, which lists the titles."""
+        for chart in self.charts:
+            if chart.title.casefold() == str(title).casefold():
+                return chart.to_plotly()
+        titles = ", ".join(repr(chart.title) for chart in self.charts)
+        raise ValueError(f"there is no chart {title!r}; " + (f"expected one of {titles}" if titles else "this report has none"))
+
     def render(self, form: str = "html") -> str:
         """Return the report as "html", or as "md" (Markdown, without charts)."""
         from kubesim.report.rendering import render
@@ -67,4 +83,5 @@ class Report:
 
     def _repr_html_(self) -> str:
         style = "width:100%;height:720px;border:0"
-        return f'<iframe sandbox="allow-scripts" title="{escape(self.title)}" style="{style}" srcdoc="{escape(self.render())}"></iframe>'
+        sandbox = "allow-scripts allow-downloads"
+        return f'<iframe sandbox="{sandbox}" title="{escape(self.title)}" style="{style}" srcdoc="{escape(self.render())}"></iframe>'

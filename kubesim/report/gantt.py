@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from math import ceil
 from typing import NamedTuple
 
-from kubesim.report.charts import Chart, label
+from kubesim.report.charts import Chart, axis_title, label
 from kubesim.report.units import time_unit
 
 COLOURS = ("#5b9bdc", "#f2a65a", "#6fbf8b", "#d9778a", "#9b8bd4", "#c9b458", "#58b7c4", "#b08968", "#8aa1b8", "#d98fc9", "#97bd5c")
@@ -36,8 +36,8 @@ def gantt_chart(title: str, node_names: Sequence[str], boxes: Sequence[Box]) -> 
     ticks = {"tickvals": [row + 0.5 for row in labelled_rows], "ticktext": [label(node_names[row]) for row in labelled_rows]}
     span = [min(box.start for box in boxes) / unit_seconds, max(box.end for box in boxes) / unit_seconds]
     layout = {
-        "xaxis": {"ticksuffix": f" {unit}", "range": span},
-        "yaxis": {**ticks, "range": [len(node_names), 0], "showgrid": False, "zeroline": False},
+        "xaxis": {**axis_title(f"virtual time ({unit})"), "range": span},
+        "yaxis": {**ticks, **axis_title("node"), "range": [len(node_names), 0], "showgrid": False, "zeroline": False},
         "barmode": "overlay", "hovermode": "closest", "showlegend": False, "height": 460,
     }  # fmt: skip
     return Chart(title, [trace], layout, wide=True)

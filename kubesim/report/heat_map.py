@@ -39,7 +39,7 @@ def heat_map(
         "type": "heatmap", "z": layers[0], "zmin": 0, "zmax": 100, "colorscale": COLOURS, "xgap": gap, "ygap": gap,
         "text": [["" if node is None else label(names[node]) for node in row] for row in grid],
         "hovertemplate": "%{text}: %{z} %<extra></extra>", "hoverongaps": False, "texttemplate": "%{z:.0f}" if len(names) <= 60 else "",
-        "colorbar": {"ticksuffix": " %", "thickness": 10, "outlinewidth": 0, "dtick": 50},
+        "colorbar": {"title": {"text": "allocated (%)", "side": "right"}, "thickness": 10, "outlinewidth": 0, "dtick": 50},
     }  # fmt: skip
     buttons = [{"label": label(name), "method": "restyle", "args": [{"z": [layer]}]} for name, layer in zip(views, layers)]
     menu = {"type": "buttons", "direction": "right", "x": 0, "xanchor": "left", "y": 0, "yanchor": "top", "pad": {"t": 12}}

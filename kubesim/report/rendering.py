@@ -10,6 +10,7 @@ from typing import Any
 import jinja2
 
 from kubesim.report.cells import alignments, cell_text
+from kubesim.report.style import TEMPLATE
 from kubesim.report.units import printable
 from kubesim.version import VERSION
 
@@ -34,6 +35,7 @@ def _environment() -> jinja2.Environment:
     environment.policies["json.dumps_kwargs"] = {"separators": (",", ":"), "allow_nan": False}
     environment.filters.update(text=cell_text, markdown=_markdown, alignments=alignments)
     environment.globals.update(chart_library=_chart_library, version=VERSION, rows_max=ROWS_MAX, cell_length_max=CELL_LENGTH_MAX)
+    environment.globals.update(chart_template=TEMPLATE)
     return environment
 
 

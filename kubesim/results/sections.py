@@ -133,7 +133,7 @@ def over_time(series: Table, faults: Table) -> Section:
 
     def counts(title: str, columns: Mapping[str, str]) -> Chart:
         lines = {name: downsample(series.array("time"), series.array(column)) for name, column in columns.items()}
-        return time_chart(title, lines, spans=spans)
+        return time_chart(title, lines, spans=spans, y_title=f"{title} (count)")
 
     charts = [
         time_chart("Allocated capacity", percent_lines(series, "allocated"), " %", spans),
@@ -159,7 +159,7 @@ def wait_counts(pods: Table, until: str = "bound") -> list[int]:
 
 def wait_section(title: str, groups: Mapping[str, Sequence[float]]) -> Section:
     """Return a section with the histograms in ``groups`` side by side. Each comes from ``wait_counts``."""
-    return Section("Distribution of waits", charts=[bar_chart(title, WAIT_BINS, groups)])
+    return Section("Distribution of waits", charts=[bar_chart(title, WAIT_BINS, groups, "wait", "Pods (count)")])
 
 
 def waits(pods: Table) -> list[Section]:

@@ -1,6 +1,6 @@
 """The result of ``compare``, which runs one workload on several variants of a cluster with the same seeds.
 
-The first variant is the baseline. For each metric, every other variant's runs are paired with the baseline's runs by seed. The
+The first variant is the baseline, at each value of the varied options. Every other variant's runs are paired with its runs by seed. The
 confidence interval of the paired differences determines a verdict such as "better", "worse" or "within noise".
 """
 
@@ -11,9 +11,11 @@ from typing import Any, Self
 from kubesim.report import Report
 from kubesim.results import Table
 from kubesim.results.metrics import describe
+from kubesim.studies.compare import figures
 from kubesim.studies.compare import report as comparison_report
-from kubesim.studies.compare.custom_metrics import DIRECTIONS
+from kubesim.studies.compare.custom_metrics import DIRECTIONS, HIDDEN_COLUMNS, RESERVED_COLUMNS
 from kubesim.studies.compare.intervals import mean_interval
+from kubesim.studies.compare.variants import Setting
 from kubesim.studies.sweep.run import load_sweep
 
 SAME_FRACTION = 0.0005  # the relative tolerance of the verdict "same"
@@ -28,17 +30,21 @@ class Comparison:
         variants: The names of the variants; the first is the baseline.
         runs: A row per variant and seed, with the run's metrics or its error.
         table: A row per metric and variant: the mean, the mean difference from the baseline with its 95 % interval, and a verdict.
+            ``mean_low`` and ``mean_high`` are the interval of the mean itself, and ``varies`` is false if no seed changes the row's values.
         owners: Like ``table``, for the job metrics of each owner (a user or team in the trace); empty if no job has an owner.
         warnings: Messages about failed runs and about other limits of the comparison.
     """
 
     def __init__(self, runs: Table) -> None:
         self.variants: list[str] = list(dict.fromkeys(runs["variant"]))
-        hidden = ("details", "warnings", "owners", DIRECTIONS)  # columns with nested data, which ``self.runs`` leaves out
-        self.runs = Table({name: values for name, values in runs.columns.items() if name not in hidden})
+        self._all_runs = runs
+        settings = {variant: Setting(*each) for variant, each in zip(runs["variant"], runs.columns.get("setting", ())) if each}
+        self._settings = {variant: settings.get(variant, Setting(variant, {})) for variant in self.variants}
+        self._baselines = _baselines(self._settings)
+        self.runs = Table({name: values for name, values in runs.columns.items() if name not in HIDDEN_COLUMNS})
         # For each custom metric: 1 if higher is better, -1 if lower is better, and 0 if neither is.
         self._directions = {name: direction for each in runs.columns.get(DIRECTIONS, ()) for name, direction in (each or {}).items()}
-        metrics = [name for name in self.runs.columns if name not in ("variant", "seed", "error", "mode", "mode_reason")]
+        metrics = [name for name in self.runs.columns if name not in RESERVED_COLUMNS]
         self.table = Table.from_rows(row for metric in metrics for row in self._rows(self.runs, metric))
         self.owners = Table.from_rows(
             {"owner": owner, **row}
@@ -68,30 +74,44 @@ class Comparison:
         for variant, seed, value in zip(runs["variant"], runs["seed"], runs[metric]):
             if value is not None:
                 values[variant][seed] = value
-        baseline = values[self.variants[0]]
         direction = self._directions.get(metric, describe(metric).better)
         rows = [
-            {"metric": metric, "variant": name, **_paired_summary(metric, by_seed, baseline, direction)} for name, by_seed in values.items()
+            {"metric": metric, "variant": name, **_paired_summary(metric, values[name], values[baseline], direction), "baseline": baseline}
+            for name, baseline in self._baselines.items()
         ]
         return rows if any(values.values()) else []
 
     def answer(self) -> str:
         """Return a sentence per variant on how it differs from the baseline."""
-        return comparison_report.answer(self.table, self.variants)
+        return comparison_report.answer(self.table, self._settings)
 
     def report(self, title: str = "kubesim compare") -> Report:
         """Return the report; ``comparison.report().write("report.html")`` saves it."""
-        table = comparison_report.metrics_section(self.table, self.variants, len(set(self.runs["seed"])))
+        tables = comparison_report.metrics_sections(self.table, self._settings, len(set(self.runs["seed"])))
+        sweep = figures.sweep_sections(comparison_report.rows_to_show(self.table), self._settings)
+        distributions = figures.distribution_sections(self._all_runs, self._settings)
         owners = comparison_report.owner_sections(self.owners, self.variants)
-        charts = comparison_report.detail_sections(self._details, min(self.runs["seed"]))
+        last_baseline = self._baselines[self.variants[-1]]  # the charts of single runs would be unreadable with every varied value
+        details = {name: each for name, each in self._details.items() if self._baselines[name] == last_baseline}
+        charts = comparison_report.detail_sections(details, min(self.runs["seed"]))
         status = "bad" if any(self.runs["error"]) else ""  # sets the colour beside the answer
-        return Report(title, self.answer(), status, sections=[table, *owners, *charts], warnings=self.warnings)
+        sections = [*sweep, tables[0], *distributions, *tables[1:], *owners, *charts]
+        return Report(title, self.answer(), status, sections=sections, warnings=self.warnings)
 
     def __repr__(self) -> str:
         return f"<Comparison: {self.answer()}>"
 
     def _repr_html_(self) -> str:
         return self.report()._repr_html_()
+
+
+def _baselines(settings: dict[str, Setting]) -> dict[str, str]:
+    """Return each variant's baseline: the first variant with the same varied values or, if nothing else differs, the first of all."""
+    first = next(iter(settings))
+    if len({setting.series for setting in settings.values() if setting.labels}) < 2:
+        return dict.fromkeys(settings, first)
+    firsts: dict[str, str] = {"": first}  # by the varied values, which are unknown for a variant whose runs have all failed
+    return {name: firsts.setdefault(setting.text, name) for name, setting in settings.items()}
 
 
 def _by_owner(runs: Table) -> dict[str, Table]:
@@ -114,8 +134,14 @@ def _paired_summary(metric: str, values: BySeed, baseline: BySeed, direction: in
         verdict = "same"
     else:
         verdict = _verdict(low, high, direction)
-    mean, _, _ = mean_interval(list(values.values()))
-    return {"mean": mean, "difference": difference, "low": low, "high": high, "pairs": len(pairs), "verdict": verdict}
+    mean, mean_low, mean_high = mean_interval(list(values.values()))
+    summary = {"mean": mean, "difference": difference, "low": low, "high": high, "pairs": len(pairs), "verdict": verdict}
+    varies = _varies(metric, values) or _varies(metric, baseline) if len(values) > 1 else None
+    return {**summary, "mean_low": mean_low, "mean_high": mean_high, "varies": varies}
+
+
+def _varies(metric: str, values: BySeed) -> bool:
+    return bool(values) and not _is_same(metric, min(values.values()), max(values.values()))
 
 
 def _is_same(metric: str, value: float, base: float) -> bool:
@@ -147,4 +173,7 @@ def _warnings(runs: Table) -> list[str]:
     found = [f"{variant} failed with seed {', '.join(seeds)}: {error}" for (variant, error), seeds in failures.items()]
     if any(run.get("pods_unscheduled") for run in runs):
         found.append("some Pods were never scheduled; waits and makespan leave them out, so compare the unscheduled Pods first")
+    covered = max(run.get("slice_share") or 0 for run in runs) * len(set(runs["seed"]))
+    if covered > 1:
+        found.append(f"the slices add up to {covered:.2g} times the trace, so they overlap, and the intervals hold for this trace only")
     return [*found, *dict.fromkeys(warning for run in runs for warning in run.get("warnings") or ())]

@@ -8,6 +8,7 @@ Charts are drawn from the *details* that ``details_of`` extracts from each varia
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from functools import partial
+from math import inf
 from typing import Any
 
 from kubesim.report import Cell, Section
@@ -16,6 +17,7 @@ from kubesim.report.heat_map import heat_map
 from kubesim.report.units import duration, format_count
 from kubesim.results import Results, Table, sections, service_sections
 from kubesim.results.metrics import JOB_METRICS, METRICS, SERVICE_METRICS, describe
+from kubesim.studies.compare.variants import Setting
 
 Row = Mapping[str, Any]
 CHARTS_MAX = 4  # limits both the heat maps of nodes and the charts of ready Pods
@@ -32,12 +34,17 @@ HIDDEN_IF_ZERO = (
     *("work_lost_cpu_seconds", "work_lost_gpu_seconds"),
 )
 SHOWN_OWNER_METRICS = ("job_wait_mean_seconds", "job_slowdown_mean")
+COMPLETION = "job_completion_mean_seconds"
 SUMMARY_ORDER = (  # the metrics that a summary sentence prefers to name, most important first
     *("unserved_demand", "availability", "replica_hours"),
-    *("pods_unscheduled", "pods_failed", "job_wait_mean_seconds", "wait_mean_seconds"),
+    *(COMPLETION, "pods_unscheduled", "pods_failed", "job_wait_mean_seconds", "wait_mean_seconds"),
     *("makespan_seconds", "cost", "cost_per_hour", "preemptions"),
 )
 COLOURS = {"better": "good", "worse": "bad"}
+UNCLEAR = {"same": "the same", "within noise": "within the noise"}
+VARIANT_COLUMNS_MAX, OVERVIEW_METRICS_MAX = 4, 4
+FIXED = "no spread"
+FIXED_NOTE = f'"{FIXED}": no seed varies this metric, so it has no interval; --slice and --shuffle-nodes vary the input.'
 
 
 def details_of(results: Results) -> dict[str, Any]:
@@ -64,7 +71,7 @@ def _service_details(results: Results) -> dict[str, Any]:
     return {"ready": ready} if ready else {}
 
 
-def _rows_to_show(table: Table) -> dict[str, list[Row]]:
+def rows_to_show(table: Table) -> dict[str, list[Row]]:
     """Return the rows of each metric that is worth showing. Total cost is shown if the work finishes, and cost per hour otherwise."""
     rows: dict[str, list[Row]] = {}
     for row in table:
@@ -78,15 +85,28 @@ def _rows_to_show(table: Table) -> dict[str, list[Row]]:
     if not means["nodes_launched"]:
         irrelevant.append("node_hours")
     irrelevant += [metric for metric in JOB_METRICS if metric not in (*SHOWN_JOB_METRICS, *POD_EQUIVALENTS, *HIDDEN_IF_ZERO)]
-    return {metric: each for metric, each in rows.items() if metric not in (*ALWAYS_HIDDEN, *hidden_costs, *irrelevant)}
+    wait = "wait_mean_seconds" if "job_wait_mean_seconds" in irrelevant else "job_wait_mean_seconds"
+    unscheduled = "pods_unscheduled" if any(means["pods_unscheduled"]) else ""
+    first = ["unserved_demand", "availability", COMPLETION, unscheduled, wait, "job_slowdown_mean", "makespan_seconds"]
+    ordered = dict.fromkeys([*(metric for metric in first if metric in rows), *rows])
+    return {metric: rows[metric] for metric in ordered if metric not in (*ALWAYS_HIDDEN, *hidden_costs, *irrelevant)}
 
 
-def answer(table: Table, variants: Sequence[str]) -> str:
-    """Return one summary sentence per line, for each variant except the baseline."""
-    shown = _rows_to_show(table).values()
-    return "\n".join(
-        _summary_sentence(name, variants[0], [(rows[index], rows[0]) for rows in shown]) for index, name in enumerate(variants[1:], 1)
-    )
+def answer(table: Table, settings: Mapping[str, Setting]) -> str:
+    """Return one summary sentence per line, for each variant that is no baseline."""
+    shown = [{row["variant"]: row for row in rows} for rows in rows_to_show(table).values()]
+    first = next(iter(settings))
+    baselines = {row["variant"]: row["baseline"] for row in table} or dict.fromkeys(settings, first)
+    lines = []
+    for name, baseline in baselines.items():
+        if name == baseline:
+            continue
+        pairs = [(rows[name], rows[baseline]) for rows in shown]
+        if settings[name].labels and settings[name].labels == settings[baseline].labels:
+            lines.append(f"At {settings[name].text}: {_summary_sentence(settings[name].series, settings[baseline].series, pairs)}")
+        else:
+            lines.append(_summary_sentence(name, baseline, pairs))
+    return "\n".join(lines)
 
 
 def _summary_sentence(name: str, baseline: str, pairs: list[tuple[Row, Row]]) -> str:
@@ -95,17 +115,24 @@ def _summary_sentence(name: str, baseline: str, pairs: list[tuple[Row, Row]]) ->
     clauses = []
     for verdict in dict.fromkeys(row["verdict"] for row, _ in differing):
         (row, base), *rest = (pair for pair in differing if pair[0]["verdict"] == verdict)
-        metric = describe(row["metric"])
         others = f" and {format_count(len(rest), 'other metric')}" if rest else ""
-        clauses.append(f"{verdict} in {metric.label} ({metric.format(row['mean'])} against {metric.format(base['mean'])}){others}")
+        clauses.append(f"{verdict} in {_means(row, base)}{others}")
     if clauses:
-        return f"Against {baseline}, {name} is {', but '.join(clauses)}."
+        # A gain in anything else must not read as if the jobs finished sooner.
+        unclear = [(row, base) for row, base in pairs if row["metric"] == COMPLETION and row["verdict"] in UNCLEAR]
+        lead = [f"{UNCLEAR[row['verdict']]} in {_means(row, base)}" for row, base in unclear]
+        return f"Against {baseline}, {name} is {', but '.join([*lead, ', and '.join(clauses)] if lead else clauses)}."
     verdicts = {row["verdict"] for row, _ in pairs if row["pairs"]}  # "pairs" counts the seeds with a value in both variants
     if verdicts == {"same"}:
         return f"{name} gives the same results as {baseline}."
     if "within noise" in verdicts:
         return f"Every difference between {name} and {baseline} is within the noise."
     return f"There are too few runs to tell {name} from {baseline}."
+
+
+def _means(row: Row, base: Row) -> str:
+    metric = describe(row["metric"])
+    return f"{metric.label} ({metric.format(row['mean'])} against {metric.format(base['mean'])})"
 
 
 def _has_clear_difference(row: Row) -> bool:
@@ -122,11 +149,43 @@ def _importance(pair: tuple[Row, Row]) -> tuple[int, float]:
     return rank, -abs(row["difference"]) / scale
 
 
-def metrics_section(table: Table, variants: Sequence[str], seed_count: int) -> Section:
-    """Return the main table of the report, with a row per metric and a column per variant."""
-    rows = [(describe(metric).label, *map(_cell, each)) for metric, each in _rows_to_show(table).items()]
-    text = f"Means of {format_count(seed_count, 'seed')}, with the difference from {variants[0]} and its paired 95 % confidence interval."
-    return Section("Metrics", ("metric", *variants), rows, text)
+def metrics_sections(table: Table, settings: Mapping[str, Setting], seed_count: int) -> list[Section]:
+    """Return a table for each baseline, with a row per metric and a column per variant. For many variants, an overview comes first."""
+    shown = rows_to_show(table)
+    baselines = list(dict.fromkeys(table["baseline"])) if len(table) else [next(iter(settings))]
+    found = []
+    for baseline in baselines:
+        rows = {metric: [row for row in each if row["baseline"] == baseline] for metric, each in shown.items()}
+        variants = [row["variant"] for row in next(iter(rows.values()), ())]
+        is_split = len(baselines) > 1
+        names = [settings[name].series if is_split else name for name in (baseline, *variants)]
+        cells = [(describe(metric).label, *map(_cell, each)) for metric, each in rows.items()]
+        text = f"Means of {format_count(seed_count, 'seed')}, with the difference from {names[0]} and its paired 95 % confidence interval."
+        text += f" {FIXED_NOTE}" if any(FIXED in cell.note for _, *each in cells for cell in each) else ""
+        found.append(Section(f"Metrics at {settings[baseline].text}" if is_split else "Metrics", ("metric", *names[1:]), cells, text))
+    return [_overview(shown, seed_count), *found] if shown and (len(settings) > VARIANT_COLUMNS_MAX or len(found) > 1) else found
+
+
+def _overview(shown: Mapping[str, Sequence[Row]], seed_count: int) -> Section:
+    """Return a row per variant with the most important metrics."""
+    metrics = list(shown)[:OVERVIEW_METRICS_MAX]
+    rows = [(each[0]["variant"], *map(_short_cell, each)) for each in zip(*map(shown.get, metrics))]  # type: ignore[arg-type]
+    text = f"Means of {format_count(seed_count, 'seed')}, with the change from the baseline; ~ marks one that may be noise."
+    is_fixed = all(row["varies"] is False for metric in metrics for row in shown[metric])
+    text += " No seed varies these metrics; see --slice and --shuffle-nodes." if is_fixed else ""
+    return Section("Overview", ("variant", *(describe(metric).label for metric in metrics)), rows, text)
+
+
+def _short_cell(row: Row) -> Cell:
+    """Format a mean, with its relative difference from the baseline."""
+    text = describe(row["metric"]).format(row["mean"])
+    if row["difference"] is None or row["verdict"] == "same":
+        return Cell(text, row["verdict"] if row["verdict"] in ("same", "baseline") else "")
+    base = row["mean"] - row["difference"]
+    ratio = row["difference"] / base if base > 0 else inf
+    decimals = 1 if abs(ratio) < 0.1 or ratio < -0.99 else 0
+    change = f"{100 * ratio:+.{decimals}f} %" if abs(ratio) < 100 else "higher" if row["difference"] > 0 else "lower"
+    return Cell(text, change if row["verdict"] in (*COLOURS, "higher", "lower") else f"~ {change}", COLOURS.get(row["verdict"], ""))
 
 
 def owner_sections(owners: Table, variants: Sequence[str]) -> list[Section]:
@@ -147,6 +206,7 @@ def _cell(row: Row) -> Cell:
         return Cell(format_value(row["mean"]), "same" if row["verdict"] == "same" else "")
     # "high" is the upper bound of the difference's confidence interval.
     margin = "" if row["high"] is None else f" ± {format_value(row['high'] - row['difference'])}"
+    margin = f", {FIXED}" if row["varies"] is False else margin
     sign = "-" if row["difference"] < 0 else "+"
     note = f"{sign}{format_value(abs(row['difference']))}{margin}, {row['verdict']}".replace("%", "pp")
     return Cell(format_value(row["mean"]), note, COLOURS.get(row["verdict"], ""))
@@ -172,7 +232,7 @@ def _ready_over_time(details: Mapping[str, Row], seed: int) -> list[Section]:
     charts = []
     for name in first.get("ready", ()):
         lines = {variant: each["ready"][name] for variant, each in details.items() if name in each.get("ready", ())}
-        charts.append(time_chart(f"{name}: ready Pods", lines, spans=first["faults"]))
+        charts.append(time_chart(f"{name}: ready Pods", lines, spans=first["faults"], y_title="Pods (count)"))
     return [Section("Services and workloads", text=f"The runs with seed {seed}.", charts=charts)] if charts else []
 
 
@@ -185,5 +245,6 @@ def _over_time(details: Mapping[str, Row], seed: int) -> Section:
         zero_line = [[0], [0]]  # a line is [times, values]
         lines = {name: each[measure].get(resource, zero_line) for name, each in details.items()}
         charts.append(time_chart(f"{measure.capitalize()} {resource}", lines, suffix=" %", spans=first["faults"]))
-        charts.append(time_chart(title, {name: each[column] for name, each in details.items()}, spans=first["faults"]))
+        counts = {name: each[column] for name, each in details.items()}
+        charts.append(time_chart(title, counts, spans=first["faults"], y_title=f"{title.split()[0]} (count)"))
     return Section("Allocation and queue over time", text=f"From here on, the report shows the runs with seed {seed}.", charts=charts)

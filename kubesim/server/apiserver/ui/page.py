@@ -73,7 +73,9 @@ class Page:
             try:
                 return self._apply(call.body)
             finally:
-                await self._clock.advance(0)  # on several hosts the writes have taken time; a running clock continues from there
+                if self._cluster.parts.hosts is not None:  # the writes have taken time, and a running clock continues from there
+                    await self._clock.advance(0)
+                self._clock.wake()
         return None
 
     def _state(self, search: str, start: str) -> Object:

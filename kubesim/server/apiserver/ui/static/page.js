@@ -137,7 +137,8 @@ function podButton(pod, isNamed) {
 async function select(pod) {
   selected = pod && { namespace: pod.namespace, name: pod.name };
   await refresh();
-  if (pod) $("pod").scrollIntoView({ block: "nearest" });
+  const { top, bottom } = $("pod").getBoundingClientRect();
+  if (pod && (top > innerHeight - 280 || bottom < 280)) $("pod").scrollIntoView();
 }
 
 // ---- the cluster
@@ -210,11 +211,11 @@ function showFrom(position) {
 function nodeCard(node) {
   const active = state.faults.find((fault) => fault.kind === "fail-node" && fault.nodes.includes(node.name));
   const status = node.ready ? active && badge("off", "down") : badge("NotReady", "down");
-  const title = [h("b", { class: "grow" }, node.name), status, faultButton(node.name, active, { fault: "fail-node", node: node.name })];
+  const title = [h("b", { class: "grow" }, node.name), faultButton(node.name, active, { fault: "fail-node", node: node.name })];
   const details = [node.zone, ...node.taints].filter(Boolean).join(", ");
   const pods = node.pods.map((pod) => podButton(pod, node.pod_count <= NAMED_PODS_MAX));
   return h("div", { class: node.ready && !active ? "card" : "card down", "data-key": node.name },
-    h("div", { class: "row" }, title), details && note(details), Object.entries(node.allocation).map(meter),
+    h("div", { class: "row" }, title), (status || details) && h("p", { class: "note" }, status, " ", details), Object.entries(node.allocation).map(meter),
     h("div", { class: "pods" }, pods), more(node.pod_count, node.pods.length));
 }
 
@@ -297,7 +298,8 @@ function scores(pod) {
     h("p", {}, summary, pod.why && ` ${pod.why}.`),
     pod.unknown_node && h("p", { class: "bad" }, `The scheduler knows no node ${pod.unknown_node}.`),
     table(head, rows),
-    ...pod.rejections.map(([nodes, plugin, reason]) => note(`${plugin} rejects ${plural(nodes, "node")}: ${reason}.`)),
+    ...(pod.rows.length < state.counts.nodes ? pod.rejections : []).map(
+      ([nodes, plugin, reason]) => note(`${plugin} rejects ${plural(nodes, "node")}: ${reason}.`)),
     note(`Scores include their weights. The filters run in this order, until one rejects the node: ${pod.filters.join(", ")}.`),
   ];
 }
@@ -305,9 +307,10 @@ function scores(pod) {
 function steps(all) {
   const rows = all.map((step) => {
     const [component, ...route] = step.component.split(" → ");
+    if (route.length === 3) route[1] = `apiserver ${route[1]}`; // the host after the load balancer
     const via = route.length > 0 && `→ ${route.join(" → ")}`;
     return h("tr", {}, h("td", { class: "number" }, step.seconds.toFixed(3)),
-      h("td", { class: "name" }, component, h("span", { class: "note" }, via)), h("td", { class: "number" }, step.resourceVersion),
+      h("td", {}, h("span", { class: "name" }, component), h("span", { class: "note" }, via)), h("td", { class: "number" }, step.resourceVersion),
       h("td", { title: step.object }, step.object.split(" ")[0]), h("td", {}, step.step));
   });
   const head = ["seconds", "component", "revision", "object", "step"];

@@ -1,0 +1,102 @@
+"""The figures of a comparison that use all seeds: the distributions of the jobs' times, and each metric against a varied option."""
+
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from math import isfinite
+from typing import Any
+
+import numpy as np
+
+from kubesim.report import Chart, Section
+from kubesim.report.charts import Estimate, Sample, distribution_chart, interval_chart
+from kubesim.report.units import duration, time_unit
+from kubesim.results import Results, Table
+from kubesim.results.metrics import describe
+from kubesim.studies.compare.variants import Setting
+
+Row = Mapping[str, Any]
+QUANTILES_MAX = 200  # kept of each distribution of each run
+OPEN_CHARTS_MAX = 4  # the other metrics' charts open on a click
+# The column of the table of jobs -> its name and its unit.
+DISTRIBUTIONS = {"completion": ("job completion time", "s"), "wait": ("job wait", "s"), "slowdown": ("bounded slowdown", "ratio")}
+OPTION_TITLES = {"load": "load (multiple of the trace's arrival rate)", "saturate": "demand (% of capacity)", "nodes": "nodes (count)"}
+
+
+def distributions_of(results: Results) -> dict[str, Any]:
+    """Return each distribution of one run as the number of jobs and evenly spaced quantiles. This is part of the output format."""
+    found = {}
+    for column in DISTRIBUTIONS:
+        values = np.sort(np.asarray(results.jobs.array(column), float)) if len(results.jobs) else np.empty(0)
+        values = values[np.isfinite(values)]
+        if count := len(values):
+            kept = min(count, QUANTILES_MAX)
+            middles = (2 * np.arange(kept) + 1) * count // (2 * kept)  # of ``kept`` equal ranges
+            found[column] = {"count": count, "quantiles": [float(f"{value:.4g}") for value in values[middles]]}
+    return found
+
+
+def distribution_sections(runs: Table, settings: Mapping[str, Setting]) -> list[Section]:
+    """Return the distributions of all variants. With several series and a varied option, each of its values gets its own charts."""
+    is_split = len({setting.series for setting in settings.values()}) > 1
+    charts = []
+    for column, (name, unit) in DISTRIBUTIONS.items():
+        samples: dict[str, dict[str, list[Row]]] = defaultdict(lambda: defaultdict(list))  # chart -> line -> one for each run
+        for variant, found in zip(runs["variant"], runs.columns.get("distributions", ())):
+            setting = settings[variant]
+            if found and column in found:
+                samples[setting.text if is_split else ""][setting.series if is_split else variant].append(found[column])
+        ends = [each["quantiles"][end] for lines in samples.values() for line in lines.values() for each in line for end in (0, -1)]
+        for text, lines in samples.items():
+            title = f"Distribution of {name}" + (f" at {text}" if text else "")
+            pooled = {line: _pooled(each) for line, each in lines.items()}
+            charts.append(distribution_chart(title, pooled, f"{name} ({unit})", (min(ends), max(ends))))
+    text = "The jobs of all seeds, except those that never started or ended. Times below 1 s count as 1 s."
+    return [Section("Distributions", text=text, charts=charts)] if charts else []
+
+
+def _pooled(samples: Sequence[Row]) -> Sample:
+    """Return the quantiles of several runs, and how many jobs each stands for."""
+    values = [value for each in samples for value in each["quantiles"]]
+    return values, [each["count"] / len(each["quantiles"]) for each in samples for _ in each["quantiles"]]
+
+
+def sweep_sections(rows_by_metric: Mapping[str, Sequence[Row]], settings: Mapping[str, Setting]) -> list[Section]:
+    """Return a chart of each metric against the first varied option, with a line for each series and value of the other options."""
+    option = next((name for setting in settings.values() for name in setting.labels), None)
+    if option is None:
+        return []
+    charts = [_sweep_chart(metric, rows, option, settings) for metric, rows in rows_by_metric.items()]
+    text = "Means of the seeds, with their 95 % confidence intervals. A point without an interval is the same with every seed."
+    more = [Section(f"Other metrics by {option}", charts=charts[OPEN_CHARTS_MAX:], collapsed=True)] if charts[OPEN_CHARTS_MAX:] else []
+    return [Section(f"Metrics by {option}", text=text, charts=charts[:OPEN_CHARTS_MAX]), *more]
+
+
+def _sweep_chart(metric: str, rows: Sequence[Row], option: str, settings: Mapping[str, Setting]) -> Chart:
+    label, format_value, _ = describe(metric)
+    rows = [row for row in rows if row["mean"] is not None and option in settings[row["variant"]].labels]
+    unit, size = _unit(format_value, max((abs(row["mean"]) for row in rows), default=0))
+    is_numeric = all(_is_number(settings[row["variant"]].labels[option]) for row in rows)
+    lines: dict[str, list[Estimate]] = defaultdict(list)
+    for row in rows:
+        series, labels = settings[row["variant"]]
+        others = Setting("", {name: value for name, value in labels.items() if name != option}).text
+        margin = (row["mean_high"] - row["mean"]) / size if row["varies"] and row["mean_high"] is not None else None
+        position = float(labels[option]) if is_numeric else labels[option]
+        lines[", ".join(filter(None, (series, others))) or label].append(Estimate(position, row["mean"] / size, margin))
+    unit = unit or ("ratio" if "slowdown" in metric else "")
+    title = f"{label[0].upper()}{label[1:]} by {option}"
+    return interval_chart(title, lines, OPTION_TITLES.get(option, option), f"{label} ({unit})" if unit else label)
+
+
+def _unit(format_value: Callable[[float | None], str], largest: float) -> tuple[str, float]:
+    """Return the name and the size of the unit for a metric's axis."""
+    if format_value is duration:
+        return time_unit(largest)
+    return ("%", 0.01) if format_value(0).endswith("%") else ("", 1)
+
+
+def _is_number(text: str) -> bool:
+    try:
+        return isfinite(float(text))
+    except ValueError:
+        return False

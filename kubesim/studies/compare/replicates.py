@@ -1,0 +1,82 @@
+"""What a seed draws beyond the simulation's own random choices: a slice of the trace, and the order of the nodes.
+
+Both depend on the seed alone, so all variants get the same jobs and the same order, and their runs stay paired.
+"""
+
+import re
+from dataclasses import replace
+from random import Random
+from typing import NamedTuple, Self
+
+from kubesim.cluster.config import ClusterConfig
+from kubesim.kernel.time import read_duration
+from kubesim.studies.workload import Workload
+from kubesim.workload.traces.reading import Trace
+
+
+class Draws(NamedTuple):
+    """The options ``slice`` and ``shuffle_nodes`` of ``compare``. A slice has a length in jobs or in the trace's own time."""
+
+    jobs: int = 0
+    span_ns: int = 0
+    shuffles_nodes: bool = False
+
+    @classmethod
+    def read(cls, length: str | None, shuffle_nodes: bool) -> Self:
+        """Parse the options. Raises ValueError."""
+        if shuffle_nodes not in (False, True):
+            raise ValueError(f"shuffle_nodes is {shuffle_nodes!r}; expected True or False")
+        if length is None:
+            return cls(shuffles_nodes=shuffle_nodes)
+        text = str(length).strip()
+        if jobs := re.fullmatch(r"([1-9]\d*) ?jobs?", text):
+            return cls(jobs=int(jobs[1]), shuffles_nodes=shuffle_nodes)
+        try:
+            span_ns = read_duration(text) if text[-1:].isalpha() else 0
+        except ValueError:
+            span_ns = 0
+        if span_ns <= 0:
+            raise ValueError(f'slice is {length!r}; expected a duration such as "7d", or a number of jobs such as "1000jobs"')
+        return cls(span_ns=span_ns, shuffles_nodes=shuffle_nodes)
+
+    def share(self, workload: Workload, load: float) -> float:
+        """Return the share of the trace that one slice covers, or 0 without slices. Raises ValueError if none can be drawn."""
+        if not (self.jobs or self.span_ns):
+            return 0
+        trace = workload.trace
+        if trace is None or workload.saturate is not None:
+            raise ValueError("slice applies to the arrivals of a trace; expected a trace, and no saturate")
+        whole = trace.job_count if self.jobs or not trace.job_count else int(trace.arrival_ns_J[-1] - trace.arrival_ns_J[0]) * load
+        if (self.jobs or self.span_ns) >= whole:
+            size = f"{whole:,} jobs" if self.jobs else f"{whole / 3600e9:,.4g} h of arrivals"
+            raise ValueError(f"the slice is as long as the trace, which has {size}; expected a shorter one")
+        return (self.jobs or self.span_ns) / whole
+
+    def workload(self, workload: Workload, load: float, seed: int) -> Workload:
+        """Return the workload of a seed. Its trace's arrival times have been divided by ``load``."""
+        if workload.trace is None or not (self.jobs or self.span_ns):
+            return workload
+        return replace(workload, trace=self._slice(workload.trace, load, Random(f"slice/{seed}").random()))
+
+    def _slice(self, trace: Trace, load: float, position: float) -> Trace:
+        """Return the jobs from a ``position`` between 0 and 1, with the first arrival at time 0."""
+        arrival_ns_J = trace.arrival_ns_J
+        if self.jobs:
+            first = int(position * (trace.job_count - self.jobs + 1))
+            stop = first + self.jobs
+        else:
+            span_ns = self.span_ns / load
+            first = int(arrival_ns_J.searchsorted(arrival_ns_J[0] + position * (arrival_ns_J[-1] - arrival_ns_J[0] - span_ns)))
+            # The slice begins with a job, so it is never empty. A microsecond outweighs the rounding of the divided times.
+            stop = max(first + 1, int(arrival_ns_J.searchsorted(arrival_ns_J[first] + round(span_ns) - 1000)))
+        part = trace.take(range(first, stop))
+        return part.with_times(part.arrival_ns_J - arrival_ns_J[first], read=None, left_out=())
+
+    def config(self, config: ClusterConfig, seed: int) -> ClusterConfig:
+        """Return the configuration of a seed."""
+        if not self.shuffles_nodes:
+            return config
+        if config.snapshot is not None or len(config.all_nodes) != len(config.nodes):
+            raise ValueError("shuffle_nodes applies to a list of nodes; expected no dump, and no nodes that an autoscaler's pools start")
+        random = Random(f"nodes/{seed}")
+        return replace(config, nodes=tuple(sorted(config.nodes, key=lambda _: random.random())))

@@ -1,0 +1,176 @@
+"""Turn the ``variants`` and ``vary`` arguments of ``compare`` into the workload and the configuration of each variant.
+
+A variant may set any option. Those that the readers of the workload take give it a workload of its own; the others configure its cluster.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from inspect import signature
+from itertools import product
+from math import prod
+from typing import Any, NamedTuple
+
+from kubesim.cluster.config import ClusterConfig
+from kubesim.studies.compare.replicates import Draws
+from kubesim.studies.replay.run import replay
+from kubesim.studies.workload import Run, Workload, read_workload
+from kubesim.types import Object
+from kubesim.workload.traces.reading import read_trace
+
+VARIANTS_MAX = 32
+COMBINATIONS_MAX = 256  # of the variants with the varied options' values
+ADAPTIVE_PERCENTAGE = 0  # upstream's default for percentageOfNodesToScore, which then shrinks as the cluster grows
+_TRACE_OPTIONS = signature(read_trace).parameters.keys() & signature(replay).parameters.keys()
+WORKLOAD_OPTIONS = (signature(read_workload).parameters.keys() | _TRACE_OPTIONS) - {"nodes"}
+Options = Mapping[str, Any]
+Vary = Mapping[str, Iterable[Any]]  # option -> its values, as a list or as a dict from label to value
+
+
+class Setting(NamedTuple):
+    """A variant's place in a sweep. It is saved with each run, as a list."""
+
+    series: str  # the variant's name without the varied options
+    labels: dict[str, str]  # the value of each varied option
+
+    @property
+    def text(self) -> str:
+        """The varied options, as in "load=2"."""
+        return ", ".join(f"{option}={label}" for option, label in self.labels.items())
+
+
+class Variant(NamedTuple):
+    """All that a worker needs to run one variant with any seed."""
+
+    workload: Workload
+    config: ClusterConfig
+    reference_nodes: Sequence[Object]  # the first variant's nodes, for which a generated workload is sized
+    load: float
+    draws: Draws
+    setting: Setting
+
+    def start(self, seed: int) -> Run:
+        """Prepare the run of a seed. Raises ValueError."""
+        workload = self.draws.workload(self.workload, self.load, seed)
+        return workload.start(self.draws.config(self.config, seed), seed, self.reference_nodes)
+
+
+def expand(variants: Mapping[str, Options] | None, vary: Vary | None) -> dict[str, tuple[Options, Setting]]:
+    """Return the options and the setting of each combination of a variant with the varied values, by name. Raises ValueError."""
+    axes = _axes(vary)
+    variants = {"": {}} if variants is None else variants
+    is_counted = isinstance(variants, Mapping) and len(variants) <= VARIANTS_MAX
+    count = len(variants) * prod(map(len, axes.values())) if is_counted else 0
+    if not 2 <= count <= COMBINATIONS_MAX:
+        in_all = f", or 2 to {COMBINATIONS_MAX} combinations with the varied values" if axes else ""
+        raise ValueError(f"expected 2 to {VARIANTS_MAX} variants, as a dict from name to arguments of Cluster or replay{in_all}")
+    for name, options in variants.items():
+        if not isinstance(options, Mapping):
+            raise ValueError(f"variant {name}: expected a dict of arguments of Cluster, without a seed")
+        for option in sorted(axes.keys() & options.keys()):
+            raise ValueError(f"variant {name}: {option} is varied too; expected it in one place")
+    if not axes:
+        return {str(name): (options, setting) for (name, options), setting in zip(variants.items(), _implied_settings(variants))}
+    expanded = {}
+    for combination, (series, options) in product(product(*(axis.items() for axis in axes.values())), variants.items()):
+        setting = Setting(str(series), {option: label for option, (label, _) in zip(axes, combination)})
+        values = {option: value for option, (_, value) in zip(axes, combination) if value is not None}
+        expanded[f"{series} at {setting.text}" if series != "" else setting.text] = {**options, **values}, setting
+    return expanded
+
+
+def _axes(vary: Vary | None) -> dict[str, dict[str, Any]]:
+    """Return the values of each varied option, by label."""
+    if not isinstance(vary, Mapping | None):
+        raise ValueError(f'vary is {vary!r:.60}; expected a dict from option to its values, such as {{"load": [1, 2]}}')
+    axes = {}
+    for option, values in (vary or {}).items():
+        is_list = isinstance(values, Iterable) and not isinstance(values, str | set | frozenset)
+        pairs = list(values.items()) if isinstance(values, Mapping) else [(each, each) for each in values] if is_list else []
+        axes[option] = {"none" if label is None else str(getattr(label, "__name__", label)): value for label, value in pairs}
+        if not pairs or len(axes[option]) < len(pairs):
+            raise ValueError(f"the values of {option} are {values!r:.60}; expected a list of different ones, or a dict from label to value")
+    return axes
+
+
+def _implied_settings(variants: Mapping[str, Options]) -> list[Setting]:
+    """Treat variants that differ in one number only, such as ``load`` or ``nodes``, as a sweep of that option."""
+    first, *others = variants.values()
+    differing = [name for name in first if any(not _is_same(first[name], each.get(name)) for each in others)]
+    if len(differing) == 1 and all(each.keys() == first.keys() for each in others):
+        values = [each[differing[0]] for each in variants.values()]
+        if all(type(value) in (int, float) for value in values) and len(set(values)) == len(values):
+            return [Setting("", {differing[0]: str(value)}) for value in values]
+    return [Setting(str(name), {}) for name in variants]
+
+
+def _is_same(value: object, other: object) -> bool:
+    """Compare two option values, some of which, such as DataFrames, have no usable ``==``."""
+    return value is other or (isinstance(value, str | int | float) and type(value) is type(other) and value == other)
+
+
+def prepare(expanded: Mapping[str, tuple[Options, Setting]], shared: Options, draws: Draws, seed: int) -> dict[str, Variant]:
+    """Read each variant's inputs and build its cluster once, so that invalid input fails before any run starts. Raises ValueError."""
+    shared = {name: list(value) if isinstance(value, Iterator) else value for name, value in shared.items()}  # may be read repeatedly
+    merged = {name: {**shared, **options} for name, (options, _) in expanded.items()}
+    reader = _WorkloadReader(_nodes_for_trace(merged.values()))
+    variants: dict[str, Variant] = {}
+    for name, (own, setting) in expanded.items():
+        options = merged[name]
+        workload = None if own.keys() & WORKLOAD_OPTIONS else reader.read(options)  # an error in shared inputs names no variant
+        try:
+            if "seed" in options:
+                raise ValueError("expected a dict of arguments of Cluster, without a seed")
+            workload = workload or reader.read(options)
+            config = workload.configure({option: value for option, value in options.items() if option not in WORKLOAD_OPTIONS})
+            reference_nodes = next((each.reference_nodes for each in variants.values()), config.all_nodes)
+            variants[name] = Variant(workload, config, reference_nodes, options.get("load", 1), draws, setting)
+            draws.share(workload, variants[name].load)
+            variants[name].start(seed)
+        except ValueError as error:
+            raise ValueError(f"variant {name}: {error}") from error
+    return _with_equal_sampling(variants, [name for name, options in merged.items() if options.get("scheduler_config")])
+
+
+class _WorkloadReader:
+    """Reads a workload once for all variants that have the same options for it."""
+
+    def __init__(self, nodes: Any) -> None:
+        self._nodes = nodes
+        self._read: list[tuple[Options, Workload]] = []
+
+    def read(self, options: Options) -> Workload:
+        given = {name: value for name, value in options.items() if name in WORKLOAD_OPTIONS}
+        for known, workload in self._read:
+            if known.keys() == given.keys() and all(_is_same(known[name], given[name]) for name in given):
+                return workload
+        if given.get("trace") is None and not any(given.get(name) for name in ("manifests", "pods", "snapshot")):
+            raise ValueError("there is no workload; expected a trace, manifests, a dump or a number of Pods")
+        self._read.append((given, read_workload(nodes=self._nodes, **given)))
+        return self._read[-1][1]
+
+
+def _nodes_for_trace(variants: Iterable[Options]) -> Any:
+    """Return the ``nodes`` argument to read the trace with, since requests that are fractions of a machine depend on the node size.
+
+    If any variant gives None or a number, which select the trace's nodes, return that value. Otherwise return the first variant's.
+    """
+    given = [options.get("nodes") for options in variants]
+    return next((nodes for nodes in given if nodes is None or isinstance(nodes, int)), given[0])
+
+
+def _with_equal_sampling(variants: dict[str, Variant], with_scheduler_config: Sequence[str]) -> dict[str, Variant]:
+    """Make the variants without a scheduler configuration sample nodes as upstream does, if a variant with a configuration does so.
+
+    Without a configuration, kubesim scores every node. With one, it defaults to upstream's sample of the nodes. Above 100 nodes, that
+    difference would be mistaken for an effect of the configuration.
+    """
+    schedulers = (variants[name].config.scheduler for name in with_scheduler_config)
+    if not any(each is not None and each.percentage == ADAPTIVE_PERCENTAGE for each in schedulers):
+        return variants
+
+    def with_adaptive_sampling(variant: Variant) -> Variant:
+        config = variant.config
+        assert config.scheduler is not None
+        return variant._replace(config=replace(config, scheduler=replace(config.scheduler, percentage=ADAPTIVE_PERCENTAGE)))
+
+    return {name: variant if name in with_scheduler_config else with_adaptive_sampling(variant) for name, variant in variants.items()}
