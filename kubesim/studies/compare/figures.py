@@ -18,7 +18,7 @@ Row = Mapping[str, Any]
 QUANTILES_MAX = 200  # kept of each distribution of each run
 OPEN_CHARTS_MAX = 4  # the other metrics' charts open on a click
 # The column of the table of jobs -> its name and its unit.
-DISTRIBUTIONS = {"completion": ("job completion time", "s"), "wait": ("job wait", "s"), "slowdown": ("bounded slowdown", "ratio")}
+DISTRIBUTIONS = {"completion": ("job completion time", "s"), "total_wait": ("job wait", "s"), "slowdown": ("bounded slowdown", "ratio")}
 OPTION_TITLES = {"load": "load (multiple of the trace's arrival rate)", "saturate": "demand (% of capacity)", "nodes": "nodes (count)"}
 
 
@@ -26,7 +26,7 @@ def distributions_of(results: Results) -> dict[str, Any]:
     """Return each distribution of one run as the number of jobs and evenly spaced quantiles. This is part of the output format."""
     found = {}
     for column in DISTRIBUTIONS:
-        values = np.sort(np.asarray(results.jobs.array(column), float)) if len(results.jobs) else np.empty(0)
+        values = np.sort(np.asarray(results.jobs.array(column), float)) if column in results.jobs.names else np.empty(0)
         values = values[np.isfinite(values)]
         if count := len(values):
             kept = min(count, QUANTILES_MAX)
@@ -50,7 +50,8 @@ def distribution_sections(runs: Table, settings: Mapping[str, Setting]) -> list[
             title = f"Distribution of {name}" + (f" at {text}" if text else "")
             pooled = {line: _pooled(each) for line, each in lines.items()}
             charts.append(distribution_chart(title, pooled, f"{name} ({unit})", (min(ends), max(ends))))
-    text = "The jobs of all seeds, except those that never started or ended. Times below 1 s count as 1 s."
+    text = "The jobs of all seeds, except those that never started or ended. "
+    text += "A wait includes the time between a job's runs. Times below 1 s count as 1 s."
     return [Section("Distributions", text=text, charts=charts)] if charts else []
 
 

@@ -23,7 +23,8 @@ Row = Mapping[str, Any]
 CHARTS_MAX = 4  # limits both the heat maps of nodes and the charts of ready Pods
 CAUSES_MAX = 8  # rows per variant in the table "Why Pods wait"
 ALWAYS_HIDDEN = ("pods", "attempts", "duration_seconds", "wait_p90_seconds", "nodes_removed", "autoscaler_evictions")
-SHOWN_JOB_METRICS = ("job_completion_mean_seconds", "job_completion_p99_seconds", "job_slowdown_mean", "job_slowdown_p99")
+COMPLETION, TOTAL_WAIT = "job_completion_mean_seconds", "job_total_wait_mean_seconds"
+SHOWN_JOB_METRICS = (COMPLETION, "job_completion_p99_seconds", TOTAL_WAIT, "job_slowdown_mean", "job_slowdown_p99")
 POD_EQUIVALENTS = {  # a job metric is hidden if its means equal those of the corresponding Pod metric
     "jobs_unscheduled": "pods_unscheduled",
     "job_wait_mean_seconds": "wait_mean_seconds",
@@ -34,10 +35,9 @@ HIDDEN_IF_ZERO = (
     *("work_lost_cpu_seconds", "work_lost_gpu_seconds"),
 )
 SHOWN_OWNER_METRICS = ("job_wait_mean_seconds", "job_slowdown_mean")
-COMPLETION = "job_completion_mean_seconds"
 SUMMARY_ORDER = (  # the metrics that a summary sentence prefers to name, most important first
     *("unserved_demand", "availability", "replica_hours"),
-    *(COMPLETION, "pods_unscheduled", "pods_failed", "job_wait_mean_seconds", "wait_mean_seconds"),
+    *(COMPLETION, "pods_unscheduled", "pods_failed", TOTAL_WAIT, "job_wait_mean_seconds", "wait_mean_seconds"),
     *("makespan_seconds", "cost", "cost_per_hour", "preemptions"),
 )
 COLOURS = {"better": "good", "worse": "bad"}
@@ -85,7 +85,13 @@ def rows_to_show(table: Table) -> dict[str, list[Row]]:
     if not means["nodes_launched"]:
         irrelevant.append("node_hours")
     irrelevant += [metric for metric in JOB_METRICS if metric not in (*SHOWN_JOB_METRICS, *POD_EQUIVALENTS, *HIDDEN_IF_ZERO)]
-    wait = "wait_mean_seconds" if "job_wait_mean_seconds" in irrelevant else "job_wait_mean_seconds"
+    if means[TOTAL_WAIT] in ([], means["job_wait_mean_seconds"]):
+        irrelevant.append(TOTAL_WAIT)
+    else:  # a queue that starts every job at once and then suspends it must not look like one without waits
+        irrelevant += ["job_wait_mean_seconds", "job_wait_p99_seconds"]
+        irrelevant += [metric for metric in rows if metric.startswith("wait_") and any(means["suspensions"])]
+    waits = (TOTAL_WAIT, "job_wait_mean_seconds", "wait_mean_seconds")
+    wait = next((metric for metric in waits if metric in rows and metric not in irrelevant), "")
     unscheduled = "pods_unscheduled" if any(means["pods_unscheduled"]) else ""
     first = ["unserved_demand", "availability", COMPLETION, unscheduled, wait, "job_slowdown_mean", "makespan_seconds"]
     ordered = dict.fromkeys([*(metric for metric in first if metric in rows), *rows])
