@@ -32,6 +32,7 @@ from kubesim.scheduler.framework.contract import (
 from kubesim.scheduler.framework.diagnosis import FITS, Diagnosis
 from kubesim.scheduler.framework.extender import no_transport
 from kubesim.scheduler.framework.scalar_plugin import NodeView, ScalarPlugin
+from kubesim.scheduler.placement.routes import Routes
 from kubesim.scheduler.plugins.gang_scheduling import GangScheduling
 from kubesim.scheduler.plugins.gpu_devices import GpuDevices
 from kubesim.scheduler.runtime.explanation import Explanation
@@ -68,6 +69,7 @@ __all__ = [
     "Prepared",
     "Profile",
     "Rejection",
+    "Routes",
     "ScalarPlugin",
     "ScheduleResult",
     "Scheduler",

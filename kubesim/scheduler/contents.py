@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from kubesim._core.scheduler.core import EngineCore
+from kubesim._core.scheduler.reading import PodCopier
 from kubesim.api.plain import Interner
 from kubesim.api.resizes import effective_pod_spec
 from kubesim.scheduler.placement.sampling import Sampler
@@ -49,6 +50,7 @@ class EngineState:
         self.open_trials: list[Trial] = []  # the innermost is last
         self.recorder = UndoRecorder(self.cache, self.objects, self.nominator, self.gangs, self.frameworks)
         self._intern: Callable[[Object], Object] = Interner() if copies_input else lambda obj: obj
+        self._copy_pod: Callable[[Object], Object] = PodCopier(self._intern) if copies_input else self._intern
         self._sampler = Sampler(self.table)
         self._samples_nodes = samples_nodes
 
@@ -56,7 +58,7 @@ class EngineState:
         """Return a Pod as plugins see it. Raises ValueError for a malformed Pod."""
         if (kind := pod.get("kind") or "Pod") != "Pod":
             raise ValueError(f"expected a Pod, not a {kind}; for a workload, make a Pod from its template")
-        pod = self._intern(pod)
+        pod = self._copy_pod(pod)
         try:
             return self.memo.info(pod)
         except (KeyError, ValueError) as error:
@@ -221,7 +223,7 @@ class EngineState:
     def _fill_from(self, source: "EngineState") -> None:
         """Fill this empty engine. API objects are shared, since neither engine modifies them."""
         source.table.undo_log.complete()  # first apply the changes to the table that a trial has deferred
-        self._intern = source._intern
+        self._intern, self._copy_pod = source._intern, source._copy_pod
         self._sampler.order = source._sampler.order.copy()
         for resource in RESOURCES:
             for obj in source.objects.all(resource):

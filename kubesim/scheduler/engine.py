@@ -8,11 +8,9 @@
 ``schedule`` follows kube-scheduler: it runs PreEnqueue, chooses a node (``decide``), *assumes* the Pod there (counts it on the node before
 it is bound), and runs Reserve and Permit. ``schedule_all`` does the same faster, by placing each *run* of consecutive identical Pods as a
 batch. In a cluster, ``Scheduler`` (scheduler.py) drives the same engine.
-
-An ``info`` is the ``PodInfo`` of one Pod, and its ``facts`` are the parsed spec, which all Pods of a template share. A *row* is a node's
-index in the node table, which stores the nodes as arrays. An array whose name ends in ``_N`` has one item per row.
 """
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import cached_property, partial
@@ -30,7 +28,9 @@ from kubesim.scheduler.config.settings import SchedulerSource, Transport, config
 from kubesim.scheduler.contents import EngineState
 from kubesim.scheduler.framework.contract import CycleError, Handle, Plugin, Rejection
 from kubesim.scheduler.framework.extender import named_plugin, no_transport
+from kubesim.scheduler.placement.cycle_source import as_decision
 from kubesim.scheduler.placement.placer import Placer
+from kubesim.scheduler.placement.routes import Routes
 from kubesim.scheduler.placement.runs import is_alike
 from kubesim.scheduler.placement.sampling import ALL
 from kubesim.scheduler.preemption.nominations import Nominations
@@ -258,8 +258,10 @@ class SchedulingEngine(EngineState):
         if gate is not None:
             _plugin_name, message = gate
             return ScheduleResult(info, GATED, message=str(message))
-        decision = ScheduleResult(info, SCHEDULED, node_name) if node_name else self.decide(info)
+        decision = ScheduleResult(info, SCHEDULED, node_name) if node_name else self.decide(info, brief=True)
         if not decision.node_name:
+            if decision.result == UNSCHEDULABLE and not decision.has_diagnosis:
+                decision.diagnosis = self.placers[info.facts.scheduler_name].later_diagnosis(info)
             return decision
         refusal = self.reserve(info, decision.node_name)
         if refusal is not None:
@@ -322,8 +324,8 @@ class SchedulingEngine(EngineState):
         while len(decisions) < len(run):
             decision = self._schedule(run[len(decisions)])
             decisions.append(decision)
-            if decision.diagnosis is not None and self._is_shared_rejection(decision, run):
-                decisions += map(decision.of, run[len(decisions) :])  # copy the rejection for the remaining Pods
+            if decision.has_diagnosis and self._is_shared_rejection(decision, run):
+                decisions += self._copies_of_rejection(decision, run[len(decisions) :])
         return decisions
 
     def decide_run(self, run: list[PodInfo]) -> list[ScheduleResult]:
@@ -340,8 +342,12 @@ class SchedulingEngine(EngineState):
         """Return the decision for the first Pod of a run, plus copies for the other Pods if the same rejection applies to them."""
         decision = self.decide(run[0], brief=brief)
         if not decision.node_name and len(run) > 1 and self._is_shared_rejection(decision, run):
-            return [decision, *(decision.of(info) for info in run[1:])]
+            return [decision, *self._copies_of_rejection(decision, run[1:])]
         return [decision]
+
+    def _copies_of_rejection(self, decision: ScheduleResult, pods: list[PodInfo]) -> list[ScheduleResult]:
+        self.placers[decision.pod.facts.scheduler_name].count_copies(decision, len(pods))
+        return list(map(decision.of, pods))
 
     def _is_shared_rejection(self, decision: ScheduleResult, run: list[PodInfo]) -> bool:
         """Return whether this rejection applies to the rest of the run too, because it changes no state."""
@@ -395,9 +401,22 @@ class SchedulingEngine(EngineState):
     def decide(self, info: PodInfo, *, brief: bool = False) -> ScheduleResult:
         """Return the decision for a Pod without assuming it or evicting any victim. The Pod's profile must exist.
 
-        With ``brief``, a rejection may lack its per-node diagnosis.
+        With ``brief``, a rejection may lack its per-node diagnosis, and a preemption lists only the chosen candidate.
         """
         placer = self.placers[info.facts.scheduler_name]
+        outcome = placer.compiled.attempt(info, brief)
+        if isinstance(outcome, str):
+            decision = ScheduleResult(info, SCHEDULED, outcome)
+            decision.is_nominated = outcome == info.nominated_node
+        elif outcome is not None:
+            decision = as_decision(info, outcome, self.frameworks[info.facts.scheduler_name])
+        else:
+            decision = self._decide_in_python(info, placer, brief)
+            decision.python_reason = placer.python_reason(info, has_node=bool(decision.node_name))
+            placer.python_counts[decision.python_reason] += 1
+        return decision
+
+    def _decide_in_python(self, info: PodInfo, placer: Placer, brief: bool) -> ScheduleResult:
         node_name = info.nominated_node  # as upstream, the nominated node is tried first
         if node_name and placer.fits(info, node_name):
             decision = ScheduleResult(info, SCHEDULED, node_name)
@@ -446,6 +465,17 @@ class SchedulingEngine(EngineState):
             self.table.remove_pod(cached)
             state = SignatureState(self._framework(unbound_info), unbound_info, bypasses_caches=True)
             return Explanation(unbound_info, state, cached.node_name)
+
+    def routes(self) -> Routes:
+        """Return how many attempts so far were compiled, and why the others took the slower Python cycle."""
+        cycles = [placer.compiled for placer in self.placers.values()]
+        python = sum((placer.python_counts for placer in self.placers.values()), Counter[str]())
+        return Routes(
+            placed=sum(cycle.placed_count for cycle in cycles),
+            rejected=sum(cycle.rejected_count for cycle in cycles),
+            preempting=sum(cycle.preempting_count for cycle in cycles),
+            python=dict(python.most_common()),
+        )
 
     def _framework(self, info: PodInfo) -> Framework:
         framework = self.frameworks.get(info.facts.scheduler_name)

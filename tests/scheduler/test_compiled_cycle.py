@@ -64,6 +64,7 @@ def test_vector_portable_and_numpy_cycles_agree(seed, monkeypatch):
     assert SchedulingEngine().placers["default-scheduler"].scan.resources.instruction_set == "portable"
     assert history(seed, is_checked=True) == vector
     monkeypatch.setattr(Planner, "plan", lambda *_: None)
+    monkeypatch.setattr(Planner, "fixed_plan", lambda *_: None)
     assert history(seed, is_checked=False) == vector
 
 
@@ -172,4 +173,4 @@ def test_counts_of_finished_jobs_are_dropped_and_made_again(is_spread, monkeypat
         template = pod("p", labels=labels, **(spread if is_spread else {"affinity": {"podAntiAffinity": {REQUIRED: [term]}}}))
         assert [engine.schedule(named(template, name)).node_name for name in "ab"] == ["n1", ""]
         engine.remove_pod(named(template, "a"))
-        assert len(engine.table.index_of_pods._counters) + len(engine.table.index_of_pods.counts_by_term) <= 10
+        assert len(engine.table.index_of_pods.counters) + len(engine.table.index_of_pods.counts_by_term) <= 10

@@ -10,28 +10,32 @@ from kubesim._core.scheduler.scan import UNDECIDED
 from kubesim.api.gpus import DEVICES_ANNOTATION, GPU, SHARE_LABEL
 from kubesim.scheduler import PluginConfig, Profile, SchedulerConfig, SchedulingEngine
 from kubesim.scheduler.config.profile import DEFAULT_PLUGINS
+from kubesim.scheduler.placement import routes
 from kubesim.scheduler.plugins.gpu_devices import GpuDevices
 from tests.scheduler.builders import node, pod
+from tests.scheduler.random_clusters import HOST, PREFERRED, REQUIRED
 
 PREEMPTED = {"type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler"}
 FPGA = "example.com/fpga"
+HARD_DEFAULT = {"topologyKey": "pool", "maxSkew": 2, "whenUnsatisfiable": "DoNotSchedule"}
 
 
 class NoCompiledCycle:
     def choose(self, *_):
         return UNDECIDED
 
-    def reject(self, _):
+    def reject(self, *_):
         return None
 
     fits = choose
-    filter_step = feasible = reject
+    attempt = filter_step = feasible = reject
 
 
 def random_config(rng, seed):
     arguments = {
         "NodeResourcesFit": rng.choice([{}, {}, {"scoringStrategy": {"type": "MostAllocated"}}, {"ignoredResources": [FPGA]}]),
         "DefaultPreemption": rng.choice([{}, {"minCandidateNodesAbsolute": 2}, {"minCandidateNodesAbsolute": 0}]),
+        "PodTopologySpread": rng.choice([{}, {}, {"defaultingType": "List", "defaultConstraints": [HARD_DEFAULT]}]),
     }
     dropped = rng.choice(["", "", "", "", "", "DynamicResources", "DynamicResources", "DefaultPreemption"])
     plugins = [replace(each, arguments=arguments.get(each.name, {})) for each in DEFAULT_PLUGINS if each.name != dropped]
@@ -57,6 +61,19 @@ def random_pod(rng, name, scale=1):
     return pod(name, cpu, rng.choice(["", "1Gi", "3Gi"]), labels=labels, extra=extra, priority=rng.choice([-5, 0, 0, 10, 10, 500]), **spec)
 
 
+def random_relations(rng):
+    """Return spec fields with one kind of spread or affinity."""
+    term = {"topologyKey": rng.choice([HOST, HOST, "pool"]), "labelSelector": {"matchLabels": {"team": rng.choice("abd")}}}
+    if rng.random() < 0.3:
+        term["labelSelector"] = rng.choice([{}, {"matchExpressions": [{"key": "team", "operator": "NotIn", "values": ["a", "c"]}]}])
+    if rng.random() < 0.4:
+        rule = {"maxSkew": 1, "whenUnsatisfiable": rng.choice(["DoNotSchedule", "ScheduleAnyway"])}
+        return {"topologySpreadConstraints": [term | rule | rng.choice([{}, {}, {"matchLabelKeys": [SHARE_LABEL]}])]}
+    term |= rng.choice([{}, {}, {"namespaceSelector": {"matchLabels": {"shared": "yes"}}}])
+    terms = rng.choice([{REQUIRED: [term]}, {PREFERRED: [{"weight": 50, "podAffinityTerm": term}]}])
+    return {"affinity": {rng.choice(["podAffinity", "podAntiAffinity", "podAntiAffinity"]): terms}}
+
+
 class World:
     """An engine, and what the loop and the kubelets would do around it."""
 
@@ -68,6 +85,7 @@ class World:
             self.placer.compiled = NoCompiledCycle()
         self.size = 140 if seed % 8 > 5 else rng.choice([3, 8])
         self.pending, self.victims = [], []
+        self.has_relations = seed % 3 > 0
         for number in range(self.size):
             self.engine.add_node(random_node(rng, f"n{number}"))
         for number in range(2 * self.size * (self.size > 100)):
@@ -93,8 +111,15 @@ class World:
                 other = random_pod(rng, f"bound-{number}")
                 other["metadata"]["annotations"] = rng.choice([{}, {DEVICES_ANNOTATION: "1"}])
                 engine.add_pod({**other, "spec": {**other["spec"], "nodeName": f"n{rng.randrange(self.size)}"}})
-        retries = self.pending and rng.random() < 0.4
-        return self.attempt(self.pending.pop(rng.randrange(len(self.pending))) if retries else random_pod(rng, f"p{number}"))
+            case 10 if self.has_relations:
+                engine.set_object("services", {"metadata": {"name": "s"}, "spec": {"selector": {"team": rng.choice("abd")}}})
+                engine.set_object("namespaces", {"metadata": {"name": "default", "labels": {"shared": rng.choice(["yes", "no"])}}})
+        if self.pending and rng.random() < 0.4:
+            return self.attempt(self.pending.pop(rng.randrange(len(self.pending))))
+        obj = random_pod(rng, f"p{number}")
+        if self.has_relations and rng.random() < 0.35:
+            obj["spec"] |= random_relations(rng)
+        return self.attempt(obj)
 
     def show(self, info, metadata=(), **status):
         obj = {**info.obj, "metadata": {**info.obj["metadata"], **dict(metadata)}, "status": {**info.obj["status"], **status}}
@@ -107,6 +132,9 @@ class World:
         decision = engine.decide(info, brief=self.is_compiled)
         outcome = decision.post_filter
         chosen = outcome.preemption.chosen if outcome and outcome.preemption else None
+        was_compiled = not decision.node_name and not decision.has_diagnosis
+        diagnosis = self.placer.later_diagnosis(info)() if was_compiled else decision.diagnosis
+        rejections = diagnosis and [diagnosis.rejection(row) for row in engine.table.node_rows()]
         victims = chosen and ([each.key for each in chosen.victims], chosen.violation_count)
         if decision.node_name:
             assert engine.reserve(info, decision.node_name) is None
@@ -116,7 +144,6 @@ class World:
             engine.nominator.remove(info.uid)
         elif info.nominated_node:
             self.pending.append(obj)
-        was_compiled = not decision.node_name and decision.diagnosis is None
         return (
             decision.node_name,
             decision.message,
@@ -124,6 +151,8 @@ class World:
             outcome and outcome[:4],
             victims,
             feasible,
+            rejections,
+            decision.is_nominated,
         ), was_compiled
 
     def preempt(self, info, chosen):
@@ -155,13 +184,14 @@ def compare(seed, steps=160):
         if seed % 2 and number % 20 == 0:
             assert_columns_equal_the_reference(compiled.engine)
     compiled.engine.table.check()
-    return seen
+    return seen + Counter(compiled.engine.routes().python)
 
 
 @pytest.mark.slow
 def test_decisions_equal_those_of_the_numpy_plugins():
     seen = sum(map(compare, range(24)), Counter())
     assert seen["compiled"] > 1000 and seen["preempted"] > 300 and min(seen["gpu"], seen["waited"]) > 20, seen
+    assert min(seen[routes.BLOCKED], seen[routes.BESIDE_NOMINATED]) > 5, seen
 
 
 class PlainGpuDevices(GpuDevices):

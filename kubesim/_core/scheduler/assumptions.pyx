@@ -11,6 +11,7 @@ from kubesim._core.scheduler.cache cimport Cache
 from kubesim._core.scheduler.gpus cimport GpuColumns
 from kubesim._core.scheduler.nominator cimport Nominator
 from kubesim._core.scheduler.pods cimport PodInfo
+from kubesim._core.scheduler.reading cimport POD_TERMS, SPREAD
 
 
 @cython.final
@@ -29,7 +30,7 @@ cdef class BindingHooks:
 
     cdef bint may_call_plugins(self, PodInfo info) noexcept:
         """Return whether a Reserve, Permit or PreBind plugin other than GpuDevices may apply to the Pod."""
-        return self.has_plugins or info.facts.features  # ``features`` has a bit for each of host ports, volumes and the like
+        return self.has_plugins or info.facts.features & ~(SPREAD | POD_TERMS)
 
 
 @cython.final

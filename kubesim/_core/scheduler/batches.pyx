@@ -4,7 +4,6 @@ Each Pod is first offered to the compiled scheduling cycle, which handles the co
 Both cycles pass their result to ``Outcomes``, which binds or requeues the Pod.
 
 A flush moves the Pods whose back-off or wait has ended to the active queue. A gang is a group of Pods that must be placed together.
-``info.facts`` is a Pod's parsed spec, and a row is a node's index in the node table.
 """
 
 cimport cython
@@ -16,7 +15,6 @@ from kubesim._core.scheduler.failure cimport Failure
 from kubesim._core.scheduler.outcomes cimport Outcomes
 from kubesim._core.scheduler.pods cimport PodInfo
 from kubesim._core.scheduler.queue cimport Queue
-from kubesim._core.scheduler.scan cimport NO_ROW
 from kubesim._core.scheduler.waiting cimport QueuedPod
 
 from kubesim._core.kernel.event_queue import PRIORITY_BACKGROUND
@@ -72,16 +70,13 @@ cdef class BatchRunner:
             return 0
         if info.facts.group:
             return 0 if self.gang_index is None else self.bind_gang(cycle, queued)
-        cdef Py_ssize_t row = cycle.decide(info)  # NO_ROW if no node fits; another negative value leaves the Pod to the Python cycle
-        if row >= 0:
-            node_name = cycle.availability.names[row]
-            self.outcomes.bind(queued, node_name)
-            return 1
-        # ``cycle.reject`` only describes why no node fits, or returns None if it cannot. ``outcomes.reject`` then requeues the Pod.
-        cdef Failure failure = cycle.reject(info) if row == NO_ROW else None
-        if failure is None:
+        outcome = cycle.attempt(info)
+        if outcome is None:
             return 0
-        self.outcomes.reject(queued, failure)
+        if type(outcome) is Failure:
+            self.outcomes.reject(queued, outcome)
+        else:
+            self.outcomes.bind(queued, outcome)
         return 1
 
     cdef Py_ssize_t bind_gang(self, CompiledCycle cycle, QueuedPod popped) except -1:
@@ -93,15 +88,17 @@ cdef class BatchRunner:
             # Give up on a member with another spec, with a nominated node, or that a PreEnqueue plugin gates.
             if queued.info.facts is not first.facts or queued.info.nominated_name() or queued.gate is not None:
                 return 0
+            if cycle.is_filtered_by_other_pods(queued.info):  # its labels may differ from those of the first
+                return 0
         # The post-selection plugins are Permit and PreBind.
         if self.outcomes.assumptions.has_post_selection_plugins(first) or not cycle.all_copies_fit(first, len(members)):
             return 0
         for queued in members:
             self.queue.take(queued.info.uid)
-            row = cycle.choose(queued.info)
-            if row < 0:
+            node_name = cycle.attempt(queued.info, may_reject=False)
+            if node_name is None:
                 raise AssertionError(f"{queued.info} does not fit, though its gang does")
-            self.outcomes.bind(queued, cycle.availability.names[row])
+            self.outcomes.bind(queued, node_name)
         return len(members)
 
     cpdef int set_timer(self) except -1:

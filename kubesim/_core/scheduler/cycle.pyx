@@ -1,15 +1,16 @@
 """The scheduler's compiled fast path: choose a node for a Pod, or build its failure message and select its preemption victims.
 
-It handles only *simple* Pods, whose feasibility depends on nothing but their *node rules* (node selector, node affinity and tolerations),
-resource requests, shared GPUs and the Pods nominated to a node. For any other Pod the methods return UNDECIDED or None, and the caller
-runs the reference implementation, ``SchedulingEngine.decide``. Nothing here changes the cluster; ``outcomes.pyx`` acts on the results.
+It handles the Pods without host ports, volumes to attach, ResourceClaims or a node name. Where it cannot decide, the methods return
+UNDECIDED or None, and the caller runs the reference implementation, ``SchedulingEngine.decide``. ``Placer.python_reason`` names the
+cause. Nothing here changes the cluster; ``outcomes.pyx`` acts on the results.
 
-1. ``choose`` looks up the filter and score steps for the Pod's node rules (``FixedPlan``), and a ``Scan`` runs them on all nodes at once.
+1. ``choose`` looks up the steps for the Pod's *node rules* (``FixedPlan``), which are its node selector, node affinity and tolerations, and
+   for the spread, affinity and images that concern it (``Relations``). A ``Scan`` runs them on all nodes at once.
 2. If no node fits, ``reject`` gets each node's reasons from a ``NodeFits``, a cache that Pods with the same requests share.
 3. ``reject`` then builds the message, and selects victims if there is a *candidate*: a node on which preemption would succeed.
 
-A *row* is a node's index in the node table. Arrays that end in ``_N`` have an item per row, and ``_NR`` per row and resource.
-``info.facts`` is a Pod's parsed spec, and ``info.facts.demand`` is its resource requests.
+A ``NodeFits`` knows nothing of hard spread and affinity rules. So a Pod that these concern is rejected here only if resources alone rule
+out every node, even after preemption.
 """
 
 cimport cython
@@ -23,6 +24,8 @@ from kubesim._core.scheduler.gpus cimport GpuColumns
 from kubesim._core.scheduler.kernels cimport BLOCK_ROWS
 from kubesim._core.scheduler.placement cimport Demand, Rows
 from kubesim._core.scheduler.pods cimport PodInfo
+from kubesim._core.scheduler.reading cimport POD_TERMS, SPREAD
+from kubesim._core.scheduler.relations cimport RelationPlanner, Relations
 from kubesim._core.scheduler.reprieve cimport EvictablePodsCache, EvictablePods, VictimSelector
 from kubesim._core.scheduler.availability cimport PREEMPTED_PLANE, AvailableResources, AvailabilityCache
 from kubesim._core.scheduler.scan cimport NO_ROW, UNDECIDED, Scan, Step
@@ -109,7 +112,7 @@ cdef class CachedRules:
 
     cdef object rules
     cdef bint has_plan, has_mask  # whether the field was computed; it may still be None
-    cdef FixedPlan plan           # None if the scores depend on more than the rules
+    cdef FixedPlan plan           # None if the profile has further plugins
     cdef Mask mask                # the nodes that the rules allow; None if the profile has other filters
     cdef FailureMessages messages
 
@@ -121,16 +124,29 @@ cdef class CompiledCycle:
     Args:
         source: Describes the profile; see ``CycleSource``.
         availability: The resources that are available on each node.
-        objects: The scheduler's cache of API objects other than Pods and Nodes.
+        planner: Plans the steps of topology spread, Pod affinity and image locality.
         filters_gpus: Whether the profile has the GpuDevices plugin, which filters nodes by their shared GPUs.
     """
 
-    def __init__(self, source, AvailabilityCache availability not None, objects, bint filters_gpus):
-        self.source, self.availability, self.table, self.objects = source, availability, availability.table, objects
-        self.pod_terms, self.node_log = self.table.index_of_pods.counts_by_term, self.table.node_log
+    def __init__(self, source, AvailabilityCache availability not None, RelationPlanner planner not None, bint filters_gpus):
+        self.source, self.availability, self.table, self.planner = source, availability, availability.table, planner
+        self.node_log = self.table.node_log
         self.rule_sets = {}
         if filters_gpus:
             self.gpus = availability.gpus = self.table.gpus
+
+    cpdef object attempt(self, PodInfo info, bint may_reject=True):
+        """Run and count a whole cycle. Return the name of the Pod's node, its ``Failure``, or None if the Python cycle must decide."""
+        cdef Py_ssize_t row = self.decide(info)
+        if row >= 0:
+            self.placed_count += 1
+            return self.availability.names[row]
+        cdef Failure failure = self.reject(info) if row == NO_ROW and may_reject else None
+        if failure is not None and failure.victims:
+            self.preempting_count += 1
+        elif failure is not None:
+            self.rejected_count += 1
+        return failure
 
     cdef Py_ssize_t decide(self, PodInfo info) except -3:
         """Return the Pod's nominated row if the Pod fits there, and otherwise the result of ``choose``."""
@@ -156,10 +172,13 @@ cdef class CompiledCycle:
         cdef NodeFits fits = node_fits_for(self, rules, info, must_compute=has_nominated_pods)
         if fits is not None and fits.feasible_count == 0 and not plan.samples:  # node sampling must run even if no node fits
             return NO_ROW
+        cdef Relations relations = relations_of(self, info)
         cdef tuple filters = filter_steps(self, plan, fits, info)
-        if filters is None:
+        if filters is None or relations is None:
             return UNDECIDED
-        return plan.scan.choose(info.facts.demand, filters, plan.later)
+        if relations.is_idle():  # without further steps, the scan can skip the nodes that cannot win
+            return plan.scan.choose(info.facts.demand, filters, plan.later)
+        return plan.scan.choose(info.facts.demand, filters + relations.filters, plan.later + relations.scores)
 
     cpdef int fits(self, PodInfo info, Py_ssize_t row) except -3:
         """Return whether the Pod fits on one row together with the Pods that are nominated to it, or UNDECIDED."""
@@ -173,15 +192,26 @@ cdef class CompiledCycle:
             return False
         cdef int64_t need = gpu_need(self, info)
         cdef AvailableResources available = self.availability.for_priority(info.facts.priority, info.uid)
-        return filter_reasons(self.availability, available, row, demand, need) == 0
+        if filter_reasons(self.availability, available, row, demand, need):
+            return False
+        return UNDECIDED if self.planner.plan(info).may_reject() else True
 
     def filter_step(self, PodInfo info not None):
-        """Return all filters and nominations as one step, valid until the next call; None for a Pod that is not simple."""
+        """Return the effect of nominated Pods as one step, valid until the next call; None if more than their requests may matter."""
         cdef CachedRules rules = cached_rules(self, info)
-        return None if rules is None else node_fits_for(self, rules, info, must_compute=True)
+        if rules is None or relations_of(self, info) is None:
+            return None
+        return node_fits_for(self, rules, info, must_compute=True)
+
+    def verdicts(self, PodInfo info not None):
+        """Return a copy of the verdict of each row (fits.pxd), as the bytes of uint32s, for a Pod that ``reject`` has just rejected."""
+        return node_fits_for(self, cached_rules(self, info), info, must_compute=True).frozen_verdicts()
+
+    cdef bint is_filtered_by_other_pods(self, PodInfo info) except -1:
+        return len(self.planner.plan(info).filters) > 0
 
     def feasible(self, PodInfo info not None):
-        """Return whether each row in use can take the Pod, as a bool array; None for a Pod that is not simple."""
+        """Return whether each row in use can take the Pod, as a bool array; None if the Python cycle must say."""
         cdef Scan scan = filtered_scan(self, info)
         if scan is None:
             return None
@@ -194,8 +224,8 @@ cdef class CompiledCycle:
 
     cdef bint all_copies_fit(self, PodInfo info, int64_t copies) except -1:
         """Return whether ``choose`` is certain to find a node for ``copies`` such Pods, scheduled one after the other."""
-        if len(self.availability.nominator) or gpu_need(self, info):
-            return False  # ``copies_on`` accounts for neither nominated Pods nor shared GPUs
+        if len(self.availability.nominator) or gpu_need(self, info) or self.is_filtered_by_other_pods(info):
+            return False  # ``copies_on`` accounts for none of these
         cdef Scan scan = filtered_scan(self, info)
         cdef Py_ssize_t row
         if scan is None:
@@ -214,6 +244,8 @@ cdef class CompiledCycle:
             return None
         cdef NodeFits fits = node_fits_for(self, rules, info, must_compute=True)
         if fits is None or fits.feasible_count:
+            return None
+        if (fits.gpu_need or fits.counts[CANDIDATE_BIT]) and self.planner.plan(info).may_reject():
             return None
         if rules.messages is None:
             rules.messages = self.source.failure_messages(info)
@@ -238,12 +270,8 @@ cdef class CompiledCycle:
 
 
 cdef CachedRules cached_rules(CompiledCycle cycle, PodInfo info):
-    """Return the cache entry for a Pod's node rules.
-
-    Return None if the Pod is not simple, has a node name, or if any Pod on a node has affinity terms.
-    """
-    # ``features`` is nonzero if the Pod has host ports, volumes, devices or constraints.
-    if info.facts.features or cycle.pod_terms or info.node_name:
+    """Return the cache entry for a Pod's node rules, or None if the Pod has host ports, volumes, ResourceClaims or a node name."""
+    if info.facts.features & ~(SPREAD | POD_TERMS) or info.node_name:
         return None
     if info.facts.demand is None:
         cycle.table.demand(info.facts)  # computes and stores ``info.facts.demand``
@@ -261,15 +289,17 @@ cdef CachedRules cached_rules(CompiledCycle cycle, PodInfo info):
 
 
 cdef FixedPlan plan_for(CompiledCycle cycle, CachedRules rules, PodInfo info):
-    """Return the steps for a Pod, or None if its scores depend on more than its node rules."""
-    # Services and controllers add default spread constraints (``signature_version`` is then nonzero), and images on the nodes add an
-    # ImageLocality score.
-    if cycle.objects.signature_version or cycle.table.has_images:
-        return None
+    """Return the steps of a Pod's node rules, or None if the profile needs further plugins for it."""
     if not rules.has_plan:
         rules.plan = cycle.source.fixed_plan(info)
         rules.has_plan = True
     return rules.plan
+
+
+cdef Relations relations_of(CompiledCycle cycle, PodInfo info):
+    """Return the steps of spread, affinity and images for a Pod, or None if they would have to count a nominated Pod."""
+    cdef Relations relations = cycle.planner.plan(info)
+    return None if cycle.planner.depends_on_nominated(relations, info, cycle.availability.nominator) else relations
 
 
 cdef inline int64_t gpu_need(CompiledCycle cycle, PodInfo info) except -1:
@@ -294,7 +324,7 @@ cdef Demand required_demand(CompiledCycle cycle, CachedRules rules, PodInfo info
 
 
 cdef NodeFits node_fits_for(CompiledCycle cycle, CachedRules rules, PodInfo info, bint must_compute):
-    """Return the up-to-date filter results of a Pod on all nodes, or None if the Pod is not simple.
+    """Return the up-to-date filter results of a Pod on all nodes, or None if ``required_demand`` is.
 
     Unless ``must_compute`` is true, also return None if no results are cached for the Pod's request.
     """
@@ -335,7 +365,7 @@ cdef tuple filter_steps(CompiledCycle cycle, FixedPlan plan, NodeFits fits, PodI
 
 
 cdef Scan filtered_scan(CompiledCycle cycle, PodInfo info):
-    """Run all filters for a Pod, and return the ``Scan``, whose ``totals`` are -inf on rejected rows; None if the Pod is not simple."""
+    """Run all filters for a Pod, and return the ``Scan``, whose ``totals`` are -inf on rejected rows; None if the Python cycle must."""
     cdef CachedRules rules = cached_rules(cycle, info)
     if rules is None:
         return None
@@ -344,10 +374,11 @@ cdef Scan filtered_scan(CompiledCycle cycle, PodInfo info):
         return None
     cdef NodeFits fits = node_fits_for(cycle, rules, info, must_compute=True) if len(cycle.availability.nominator) else None
     cdef tuple filters = filter_steps(cycle, plan, fits, info)
+    cdef Relations relations = relations_of(cycle, info)
     # ``start`` takes the requests to score and the requests that must fit, which are the same here.
-    if filters is None or not plan.scan.start(info.facts.demand, info.facts.demand):
+    if filters is None or relations is None or not plan.scan.start(info.facts.demand, info.facts.demand):
         return None
-    plan.scan.apply(filters)
+    plan.scan.apply(filters + relations.filters)
     return plan.scan
 
 

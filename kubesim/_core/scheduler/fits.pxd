@@ -36,6 +36,7 @@ cdef class NodeFits(Step):
     cdef uint8_t[::1] is_rejected_N
     cdef Py_ssize_t counts[VERDICT_BITS]  # for each bit, the number of rows that have it
     cdef Py_ssize_t feasible_count
+    cdef bytes frozen                # a copy of ``verdict_N`` for results to share; None once a verdict has changed
     # The preemption victims on each candidate node:
     cdef uint8_t[::1] has_stats_N     # whether the row's entry in ``victim_stats_N`` is up to date
     cdef VictimStats *victim_stats_N  # NULL until the first search
@@ -46,6 +47,7 @@ cdef class NodeFits(Step):
     cdef int refresh(self, AvailabilityCache availability, AvailableResources available) except -1
     cdef int allocate(self, AvailabilityCache availability) except -1
     cdef int evaluate_row(self, AvailabilityCache availability, AvailableResources available, Py_ssize_t row) except -1
+    cdef bytes frozen_verdicts(self)
     cdef bint is_resolvable(self, Py_ssize_t row) noexcept
     cdef Py_ssize_t resolvable_count(self) noexcept
     cdef Py_ssize_t resolvable_row(self, Py_ssize_t number) noexcept

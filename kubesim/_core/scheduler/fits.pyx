@@ -32,6 +32,8 @@ from kubesim._core.scheduler.verdicts cimport Mask
 
 import numpy as np
 
+from kubesim._core.scheduler.placement import SHORTAGE_BIT, UNRESOLVABLE_BIT, TOO_MANY_PODS_BIT as FIT_TOO_MANY_PODS_BIT
+
 cdef extern from *:
     int lowest_bit "__builtin_ctz"(unsigned int) noexcept nogil
 
@@ -39,6 +41,15 @@ cdef uint32_t ONE = 1
 cdef uint32_t EXCLUDED = ONE << EXCLUDED_BIT
 cdef uint32_t TOO_SMALL = ONE << TOO_SMALL_BIT  # the Pod would not fit even on the empty node
 cdef uint32_t CANDIDATE = ONE << CANDIDATE_BIT
+
+
+def filter_codes(bytes verdicts not None):
+    """Return the reason codes of NodeResourcesFit and of GpuDevices for each row of ``NodeFits.frozen_verdicts``."""
+    verdict_N = np.frombuffer(verdicts, np.uint32).astype(np.int64)
+    fit_N = (verdict_N & ((1 << AMOUNTS_MAX) - 1)) << int(SHORTAGE_BIT)
+    fit_N |= (verdict_N >> TOO_MANY_PODS_BIT & 1) << int(FIT_TOO_MANY_PODS_BIT)
+    fit_N |= (verdict_N >> TOO_SMALL_BIT & 1) << int(UNRESOLVABLE_BIT)
+    return fit_N, verdict_N >> NO_GPU_BIT & 1
 
 
 @cython.final
@@ -87,7 +98,7 @@ cdef class NodeFits(Step):
         self.victim_stats_N = NULL
         memset(self.counts, 0, sizeof(self.counts))
         self.counts[EXCLUDED_BIT] = availability.capacity
-        self.feasible_count = 0
+        self.feasible_count, self.frozen = 0, None
         self.layout_version = availability.layout_version
         self.evaluated_at = -1
         return 0
@@ -97,14 +108,16 @@ cdef class NodeFits(Step):
         cdef uint32_t verdict = EXCLUDED, old = self.verdict_N[row]
         if self.mask.allows(row):
             verdict = filter_reasons(availability, available, row, self.demand, self.gpu_need)
-            if verdict and self.preempts:
+            if verdict and is_too_small(availability, row, self.demand):
+                verdict |= TOO_SMALL
+            elif verdict and self.preempts:
                 verdict |= preemption_verdict(availability, available, row, self.demand, self.gpu_need)
         self.has_stats_N[row] = False
         cdef uint32_t changed_bits = verdict ^ old
         cdef int bit
         if not changed_bits:
             return 0
-        self.verdict_N[row] = verdict
+        self.verdict_N[row], self.frozen = verdict, None
         self.is_rejected_N[row] = verdict != 0
         self.feasible_count += (verdict == 0) - (old == 0)  # +1 if the row became feasible, -1 if it no longer is
         while changed_bits:
@@ -112,6 +125,11 @@ cdef class NodeFits(Step):
             self.counts[bit] += 1 if verdict & (ONE << bit) else -1
             changed_bits &= changed_bits - 1  # clears the lowest bit
         return 0
+
+    cdef bytes frozen_verdicts(self):
+        if self.frozen is None:
+            self.frozen = (<char *> &self.verdict_N[0])[: self.verdict_N.shape[0] * sizeof(uint32_t)]
+        return self.frozen
 
     cdef int apply(self, Scan scan) except -1:
         scan.kernels.reject(scan.totals.values, self.rejected_mask(scan), scan.size)
@@ -219,14 +237,18 @@ cdef uint32_t filter_reasons(
     return 0
 
 
+cdef inline bint is_too_small(AvailabilityCache availability, Py_ssize_t row, Demand demand) noexcept:
+    cdef Py_ssize_t index
+    for index in range(demand.size):
+        if demand.amounts[index] > availability.rows.allocatable_NR[row, demand.columns[index]]:
+            return True
+    return False
+
+
 cdef inline uint32_t preemption_verdict(
     AvailabilityCache availability, AvailableResources available, Py_ssize_t row, Demand demand, int64_t gpu_need
 ) except? 0xFFFFFFFF:
     """Return the verdict bits that say whether preemption would help on a row where a request does not fit."""
-    cdef Py_ssize_t index
-    for index in range(demand.size):
-        if demand.amounts[index] > availability.rows.allocatable_NR[row, demand.columns[index]]:
-            return TOO_SMALL
     if not available.preemptable_count_N[row]:  # the number of Pods of lower priority
         return ONE << NO_VICTIMS_BIT
     cdef const int64_t *free_after_preemption = &available.amounts_N2W[row, PREEMPTED_PLANE, 0]

@@ -1,26 +1,28 @@
 """Supply the scheduler's Cython fast path (the *compiled cycle*, ``_core/scheduler/cycle.pyx``) with results from the Python plugins.
 
-Most Pods are constrained only by their requests and their *node rules*: tolerations, ``nodeSelector`` and node affinity. The compiled cycle
-schedules these without calling a plugin for each Pod. For the first Pod with a given set of node rules, it calls ``CycleSource`` and caches
-what that returns:
+The compiled cycle calls no plugin for each Pod. For the first Pod with a given set of *node rules* (tolerations, ``nodeSelector`` and node
+affinity), it calls ``CycleSource`` and caches what that returns:
 
 - ``mask``: which nodes the rules allow.
 - ``fixed_plan``: the compiled filter and score steps to run.
 - ``failure_messages``: how to word the FailedScheduling message if no node fits.
 
-``fitted`` gives the requests of a Pod that must fit on a node. ``pod.facts`` is the parsed Pod spec.
+``fitted`` gives the requests of a Pod that must fit on a node.
 """
 
 from collections.abc import Callable
-from functools import cached_property
+from functools import cached_property, partial
+from typing import cast
 
 from kubesim._core.scheduler.cycle import FixedPlan, PostFilter
 from kubesim._core.scheduler.failure import Failure
+from kubesim._core.scheduler.fits import filter_codes
 from kubesim._core.scheduler.messages import FailureMessages
 from kubesim._core.scheduler.placement import Demand
 from kubesim.kernel.rng import Stream
-from kubesim.scheduler.framework.contract import PostFilterResult
-from kubesim.scheduler.framework.diagnosis import histogram_of
+from kubesim.scheduler.framework.contract import PostFilterResult, Prepared
+from kubesim.scheduler.framework.diagnosis import Diagnosis, histogram_of
+from kubesim.scheduler.placement.relation_source import RELATION_PLUGINS
 from kubesim.scheduler.plugins.default_preemption import NOT_HELPFUL, DefaultPreemption
 from kubesim.scheduler.plugins.dynamic_resources import NOTHING_TO_DEALLOCATE, DynamicResources
 from kubesim.scheduler.plugins.gpu_devices import NO_FREE_GPU, GpuDevices
@@ -29,10 +31,10 @@ from kubesim.scheduler.preemption.candidates import NO_VICTIMS, Candidate
 from kubesim.scheduler.preemption.dry_runs import Preemption
 from kubesim.scheduler.runtime.decision import UNSCHEDULABLE, ScheduleResult
 from kubesim.scheduler.runtime.framework import Framework
-from kubesim.scheduler.runtime.node_verdicts import NODE_RULE_PLUGINS, NodeVerdicts
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.runtime.node_verdicts import NODE_RULE_PLUGINS, FrozenVerdicts, NodeVerdicts
+from kubesim.scheduler.state.node_table import NodeTable
+from kubesim.scheduler.state.pod_facts import POD_TERMS, SPREAD, PodInfo
 
-CONSTRAINT_ADDING_PLUGINS = ("PodTopologySpread", "NodeAffinity")  # the arguments of these plugins can add constraints to every Pod
 # The reasons that a FailedScheduling message may list for GPUs and for preemption.
 REASONS = (NO_FREE_GPU.reasons[0], NO_VICTIMS.reasons[0], NOT_HELPFUL.reasons[0])
 
@@ -55,10 +57,11 @@ class CycleSource:
     def _resources_fit_plugin(self) -> NodeResourcesFit | None:
         """The NodeResourcesFit plugin if the compiled cycle supports this profile, else None.
 
-        A supported profile first runs the filters that check node rules, then NodeResourcesFit, and then at most GpuDevices.
+        A supported profile first runs the filters that check node rules, then NodeResourcesFit, and then at most those of topology spread,
+        Pod affinity and GpuDevices.
         """
         framework = self._framework
-        active = framework.plugins_with(features=0)  # the plugins that run for a Pod without ports, volumes, affinity terms and so on
+        active = framework.plugins_with(SPREAD | POD_TERMS)  # the plugins that may run for a Pod without ports, volumes and so on
         resource_filters = [plugin for plugin in active.filter if type(plugin) not in NODE_RULE_PLUGINS]
         if not resource_filters:
             return None
@@ -66,10 +69,10 @@ class CycleSource:
         if type(fit) is not NodeResourcesFit:
             return None
         node_rules_come_first = active.filter[-len(resource_filters) :] == resource_filters
-        only_gpus_follow = all(plugin is framework.gpu_devices for plugin in after_fit)
-        every_pre_filter_has_filter = set(active.pre_filter) <= set(active.filter)
-        adds_constraints = any(plugin.arguments for plugin in framework.plugins if plugin.name in CONSTRAINT_ADDING_PLUGINS)
-        has_supported_filters = node_rules_come_first and only_gpus_follow and every_pre_filter_has_filter and not adds_constraints
+        only_known_follow = all(plugin is framework.gpu_devices or type(plugin) in RELATION_PLUGINS for plugin in after_fit)
+        every_pre_filter_has_filter = all(plugin in active.filter or type(plugin) in RELATION_PLUGINS for plugin in active.pre_filter)
+        adds_affinity = any(plugin.arguments for plugin in framework.plugins if plugin.name == "NodeAffinity")
+        has_supported_filters = node_rules_come_first and only_known_follow and every_pre_filter_has_filter and not adds_affinity
         return fit if has_supported_filters and self._has_only_known_post_filters() else None
 
     def _has_only_known_post_filters(self) -> bool:
@@ -78,6 +81,24 @@ class CycleSource:
             type(plugin) is DefaultPreemption or (type(plugin) is DynamicResources and plugin in framework.pre_filter)
             for plugin in framework.post_filter
         )
+
+    @property
+    def can_reject(self) -> bool:
+        """Whether the compiled cycle can reject and preempt in this profile."""
+        return self._resources_fit_plugin is not None
+
+    def later_diagnosis(self, pod: PodInfo, verdicts: bytes) -> Callable[[], Diagnosis]:
+        """Return a function that builds the diagnosis of a Pod that was just rejected, whatever has changed by the time it is called."""
+        return partial(self._diagnosis, pod, self._framework.verdicts.of(pod).frozen(), verdicts)
+
+    def _diagnosis(self, pod: PodInfo, by_rules: FrozenVerdicts, verdicts: bytes) -> Diagnosis:
+        filters, codes = list(by_rules.filters), by_rules.codes()
+        for plugin, codes_N in zip((self._resources_fit_plugin, self._framework.gpu_devices), filter_codes(verdicts)):
+            if plugin is not None and isinstance(prepared := plugin.pre_filter(pod), Prepared):
+                codes[len(filters)] = codes_N[: by_rules.row_count]
+                filters.append((plugin, prepared.state))
+        # A diagnosis whose codes are all known reads only which rows have a node, and ``by_rules`` has that.
+        return Diagnosis(cast("NodeTable", by_rules), filters, node_names=None, restricting_plugins=(), pre_filter=None, known_codes=codes)
 
     def mask(self, pod: PodInfo) -> NodeVerdicts | None:
         """Return the nodes that a Pod's node rules allow.

@@ -1,6 +1,6 @@
 """Choose a node for a Pod, as ``schedulePod`` does in upstream's pkg/scheduler/schedule_one.go.
 
-Simple Pods take a fast path that is entirely in Cython (``Placer.compiled``). For all others, ``Placer.choose`` works on a ``Scan``, which
+Most Pods take a fast path that is entirely in Cython (``Placer.compiled``). For all others, ``Placer.choose`` works on a ``Scan``, which
 holds one total score for each *row* (a node's index in the scheduler's node table):
 
 1. Filter: set the total of each infeasible row to -inf, for example [0, -inf, 0].
@@ -9,9 +9,10 @@ holds one total score for each *row* (a node's index in the scheduler's node tab
 4. Select the row with the highest total.
 
 The filters and scores are compiled steps, listed in the Pod's ``Plan`` (plan.py). Every plugin also has a slower numpy implementation,
-which is the fallback. ``pod.facts`` is the parsed spec. ``_N`` arrays have an item per row, and ``_F`` arrays one per feasible row.
+which is the fallback. ``_F`` arrays have an item per feasible row.
 """
 
+from collections import Counter
 from collections.abc import Callable
 
 import numpy as np
@@ -21,7 +22,9 @@ from kubesim._core.scheduler.cycle import CompiledCycle, FixedPlan
 from kubesim._core.scheduler.placement import Demand
 from kubesim._core.scheduler.scan import UNDECIDED, Scan, Step
 from kubesim.kernel.rng import Stream
+from kubesim.scheduler.framework.diagnosis import Diagnosis
 from kubesim.scheduler.framework.scored import scores_of
+from kubesim.scheduler.placement import routes
 from kubesim.scheduler.placement.cycle_source import CycleSource, as_decision
 from kubesim.scheduler.placement.plan import Plan, Planner
 from kubesim.scheduler.placement.sampling import ALL, Sampler
@@ -30,7 +33,7 @@ from kubesim.scheduler.runtime.cycle import SignatureState, SignatureStateCache
 from kubesim.scheduler.runtime.decision import ScheduleResult
 from kubesim.scheduler.runtime.framework import Framework
 from kubesim.scheduler.state.arrays import Bools, Ints
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state.pod_facts import DEVICES, HOST_PORTS, STORAGE, PodInfo
 
 
 class Placer:
@@ -46,8 +49,8 @@ class Placer:
         percentage: The profile's ``percentageOfNodesToScore``.
 
     Attributes:
-        compiled: The fast path, which is tried first. It handles Pods that have no constraints other than resources, tolerations and node
-            selectors.
+        compiled: The fast path, which is tried first.
+        python_counts: How many attempts the fast path left to the Python cycle, by their reason.
         scan: The total scores of the current scheduling cycle.
     """
 
@@ -72,13 +75,45 @@ class Placer:
         self._sampler = sampler
         self._percentage = percentage
         self._new_scan()
-        source = CycleSource(framework, stream, self._fixed_plan)
+        self._source = CycleSource(framework, stream, self._fixed_plan)
         filters_gpus = framework.gpu_devices is not None
-        self.compiled = CompiledCycle(source, availability, framework.objects, filters_gpus)
+        self.compiled = CompiledCycle(self._source, availability, self._planner.relations, filters_gpus)
+        self.python_counts: Counter[str] = Counter()
 
     def _new_scan(self) -> None:
         self._layout = self._table.array_epoch  # the version of the table's array layout for which the scan is built
         self.scan = Scan(self._planner.resource_scores(self.is_portable), self._stream)
+
+    def python_reason(self, pod: PodInfo, has_node: bool) -> str:
+        """Return why the fast path could not decide the attempt that has just ended. ``has_node`` is whether that found a node."""
+        features, nominator = pod.facts.features, self._nominations.nominator
+        if self._framework.custom:
+            return routes.CUSTOM
+        for feature, reason in ((DEVICES, routes.HAS_DEVICES), (STORAGE, routes.HAS_VOLUMES), (HOST_PORTS, routes.HAS_HOST_PORTS)):
+            if features & feature:
+                return reason
+        if pod.node_name or pod.facts.node_rules.selects_by_name:
+            return routes.NAMES_NODE
+        if not self._table.node_count:
+            return routes.NO_NODES
+        planner = self._planner.relations
+        if (relations := planner.plan(pod)).may_reject():
+            if not has_node:
+                return routes.BLOCKED
+            if pod.nominated_node or planner.depends_on_nominated(relations, pod, nominator):
+                return routes.BESIDE_NOMINATED
+        return routes.OTHER if self._source.can_reject and self._fixed_plan(pod) is not None else routes.PROFILE
+
+    def count_copies(self, decision: ScheduleResult, count: int) -> None:
+        """Count the attempts of further Pods that were given the same rejection."""
+        if decision.python_reason:
+            self.python_counts[decision.python_reason] += count
+        else:
+            self.compiled.rejected_count += count
+
+    def later_diagnosis(self, pod: PodInfo) -> Callable[[], Diagnosis]:
+        """Return a function that builds the diagnosis of a Pod that the fast path has just rejected."""
+        return self._source.later_diagnosis(pod, self.compiled.verdicts(pod))
 
     def choose(self, pod: PodInfo) -> int:
         """Return the best row, or NO_ROW if no node can take the Pod. Raises CycleError."""
@@ -142,7 +177,9 @@ class Placer:
             return 0
         demand, checked_demand = self._demands(pods[0])
         filter_steps = plan.filters + self._sampling_steps(plan)
-        return self.scan.place(demand, checked_demand, filter_steps, plan.scores, pods, assume)
+        count = self.scan.place(demand, checked_demand, filter_steps, plan.scores, pods, assume)
+        self.compiled.placed_count += count
+        return count
 
     def _fixed_plan(self, pod: PodInfo) -> FixedPlan | None:
         """Return the steps that the fast path can reuse for all Pods with this Pod's tolerations and node selectors, or None."""

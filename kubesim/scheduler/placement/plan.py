@@ -6,38 +6,32 @@ step, "reject the nodes in this mask", and one score step, "prefer the emptier z
 Building a step can cost O(nodes), so a plan is built in three stages, and the first two are cached:
 
 1. Steps that depend only on the Pod's *node rules* (tolerations, ``nodeSelector``, node affinity), cached per set of rules.
-2. Steps of topology spread, Pod affinity and image locality, cached per Pod template.
+2. Steps of topology spread, Pod affinity and image locality, which the compiled ``RelationPlanner`` makes and caches per Pod template.
 3. Steps of all other plugins, built for each Pod.
 
 NodeResourcesFit and NodeResourcesBalancedAllocation are in no plan. They are fused into one loop, the *resource pass*.
-
-``pod.facts`` is the parsed spec, which all Pods of a template share. Arrays with the suffix ``_N`` have one entry per node.
 """
 
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import numpy as np
 
+from kubesim._core.scheduler.relations import RelationPlanner
 from kubesim._core.scheduler.resources import LEAST, ResourceScores
 from kubesim._core.scheduler.scan import Step
 from kubesim._core.scheduler.steps import Reject, Score
-from kubesim.api.memo import evict_if_full
 from kubesim.scheduler.framework.contract import Normalization, Plugin, Prepared, Scope, Skip
-from kubesim.scheduler.plugins.image_locality import ImageLocality
-from kubesim.scheduler.plugins.inter_pod_affinity import InterPodAffinity
+from kubesim.scheduler.placement.relation_source import RELATION_PLUGINS, RelationSource, find_plugin
 from kubesim.scheduler.plugins.node_resources_balanced_allocation import NodeResourcesBalancedAllocation
 from kubesim.scheduler.plugins.node_resources_fit import NodeResourcesFit
-from kubesim.scheduler.plugins.pod_topology_spread import PodTopologySpread
 from kubesim.scheduler.runtime.framework import Framework
 from kubesim.scheduler.runtime.node_verdicts import NODE_RULE_PLUGINS
 from kubesim.scheduler.state.arrays import grown
 from kubesim.scheduler.state.domains import DomainCache
-from kubesim.scheduler.state.pod_facts import SPEC_CACHE_ENTRIES_MAX, PodInfo
+from kubesim.scheduler.state.pod_facts import PodInfo
 
 # These are compared as exact types, because a subclass may override any method.
 FUSED_PLUGINS = (NodeResourcesFit, NodeResourcesBalancedAllocation)
-TEMPLATE_CACHED_PLUGINS = (PodTopologySpread, InterPodAffinity, ImageLocality)
-P = TypeVar("P", bound=Plugin)
 
 
 class Plan:
@@ -46,17 +40,15 @@ class Plan:
     Attributes:
         python_scores: The score plugins that run in Python after filtering, because they need the feasible nodes.
         node_names: The only nodes that PreFilter allows, or None.
-        version: For a plan that is cached per template, the state for which it is valid.
     """
 
-    __slots__ = ("filters", "node_names", "python_scores", "scores", "version")
+    __slots__ = ("filters", "node_names", "python_scores", "scores")
 
     def __init__(self, filters: tuple[Step, ...], scores: tuple[Step, ...], node_names: frozenset[str] | None) -> None:
         self.filters = filters
         self.scores = scores
         self.node_names = node_names
         self.python_scores: tuple[Plugin, ...] = ()
-        self.version: object = None
 
 
 class Stage(NamedTuple):
@@ -71,10 +63,9 @@ class Stage(NamedTuple):
 
 
 class Stages(NamedTuple):
-    """A Pod's plugins, divided into the three stages. A stage without plugins is None."""
+    """A Pod's plugins, for stages 1 and 3. A stage without plugins is None."""
 
     by_rules: Stage | None
-    by_template: Stage | None
     by_pod: Stage | None
 
 
@@ -88,14 +79,15 @@ class Planner:
         # The results of ``_find_stages``, keyed by a bit mask of the scheduling features that apply to a Pod.
         self._stages: dict[int, Stages] = {}
         self._empty_plan = Plan((), (), None)
-        self.fit = _find(framework.filter, NodeResourcesFit)
+        self.relations = RelationPlanner(RelationSource(framework, self._domains))
+        self.fit = find_plugin(framework.filter, NodeResourcesFit)
 
     def resource_scores(self, is_portable: bool) -> ResourceScores:
         """Build the resource pass for the node table's current capacity. ``is_portable`` selects code that runs on any processor."""
         framework = self._framework
         column = self._table.column  # maps a resource name to its index in the table
-        fit = _find(framework.score, NodeResourcesFit)
-        balance = _find(framework.score, NodeResourcesBalancedAllocation)
+        fit = find_plugin(framework.score, NodeResourcesFit)
+        balance = find_plugin(framework.score, NodeResourcesBalancedAllocation)
         return ResourceScores(
             self._table.rows,
             allocated=[(column(name), weight) for name, weight in fit.resources] if fit else [],
@@ -112,34 +104,37 @@ class Planner:
 
         Steps cannot report those outcomes, so such a Pod needs the plugins' own numpy methods.
         """
-        self._domains.refresh()
-        features = self._framework.features(pod)
-        by_rules, by_template, by_pod = self._stages.get(features) or self._find_stages(pod, features)
-        plan = self._rules_plan(pod, by_rules) if by_template is None else self._template_plan(pod, by_rules, by_template)
+        by_rules, by_pod = self._stages_of(pod)
+        plan = self._rules_plan(pod, by_rules)
+        relations = self.relations.plan(pod)
+        if plan is not None and (relations.filters or relations.scores):
+            plan = Plan(plan.filters + relations.filters, plan.scores + relations.scores, plan.node_names)
         return plan if by_pod is None else self._extended(plan, pod, by_pod)
 
     def fixed_plan(self, pod: PodInfo) -> Plan | None:
-        """Return the plan that all Pods with this Pod's node rules share, or None if the plan depends on more than these rules.
+        """Return the plan of stage 1, or None if the Pod names its node or has plugins in stage 3.
 
         The plan leaves out the plugin GpuDevices, because the caller filters by GPUs itself.
         """
-        self._domains.refresh()
-        features = self._framework.features(pod)
-        by_rules, by_template, by_pod = self._stages.get(features) or self._find_stages(pod, features)
-        if by_template is not None or pod.facts.node_rules.selects_by_name:
+        by_rules, by_pod = self._stages_of(pod)
+        if pod.facts.node_rules.selects_by_name:
             return None
         if by_pod is not None and any(plugin is not self._framework.gpu_devices for plugin, _ in by_pod.filters + by_pod.scores):
             return None
         return self._rules_plan(pod, by_rules)
 
+    def _stages_of(self, pod: PodInfo) -> Stages:
+        self._domains.refresh()
+        features = self._framework.features(pod)
+        return self._stages.get(features) or self._find_stages(pod, features)
+
     def _find_stages(self, pod: PodInfo, features: int) -> Stages:
         """Divide the Pod's plugins into stages, and cache the result for all Pods with these ``features``."""
         active = self._framework.plugins_for(pod)
-        by_rules, by_template, by_pod, discarded = (Stage(filters=[], scores=[]) for _ in range(4))
+        by_rules, by_pod, discarded = (Stage(filters=[], scores=[]) for _ in range(3))
         stage_of: dict[type[Plugin], Stage] = {}  # any other plugin belongs to ``by_pod``
-        stage_of.update(dict.fromkeys(FUSED_PLUGINS, discarded))  # the resource pass covers these
+        stage_of.update(dict.fromkeys(FUSED_PLUGINS + RELATION_PLUGINS, discarded))  # the resource pass and stage 2 cover these
         stage_of.update(dict.fromkeys(NODE_RULE_PLUGINS, by_rules))
-        stage_of.update(dict.fromkeys(TEMPLATE_CACHED_PLUGINS, by_template))
         # ``vars`` ignores inherited methods: inherited steps would not reflect what a subclass overrides.
         for plugin in dict.fromkeys(active.pre_filter + active.filter):
             has_steps = plugin in active.filter and "group_filters" in vars(type(plugin))
@@ -147,7 +142,7 @@ class Planner:
         for plugin in active.score:
             has_steps = "group_scores" in vars(type(plugin))
             stage_of.get(type(plugin), by_pod).scores.append((plugin, has_steps))
-        stages = Stages(*(stage if stage.filters or stage.scores else None for stage in (by_rules, by_template, by_pod)))
+        stages = Stages(*(stage if stage.filters or stage.scores else None for stage in (by_rules, by_pod)))
         self._stages[features] = stages
         return stages
 
@@ -162,29 +157,6 @@ class Planner:
             return self._extended(self._empty_plan, pod, stage)
         filter_steps, score_steps = self._framework.verdicts.of(pod).steps()  # the node rule plugins' cached results
         return Plan(filter_steps, score_steps, node_names=None)
-
-    def _template_plan(self, pod: PodInfo, by_rules: Stage | None, stage: Stage) -> Plan | None:
-        """Return the cached plan of stages 1 and 2, rebuilding it if it is outdated."""
-        plans = self._domains.plans
-        self._table.index_of_pods.sweep()  # drops unused entries of the Pod index, which may change the version below
-        plan: Plan | None = plans.get(pod.facts)
-        if plan is None or plan.version != self._template_version(pod):
-            plan = self._extended(self._rules_plan(pod, by_rules), pod, stage)
-            if plan is not None:
-                plan.version = self._template_version(pod)
-                evict_if_full(plans, SPEC_CACHE_ENTRIES_MAX)
-                plans[pod.facts] = plan
-        return plan
-
-    def _template_version(self, pod: PodInfo) -> object:
-        """Return everything other than the spec that a template's steps depend on."""
-        table, labels = self._table, pod.labels
-        owners = pod.obj["metadata"].get("ownerReferences")
-        index, objects = table.index_of_pods, self._framework.objects
-        terms = index.term_count(pod.namespace, labels)  # how many known affinity terms may select this Pod
-        # The last three items are counters. They grow when the index drops Pod counts, when a node changes, and when an object that
-        # affects the Pod's constraints (such as a Service) changes.
-        return pod.namespace, labels, owners, terms, index.generation, table.node_epoch, objects.signature_version
 
     def _extended(self, base: Plan | None, pod: PodInfo, stage: Stage) -> Plan | None:
         """Return a copy of ``base`` with the steps of a stage added, or None if the Pod cannot have a plan."""
@@ -243,7 +215,3 @@ class Planner:
             signed_weight = -weight if normalization is Normalization.REVERSED else weight
             is_normalized = normalization is not Normalization.NONE
             plan.scores += (Score(raw_N, signed_weight, is_normalized),)
-
-
-def _find(plugins: list[Plugin], kind: type[P]) -> P | None:
-    return next((plugin for plugin in plugins if type(plugin) is kind), None)

@@ -7,19 +7,17 @@ are a=1 and b=0, so an anti-affinity term rejects the first two nodes.
 For a term of the Pod being scheduled (the *incoming* Pod), a ``Counter`` counts the Pods that the term selects. For a term of *existing*
 Pods that selects the incoming Pod, a ``TermCounts`` counts the Pods that have the term.
 
-The logic exists three times, with equal results: ``filter`` and ``score`` use numpy; ``group_filters`` and ``group_scores`` return compiled
-steps for the fast path; and the ``*_row`` and ``_reference_*`` methods are plain Python, for reference. ``pod.facts`` is a Pod's parsed
-spec. Upstream: plugins/interpodaffinity/{filtering,scoring,plugin}.go.
+The logic exists three times, with equal results: ``filter`` and ``score`` use numpy; ``_core/scheduler/relations.pyx`` plans compiled
+steps; and the ``*_row`` and ``_reference_*`` methods are plain Python, for reference.
+Upstream: plugins/interpodaffinity/{filtering,scoring,plugin}.go.
 """
 
-from collections.abc import Hashable, Iterable, Mapping, Sequence
+from collections.abc import Hashable, Iterable, Mapping
 from typing import Any, NamedTuple
 
 import numpy as np
 
 from kubesim._core.scheduler.counts import Counter, TermCounts
-from kubesim._core.scheduler.scan import Step
-from kubesim._core.scheduler.steps import AffinityFilter, AffinityScore, AntiAffinityFilter
 from kubesim.api.memo import evict_if_full
 from kubesim.scheduler.framework.contract import (
     ASSIGNED_POD_ADD,
@@ -52,7 +50,6 @@ from kubesim.scheduler.state.affinity_terms import (
     as_incoming_term,
 )
 from kubesim.scheduler.state.arrays import Bools, Ids, Ints, RowsOrAll
-from kubesim.scheduler.state.domains import DomainCache
 from kubesim.scheduler.state.pod_facts import NO_LABELS, POD_TERMS, PodInfo
 from kubesim.scheduler.state.pod_index import AffinityTerm, PodQuery
 from kubesim.types import ReadOnlyObject
@@ -127,8 +124,8 @@ class InterPodAffinity(Plugin):
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
         super().__init__(arguments, handle)
         weight = arguments.get("hardPodAffinityWeight")
-        self._hard_affinity_weight = HARD_WEIGHT_DEFAULT if weight is None else weight
-        self._ignores_existing = bool(arguments.get("ignorePreferredTermsOfExistingPods"))
+        self.hard_affinity_weight = HARD_WEIGHT_DEFAULT if weight is None else weight
+        self.ignores_existing = bool(arguments.get("ignorePreferredTermsOfExistingPods"))
         # The key includes id(spec.affinity); the value keeps that object alive so that the id is not reused.
         self._incoming_terms_cache: dict[Hashable, tuple[IncomingTerms, object]] = {}
         # (Pod object, version, result) of the last ``_existing_terms_for`` call. Filter and Score look up the same Pod in turn.
@@ -159,8 +156,6 @@ class InterPodAffinity(Plugin):
         counter = self.table.index_of_pods.counter
         affinity, anti, preferred = [], [], []
         for own_term in pod.facts.terms(pod.namespace):
-            # Register the term now, so that the steps cached for this Pod stay valid for the next Pod of its template.
-            self.table.index_of_pods.counts_of_term(own_term)
             term = as_incoming_term(own_term, self.objects)
             if own_term.kind == REQUIRED_AFFINITY:
                 affinity.append(term)
@@ -225,20 +220,6 @@ class InterPodAffinity(Plugin):
     def _existing_anti_affinity(self, pod: PodInfo) -> tuple[TermCounts, ...]:
         """Return the required anti-affinity terms of existing Pods that select this Pod."""
         return tuple(existing for existing in self._existing_terms_for(pod) if existing.term.kind == REQUIRED_ANTI_AFFINITY)
-
-    def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step]:
-        """Return the filter as compiled steps: one per anti-affinity term, and one for all required affinity terms together."""
-        affinity, affinity_counter, anti, _ = self._incoming_terms(pod)
-        steps: list[Step] = []
-        for term, counter in anti:
-            steps.append(AntiAffinityFilter(counter, domains.of_key(term.topology_key)))
-        for existing in self._existing_terms_for(pod):
-            if existing.term.kind == REQUIRED_ANTI_AFFINITY:
-                steps.append(AntiAffinityFilter(existing, domains.of_key(existing.term.topology_key)))
-        if affinity_counter is not None:
-            topologies = [domains.of_key(term.topology_key) for term in affinity]
-            steps.append(AffinityFilter(affinity_counter, topologies, self._matches_itself(affinity, pod)))
-        return steps
 
     def _matches_itself(self, terms: tuple[IncomingTerm, ...], pod: PodInfo) -> bool:
         return all(term.selector.matches(pod.namespace, pod.labels) for term in terms)
@@ -345,23 +326,16 @@ class InterPodAffinity(Plugin):
         """Return (topology key, weight per Pod, Pod counts) for each term that adds to the score."""
         preferred = self._incoming_terms(pod).preferred
         score_terms: list[tuple[str, int, Counter | TermCounts]] = []
-        if self._ignores_existing and not preferred:
+        if self.ignores_existing and not preferred:
             return score_terms
         for term, counter in preferred:
             score_terms.append((term.topology_key, term.weight, counter))
         for existing in self._existing_terms_for(pod):
             if existing.term.kind == PREFERRED_TERM:
                 score_terms.append((existing.term.topology_key, existing.term.weight, existing))
-            elif existing.term.kind == REQUIRED_AFFINITY and self._hard_affinity_weight > 0:
-                score_terms.append((existing.term.topology_key, self._hard_affinity_weight, existing))
+            elif existing.term.kind == REQUIRED_AFFINITY and self.hard_affinity_weight > 0:
+                score_terms.append((existing.term.topology_key, self.hard_affinity_weight, existing))
         return score_terms
-
-    def group_scores(self, pod: PodInfo, domains: DomainCache, weight: int) -> Sequence[Step]:
-        """Return the score as one compiled step, or as no step if no term adds to it. ``weight`` is this plugin's weight."""
-        score_terms = self._score_terms(pod)
-        if not score_terms:
-            return ()
-        return [AffinityScore(weight, [(counts, domains.of_key(key), term_weight) for key, term_weight, counts in score_terms])]
 
     def score(self, state: ScoreState, rows: RowsOrAll) -> Ints:
         scores = np.zeros(len(self.table.index(rows)), np.int64)
@@ -378,7 +352,7 @@ class InterPodAffinity(Plugin):
             if existing.kind == PREFERRED_TERM:
                 total += existing.weight
             elif existing.kind == REQUIRED_AFFINITY:
-                total += self._hard_affinity_weight
+                total += self.hard_affinity_weight
         return total
 
     def normalize(self, state: ScoreState, scores: Ints) -> Ints:

@@ -5,11 +5,11 @@ table counts the matching Pods on each *row* (a node's index), and this plugin s
 [a, a, b] have [1, 1, 1] matching Pods, so a=2 and b=1. One more Pod in zone a would make the skew 3 - 1 = 2, so ``maxSkew: 1`` allows only
 the third node.
 
-The logic exists three times, with equal results: ``filter`` and ``score`` use numpy; ``group_filters`` and ``group_scores`` return ``Step``
-objects, which are the same filter and score in Cython; and the ``*_row`` and ``_reference_*`` methods are plain Python, for reference.
+The logic exists three times, with equal results: ``filter`` and ``score`` use numpy; ``_core/scheduler/relations.pyx`` plans the same
+filter and score as compiled steps; and the ``*_row`` and ``_reference_*`` methods are plain Python, for reference.
 
-Array suffixes name the index: N rows, C constraints, V domain ids (the values of a topology key; 0 means that the label is absent).
-``pod.facts`` is a Pod's parsed spec. Upstream: plugins/podtopologyspread/{filtering,scoring,common}.go.
+Array suffixes name the index: C constraints, V domain ids (the values of a topology key; 0 means that the label is absent).
+Upstream: plugins/podtopologyspread/{filtering,scoring,common}.go.
 """
 
 import math
@@ -19,7 +19,6 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from kubesim._core.scheduler.counts import Counts
-from kubesim._core.scheduler.scan import Step
 from kubesim.api.memo import evict_if_full
 from kubesim.api.selectors import Selector
 from kubesim.scheduler.framework.contract import (
@@ -48,7 +47,7 @@ from kubesim.scheduler.framework.contract import (
 )
 from kubesim.scheduler.plugins.taint_toleration import REJECTING_EFFECTS, taints_of
 from kubesim.scheduler.state.arrays import Bools, Ids, Ints, RowsOrAll
-from kubesim.scheduler.state.domains import DomainCache
+from kubesim.scheduler.state.domains import eligible_N, with_keys_N
 from kubesim.scheduler.state.pod_facts import SPREAD, PodInfo
 from kubesim.scheduler.state.pod_index import PodQuery, PodSelector
 from kubesim.scheduler.state.spread_constraints import (
@@ -60,7 +59,6 @@ from kubesim.scheduler.state.spread_constraints import (
     compile_constraints,
     default_constraints,
 )
-from kubesim.scheduler.state.spread_steps import HOSTNAME, CountedConstraints, eligible_N, filter_steps, score_step, with_keys_N
 from kubesim.scheduler.state.toleration import first_untolerated
 
 SKEWED, UNLABELLED = 1, 2  # the filter's reason codes
@@ -70,6 +68,18 @@ REJECTIONS = {
 }
 IGNORED = -1  # the raw score of a node that lacks a key
 CACHE_ENTRIES_MAX = 2048
+HOSTNAME = "kubernetes.io/hostname"
+
+
+class CountedConstraints(NamedTuple):
+    """A Pod's hard or soft constraints, with the data that is needed to evaluate them."""
+
+    constraints: tuple[Constraint, ...] = ()
+    counters: tuple[Counts, ...] = ()  # for each constraint: how many Pods it selects on each node
+    # The topology labels that a node must have to be counted. It is empty for the system default constraints, which count all nodes.
+    keys: tuple[str, ...] = ()
+
+
 NO_CONSTRAINTS = CountedConstraints()
 
 
@@ -116,8 +126,8 @@ class PodTopologySpread(Plugin):
 
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
         super().__init__(arguments, handle)
-        self._is_system_default = (arguments.get("defaultingType") or "System") == "System"
-        self._defaults = SYSTEM_DEFAULTS if self._is_system_default else tuple(arguments.get("defaultConstraints") or ())
+        self.is_system_default = (arguments.get("defaultingType") or "System") == "System"
+        self.defaults = SYSTEM_DEFAULTS if self.is_system_default else tuple(arguments.get("defaultConstraints") or ())
         self._constraints_cache: dict[Hashable, tuple[CountedConstraints, CountedConstraints, object]] = {}
 
     def signature(self, pod: PodInfo) -> Hashable:
@@ -155,12 +165,12 @@ class PodTopologySpread(Plugin):
         if specified:
             constraints = compile_constraints(specified, action, pod.labels)
         else:
-            constraints = default_constraints(self._defaults, action, pod, self.objects)
+            constraints = default_constraints(self.defaults, action, pod, self.objects)
         if not constraints:
             return NO_CONSTRAINTS
         queries = [constraint.pod_query(pod.namespace) for constraint in constraints]  # None if a constraint counts no Pods
         counters = [Counts() if query is None else self.table.index_of_pods.counter(query) for query in queries]
-        requires_all_keys = specified or not self._is_system_default  # the system defaults also count nodes that lack a topology label
+        requires_all_keys = specified or not self.is_system_default  # the system defaults also count nodes that lack a topology label
         keys = [constraint.key for constraint in constraints] if requires_all_keys else []
         return CountedConstraints(constraints, tuple(counters), tuple(keys))
 
@@ -188,7 +198,7 @@ class PodTopologySpread(Plugin):
             return SKIP
         domains = []
         for constraint, counter in zip(hard.constraints, hard.counters):
-            is_eligible_N = eligible_N(self.table, constraint, hard.keys, pod)
+            is_eligible_N = eligible_N(self.table, hard.keys, constraint.honors_affinity, constraint.honors_taints, pod)
             domains.append(self._hard_domains(constraint, counter, is_eligible_N))
         return Prepared(HardState(pod, tuple(domains)))
 
@@ -220,11 +230,6 @@ class PodTopologySpread(Plugin):
             constraint_codes = np.where(domain_ids == 0, UNLABELLED, constraint_codes)
             codes = np.where(codes == 0, constraint_codes, codes)  # the first violated constraint gives the reason
         return codes
-
-    def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step]:
-        """Return the filter as compiled steps. ``domains`` is the profile's cache of topology domains."""
-        hard, _, _ = self._constraints_of(pod)
-        return filter_steps(hard, pod, domains) if hard.constraints else ()
 
     def filter_row(self, state: HardState, row: int) -> int:
         constraints = tuple(domains.constraint for domains in state.domains)
@@ -321,7 +326,7 @@ class PodTopologySpread(Plugin):
             ids_N = np.where(ids_N == empty_value_id, 0, ids_N)
         scored_nodes_V = np.bincount(ids_N[scored_rows], minlength=1)
         domain_count = int((scored_nodes_V > 0).sum())
-        is_eligible_N = eligible_N(self.table, constraint, keys, pod)
+        is_eligible_N = eligible_N(self.table, keys, constraint.honors_affinity, constraint.honors_taints, pod)
         pod_counts = counter.dense(self.table.row_count)[is_eligible_N]
         count_V = np.bincount(ids_N[is_eligible_N], weights=pod_counts, minlength=len(column.values)).astype(np.int64)
         if empty_value_id > 0:
@@ -369,10 +374,6 @@ class PodTopologySpread(Plugin):
             if is_in_domain and self._passes_inclusion_policies(constraint, state.pod, other_row):
                 count += self._reference_row_count(constraint, namespace, other_row)
         return len(scored_domains), count
-
-    def group_scores(self, pod: PodInfo, domains: DomainCache, weight: int) -> Sequence[Step]:
-        _, soft, _ = self._constraints_of(pod)
-        return (score_step(soft, pod, domains, weight),) if soft.constraints else ()
 
     def normalize(self, state: SoftState, scores: Ints) -> Ints:
         """Scale the scores to at most SCORE_MAX and reverse them, so that the emptiest domain gets the highest score."""

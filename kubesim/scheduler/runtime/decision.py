@@ -3,6 +3,7 @@
 A ``Diagnosis`` records why the filters rejected each node. A ``SignatureState`` is the cycle state that equivalent Pods share.
 """
 
+from collections.abc import Callable
 from typing import Any
 
 from kubesim.scheduler.framework.contract import ERROR, PostFilterResult, Rejection
@@ -23,16 +24,18 @@ class ScheduleResult:
         node_name (str): The chosen node, or an empty string.
         message (str): Why the Pod was not scheduled.
         unschedulable_plugins (tuple[str, ...]): The plugins that rejected it.
+        python_reason (str): Why the slower Python cycle had to decide, as in ``Routes``; empty if it did not.
     """
 
     __slots__ = (
+        "_diagnosis",
         "awaited_plugins",
-        "diagnosis",
         "is_nominated",
         "message",
         "node_name",
         "pod",
         "post_filter",
+        "python_reason",
         "result",
         "unschedulable_plugins",
     )
@@ -43,15 +46,32 @@ class ScheduleResult:
         self.node_name = node_name
         self.message = message  # for the FailedScheduling Event and the PodScheduled condition
         self.is_nominated = False  # its nominated node was chosen without evaluating other nodes
-        self.diagnosis: Diagnosis | None = None  # when it was unschedulable
+        self.python_reason = ""
+        self._diagnosis: Diagnosis | Callable[[], Diagnosis] | None = None
         self.post_filter: PostFilterResult | None = None
         self.unschedulable_plugins: tuple[str, ...] = ()
         self.awaited_plugins: tuple[str, ...] = ()  # after an error, the Pod is retried only when one of these plugins' events occurs
 
+    @property
+    def diagnosis(self) -> Diagnosis | None:
+        """Why each node was rejected, if the Pod is unschedulable. It may be set to a function, which is called on first use."""
+        if callable(self._diagnosis):
+            self._diagnosis = self._diagnosis()
+        return self._diagnosis
+
+    @diagnosis.setter
+    def diagnosis(self, diagnosis: Diagnosis | Callable[[], Diagnosis] | None) -> None:
+        self._diagnosis = diagnosis
+
+    @property
+    def has_diagnosis(self) -> bool:
+        """Whether ``diagnosis`` is not None. This does not build it."""
+        return self._diagnosis is not None
+
     def of(self, pod: PodInfo) -> "ScheduleResult":
         """Return a copy of this result for another Pod."""
         other = ScheduleResult(pod, self.result, self.node_name, self.message)
-        other.diagnosis, other.post_filter = self.diagnosis, self.post_filter
+        other._diagnosis, other.post_filter, other.python_reason = self._diagnosis, self.post_filter, self.python_reason
         other.unschedulable_plugins, other.awaited_plugins = self.unschedulable_plugins, self.awaited_plugins
         return other
 

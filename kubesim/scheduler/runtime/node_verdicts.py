@@ -23,7 +23,7 @@ from kubesim.scheduler.framework.contract import Normalization, Plugin, Prepared
 from kubesim.scheduler.plugins.node_affinity import NodeAffinity
 from kubesim.scheduler.plugins.node_unschedulable import NodeUnschedulable
 from kubesim.scheduler.plugins.taint_toleration import TaintToleration
-from kubesim.scheduler.state.arrays import Bools
+from kubesim.scheduler.state.arrays import Bools, Ints
 from kubesim.scheduler.state.node_table import NodeTable
 from kubesim.scheduler.state.pod_facts import PodInfo
 
@@ -55,6 +55,19 @@ class _RawScores:
             self.nonzero_count += bool(new) - bool(old)
 
 
+class FrozenVerdicts:
+    """A copy of a ``NodeVerdicts``, which later changes of the nodes do not affect."""
+
+    def __init__(self, table: NodeTable, filters: list[tuple[Plugin, Any]], verdicts: list[int]) -> None:
+        self.filters, self._verdicts = filters, verdicts[: table.row_count]
+        self.row_count, self.node_count, self.alive_N = table.row_count, table.node_count, table.alive_N.copy()
+
+    def codes(self) -> dict[int, Ints]:
+        """Return, by the index of each filter, its reason code on the rows that it is the first to reject."""
+        index_N, code_N = np.divmod(np.array(self._verdicts, np.int64), CODES_PER_FILTER)
+        return {index: np.where(index_N == index, code_N, 0) for index in range(len(self.filters))}
+
+
 class NodeVerdicts(Mask):
     """The verdicts for one set of node rules, as of the last ``refresh``. The arrays change in place until the table grows.
 
@@ -71,6 +84,7 @@ class NodeVerdicts(Mask):
         prepared = [(plugin, plugin.pre_filter(pod)) for plugin in filters]
         self._filters = [(plugin, outcome.state) for plugin, outcome in prepared if isinstance(outcome, Prepared)]
         self._failed_pre_filter = any(isinstance(outcome, Rejection) for _, outcome in prepared)
+        self._frozen: FrozenVerdicts | None = None
         self._evaluate_all()
         self.position = table.node_log.end
 
@@ -78,7 +92,7 @@ class NodeVerdicts(Mask):
         """Evaluate the nodes that changed."""
         table = self._table
         rows = table.node_log.since(self.position)  # None if the log no longer reaches back that far
-        self.position = table.node_log.end
+        self.position, self._frozen = table.node_log.end, None
         if rows is None or len(rows) > CHANGED_ROWS_MAX or len(self._verdicts) != table.capacity:
             self._evaluate_all()
             return
@@ -124,6 +138,12 @@ class NodeVerdicts(Mask):
         """Return (filter steps, score steps) for the compiled cycle, without the steps that would have no effect."""
         filters = (self._reject,) if self.rejected_count else ()
         return filters, tuple(each.step for each in self._scores if each.nonzero_count)
+
+    def frozen(self) -> FrozenVerdicts:
+        """Return a copy of the current verdicts. O(N) after a node has changed."""
+        if self._frozen is None:
+            self._frozen = FrozenVerdicts(self._table, self._filters, self._verdicts)
+        return self._frozen
 
     def rejections(self) -> Iterator[tuple[str, Rejection, int]]:
         """Yield (plugin name, rejection, number of nodes) for each distinct rejection."""

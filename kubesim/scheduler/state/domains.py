@@ -2,8 +2,6 @@
 
 A *domain* is the set of nodes with the same value of a topology label, such as one zone. A ``Topology`` says which node is in which domain.
 Plugins use both to build *steps*, the compiled filters and scores of a scheduling cycle. The cache is emptied when any node changes.
-
-A row is a node's index in the node table, and arrays with the suffix ``_N`` have one entry per row.
 """
 
 from collections.abc import Callable, Hashable
@@ -17,6 +15,8 @@ from kubesim._core.scheduler.steps import Reject
 from kubesim.api.memo import evict_if_full
 from kubesim.scheduler.state.arrays import Bools, Ints, grown
 from kubesim.scheduler.state.node_table import NodeTable
+from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state.toleration import NO_EXECUTE, NO_SCHEDULE, first_untolerated
 
 ENTRIES_MAX = 256  # each entry takes up to about 20 bytes per node
 T = TypeVar("T")
@@ -29,8 +29,6 @@ class DomainCache:
         self.table = table
         self._entries: dict[Hashable, Any] = {}
         self._version = -1
-        # placement/plan.py caches its plans (lists of steps) here. They refer to entries, so all are dropped whenever an entry is.
-        self.plans: dict[Hashable, Any] = {}
 
     def refresh(self) -> None:
         """Drop everything if a node changed."""
@@ -38,15 +36,12 @@ class DomainCache:
         if version != self._version:
             self._version = version
             self._entries.clear()
-            self.plans.clear()
 
     def cached(self, key: Hashable, compute: Callable[..., T], *arguments: Any) -> T:
         """``compute(*arguments)``, called once per key until a node changes."""
         found: T | None = self._entries.get(key)
         if found is None:
-            if len(self._entries) >= ENTRIES_MAX:
-                evict_if_full(self._entries, ENTRIES_MAX)
-                self.plans.clear()
+            evict_if_full(self._entries, ENTRIES_MAX)
             found = self._entries[key] = compute(*arguments)
         return found
 
@@ -58,10 +53,6 @@ class DomainCache:
         codes_N = codes()
         # ``grown`` pads an array with zeros, here to the number of rows that the table has allocated.
         return (Reject(grown(codes_N != 0, self.table.capacity)),) if codes_N.any() else ()
-
-    def of_key(self, key: str) -> Topology:
-        """Return the cached domains of a topology key. The Pods on every node with that label count towards its domain."""
-        return self._entries.get(key) or self.cached(key, self.build, key)
 
     def per_node(self) -> Topology:
         """The cached topology in which each node is a domain."""
@@ -85,3 +76,24 @@ class DomainCache:
             counted_N=labelled_N if counted_N is None else grown(counted_N, table.capacity),
             has_key_N=None if np.count_nonzero(labelled_N) == table.node_count else labelled_N,  # None if all nodes have the label
         )
+
+
+def with_keys_N(table: NodeTable, keys: tuple[str, ...]) -> Bools:
+    """Return a bool array that marks the nodes that have all the labels ``keys``."""
+    mask_N = table.named_N(names=None)  # a new mask that marks all nodes
+    for key in keys:
+        mask_N &= table.take(table.label_column(key).ids_N, None) != 0  # the value ID 0 means that the label is absent
+    return mask_N
+
+
+def eligible_N(table: NodeTable, keys: tuple[str, ...], honors_affinity: bool, honors_taints: bool, pod: PodInfo) -> Bools:
+    """Return a bool array that marks the nodes that have all ``keys`` and pass a spread constraint's node inclusion policies."""
+    mask_N = with_keys_N(table, keys)
+    if honors_affinity:
+        mask_N &= pod.facts.node_rules.required.match_rows(table, None)
+    if honors_taints:
+        tolerations = pod.facts.spec.get("tolerations") or ()
+        # ``taint_sets`` lists the distinct sets of taints, and ``taint_set_N`` has each node's index into that list.
+        tolerated_sets = [first_untolerated(taints, tolerations, (NO_SCHEDULE, NO_EXECUTE)) is None for taints in table.taint_sets]
+        mask_N &= np.array(tolerated_sets, bool)[table.taint_set_N[: table.row_count]]
+    return mask_N

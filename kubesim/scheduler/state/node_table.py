@@ -20,6 +20,7 @@ from numpy.typing import NDArray
 
 from kubesim._core.scheduler.gpus import GpuColumns
 from kubesim._core.scheduler.placement import Demand, Rows
+from kubesim._core.scheduler.reading import demand_of
 from kubesim._core.scheduler.residents import PodAccounting
 from kubesim._core.scheduler.resources import ROWS_PER_BLOCK
 from kubesim._core.scheduler.undo import UndoLog
@@ -42,7 +43,6 @@ GROWTH_DIVISOR = 8  # a full table grows by only 1/8, because every cached mask 
 INITIAL_COLUMNS = 8
 NO_LABELS: Mapping[str, str] = {}
 FIXED_COLUMNS = (CPU, MEMORY, EPHEMERAL_STORAGE)
-_STANDARD_RESOURCES = frozenset((*FIXED_COLUMNS, PODS))
 _NO_TAINTS: tuple[Taint, ...] = ()
 
 
@@ -156,20 +156,7 @@ class NodeTable:
 
     def demand(self, facts: PodFacts) -> Demand:
         """Return the requests of a parsed Pod spec by column: cpu, memory, ephemeral storage, then others by name. Cached in ``facts``."""
-        demand = facts.demand
-        if demand is None and facts.same_requests_as is not None:  # ``same_requests_as`` is another parsed spec with the same containers
-            demand = facts.demand = self.demand(facts.same_requests_as)
-        if demand is None:
-            # The requests by name, and then two (cpu, memory) pairs for scoring, which have defaults in place of missing requests.
-            requests, (cpu, memory), (scored_cpu, scored_memory) = facts.requests
-            # Columns 0 to 2 are the ``FIXED_COLUMNS``.
-            columns, amounts = [0, 1, 2], [requests.get(CPU, 0), requests.get(MEMORY, 0), requests.get(EPHEMERAL_STORAGE, 0)]
-            if not _STANDARD_RESOURCES.issuperset(requests):
-                for name in sorted(requests.keys() - _STANDARD_RESOURCES):
-                    columns.append(self.column(name))
-                    amounts.append(requests[name])
-            demand = facts.demand = Demand(columns, amounts, cpu, memory, scored_cpu, scored_memory)
-        return demand
+        return facts.demand or demand_of(facts, self.column)
 
     def column(self, resource: str) -> int:
         """Return the column of a resource, and add one if it has none."""

@@ -4,14 +4,15 @@ The cache is keyed by the ``id`` of each spec field that plugins read. Objects a
 are the same Python object even where each Pod has its own spec. "Pod terms" are a Pod's inter-Pod affinity and anti-affinity terms.
 """
 
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple
 
+from kubesim._core.scheduler import reading
 from kubesim._core.scheduler.placement import Demand
-from kubesim._core.scheduler.pods import Facts, identity_key
+from kubesim._core.scheduler.pods import Facts
 from kubesim._core.scheduler.pods import PodInfo as PodInfo  # noqa: PLC0414 - plugins import it from here
-from kubesim.api.memo import evict_if_full
 from kubesim.api.meta import without_field
+from kubesim.api.resources import CPU_DEFAULT_MILLICORES, MEMORY_DEFAULT_BYTES, amount_of
 from kubesim.scheduler.state.affinity_terms import NO_TERMS, affinity_terms_of, has_pod_terms
 from kubesim.scheduler.state.node_rules import NO_RULES, NodeRules, rules_of
 from kubesim.scheduler.state.pod_index import AffinityTerm
@@ -26,27 +27,10 @@ NO_LABELS: Mapping[str, str] = {}
 SPEC_CACHE_ENTRIES_MAX = 16384  # the most entries in a cache of parsed specs
 NODE_LOCAL_VOLUME_TYPES = frozenset(("configMap", "downwardAPI", "emptyDir", "hostPath", "projected", "secret"))
 # The bits of ``PodFacts.features``, which say what a Pod uses. The scheduler skips a built-in plugin for Pods without that plugin's bit.
-# IMAGES and NODE_NAME are not set here; ``Framework.features`` adds them.
-HOST_PORTS, STORAGE, DEVICES, SPREAD, POD_TERMS, IMAGES, NODE_NAME = (1 << bit for bit in range(7))
-TERMINAL_PHASES = ("Succeeded", "Failed")
-# The non-scalar spec fields that plugins read. Pods that differ only in other fields, such as hostname, share one ``PodFacts``.
-SCHEDULING_FIELDS = (
-    "containers",
-    "initContainers",
-    "overhead",
-    "resources",
-    "tolerations",
-    "affinity",
-    "nodeSelector",
-    "schedulingGates",
-    "topologySpreadConstraints",
-    "volumes",
-    "resourceClaims",
-    "schedulingGroup",
+HOST_PORTS, STORAGE, DEVICES, SPREAD, POD_TERMS, IMAGES, NODE_NAME = map(
+    int, (reading.HOST_PORTS, reading.STORAGE, reading.DEVICES, reading.SPREAD, reading.POD_TERMS, reading.IMAGES, reading.NODE_NAME)
 )
-
-REQUEST_FIELDS = SCHEDULING_FIELDS[:4]  # these decide the requests, and are equal in all Pods of a DaemonSet or StatefulSet
-SCALAR_FIELDS = ("priority", "preemptionPolicy", "schedulerName", "hostNetwork")
+TERMINAL_PHASES = ("Succeeded", "Failed")
 _NO_TERMS_YET = ("", NO_TERMS)
 
 
@@ -95,47 +79,29 @@ class PodFacts(Facts):
         return f"<PodFacts {self.requests.real}>"
 
 
-class PodFactsCache:
-    """Parsed specs, keyed by the identity of their fields. Beyond ``SPEC_CACHE_ENTRIES_MAX`` entries the oldest are dropped."""
+class SpecHelpers(NamedTuple):
+    """What the compiled parser needs of the Python code."""
 
-    __slots__ = ("_by_fields", "_by_request_fields", "_by_spec", "_rules")
+    facts_type: type[PodFacts]
+    requests_type: type[PodRequests]
+    requests_of: Callable[[Object], PodRequests]
+    amount_of: Callable[[str, str], int]
+    cpu_default: int
+    memory_default: int
+    host_ports: Callable[[Object], tuple[PortKey, ...]]
+    rules_of: Callable[..., NodeRules]
+    no_rules: NodeRules
+    node_local_volume_types: frozenset[str]
+
+
+class PodFactsCache(reading.SpecCache):
+    """The compiled cache of parsed specs."""
+
+    __slots__ = ()
 
     def __init__(self) -> None:
-        self._by_spec: dict[int, PodFacts] = {}  # keyed by id(spec); the value keeps the spec alive so that the id is not reused
-        self._by_fields: dict[object, PodFacts] = {}  # keyed by SCHEDULING_FIELDS and SCALAR_FIELDS
-        self._by_request_fields: dict[object, PodFacts] = {}  # keyed by REQUEST_FIELDS; supplies the ``same_requests_as`` of a new entry
-        self._rules: dict[tuple[int, ...], tuple[NodeRules, object]] = {}  # keyed by the fields' ids; the value keeps the fields alive
-
-    def facts(self, spec: Object) -> PodFacts:
-        """Return the parsed form of a spec. O(1) if a spec with the same field values was parsed before."""
-        facts = self._by_spec.get(id(spec))
-        if facts is not None:
-            return facts
-        key = identity_key(spec, SCHEDULING_FIELDS, SCALAR_FIELDS)
-        facts = self._by_fields.get(key)
-        if facts is None:
-            if len(self._by_fields) >= SPEC_CACHE_ENTRIES_MAX:
-                for entries in (self._by_spec, self._by_fields, self._by_request_fields):
-                    evict_if_full(entries, SPEC_CACHE_ENTRIES_MAX)
-            request_key = identity_key(spec, REQUEST_FIELDS, scalars=())
-            facts = PodFacts(spec, self._by_request_fields.get(request_key), self._node_rules(spec))
-            self._by_spec[id(spec)] = self._by_fields[key] = facts
-            self._by_request_fields.setdefault(request_key, facts)
-        return facts
-
-    def _node_rules(self, spec: Object) -> NodeRules:
-        fields = _node_rule_fields(spec)
-        if not any(fields):
-            return NO_RULES
-        key = tuple(map(id, fields))
-        if key not in self._rules:
-            evict_if_full(self._rules, SPEC_CACHE_ENTRIES_MAX)
-            self._rules[key] = (rules_of(*fields), fields)
-        return self._rules[key][0]
-
-    def info(self, obj: Object) -> PodInfo:
-        """Return a Pod object paired with its parsed spec."""
-        return PodInfo(obj, self.facts(obj["spec"]))
+        requests = (PodRequests, requests_of, amount_of, CPU_DEFAULT_MILLICORES, MEMORY_DEFAULT_BYTES)
+        super().__init__(SpecHelpers(PodFacts, *requests, host_ports, rules_of, NO_RULES, NODE_LOCAL_VOLUME_TYPES), SPEC_CACHE_ENTRIES_MAX)
 
 
 def _node_rule_fields(spec: Object) -> tuple[Any, Any, Any]:

@@ -40,20 +40,23 @@ class Constraint(NamedTuple):
 
 
 def compile_constraints(constraints: Sequence[Mapping[str, Any]], action: str, labels: Mapping[str, str]) -> tuple[Constraint, ...]:
-    """Parse the constraints whose ``whenUnsatisfiable`` is ``action``.
-
-    ``matchLabelKeys`` is merged into the selector. That changes nothing if the apiserver has already merged it.
-    """
+    """Parse the constraints whose ``whenUnsatisfiable`` is ``action``."""
     found = []
     for constraint in constraints:
         if constraint["whenUnsatisfiable"] == action:
-            requirements = selectors.from_object(constraint.get("labelSelector")).requirements
-            keys = constraint.get("matchLabelKeys") or ()
-            if keys and requirements is not None:
-                merged = [Requirement(key, IN, (labels[key],)) for key in keys if key in labels]
-                requirements = (*requirements, *[r for r in merged if r not in requirements])
+            requirements = constraint_requirements(constraint, labels)
             found.append(_compile(constraint, requirements, selector_of(requirements).matches(labels)))
     return tuple(found)
+
+
+def constraint_requirements(constraint: Mapping[str, Any], labels: Mapping[str, str]) -> Requirements:
+    """Return a constraint's selector with ``matchLabelKeys`` merged in. That changes nothing if the apiserver has already merged it."""
+    requirements = selectors.from_object(constraint.get("labelSelector")).requirements
+    keys = constraint.get("matchLabelKeys") or ()
+    if keys and requirements is not None:
+        merged = [Requirement(key, IN, (labels[key],)) for key in keys if key in labels]
+        requirements = (*requirements, *[r for r in merged if r not in requirements])
+    return requirements
 
 
 def _compile(constraint: Mapping[str, Any], requirements: Requirements, is_self_matched: bool) -> Constraint:

@@ -1,0 +1,46 @@
+# Declarations for relations.pyx, which plans the steps of topology spread, Pod affinity and image locality for a Pod.
+cimport cython
+from libc.stdint cimport int64_t
+
+from kubesim._core.scheduler.changes cimport ChangeLog
+from kubesim._core.scheduler.nominator cimport Nominator
+from kubesim._core.scheduler.pod_counts cimport PodCounts
+from kubesim._core.scheduler.pods cimport PodInfo
+
+
+@cython.final
+cdef class Relations:
+    cdef readonly tuple filters, scores  # the steps
+    cdef list counts          # all Pod counts that the steps read
+    cdef bint acts_without_pods  # a step has an effect even while all these counts are empty
+    cdef list hard_selectors  # the label requirements of the Pod's DoNotSchedule constraints and required terms
+    cdef list repelling       # the counts of other Pods' required anti-affinity terms that select this Pod
+    # What the plan is valid for, besides the spec:
+    cdef object namespace, labels, owners
+    cdef int64_t version      # the result of ``current_version``
+    cdef int64_t term_epoch   # that of the Pod index when ``term_count`` was last confirmed
+    cdef Py_ssize_t term_count  # how many known terms select the Pod; it only grows within a version
+
+    cdef bint is_idle(self) noexcept
+    cpdef bint may_reject(self) noexcept
+
+
+@cython.final
+cdef class RelationPlanner:
+    cdef object source          # a ``RelationSource``, which describes the profile and builds topologies
+    cdef object table, objects
+    cdef PodCounts index
+    cdef ChangeLog node_log
+    cdef dict services          # the selectors of all Services
+    cdef bint filters_spread, filters_affinity
+    cdef int64_t spread_weight, affinity_weight, image_weight  # 0 if the plugin does not score
+    cdef tuple default_constraints
+    cdef bint defaults_need_all_keys
+    cdef int64_t hard_affinity_weight
+    cdef bint ignores_existing_preferences
+    cdef dict plans             # parsed spec -> Relations
+    cdef dict topologies
+    cdef int64_t nodes_version  # the state of the nodes for which ``topologies`` is valid
+
+    cpdef Relations plan(self, PodInfo info)
+    cpdef bint depends_on_nominated(self, Relations relations, PodInfo info, Nominator nominator) except -1

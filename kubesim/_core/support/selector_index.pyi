@@ -1,0 +1,13 @@
+from collections.abc import Collection, Hashable
+from typing import Generic, TypeVar
+
+from kubesim.api.selectors import Labels, Selector
+
+_Key = TypeVar("_Key", bound=Hashable)
+
+class SelectorIndex(Generic[_Key]):
+    selectors: dict[_Key, Selector]
+    def set(self, key: _Key, selector: Selector, namespaces: Collection[str] | None) -> None: ...
+    def remove(self, key: _Key) -> None: ...
+    def selecting(self, namespace: str, labels: Labels) -> tuple[_Key, ...]: ...
+    def candidates(self, namespace: str, labels: Labels) -> dict[int, _Key]: ...

@@ -1,0 +1,41 @@
+"""``Routes``: how many scheduling attempts were compiled, and why the others took the slower Python cycle."""
+
+from dataclasses import dataclass, field
+
+# The reasons, in the order in which ``Placer.python_reason`` tests them.
+CUSTOM = "custom plugin or extender"
+HAS_DEVICES = "ResourceClaims"
+HAS_VOLUMES = "volumes"
+HAS_HOST_PORTS = "host ports"
+NAMES_NODE = "names its node"
+NO_NODES = "no nodes"
+BESIDE_NOMINATED = "hard spread or affinity, with a nominated Pod"
+BLOCKED = "hard spread or affinity, and no node fits"
+PROFILE = "profile"
+OTHER = "unusual amounts, or a full diagnosis"
+
+
+@dataclass(frozen=True)
+class Routes:
+    """The scheduling attempts so far, by the code that decided them. Attempts in trials count, and skipped retries do not.
+
+    Attributes:
+        placed: Compiled attempts that chose a node.
+        rejected: Compiled attempts that found neither a node nor victims.
+        preempting: Compiled attempts that chose victims.
+        python: The number of all other attempts by their reason, the most frequent first.
+    """
+
+    placed: int = 0
+    rejected: int = 0
+    preempting: int = 0
+    python: dict[str, int] = field(default_factory=dict)
+
+    @property
+    def compiled(self) -> int:
+        """The number of compiled attempts."""
+        return self.placed + self.rejected + self.preempting
+
+    def __str__(self) -> str:
+        lines = [f"{self.compiled:,} compiled ({self.placed:,} placed, {self.rejected:,} rejected, {self.preempting:,} preempting)"]
+        return "\n".join(lines + [f"{count:,} in Python: {reason}" for reason, count in self.python.items()])
