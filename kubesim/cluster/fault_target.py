@@ -1,15 +1,19 @@
 """The adapter through which injected faults act on a ``Cluster``: on its nodes, network links, components and user controllers."""
 
 from collections.abc import Collection, Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
+from kubesim.api.meta import is_terminating, name_of, namespace_of, uid_of
 from kubesim.api.problems import Problem
 from kubesim.apiserver.requests import Request
-from kubesim.faults.contract import CONTROL_PLANE, Provider, Undo
+from kubesim.cluster.draining import is_daemon_or_mirror
+from kubesim.faults.contract import CONTROL_PLANE, Eviction, Provider, Undo
 from kubesim.faults.effects import ActiveEffects
 from kubesim.faults.hosts import Host
 from kubesim.faults.injector import Injector
 from kubesim.faults.node_states import NodeStates
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.cluster.cluster import Cluster
@@ -87,3 +91,30 @@ class ClusterTarget:
     def delete_pod(self, namespace: str, name: str) -> None:
         """Delete a Pod; one that is gone already is not an error."""
         self._control_plane.send(Request("delete", "pods", namespace, name, user="fault"))
+
+    def set_unschedulable(self, name: str, is_unschedulable: bool) -> bool:
+        """Cordon or uncordon a node, and return whether that has changed it."""
+        node = self._control_plane.apiserver.peek("nodes", "", name)
+        if node is None or bool(node["spec"].get("unschedulable")) == is_unschedulable:
+            return False
+        body = {"spec": {"unschedulable": is_unschedulable or None}}
+        self._control_plane.send(Request("patch", "nodes", "", name, body, options={"patchType": "merge"}, user="fault"))
+        return True
+
+    def evictions(self, node_name: str) -> list[Eviction]:
+        """Return a function for each Pod that a drain removes from a node."""
+        pods = self._control_plane.apiserver.peek_all("pods")
+        return [partial(self._evict, pod) for pod in pods if pod["spec"].get("nodeName") == node_name and not is_daemon_or_mirror(pod)]
+
+    def _evict(self, pod: Object) -> bool:
+        """Request the eviction of a Pod. Return whether it is leaving; with several hosts, that shows only at the next try."""
+        namespace, name = namespace_of(pod), name_of(pod)
+
+        def is_leaving() -> bool:
+            stored = self._control_plane.apiserver.peek("pods", namespace, name)
+            return stored is None or uid_of(stored) != uid_of(pod) or is_terminating(stored)
+
+        if not is_leaving():
+            eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name, "namespace": namespace}}
+            self._control_plane.send(Request("create", "pods", namespace, name, eviction, "eviction", user="fault"))
+        return is_leaving()

@@ -20,10 +20,11 @@ from kubesim.kernel.time import read_duration
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.network.links import NodeLinks
 
-__all__ = ["CONTROL_PLANE", "Fault", "Kind", "Parameter", "Parameters", "Provider", "Target", "Undo"]
+__all__ = ["CONTROL_PLANE", "Eviction", "Fault", "Kind", "Parameter", "Parameters", "Provider", "Target", "Undo"]
 
 Parameters = Mapping[str, Any]
 Begin = Callable[["Target", Parameters, Stream], Undo | None]
+Eviction = Callable[[], bool]  # tries to evict one Pod, and returns False if that must be tried again
 SEED_MAX = 2**64 - 1
 CONTROL_PLANE = ("kube-controller-manager", "kube-scheduler", "kube-apiserver", "etcd")
 
@@ -100,6 +101,12 @@ class Target(Protocol):
 
     def delete_pod(self, namespace: str, name: str) -> None:
         """Delete a Pod as a user does."""
+
+    def set_unschedulable(self, name: str, is_unschedulable: bool) -> bool:
+        """Cordon or uncordon a node, and return whether that has changed it."""
+
+    def evictions(self, node_name: str) -> Sequence[Eviction]:
+        """Return a function for each Pod that a drain removes from a node."""
 
 
 class Parameter(NamedTuple):

@@ -5,11 +5,10 @@ The commands ``kubesim run`` and ``kubesim explain`` use this module, and so do 
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
-from kubesim.api.files import read_text
 from kubesim.drive.render import render
+from kubesim.studies.fault_source import FaultSource, Scenario
 from kubesim.types import Object
 from kubesim.workload import generators, sources
 from kubesim.workload.manifests import Manifest
@@ -27,19 +26,18 @@ class ClusterContents:
 
     manifest: Manifest | None = None
     pods: int = 0  # how many Pods to generate, as Deployments
-    faults: tuple[str, str] | None = None  # the text of a FaultScenario, and its file name
+    faults: Scenario | None = None
     create_namespaces: bool = False
     warnings: list[str] = field(default_factory=list)
     demand: "DemandTable | None" = None
 
     @classmethod
-    def read(cls, manifests: Any, pods: int, faults: str | Path | None, recursive: bool, create_namespaces: bool) -> Self:
+    def read(cls, manifests: Any, pods: int, faults: FaultSource | None, recursive: bool, create_namespaces: bool) -> Self:
         """Read and merge the manifests, and read the file of faults. Raises ValueError for invalid input."""
         manifest = sources.load(manifests, render=render, recursive=recursive) if manifests else None
         flags = {"--recursive": recursive, "--create-namespaces": create_namespaces}
         unused = [f"{flag}: has no effect without a MANIFEST" for flag, is_given in flags.items() if is_given and not manifests]
-        scenario = None if faults is None else (read_text(faults), str(faults))
-        return cls(manifest, pods, scenario, create_namespaces, warnings=unused)
+        return cls(manifest, pods, Scenario.read(faults), create_namespaces, warnings=unused)
 
     def read_demand(self, source: Any) -> int | None:
         """Read a file or table of demand, if there is one, and return the time at which it ends. Raises ValueError."""
@@ -60,8 +58,6 @@ class ClusterContents:
 
         Generated Pods are sized for ``nodes``, by default the cluster's.
         """
-        from kubesim.faults.scenario import parse_scenario
-
         if self.manifest is not None:
             namespaces = sources.missing_namespaces(self.manifest, cluster.objects("namespaces")) if self.create_namespaces else []
             cluster.apply(namespaces, self.manifest)
@@ -71,6 +67,4 @@ class ClusterContents:
         if self.demand is not None:
             self.demand.apply(cluster)
         if self.faults:
-            scenario_text, file_name = self.faults
-            for fault in parse_scenario(scenario_text, cluster.faults.target, file_name):
-                cluster.faults.schedule(fault)
+            self.faults.schedule(cluster.faults)

@@ -12,7 +12,6 @@ cluster). Other inputs need cluster mode.
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache, partial
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from kubesim.api.meta import name_of
@@ -24,6 +23,7 @@ from kubesim.kubelet.config import KubeletConfig
 from kubesim.results import Results
 from kubesim.studies import variant
 from kubesim.studies.contents import TIMEOUT, ClusterContents
+from kubesim.studies.fault_source import FaultSource
 from kubesim.studies.replay import dispatch
 from kubesim.studies.replay.batch.assembly import NodeInterference
 from kubesim.studies.replay.decisions import DecisionLoop, Policy
@@ -64,7 +64,8 @@ class Run(NamedTuple):
         """Run to the end and return the results."""
         if self.cluster is None:
             self._run(progress)
-            return self.results()
+            faults = cast(Player, self.player).faults
+            return self.results([] if faults is None else list(map(str, faults.no_effect_warnings())))
         from kubesim.cluster.cluster import NotConverged
 
         warnings = []
@@ -191,11 +192,11 @@ class Workload(ClusterContents):
         """Return the first feature of this workload or of ``config`` that requires cluster mode, or "" if none does."""
         if self.trace is None:
             return "a workload that is no trace"
-        other_inputs = {"manifests": self.manifest, "generated Deployments": self.pods, "faults": self.faults}
+        other_inputs = {"manifests": self.manifest, "generated Deployments": self.pods}
         for description, given in other_inputs.items():
             if given:
                 return description
-        return next(cluster_requirements(config, self.trace), "")
+        return next(cluster_requirements(config, self.trace, self.faults), "")
 
     def start(self, config: ClusterConfig, seed: int, reference_nodes: Sequence[Object] = (), *, mode: str = "", need: str = "") -> Run:
         """Prepare a run. Raises ValueError.
@@ -222,7 +223,7 @@ class Workload(ClusterContents):
             trace = saturating_trace(trace, nodes, self.saturate, seed)
         if trace is not None and mode == DIRECT:
             warnings = [*self.warnings, *map(str, config.all_warnings())]
-            return Run(None, self.until_ns, DirectPlayer(config, trace), warnings, mode, reason)
+            return Run(None, self.until_ns, DirectPlayer(config, trace, self.faults), warnings, mode, reason)
         return self._start_cluster(config, trace, nodes, reason)
 
     def _start_cluster(self, config: ClusterConfig, trace: Trace | None, nodes: Sequence[Object], reason: str) -> Run:
@@ -250,7 +251,7 @@ def read_workload(
     pods: int = 0,
     limit: int | None = None,
     saturate: float | None = None,
-    faults: str | Path | None = None,
+    faults: FaultSource | None = None,
     demand: Any = None,
     until: Duration | None = None,
     recursive: bool = False,

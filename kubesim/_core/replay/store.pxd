@@ -10,7 +10,7 @@ from kubesim._core.scheduler.pods cimport PodInfo
 
 @cython.final
 cdef class DirectPodStore(PodStore):
-    cdef Steps steps
+    cdef readonly Steps steps
     cdef TraceFeed feed
     cdef readonly AttemptLog log
     cdef readonly PodWatch watch

@@ -4,6 +4,7 @@ from kubesim._core.replay.steps import Steps
 from kubesim._core.replay.watch import PodWatch
 
 class DirectPodStore(PodStore):
+    steps: Steps
     log: AttemptLog
     watch: PodWatch
     def __init__(self, steps: Steps, feed: TraceFeed, pod_count: int, latency_ns: int) -> None: ...

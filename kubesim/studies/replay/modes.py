@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from kubesim.cluster.config import ClusterConfig
 from kubesim.scheduler import GpuDevices, Plugin
 from kubesim.scheduler.state import DEFAULT_SCHEDULER_NAME
+from kubesim.studies.fault_source import Scenario
 from kubesim.studies.replay.direct.player import LATENCIES_NS
 from kubesim.studies.variant import InstantModel
 from kubesim.types import Object
@@ -18,6 +19,7 @@ from kubesim.workload.nodes import not_ready_warnings
 from kubesim.workload.traces.trace import IMAGE, NEVER, OWNER_ANNOTATION, RUN_FOR, Trace
 
 AUTO, DIRECT, CLUSTER = MODES = ("auto", "direct", "cluster")
+DIRECT_FAULTS = frozenset(("fail-node", "shutdown-node", "flap-node", "cordon-node", "drain-node", "random-failures"))
 # The fields that direct mode supports in a Pod that is given as an object.
 SPEC_FIELDS = frozenset((
     "affinity", "containers", "nodeSelector", "preemptionPolicy", "priority", "priorityClassName", "restartPolicy", "schedulerName",
@@ -41,8 +43,8 @@ def choose_mode(mode: str, cluster_requirement: str) -> tuple[str, str]:
     return (CLUSTER, f"a cluster is needed for {cluster_requirement}") if cluster_requirement else (DIRECT, "nothing needs a cluster")
 
 
-def cluster_requirements(config: ClusterConfig, trace: Trace) -> Iterator[str]:
-    """Yield a description of each feature of the configuration and the trace that direct mode does not model."""
+def cluster_requirements(config: ClusterConfig, trace: Trace, faults: Scenario | None = None) -> Iterator[str]:
+    """Yield a description of each feature of the configuration, the trace and the faults that direct mode does not model."""
     is_used_by_feature = {  # description of a feature -> whether it is used
         "a kubelet model": not isinstance(config.model, InstantModel) or config.kubelet is not None,
         "control_planes and etcd_members": config.is_spread,  # the control plane has several hosts
@@ -52,9 +54,11 @@ def cluster_requirements(config: ClusterConfig, trace: Trace) -> Iterator[str]:
         "record": not config.record,  # only a cluster can turn off the recording of results
         "scheduler extenders": config.scheduler is not None and config.scheduler.extenders,
         "an autoscaler with Pods that are given as objects": config.autoscaler is not None and trace.objects is not None,
+        "faults with an autoscaler": config.autoscaler is not None and faults is not None,
         "nodes that are given as unhealthy": not_ready_warnings(config.nodes),
     }
     yield from (feature for feature, is_used in is_used_by_feature.items() if is_used)
+    yield from (f"faults of the kind {kind}" for kind in (faults.kinds() if faults else ()) if kind not in DIRECT_FAULTS)
     for plugin in config.scheduler_plugins:
         if _sends_requests(plugin):
             yield f"the plugin {plugin.name}, which may send requests"

@@ -4,11 +4,11 @@ The docstring of ``replay`` describes each option.
 """
 
 from collections.abc import Mapping, Sequence
-from pathlib import Path
 from typing import TypedDict
 
 from kubesim.cluster.options import ClusterSettings
 from kubesim.kernel.durations import Duration
+from kubesim.studies.fault_source import FaultSource
 from kubesim.studies.replay.batch.options import QueueSource
 from kubesim.studies.replay.batch.quotas import QuotaSource
 from kubesim.studies.replay.decisions import Policy
@@ -30,7 +30,7 @@ class WorkloadOptions(TypedDict, total=False):
     load: float
     limit: int | None
     saturate: float | None
-    faults: str | Path | None
+    faults: FaultSource | None
     until: Duration | None
     mode: str
 

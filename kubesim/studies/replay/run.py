@@ -2,13 +2,13 @@
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Unpack
 
 from kubesim.cluster.config import Duration
 from kubesim.cluster.options import ClusterSettings
 from kubesim.collector import GC_POSTPONEMENT
 from kubesim.results import Results
+from kubesim.studies.fault_source import FaultSource
 from kubesim.studies.replay.batch.options import QueueSource
 from kubesim.studies.replay.batch.quotas import QuotaSource
 from kubesim.studies.replay.decisions import Policy
@@ -39,7 +39,7 @@ def replay(
     load: float = 1,
     limit: int | None = None,
     saturate: float | None = None,
-    faults: str | Path | None = None,
+    faults: FaultSource | None = None,
     until: Duration | None = None,
     mode: str = "auto",
     queue: QueueSource = "kubernetes",
@@ -67,7 +67,7 @@ def replay(
         load: Divide arrival times by this.
         limit: Replay only the first jobs, until they have at least this many Pods.
         saturate: Ignore the trace's times, and submit its Pods in random order until they request this percentage of the cluster.
-        faults: A FaultScenario file.
+        faults: A FaultScenario file, or its faults as a list: ``[{"fault": "fail-node", "node": "n1", "at": "1h", "duration": "5m"}]``.
         until: Stop after this virtual time instead of when nothing more happens. Give it a unit, as in ``"30s"``.
         mode: ``"direct"`` runs only the scheduler, its queue and a clock, and ``"cluster"`` a whole cluster, with equal results.
             ``"auto"`` is direct unless something needs a cluster. ``Results.mode`` and ``mode_reason`` say which ran, and why.

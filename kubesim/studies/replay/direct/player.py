@@ -7,11 +7,13 @@ evicted is created again, and each creation is recorded as an *attempt*. Arrays 
 from collections.abc import Callable, Iterable, Mapping
 from hashlib import blake2b
 from operator import attrgetter
+from typing import TYPE_CHECKING
 
 from kubesim._core.replay.kubelets import DirectKubelets
 from kubesim._core.replay.progress import Progress
 from kubesim._core.replay.steps import Steps
 from kubesim._core.replay.store import DirectPodStore
+from kubesim.api.conditions import is_true
 from kubesim.api.meta import labels_of, name_of
 from kubesim.cluster.config import ClusterConfig
 from kubesim.drive import virtual
@@ -25,6 +27,7 @@ from kubesim.results import Results
 from kubesim.results.attempts import Attempts, Times
 from kubesim.results.tabulate import tabulate_replay, with_scaling
 from kubesim.scheduler import PodInfo
+from kubesim.studies.fault_source import Scenario
 from kubesim.studies.replay.direct.autoscaling import DirectEnvironment
 from kubesim.studies.replay.direct.scheduler import DirectScheduler
 from kubesim.studies.replay.player import TIMEOUT_NS, Player
@@ -33,6 +36,10 @@ from kubesim.studies.replay.trace_pods import TracePods
 from kubesim.studies.variant import with_share_resource
 from kubesim.types import Object
 from kubesim.workload.traces.reading import Trace
+
+if TYPE_CHECKING:
+    from kubesim.faults.injector import Injector
+    from kubesim.studies.replay.direct.faults import DirectTarget
 
 LATENCIES_NS = (0, MILLISECOND)  # the supported watch latencies; the default is 0 with a batch job queue, and otherwise 1 ms
 # A simulated cluster takes this long, plus one watch latency, to start. Direct mode starts the trace at the same clock time, because
@@ -48,7 +55,7 @@ class DirectPlayer(Player):
     """
 
     @virtual.GC_POSTPONEMENT.during_call()  # postpones full runs of Python's garbage collector, for speed
-    def __init__(self, config: ClusterConfig, trace: Trace) -> None:
+    def __init__(self, config: ClusterConfig, trace: Trace, faults: Scenario | None = None) -> None:
         kernel = Kernel(config.seed, config.start_ns)
         self._latency_ns = config.watch_latency_ns
         origin_ns = config.start_ns + BOOT_NS + (self._latency_ns if config.nodes else 0)  # when the trace starts
@@ -60,19 +67,30 @@ class DirectPlayer(Player):
         self._kubelets = DirectKubelets(self._store, progress)
         self._scheduler = DirectScheduler(steps, config, self._store, trace, self.pods)
         kernel.run_due(origin_ns)
-        super().__init__(trace, progress, self._store, self._latency_ns)
         # The states that each node has had. The names are sorted, as a cluster lists them.
         self._node_history: dict[str, list[NodeState]] = {name: [] for name in sorted(map(name_of, config.nodes))}
         for name in self._node_history:
             self._log.add_node(name)
-        # Only a custom plugin, or a selector for a beta label, can read the fields that a kubelet adds to its Node.
+        # Only a custom plugin, a selector for a beta label or a fault can read the fields that a kubelet adds to its Node.
         selects_beta = any("beta.kubernetes.io" in repr(template.spec) for template in trace.templates)
-        with_kubelet_fields = self.engine.has_custom_plugins or selects_beta
-        for node in config.nodes:
-            self.engine.add_node(self._store_node(node, with_kubelet_fields))
+        with_kubelet_fields = self.engine.has_custom_plugins or selects_beta or faults is not None
+        nodes = [self._store_node(node, 0, with_kubelet_fields) for node in config.nodes]
+        for node in nodes:
+            self.engine.add_node(node)
+        self._target = None if faults is None else self._start_faults(config, nodes, faults)  # they precede arrivals of the same instant
+        super().__init__(trace, progress, self._store, self._latency_ns)
         self._scheduler.begin()
         self.autoscaler = None if config.autoscaler is None else DirectEnvironment(self, config, self._current_nodes()).autoscaler
         self._stall_detector = None if self.autoscaler is None else StallDetector(self, self.autoscaler)
+
+    def _start_faults(self, config: ClusterConfig, nodes: list[Object], faults: Scenario) -> "DirectTarget":
+        from kubesim.studies.replay.direct.faults import DirectTarget  # slow to import
+
+        target = DirectTarget(config, self.pods, self._store, self._kubelets, nodes)
+        target.node_api.nodes.on_write.append(self._record_readiness)
+        target.node_api.nodes.handlers.append(self._scheduler.node_changed)
+        faults.schedule(target.faults)
+        return target
 
     @property
     def scheduler(self) -> DirectScheduler:
@@ -80,9 +98,9 @@ class DirectPlayer(Player):
         return self._scheduler
 
     @property
-    def faults(self) -> None:
+    def faults(self) -> "Injector | None":
         """The injector of the replay's faults, if it has any."""
-        return None
+        return None if self._target is None else self._target.faults
 
     @property
     def digest(self) -> str:
@@ -107,6 +125,9 @@ class DirectPlayer(Player):
         # ``Attempts`` has the store's columns in the same order, with the list of wait reasons before the last one.
         attempts = Attempts._make((*columns, list(self._scheduler.wait_reasons), shared_gpu_A))
         times = Times(*self.progress.totals())
+        if self._target is not None:
+            log = [entry._replace(time_ns=entry.time_ns - self.origin_ns) for entry in self._target.faults.log]
+            return tabulate_replay(self.trace, attempts, times, self._node_history, self.now_ns, [*warnings, *self._target.warnings], log)
         if self.autoscaler is None or self._stall_detector is None:
             return tabulate_replay(self.trace, attempts, times, self._node_history, self.now_ns, warnings)
         history = self.autoscaler.history
@@ -133,20 +154,26 @@ class DirectPlayer(Player):
     def _current_nodes(self) -> list[Object]:
         return list(filter(None, map(self._current_node, self._node_history)))
 
-    def _store_node(self, node: Object, with_kubelet_fields: bool = True) -> Object:
+    def _store_node(self, node: Object, time_ns: int, with_kubelet_fields: bool = True) -> Object:
         """Record a new node and return it. With ``with_kubelet_fields``, first add what a kubelet would add at registration."""
         name = node["metadata"]["name"]
         number = self._log.add_node(name)
         if with_kubelet_fields:
-            node = complete_node(node, number % NODE_COUNT_MAX, KUBELET.node_capacity, KUBELET.version, self.kernel.now_ns)
-        self._node_history.setdefault(name, []).append(NodeState(self.now_ns, node, ready=True))
+            node = complete_node(node, number % NODE_COUNT_MAX, KUBELET.node_capacity, KUBELET.version, self._store.steps.kernel.now_ns)
+        self._node_history.setdefault(name, []).append(NodeState(time_ns, node, ready=True))
         return node
+
+    def _record_readiness(self, node: Object) -> None:
+        states, is_ready = self._node_history[name_of(node)], is_true(node, "Ready")
+        if states[-1].ready != is_ready:
+            states.append(NodeState(self.now_ns, node, is_ready))
+        self._nodes_changed()
 
     def set_node(self, node: Object) -> None:
         """Add a node, or replace its labels, taints and ``unschedulable``."""
         name = node["metadata"]["name"]
         if (old := self._current_node(name)) is None:
-            new = self._store_node(with_share_resource(node))  # adds the resource for fractions of a GPU
+            new = self._store_node(with_share_resource(node), self.now_ns)  # adds the resource for fractions of a GPU
         else:
             with_defaults = with_node_defaults(node, self._log.node_numbers[name] % NODE_COUNT_MAX)  # adds default labels and a Pod CIDR
             new = {**with_defaults, "status": old["status"]}

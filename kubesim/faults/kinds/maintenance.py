@@ -1,0 +1,58 @@
+"""Planned work on nodes, as ``kubectl cordon`` and ``kubectl drain`` do it. The nodes are uncordoned when the fault ends."""
+
+from collections.abc import Sequence
+from functools import partial
+
+from kubesim.faults.contract import Eviction, Kind, Parameters, Target, Undo
+from kubesim.faults.effects import combine_undos
+from kubesim.faults.node_sets import NODE_SET_PARAMETERS, apply_to_nodes, check_node_set
+from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL
+from kubesim.kernel.rng import Stream
+from kubesim.kernel.time import SECOND
+from kubesim.kubelet.node_agent import NodeAgent
+
+RETRY_NS = 5 * SECOND
+
+
+def _cordon(target: Target, agent: NodeAgent) -> Undo:
+    """Cordon a node. One that was cordoned before stays so afterwards."""
+    has_cordoned = False
+
+    def begin() -> None:
+        nonlocal has_cordoned
+        has_cordoned = target.set_unschedulable(agent.name, True)
+
+    def end() -> None:
+        if has_cordoned and target.kubelets.nodes.get(agent.name) is agent:
+            target.set_unschedulable(agent.name, False)
+
+    return target.effects.hold(("cordon", agent), begin, end)
+
+
+class _Drain:
+    """Evicts the Pods that a node has now, and retries those that a PodDisruptionBudget protects."""
+
+    def __init__(self, target: Target, node_name: str) -> None:
+        self._kernel, self._timer = target.kernel, 0
+        self._evict(target.evictions(node_name))
+
+    def _evict(self, evictions: Sequence[Eviction]) -> None:
+        refused = [evict for evict in evictions if not evict()]
+        if refused:  # a budget that refuses in an idle cluster will go on refusing, which must not keep the cluster from converging
+            priority = PRIORITY_BACKGROUND if self._kernel.is_idle else PRIORITY_NORMAL
+            self._timer = self._kernel.after(RETRY_NS, self._evict, refused, priority=priority)
+
+    def end(self) -> None:
+        self._kernel.cancel(self._timer)
+
+
+def _drain(target: Target, agent: NodeAgent) -> Undo:
+    return combine_undos([_cordon(target, agent), _Drain(target, agent.name).end])
+
+
+def _begin(kind: str, target: Target, parameters: Parameters, stream: Stream) -> Undo:
+    return apply_to_nodes(kind, target, parameters, partial(_cordon if kind == "cordon-node" else _drain, target))
+
+
+SUMMARIES = {"cordon-node": "nodes get no new Pods", "drain-node": "nodes are cordoned, and their Pods evicted"}
+FAULTS = tuple(Kind(name, text, partial(_begin, name), NODE_SET_PARAMETERS, check=check_node_set) for name, text in SUMMARIES.items())
