@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from kubesim.studies.replay.decisions import Decision as Decision
     from kubesim.studies.replay.decisions import JobDecision as JobDecision
     from kubesim.studies.replay.run import replay as replay
+    from kubesim.studies.replay.speeds import Placement as Placement
     from kubesim.studies.replay.stepping import SteppedReplay as SteppedReplay
     from kubesim.studies.sweep.run import load_sweep as load_sweep
     from kubesim.studies.sweep.run import sweep as sweep
@@ -85,6 +86,7 @@ _MODULE_BY_NAME = {
     "Decision": "kubesim.studies.replay.decisions",
     "Job": "kubesim.studies.replay.batch.jobs",
     "JobDecision": "kubesim.studies.replay.decisions",
+    "Placement": "kubesim.studies.replay.speeds",
     "QueuedJobs": "kubesim.studies.replay.batch.jobs",
     "SteppedReplay": "kubesim.studies.replay.stepping",
     "Comparison": "kubesim.studies.compare.comparison",
@@ -112,6 +114,7 @@ __all__ = [
     "JobDecision",
     "ManifestError",
     "NotConverged",
+    "Placement",
     "PluginError",
     "Process",
     "ProcessError",

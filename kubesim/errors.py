@@ -24,7 +24,7 @@ def _new_uninitialized(cls: type[Exception]) -> Exception:
 
 
 class PluginError(Error, ValueError):
-    """A user's scheduler plugin, policy or queue order returned an invalid value. The message names the culprit."""
+    """A user's scheduler plugin, policy, speed function or queue order returned an invalid value. The message names the culprit."""
 
 
 class BrokenSimulation(Error, RuntimeError):

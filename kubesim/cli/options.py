@@ -141,6 +141,9 @@ trace_options = option_group(
     click.option("--load", type=float, default=1, metavar="F", help="Divide the trace's arrival times by F."),
     cluster_option("--quotas", metavar="FILE", help="A nominal quota per owner; jobs above it wait."),
     cluster_option("--borrowing", is_flag=True, default=None, help="Let an owner exceed its quota by what the others leave idle."),
+    cluster_option("--speed", metavar="FILE.py:FUNCTION", help="A function from a job and its placement to the rate at which it works."),
+    cluster_option("--checkpoint", metavar="DURATION", help="Jobs save their work each time that they have done this much."),
+    cluster_option("--checkpoint-cost", metavar="DURATION", help="How long it takes to write a checkpoint.  [default: 0s]"),
     click.option("--limit", type=click.IntRange(1), metavar="N", help="Use only the first N Pods of the trace."),
     click.option("--saturate", type=float, metavar="PERCENT", help="Fill this share of the cluster with random, endless trace Pods."),
     click.option(
@@ -154,7 +157,7 @@ trace_options = option_group(
 
 def cluster_arguments() -> dict[str, Any]:
     """Return the arguments of ``Cluster`` that this command line gives. Raises ValueError."""
-    from kubesim.studies.plugins import load_plugin, load_queue
+    from kubesim.studies.plugins import load_plugin, load_queue, load_speed
 
     given = dict(click.get_current_context().meta.get("cluster", {}))
     if given.get("nodes", 0) < 0:
@@ -165,6 +168,8 @@ def cluster_arguments() -> dict[str, Any]:
         given["nodes"] = given.pop("nodes_file")
     if "queue" in given:
         given["queue"] = load_queue(given["queue"])
+    if "speed" in given:
+        given["speed"] = load_speed(given["speed"])
     if "autoscaler" not in given and given.pop("autoscaler_options", None):
         print_warnings(["--autoscaler-option has no effect without --autoscaler"])
     if "autoscaler_options" in given:

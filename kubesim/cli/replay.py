@@ -42,6 +42,7 @@ def replay(
       kubesim replay examples/trace --report report.html
       kubesim replay pods.csv --nodes-file nodes.csv --json
       kubesim replay openb/ --nodes 12 --scheduler-config packing.yaml --output results
+      kubesim replay jobs.csv --nodes 20 --faults failures.yaml --checkpoint 30m --checkpoint-cost 20s
       kubesim replay NASA-iPSC-1993.swf.gz --window 7d..14d --load 2
       kubesim replay jobs.csv --nodes 20 --column arrival=submitted:ms --column memory=ram:GiB
     """
@@ -107,7 +108,8 @@ def _print_results(results: "Results", footer: str) -> None:
     metric_names = [name for name in METRICS if name.startswith(("wait", "makespan", "nodes_in", "cost"))]
     metric_names += ["node_hours", *SCALING_METRICS] if "nodes_launched" in metrics else []
     # The tables about jobs are shown only if they say something that the metrics about Pods do not.
-    has_jobs = metrics["jobs"] < metrics["pods"] or len(results.owners) or metrics["job_wait_max_seconds"] != metrics["wait_max_seconds"]
+    has_jobs = metrics["jobs"] < metrics["pods"] or len(results.owners) or metrics["attempts"] > metrics["pods"]
+    has_jobs = has_jobs or metrics["job_wait_max_seconds"] != metrics["wait_max_seconds"]
     jobs = [replace(each, rows=each.rows[:OWNERS_MAX]) for each in sections.jobs(metrics, results.owners)] if has_jobs else []
     tables = [  # a Section is (title, column headers, rows)
         Section("", ("", ""), sections.figures(metrics, metric_names)),

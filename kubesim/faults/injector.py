@@ -37,6 +37,7 @@ class Injector:
         self._count = 0
         self._stream_counts: Counter[str] = Counter()
         self.log: list[Entry] = []
+        self.on_begin: list[Callable[[], object]] = []  # called just before each fault begins
 
     def __repr__(self) -> str:
         return f"<Faults that have begun: {self.counts()}>"
@@ -64,6 +65,8 @@ class Injector:
 
     def _begin(self, fault: Fault, number: int) -> None:
         self._scheduled.pop(number, None)
+        for listener in self.on_begin:
+            listener()
         self._log_event(fault, "begins", number)
         undo = fault.kind.begin(self.target, fault.parameters, self._new_stream(fault))
         if undo is not None:  # None means that the fault has nothing to undo
@@ -94,6 +97,10 @@ class Injector:
     def active(self) -> dict[int, Fault]:
         """The faults that have begun and can still be ended, by number."""
         return {number: fault for number, (fault, _) in self._active.items()}
+
+    def recurs(self) -> bool:
+        """Return whether random failures are active that have no end."""
+        return any(fault.kind.name == RANDOM_FAILURES and fault.duration_ns is None for fault, _ in self._active.values())
 
     def awaits_recovery(self) -> bool:
         """Return whether a fault is active that will end by itself: one with a duration, or a random failure."""

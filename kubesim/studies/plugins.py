@@ -41,6 +41,17 @@ def load_queue(spec: str) -> Any:
     return found
 
 
+def load_speed(spec: str) -> Any:
+    """Return the speed function that ``"file.py:name"`` names. Raises ValueError on failure."""
+    file, _, name = spec.rpartition(":")
+    if not file:
+        raise ValueError(f'--speed is "{spec}"; expected FILE.py:FUNCTION')
+    found = getattr(_import_file(Path(file).expanduser()), name, None)
+    if found is None:
+        raise ValueError(f"{file} has no {name}; expected a function from a job and its placement to a number")
+    return found
+
+
 def _import_file(path: Path) -> ModuleType:
     if not path.is_file():
         raise ValueError(f"{path}: there is no such file; expected the Python file of a plugin")

@@ -296,3 +296,24 @@ def test_a_fault_from_python_that_cannot_be(kind: str, parameters: dict[str, Any
     with pytest.raises(ScenarioError) as caught:
         Cluster(nodes=1).inject(kind, **parameters)
     assert message in str(caught.value)
+
+
+def test_a_cordoned_node_keeps_its_pods_until_the_last_such_fault_ends() -> None:
+    made = cluster()
+    made.cordon("node-2")
+    made.inject("cordon-node", nodes=["node-1", "node-2"], duration="1m")
+    made.inject("cordon-node", node="node-1", duration="2m")
+    assert made.run_for("90s").get("Node", "node-1")["spec"]["unschedulable"] and available(made) == 3
+    made.run_until_converged()
+    assert [node["spec"].get("unschedulable", False) for node in made.list("Node")] == [False, True, False]
+
+
+@pytest.mark.parametrize(("unavailable_max", "left"), [(1, 0), (0, 2)])
+def test_a_drain_respects_a_budget_and_lets_the_cluster_converge(unavailable_max: int, left: int) -> None:
+    made = cluster()
+    spec = {"maxUnavailable": unavailable_max, "selector": {"matchLabels": {"app": "web"}}}
+    made.apply({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "web"}, "spec": spec})
+    made.run_until_converged().inject("drain-node", nodes=["node-1", "node-2"])
+    made.run_until_converged()
+    assert sum(pod["spec"]["nodeName"] != "node-3" for pod in made.list("Pod")) == left
+    assert min(row["ready_min"] for row in made.results().services) == 3 - unavailable_max

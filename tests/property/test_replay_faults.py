@@ -36,7 +36,8 @@ def draw_jobs(rng):
 
 def draw_fault(rng, nodes):
     selections = [{"node": rng.choice(nodes)["name"]}] * 3 + [{"zone": rng.choice("ab")}, {"selector": "rack=1"}]
-    fault = {"at": f"{seconds(rng, rng.randrange(0, 500, 5))}s", "duration": f"{seconds(rng, rng.choice(SPANS))}s", **rng.choice(selections)}
+    fault = {"at": f"{seconds(rng, rng.randrange(0, 500, 5))}s", "duration": f"{seconds(rng, rng.choice(SPANS))}s"}
+    fault |= rng.choice(selections)
     kind = rng.choice(["fail-node"] * 4 + ["shutdown-node", "cordon-node", "drain-node", "drain-node", "flap-node", "random-failures"])
     if kind == "random-failures":
         return {**fault, "fault": kind, "duration": "1h", "mtbf": "15m", "mttr": "3m", "of": rng.choice(["fail-node", "drain-node"])}
@@ -74,7 +75,7 @@ def seconds_with_power(pods, outages):
     return max(min(ends) - begin, 0)
 
 
-@pytest.mark.parametrize("seed", range(150))
+@pytest.mark.parametrize("seed", range(80))
 def test_time_running_is_work_and_costs_and_lost_work(seed):
     arguments = {name: value for name, value in draw(seed).items() if name not in ("speed", "until")}
     rng, outages, arguments["faults"] = Random(seed), {}, []

@@ -8,10 +8,11 @@ from kubesim.faults.effects import combine_undos
 from kubesim.faults.node_sets import NODE_SET_PARAMETERS, apply_to_nodes, check_node_set
 from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL
 from kubesim.kernel.rng import Stream
-from kubesim.kernel.time import SECOND
+from kubesim.kernel.time import MINUTE, SECOND
 from kubesim.kubelet.node_agent import NodeAgent
 
 RETRY_NS = 5 * SECOND
+PATIENCE_NS = 10 * MINUTE  # a drain that is refused for this long goes on trying, but no longer keeps the cluster from converging
 
 
 def _cordon(target: Target, agent: NodeAgent) -> Undo:
@@ -34,12 +35,15 @@ class _Drain:
 
     def __init__(self, target: Target, node_name: str) -> None:
         self._kernel, self._timer = target.kernel, 0
+        self._progress_ns = self._kernel.now_ns
         self._evict(target.evictions(node_name))
 
     def _evict(self, evictions: Sequence[Eviction]) -> None:
         refused = [evict for evict in evictions if not evict()]
-        if refused:  # a budget that refuses in an idle cluster will go on refusing, which must not keep the cluster from converging
-            priority = PRIORITY_BACKGROUND if self._kernel.is_idle else PRIORITY_NORMAL
+        if len(refused) < len(evictions):
+            self._progress_ns = self._kernel.now_ns
+        if refused:
+            priority = PRIORITY_NORMAL if self._kernel.now_ns < self._progress_ns + PATIENCE_NS else PRIORITY_BACKGROUND
             self._timer = self._kernel.after(RETRY_NS, self._evict, refused, priority=priority)
 
     def end(self) -> None:

@@ -74,8 +74,7 @@ class ReplayConfig(ClusterConfig):
         """Set the speeds and the checkpoints of the replay ``player``."""
         player.progress.use_checkpoints(self.checkpoint_ns, self.checkpoint_cost_ns)
         if self.speed is not None:
-            player.has_speeds = True
-            Speeds(player, JobColumns(player.trace, player.pods), self.speed)  # it registers itself
+            player.speeds = Speeds(player, JobColumns(player.trace, player.pods), self.speed)
 
     def attach_queues(self, player: Player, interference: NodeInterference) -> Queues | None:
         """Put the quotas and the batch queue in front of the scheduler of the replay ``player``. Return None if there is nothing to do."""

@@ -29,8 +29,10 @@ from kubesim.workload.traces.reading import SPAN_NS_MAX, Trace
 if TYPE_CHECKING:
     from kubesim.autoscaler.base import Autoscaler
     from kubesim.faults.injector import Injector
+    from kubesim.studies.replay.speeds import Speeds
 
 TIMEOUT_NS = 10 * SPAN_NS_MAX  # 100 years: ten times the longest span of a trace
+FUTILE_FAILURES_MAX = 1000
 
 
 class Player(TraceFeed):
@@ -55,7 +57,8 @@ class Player(TraceFeed):
     trace: Trace
     pods: TracePods
     autoscaler: "Autoscaler | None"
-    has_speeds = False
+    speeds: "Speeds | None" = None
+    _futile_count = 0  # the failures in a row during which no job ran that could end
 
     @property
     def faults(self) -> "Injector | None":
@@ -141,6 +144,18 @@ class Player(TraceFeed):
         """Return whether a fault is active that will end by itself."""
         return self.faults is not None and self.faults.awaits_recovery()
 
+    @property
+    def is_over(self) -> bool:
+        """Whether every job has ended, or only random failures keep the replay from being idle."""
+        return self.done or self._futile_count >= FUTILE_FAILURES_MAX
+
+    def _on_fault(self) -> None:
+        """Stop a run in which only nodes fail and recover. A large cluster always awaits some repair, so it would never be idle."""
+        is_futile = self.stops_when_done and self.arrived_count == self.trace.job_count and not self.progress.ending_count
+        self._futile_count = self._futile_count + 1 if is_futile and self.faults is not None and self.faults.recurs() else 0
+        if self._futile_count >= FUTILE_FAILURES_MAX:
+            self.kernel.stop()
+
     def is_trace_pod(self, info: PodInfo) -> bool:
         """Return whether a Pod that the scheduler has a record of is, or was, an attempt of the trace."""
         raise NotImplementedError
@@ -179,6 +194,11 @@ class Player(TraceFeed):
         if until_ns is None and is_late and not self.done and not self.kernel.is_idle:
             unfinished = format_count(self.trace.job_count - self.ended_count, "job")
             yield f"the run stopped at its limit of 100 years, and {unfinished} had not ended"
+        if self.is_over and not self.done:
+            unfinished = format_count(self.trace.job_count - self.ended_count, "job")
+            yield f"the run stopped after {FUTILE_FAILURES_MAX:,} failures during which no job with an end ran; {unfinished} had not ended"
+        if until_ns is None and self.speeds is not None and (idle := self.speeds.jobs_at_rest()):
+            yield f"{self._first_of(idle)} did not end, because its speed stayed at 0"
         if self.abandoned:
             yield f"{self._first_of(self.abandoned)} was interrupted {SETBACKS_MAX:,} times in a row without saving work, and was given up"
         if until_ns is None and (blocked := self.blocked_jobs()):
@@ -218,7 +238,7 @@ class Player(TraceFeed):
         end_ns = self.origin_ns + (TIMEOUT_NS if until_ns is None else until_ns)
         self.stops_when_done = True
         next_ns = kernel.next_time()
-        if self.done or (kernel.is_idle and next_ns != kernel.now_ns) or next_ns > end_ns:
+        if self.is_over or (kernel.is_idle and next_ns != kernel.now_ns) or next_ns > end_ns:
             return False
         kernel.stopped()  # reading the stop flag clears it
         kernel.drain(end_ns, until_idle=True)

@@ -6,6 +6,8 @@ from math import inf
 from numbers import Real
 from typing import TYPE_CHECKING
 
+from kubesim._core.replay.progress import ENDLESS_NS
+from kubesim.errors import PluginError
 from kubesim.kernel.loop import PRIORITY_LATE
 from kubesim.kernel.wake import Wakeup
 from kubesim.studies.replay.batch.jobs import Job, JobColumns
@@ -69,6 +71,12 @@ class Speeds:
             self._outdated |= readers
             self._wakeup.set()
 
+    def jobs_at_rest(self) -> set[int]:
+        """Return the jobs that have a duration, but run at speed 0."""
+        progress, units = self._progress, {unit for pods in self._units_on.values() for unit in pods.values()}
+        resting = [unit for unit in units if progress.remaining_ns(unit) < ENDLESS_NS == progress.time_left_ns(unit)]
+        return set(self._player.trace.job_P[resting].tolist())
+
     def _update(self) -> None:
         units, self._outdated = sorted(self._outdated), set()
         snapshot = cache(lambda node_name: tuple(self._units_on[node_name].values()))
@@ -86,7 +94,11 @@ class Speeds:
             return [self._job(job_P.item(other)) for other in sorted(set().union(*present) - {unit})]
 
         job = self._job(job_P.item(unit))
-        speed = self._speed(job, Placement(nodes, list(map(self._player.node_labels, nodes)), neighbours))
+        placement = Placement(nodes, list(map(self._player.node_labels, nodes)), neighbours)
+        try:
+            speed = self._speed(job, placement)
+        except Exception as error:
+            raise PluginError(f"speed fails for job {job.name} on {nodes[0]}: {error!r}") from error
         if isinstance(speed, bool) or not isinstance(speed, Real) or not 0 <= float(speed) < inf:
-            raise ValueError(f"speed returned {speed!r} for job {job.name} on {nodes[0]}; expected a finite number of at least 0")
+            raise PluginError(f"speed returned {speed!r} for job {job.name} on {nodes[0]}; expected a finite number of at least 0")
         return float(speed)

@@ -43,6 +43,8 @@ class ClusterPlayer(Player):
         self._containers = ClusterContainers(cluster.parts.kubelets, progress, self._store.existing)
         cluster.apiserver.audit.append(self._on_write)
         super().__init__(trace, progress, self._store, cluster.config.watch_latency_ns)
+        if self.faults is not None:
+            self.faults.on_begin.append(self._on_fault)
         self._stall_detector = None if cluster.autoscaler is None else StallDetector(self, cluster.autoscaler)
 
     @property
@@ -61,10 +63,10 @@ class ClusterPlayer(Player):
         try:
             if until_ns is not None:
                 self.cluster.run_for(Nanoseconds(until_ns - self.now_ns), progress)
-            elif not self.done:
+            elif not self.is_over:
                 self.cluster.run_until_converged(Nanoseconds(TIMEOUT_NS), progress)
         except NotConverged:
-            if not self.done:
+            if not self.is_over:
                 raise
 
     def results(self, warnings: Iterable[object] = ()) -> Results:
@@ -75,7 +77,7 @@ class ClusterPlayer(Player):
         if store.quota_rejected:
             first_location = self._location(store.quota_rejected[0])
             notes.append(f"a ResourceQuota still refuses {len(store.quota_rejected):,} Pods, the first at {first_location}")
-        if self.has_speeds and (scripted := self._containers.scripted):
+        if self.speeds is not None and (scripted := self._containers.scripted):
             pods = f"{format_count(len(scripted), 'Pod')}, the first at {self._location(min(scripted))}"
             notes.append(f"speed has no effect on Pods whose containers, annotations or model decide how long they run ({pods})")
         scaling = cluster.autoscaler.history if cluster.autoscaler else None

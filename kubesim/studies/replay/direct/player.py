@@ -89,6 +89,7 @@ class DirectPlayer(Player):
         target = DirectTarget(config, self.pods, self._store, self._kubelets, nodes)
         target.node_api.nodes.on_write.append(self._record_readiness)
         target.node_api.nodes.handlers.append(self._scheduler.node_changed)
+        target.faults.on_begin.append(self._on_fault)
         faults.schedule(target.faults)
         return target
 
@@ -115,7 +116,7 @@ class DirectPlayer(Player):
         self._prepare_run(until_ns)
         if until_ns is not None:
             virtual.run(self.kernel, self.origin_ns + until_ns, progress=progress)
-        elif not self.done:
+        elif not self.is_over:
             virtual.run(self.kernel, self.origin_ns + TIMEOUT_NS, progress=progress, until_idle=True)
 
     @virtual.GC_POSTPONEMENT.during_call()
