@@ -89,12 +89,16 @@ class BudgetMembers:
         if new is None:
             del self.members[key]
 
-    @reads_fields("metadata.labels", "metadata.ownerReferences", "metadata.deletionTimestamp", "status.phase", "status.conditions")
+    @reads_fields(
+        "metadata.labels", "metadata.ownerReferences", "metadata.deletionTimestamp",
+        "status.phase=Succeeded|Failed", "status.conditions.Ready=True",
+    )  # fmt: skip
     def on_pod(self, key: str, old: Object | None, new: Object | None) -> None:
         """Handle a Pod event. O(1) unless its labels changed."""
-        old_budgets = self.budgets_of(key)
-        if old is not None and new is not None and labels_of(old) is labels_of(new):
-            self._set_memberships(key, new, old_budgets)
+        old_budgets = self._budgets_of.get(key, ())
+        if old is not None and new is not None and old["metadata"].get("labels") is new["metadata"].get("labels"):
+            for budget in old_budgets:
+                self.members[budget].put(key, new)
             # The PDBs are affected only if the Pod has changed between waiting, ready, terminating and finished.
             self.affected_keys = old_budgets if old_budgets and state_of(old) != state_of(new) else ()
         else:

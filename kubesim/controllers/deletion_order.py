@@ -44,7 +44,7 @@ def pods_to_delete(pods: Sequence[Object], count: int, on_node: Mapping[str, int
     """Choose ``count`` of a ReplicaSet's active Pods; ``on_node`` counts the owner's active Pods per node. O(n log n)."""
     if count >= len(pods):
         return list(pods)
-    criteria = [_criteria_of(pod, on_node, now_ns) for pod in pods]
+    criteria = [criteria_of(pod, on_node, now_ns) for pod in pods]
     criteria.sort(key=cmp_to_key(_compare))
     return [each.pod for each in criteria[:count]]
 
@@ -70,7 +70,8 @@ def _read_pod_fields(pod: Object) -> tuple[str, int, bool, int, int | None, tupl
 _cached_pod_fields = IdentityMemo(_read_pod_fields)  # a rolling update chooses among the same Pods again and again
 
 
-def _criteria_of(pod: Object, on_node: Mapping[str, int], now_ns: int) -> _Criteria:
+def criteria_of(pod: Object, on_node: Mapping[str, int], now_ns: int) -> _Criteria:
+    """Return the sort criteria of a Pod at this time."""
     node, phase, ready, cost, since_ns, restarts, created_ns, uid = _cached_pod_fields(pod)
     primary = (bool(node), phase, ready, cost, -on_node.get(node, 0))
     return _Criteria(primary, _age_rank(since_ns, now_ns), restarts, _age_rank(created_ns, now_ns), uid, pod)

@@ -38,7 +38,14 @@ def mirrored_endpoints_key(slice_: Object) -> tuple[str, ...]:
 
 def slice_to_endpoints(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the Endpoints that a changed slice mirrors."""
-    return {key: None for slice_ in (old, new) if slice_ is not None for key in mirrored_endpoints_key(slice_)}
+    return (mirrored_endpoints_key(old) if old else ()) + (mirrored_endpoints_key(new) if new else ())
+
+
+def endpoints_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+    """Enqueue changed Endpoints, unless their Service has a selector. Any slices that mirrored them went when the Service got it."""
+    key = key_of(new or old or {})
+    service = view.get("services", key)
+    return () if service is not None and service["spec"].get("selector") else (key,)
 
 
 class MirroringController(ControllerBase):
@@ -46,7 +53,7 @@ class MirroringController(ControllerBase):
 
     name = "endpointslice-mirroring-controller"
     resource = RESOURCE
-    watches: Mapping[str, Mapper] = {RESOURCE: enqueue_own_key, "services": enqueue_own_key, SLICES: slice_to_endpoints}
+    watches: Mapping[str, Mapper] = {RESOURCE: endpoints_to_key, "services": enqueue_own_key, SLICES: slice_to_endpoints}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {SLICES: {"mirrored": mirrored_endpoints_key}}
     rate_limited_resources = frozenset((SLICES,))  # this controller's updates of these resources are rate-limited
 

@@ -17,7 +17,7 @@ Upstream: endpointslice/reconciler.go (reconcileByPortMapping, finalize), endpoi
 
 from typing import NamedTuple
 
-from kubesim.controllers.service_endpoints import FamilyEndpoints, PortsKey, pod_key_of, slice_ports_key
+from kubesim.controllers.service_endpoints import FamilyEndpoints, PortsKey, pod_key_of
 from kubesim.types import Object
 
 ENDPOINTS_MAX = 100
@@ -37,7 +37,7 @@ def plan(family: FamilyEndpoints, orphaned_slices: frozenset[str] = frozenset())
     O(Pods whose endpoint differs + endpoints in the slices that contain them + slices).
     """
     contents = _changed_slice_contents(family, orphaned_slices)
-    delete = [key for key, slice_ in family.slices.items() if key in orphaned_slices or _is_obsolete(family, slice_, contents.get(key))]
+    delete = [key for key in family.slices if key in orphaned_slices or _is_obsolete(family, key, contents.get(key))]
     added: dict[PortsKey, list[Object]] = {}
     for pod_key in family.out_of_sync:
         desired_endpoint = family.desired.get(pod_key)
@@ -47,7 +47,7 @@ def plan(family: FamilyEndpoints, orphaned_slices: frozenset[str] = frozenset())
     create: list[tuple[PortsKey, list[Object]]] = []
     for ports, endpoints in added.items():
         create += _distribute_endpoints(family, ports, endpoints, changed_slices, delete)
-    update = [(key, slice_ports_key(family.slices[key]), slice_endpoints) for key, slice_endpoints in changed_slices.items()]
+    update = [(key, family.slice_ports[key], slice_endpoints) for key, slice_endpoints in changed_slices.items()]
     if len(delete) == len(family.slices) and not create:  # no slice would be left, so keep or create an empty placeholder
         create.append(((), []))
         if len(delete) == 1 and delete[0] not in orphaned_slices and _is_placeholder(family.slices[delete[0]]):
@@ -66,36 +66,34 @@ def _can_update_in_place(family: FamilyEndpoints, key: str, orphaned_slices: fro
 
 def _changed_slice_contents(family: FamilyEndpoints, orphaned_slices: frozenset[str]) -> dict[str, list[Object]]:
     """Return the new endpoints of each slice that contains a changed Pod, before additions."""
-    keys_to_rewrite = dict(family.irregular_slices)  # slices with duplicate or non-Pod endpoints are always rewritten
+    # By slice key: the id of each published endpoint that must change -> what replaces it, or None. Irregular slices are always rewritten.
+    replacements: dict[str, dict[int, Object | None]] = {slice_key: {} for slice_key in family.irregular_slices}
     for pod_key in family.out_of_sync:
-        actual = family.actual.get(pod_key)
-        if actual is not None:
-            slice_key, _ = actual
-            keys_to_rewrite[slice_key] = None
+        if pod_key in family.actual:
+            slice_key, published = family.actual[pod_key]
+            desired = family.desired.get(pod_key)
+            stays = desired is not None and desired.ports == published.ports
+            replacements.setdefault(slice_key, {})[id(published.value)] = desired.value if desired and stays else None
     contents: dict[str, list[Object]] = {}
-    for slice_key in family.slices:  # in the order of the slices, as upstream fills them
-        if slice_key in keys_to_rewrite and slice_key not in orphaned_slices:
-            contents[slice_key] = _remaining_endpoints(family, slice_key)
+    for slice_key in family.slices if replacements else ():  # in the order of the slices, as upstream fills them
+        if slice_key in replacements and slice_key not in orphaned_slices:
+            endpoints = _regular_endpoints(family, slice_key)
+            contents[slice_key] = list(filter(None, map(replacements[slice_key].get, map(id, endpoints), endpoints)))
     return contents
 
 
-def _remaining_endpoints(family: FamilyEndpoints, slice_key: str) -> list[Object]:
-    """Return the desired versions of the endpoints that remain in a slice."""
-    kept = []
-    for endpoint in family.slices[slice_key].get("endpoints") or ():
-        pod_key = pod_key_of(endpoint)
-        actual, desired = family.actual.get(pod_key), family.desired.get(pod_key)
-        if actual is None or desired is None:
-            continue
-        published_in, published = actual
-        if published_in == slice_key and published.value is endpoint and published.ports == desired.ports:
-            kept.append(desired.value)
-    return kept
+def _regular_endpoints(family: FamilyEndpoints, slice_key: str) -> list[Object]:
+    """Return the endpoints of a slice, without duplicates and without those that are not Pods."""
+    endpoints: list[Object] = family.slices[slice_key].get("endpoints") or []
+    if slice_key not in family.irregular_slices:
+        return endpoints
+    pod_keys = dict.fromkeys(map(pod_key_of, endpoints))
+    return [actual[1].value for actual in map(family.actual.get, pod_keys) if actual is not None and actual[0] == slice_key]
 
 
-def _is_obsolete(family: FamilyEndpoints, slice_: Object, content: list[Object] | None) -> bool:
+def _is_obsolete(family: FamilyEndpoints, slice_key: str, content: list[Object] | None) -> bool:
     """Whether a slice is emptied by this plan, or has ports that no endpoint has any more."""
-    return content == [] or slice_ports_key(slice_) not in family.count_by_ports
+    return content == [] or family.slice_ports[slice_key] not in family.count_by_ports
 
 
 def _distribute_endpoints(
@@ -107,7 +105,7 @@ def _distribute_endpoints(
     """
     position = 0
     for key, content in changed_slices.items():
-        if position < len(endpoints) and slice_ports_key(family.slices[key]) == ports:
+        if position < len(endpoints) and family.slice_ports[key] == ports:
             count = min(ENDPOINTS_MAX - len(content), len(endpoints) - position)
             content += endpoints[position : position + max(count, 0)]
             position += max(count, 0)
@@ -130,7 +128,7 @@ def _slice_to_fill(
     best, best_size = None, -1
     for key, slice_ in family.slices.items():
         size = len(slice_.get("endpoints") or ())
-        is_candidate = key not in changed_slices and key not in delete and slice_ports_key(slice_) == ports
+        is_candidate = key not in changed_slices and key not in delete and family.slice_ports[key] == ports
         if is_candidate and size > best_size and size + count <= ENDPOINTS_MAX:
             best, best_size = key, size
     return best

@@ -8,8 +8,11 @@ Upstream: pkg/controller/endpointslice/endpointslice_controller.go, endpointslic
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import lru_cache
+from operator import itemgetter
 from typing import Any
 
+from kubesim.api.memo import IdentityMemo
 from kubesim.api.meta import controller_reference
 from kubesim.apiserver.requests import Request, create, delete, update
 from kubesim.client.informer import triggered_by
@@ -32,6 +35,7 @@ from kubesim.types import Object
 TRIGGER_TIME = "endpoints.kubernetes.io/last-change-trigger-time"
 HEADLESS_LABEL = "service.kubernetes.io/headless"
 RESERVED_LABELS = frozenset((SERVICE_LABEL, MANAGED_BY, HEADLESS_LABEL))
+_uid_of = itemgetter("uid")
 
 
 @triggered_by(SERVICE_ENDPOINTS)
@@ -61,7 +65,7 @@ class EndpointSliceController(ControllerBase):
             return DONE
         service = state.service
         trigger_time = self._triggers.take_earliest(key, state, view)
-        groups = [_family_requests(service, family, trigger_time) for family in state.families.values()]
+        groups = [_family_requests(state, family, trigger_time) for family in state.families.values()]
         for slice_key in state.unsupported_slice_keys:  # slices whose address type is not one of the Service's IP families
             groups.append([delete(SLICES, service["metadata"]["namespace"], slice_key.partition("/")[2])])
         if service["metadata"].get("deletionTimestamp"):
@@ -70,30 +74,38 @@ class EndpointSliceController(ControllerBase):
         return Result(groups[0] if len(groups) == 1 else [Attempt(requests) for requests in groups if requests])
 
 
-def _family_requests(service: Object, family: FamilyEndpoints, trigger_time: str) -> list[Request]:
+def _family_requests(state: ServiceState, family: FamilyEndpoints, trigger_time: str) -> list[Request]:
     """Return the writes for the slices of one IP family. ``trigger_time`` is the value of their trigger time annotation, or ""."""
-    uid, namespace = service["metadata"]["uid"], service["metadata"]["namespace"]
-    stale_owner_slices = frozenset(key for key, slice_ in family.slices.items() if not _is_owned(slice_, uid))
-    planned = plan(family, stale_owner_slices)
+    service = state.service
+    uid, namespace, labels = service["metadata"]["uid"], service["metadata"]["namespace"], slice_labels(service)
+    stale_owner_slices, relabelled = set(), []
+    for key, slice_ in family.slices.items():
+        if uid not in map(_uid_of, slice_["metadata"].get("ownerReferences") or ()):
+            stale_owner_slices.add(key)
+        elif slice_["metadata"].get("labels") != labels:
+            relabelled.append(key)
+    has_changes = family.out_of_sync or family.irregular_slices or stale_owner_slices or relabelled
+    if not has_changes and family.slices and family.count_by_ports.keys() >= set(family.slice_ports.values()):
+        return []  # as in every reconcile that only echoes a write of this controller
+    planned = plan(family, frozenset(stale_owner_slices))
     requests: list[Request] = []
     for ports, endpoints in planned.create:
         requests.append(create(SLICES, namespace, new_slice(service, family.type, ports, endpoints, trigger_time)))
     updated_keys = set()
     for key, ports, endpoints in planned.update:
         updated_keys.add(key)
-        requests.append(update(SLICES, _with_contents(service, family.slices[key], ports, endpoints, trigger_time)))
-    labels = slice_labels(service)
-    for key, slice_ in family.slices.items():
-        if key not in updated_keys and key not in planned.delete and slice_["metadata"].get("labels") != labels:
+        request = update(SLICES, _with_contents(service, family.slices[key], ports, endpoints, trigger_time))
+        requests.append(request.trusted() if state.has_valid_addresses else request)
+    for key in relabelled:
+        if key not in updated_keys and key not in planned.delete:
+            slice_ = family.slices[key]
             requests.append(update(SLICES, {**slice_, "metadata": {**slice_["metadata"], "labels": labels}}))
-    requests += [delete(SLICES, namespace, key.partition("/")[2]) for key in planned.delete]
+    for key in planned.delete:
+        requests.append(delete(SLICES, namespace, key.partition("/")[2]))
     return requests
 
 
-def _is_owned(slice_: Object, uid: str) -> bool:
-    return any(reference["uid"] == uid for reference in slice_["metadata"].get("ownerReferences") or ())
-
-
+@IdentityMemo  # a Service's slices then share their labels, so that an update needs no new label index entries
 def slice_labels(service: Object) -> dict[str, str]:
     """Return the labels of a Service's slices: its own labels plus service-name, managed-by and headless."""
     service_labels = service["metadata"].get("labels") or {}
@@ -103,6 +115,7 @@ def slice_labels(service: Object) -> dict[str, str]:
     return {**labels, MANAGED_BY: MANAGER, SERVICE_LABEL: service["metadata"]["name"]}
 
 
+@lru_cache(1024)
 def ports_value(ports: PortsKey) -> list[Object] | None:
     """Return a slice's ``ports`` field in API form, or None if there are no ports."""
     api_ports = []
@@ -134,7 +147,8 @@ def new_slice(service: Object, type_: str, ports: PortsKey, endpoints: list[Obje
 def _with_contents(service: Object, slice_: Object, ports: PortsKey, endpoints: list[Object], trigger_time: str) -> Object:
     """Return an existing slice with new contents. The trigger time annotation is replaced, or removed if ``trigger_time`` is empty."""
     metadata = {**slice_["metadata"], "labels": slice_labels(service)}
-    annotations = {key: value for key, value in (metadata.pop("annotations", None) or {}).items() if key != TRIGGER_TIME}
+    annotations = dict(metadata.pop("annotations", None) or ())
+    annotations.pop(TRIGGER_TIME, None)
     if trigger_time:
         annotations[TRIGGER_TIME] = trigger_time
     if annotations:
@@ -169,7 +183,7 @@ class TriggerTimes:
                 if time > seen.get(pod_key, ""):
                     times.append(time)
                     seen[pod_key] = time
-        return min(times, default="")
+        return min(times) if times else ""
 
     def forget(self, key: str) -> None:
         """Drop the state of a deleted Service."""

@@ -11,10 +11,12 @@ Upstream: pkg/controller/endpoint/endpoints_controller.go, pkg/api/v1/endpoints/
 
 from bisect import bisect_left, insort
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import lru_cache
 from hashlib import md5
 from itertools import chain
 from typing import Any
 
+from kubesim.api.memo import IdentityMemo
 from kubesim.api.meta import key_of
 from kubesim.apiserver.requests import create, delete, update
 from kubesim.client.informer import triggered_by
@@ -74,19 +76,21 @@ class EndpointsController(ControllerBase):
         if state is None:
             return DONE
         service = state.service
-        address_index = self._address_indexes.setdefault(key, AddressIndex())
+        address_index = self._address_indexes.get(key) or self._address_indexes.setdefault(key, AddressIndex())
         trigger_time = address_index.update(state, view)
         subsets, total = subsets_of(address_index.by_ports)
         metadata = (existing or {}).get("metadata") or {"name": name, "namespace": namespace}
         labels = labels_of(service)
-        annotations = {field: text for field, text in (metadata.get("annotations") or {}).items() if field != OVER_CAPACITY}
-        if total > ADDRESSES_MAX:
-            annotations[OVER_CAPACITY] = "truncated"
-        old_annotations = {field: text for field, text in (metadata.get("annotations") or {}).items() if field != TRIGGER_TIME}
-        same_annotations = {field: text for field, text in annotations.items() if field != TRIGGER_TIME} == old_annotations
-        if existing is not None and (existing.get("subsets") or []) == subsets and metadata.get("labels") == labels and same_annotations:
+        old_annotations = metadata.get("annotations") or {}
+        capacity_note = "truncated" if total > ADDRESSES_MAX else None
+        is_same_metadata = metadata.get("labels") == labels and old_annotations.get(OVER_CAPACITY) == capacity_note
+        if existing is not None and is_same_metadata and (existing.get("subsets") or []) == subsets:
             return DONE
+        annotations = dict(old_annotations)
+        annotations.pop(OVER_CAPACITY, None)
         annotations.pop(TRIGGER_TIME, None)
+        if capacity_note:
+            annotations[OVER_CAPACITY] = capacity_note
         if trigger_time:
             annotations[TRIGGER_TIME] = trigger_time
         metadata = {**metadata, "labels": labels}
@@ -96,7 +100,10 @@ class EndpointsController(ControllerBase):
         endpoints: Object = {"kind": "Endpoints", "apiVersion": "v1", "metadata": metadata}
         if subsets:
             endpoints["subsets"] = subsets
-        return Result([update(RESOURCE, endpoints) if existing is not None else create(RESOURCE, namespace, endpoints)])
+        if existing is None:
+            return Result([create(RESOURCE, namespace, endpoints)])
+        request = update(RESOURCE, endpoints)
+        return Result([request.trusted() if state.has_valid_addresses else request])
 
 
 class AddressIndex:
@@ -132,7 +139,7 @@ class AddressIndex:
                 self._change_times.pop(key, None)
             else:
                 times[key] = (ready_condition(pod) or {}).get("lastTransitionTime") or pod["metadata"].get("creationTimestamp", "")
-        oldest: str = min((time for key, time in times.items() if time > previous_times.get(key, "")), default="")
+        oldest: str = min([time for key, time in times.items() if time > previous_times.get(key, "")], default="")
         self._change_times.update(times)
         return oldest
 
@@ -156,6 +163,7 @@ class AddressIndex:
                 del self.by_ports[ports]
 
 
+@IdentityMemo
 def labels_of(service: Object) -> dict[str, str]:
     """The labels of a Service's Endpoints."""
     labels = {field: text for field, text in (service["metadata"].get("labels") or {}).items() if field != HEADLESS_LABEL}
@@ -167,7 +175,9 @@ def labels_of(service: Object) -> dict[str, str]:
 def subsets_of(by_ports: AddressesByPorts) -> tuple[list[Object], int]:
     """Return the subsets, truncated to 1000 addresses, and the number of addresses before truncation."""
     subsets = _repack_subsets(by_ports)
-    total = sum(len(subset.get(field) or ()) for subset in subsets for field in ("addresses", "notReadyAddresses"))
+    total = 0
+    for subset in subsets:
+        total += len(subset.get("addresses") or ()) + len(subset.get("notReadyAddresses") or ())
     return (subsets if total <= ADDRESSES_MAX else _truncated(subsets)), total
 
 
@@ -176,6 +186,9 @@ def _repack_subsets(by_ports: AddressesByPorts) -> list[Object]:
 
     As upstream, the subsets are ordered by a hash of their whole content, including Pod uids.
     """
+    if len(by_ports) == 1:
+        ((only_ports, (ready, not_ready)),) = by_ports.items()
+        return [_subset(only_ports, ready.copy(), not_ready.copy())]
     # Each key of ``by_ports`` is a tuple of ports, and stands for the group of Pods that expose exactly those. Ports that the same groups
     # expose go into one subset. The group without any port, whose key is (), gets a subset without ports.
     ports_by_groups: dict[tuple[PortsKey, ...], list[Port]] = {((),): []} if () in by_ports else {}
@@ -185,7 +198,7 @@ def _repack_subsets(by_ports: AddressesByPorts) -> list[Object]:
     for groups, ports in ports_by_groups.items():
         ready = _merged([by_ports[group][READY] for group in groups])
         not_ready = _merged([by_ports[group][NOT_READY] for group in groups])
-        subsets.append(_subset(ports, ready, not_ready))
+        subsets.append(_subset(tuple(ports), ready, not_ready))
     return sorted(subsets, key=_hash) if len(subsets) > 1 else subsets
 
 
@@ -206,14 +219,19 @@ def _address(endpoint: Object) -> Object:
     return address
 
 
-def _subset(ports: Sequence[Port], ready: list[Object], not_ready: list[Object]) -> Object:
+def _subset(ports: PortsKey, ready: list[Object], not_ready: list[Object]) -> Object:
     subset: Object = {}
     for field, addresses in (("addresses", ready), ("notReadyAddresses", not_ready)):
         if addresses:
             subset[field] = addresses
     if ports:
-        subset["ports"] = [_port(port) for port in sorted(ports, key=port_hash)]
+        subset["ports"] = _sorted_ports(ports)
     return subset
+
+
+@lru_cache(1024)
+def _sorted_ports(ports: PortsKey) -> list[Object]:
+    return [_port(port) for port in sorted(ports, key=port_hash)]
 
 
 def _by_ip(address: Object) -> tuple[str, str]:

@@ -27,6 +27,7 @@ from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, R
 from kubesim.controllers.deletion_order import pods_to_delete
 from kubesim.controllers.owned_pods import ACTIVE, OwnedPods, PodGroup
 from kubesim.controllers.ownership import ownership_actions
+from kubesim.controllers.scale_down_order import ScaleDownOrders
 from kubesim.controllers.view import OWNED_PODS
 from kubesim.kernel.time import format_time
 from kubesim.types import Object
@@ -34,6 +35,7 @@ from kubesim.types import Object
 RESOURCE = "replicasets.apps"
 BURST_REPLICAS = 500
 REQUEST_CACHE_SIZE = 4096
+RANKED_PER_DELETION_MAX = 32  # with more Pods than this for each one to delete, their order is kept from step to step
 SelectorOf = Callable[[Object], Selector]
 
 
@@ -162,22 +164,23 @@ def _adopt_and_release(
 
 def _delete_requests(replica_set: Object, group: PodGroup, view: View, count: int, now_ns: int) -> list[Request]:
     """Return delete requests for the first ``count`` Pods in deletion order."""
-    active = [pod for key, state in group.states.items() if state in ACTIVE and (pod := view.get("pods", key)) is not None]
-    pods_per_node = _related_pods_per_node(replica_set, view) if count < len(active) else {}  # only needed if some Pods are to stay
-    chosen = pods_to_delete(active, count, pods_per_node, now_ns)
+    owner = controller_uid_of(replica_set)
+    # The ReplicaSets with the same controller. As upstream, there are none for a ReplicaSet without a controller.
+    related = tuple([each["metadata"]["uid"] for each in view.indexed(RESOURCE, "controller", owner).values()]) if owner else ()
+    if group.active > RANKED_PER_DELETION_MAX * count:
+        chosen = view.derived(ScaleDownOrders).choose(replica_set["metadata"]["uid"], related, count, now_ns)
+    else:
+        active = [pod for key, state in group.states.items() if state in ACTIVE and (pod := view.get("pods", key)) is not None]
+        pods_per_node = _pods_per_node(related, view) if count < len(active) else {}  # only needed if some Pods are to stay
+        chosen = pods_to_delete(active, count, pods_per_node, now_ns)
     return [delete("pods", pod["metadata"]["namespace"], pod["metadata"]["name"]) for pod in chosen]
 
 
-def _related_pods_per_node(replica_set: Object, view: View) -> dict[str, int]:
-    """Count the active Pods per node, over all ReplicaSets that have the same controller as this one.
-
-    As upstream, the result is empty for a ReplicaSet without a controller.
-    """
+def _pods_per_node(uids: Iterable[str], view: View) -> dict[str, int]:
+    """Count the active Pods per node, over the ReplicaSets with these uids."""
     owned = view.derived(OwnedPods)
     on_node: dict[str, int] = {}
-    owner = controller_uid_of(replica_set)
-    for related in view.indexed(RESOURCE, "controller", owner).values() if owner else ():
-        group = owned.group(related["metadata"]["uid"])
+    for group in map(owned.group, uids):
         for key, state in group.states.items() if group else ():
             if state in ACTIVE and (pod := view.get("pods", key)) is not None:
                 node = pod["spec"].get("nodeName", "")

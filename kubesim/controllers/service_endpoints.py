@@ -11,8 +11,11 @@ podToEndpoint, FindPort).
 """
 
 from collections.abc import Iterable
+from functools import lru_cache
+from operator import itemgetter
 from typing import Any, NamedTuple
 
+from kubesim.api import names
 from kubesim.api.selector_index import SelectorIndex
 from kubesim.api.selectors import Selector, from_labels
 from kubesim.client.informer import reads_fields
@@ -29,6 +32,7 @@ TOPOLOGY_ANNOTATIONS = ("service.kubernetes.io/topology-aware-hints", "service.k
 
 PortsKey = tuple[tuple[str, str, int, str], ...]  # name, protocol, port, appProtocol
 SelectedPod = tuple[tuple[str, ...], "EndpointFields | None"]  # (keys of the Services that select a Pod, the Pod's fields)
+_ip_of = itemgetter("ip")
 
 
 class Endpoint(NamedTuple):
@@ -54,10 +58,11 @@ def endpoint_fields_of(pod: Object) -> EndpointFields | None:
     status = pod.get("status") or {}
     if status.get("phase") in TERMINAL_PHASES:
         return None
-    addresses = tuple(entry["ip"] for entry in status.get("podIPs") or ())
-    if not addresses and status.get("podIP"):
+    if status.get("podIPs"):
+        addresses = tuple(map(_ip_of, status["podIPs"]))
+    elif status.get("podIP"):
         addresses = (status["podIP"],)
-    if not addresses:
+    else:
         return None
     spec = pod["spec"]
     is_terminating = bool(pod["metadata"].get("deletionTimestamp"))
@@ -109,7 +114,7 @@ def slice_ports_key(slice_: Object) -> PortsKey:
 class FamilyEndpoints:
     """The endpoints of a Service in one IP family, by Pod key: the ``desired`` ones, and the ``actual`` ones that its slices contain."""
 
-    __slots__ = ("actual", "changes", "count_by_ports", "desired", "irregular_slices", "out_of_sync", "slices", "type")
+    __slots__ = ("actual", "changes", "count_by_ports", "desired", "irregular_slices", "out_of_sync", "slice_ports", "slices", "type")
 
     def __init__(self, type_: str) -> None:
         self.type = type_  # IPv4 or IPv6
@@ -119,10 +124,13 @@ class FamilyEndpoints:
         self.out_of_sync: dict[str, None] = {}  # keys of Pods whose two endpoints differ, in the order in which they diverged
         self.changes: dict[str, None] | None = None  # the Pod keys for the next ``take_changes``; None until its first call
         self.slices: dict[str, Object] = {}  # by slice key
+        self.slice_ports: dict[str, PortsKey] = {}  # by slice key
         self.irregular_slices: dict[str, None] = {}  # keys of slices that have a duplicate endpoint, or one that is not a Pod
 
-    def set_desired(self, key: str, endpoint: Endpoint | None) -> None:
-        """Set a Pod's desired endpoint, or remove it with None."""
+    def set_desired(self, key: str, endpoint: Endpoint | None) -> bool:
+        """Set a Pod's desired endpoint, or remove it with None. Return whether that is a change."""
+        if endpoint == self.desired.get(key):
+            return False
         old = self.desired.pop(key, None)
         if old is not None:
             left = self.count_by_ports[old.ports] - 1
@@ -136,6 +144,7 @@ class FamilyEndpoints:
         if self.changes is not None:
             self.changes[key] = None
         self.compare(key)
+        return True
 
     def take_changes(self) -> Iterable[str]:
         """Return the Pod keys whose desired endpoint changed since the last call, or all on the first. Supports one consumer."""
@@ -151,8 +160,39 @@ class FamilyEndpoints:
             self.out_of_sync.setdefault(key)
 
     def update_slice(self, slice_key: str, new: Object | None) -> None:
-        """Update the actual endpoints from a slice, or None if it was deleted. O(endpoints of the slice)."""
+        """Update the actual endpoints from a slice, or None if it was deleted."""
         old_slice = self.slices.pop(slice_key, None)
+        if new is None:
+            self.slice_ports.pop(slice_key, None)
+        else:
+            self.slices[slice_key] = new
+            if old_slice is None or old_slice.get("ports") != new.get("ports"):
+                self.slice_ports[slice_key] = slice_ports_key(new)
+            elif not self.irregular_slices and self._apply_difference(slice_key, old_slice, new):
+                return
+        self._reindex(slice_key, old_slice)
+
+    def _apply_difference(self, slice_key: str, old_slice: Object, new_slice: Object) -> bool:
+        """Index only the endpoints that two versions of a slice do not share. Do nothing and return False if it has become irregular."""
+        before, after = old_slice.get("endpoints") or (), new_slice.get("endpoints") or ()
+        ids_before, ids_after = set(map(id, before)), set(map(id, after))
+        affected = {pod_key_of(endpoint): None for endpoint in before if id(endpoint) not in ids_after}
+        added = {pod_key_of(endpoint): endpoint for endpoint in after if id(endpoint) not in ids_before}
+        if "" in added or len(before) - len(affected) + len(added) != len(after):
+            return False
+        if not self.actual.keys().isdisjoint(added.keys() - affected.keys()):
+            return False
+        for key in affected:
+            del self.actual[key]
+        for key, endpoint in added.items():
+            self.actual[key] = (slice_key, Endpoint(self.slice_ports[slice_key], endpoint))
+            affected[key] = None
+        for key in affected:
+            self.compare(key)
+        return True
+
+    def _reindex(self, slice_key: str, old_slice: Object | None) -> None:
+        """Replace the actual endpoints of a slice's old version by those of its current one, if any. O(endpoints of the slice)."""
         self.irregular_slices.pop(slice_key, None)
         affected: dict[str, None] = {}
         for endpoint in (old_slice.get("endpoints") or ()) if old_slice is not None else ():
@@ -161,8 +201,7 @@ class FamilyEndpoints:
             if existing is not None and existing[0] == slice_key:
                 del self.actual[key]
                 affected[key] = None
-        if new is not None:
-            self.slices[slice_key] = new
+        if slice_key in self.slices:
             self._index_slice(slice_key, affected)
         for irregular_key in list(self.irregular_slices):  # an endpoint that left this slice may have had a duplicate in another
             self._index_slice(irregular_key, affected)
@@ -175,7 +214,7 @@ class FamilyEndpoints:
         The keys of the Pods whose actual endpoint is set are added to ``affected``.
         """
         slice_ = self.slices[slice_key]
-        ports = slice_ports_key(slice_)
+        ports = self.slice_ports[slice_key]
         seen_keys = set()
         is_irregular = False
         for endpoint in slice_.get("endpoints") or ():
@@ -203,13 +242,17 @@ def pod_key_of(endpoint: Object) -> str:
 class ServiceState:
     """A Service that has a selector, with its endpoints per IP family."""
 
-    __slots__ = ("families", "selector", "service", "unsupported_slice_keys")
+    __slots__ = ("families", "has_valid_addresses", "numbered_ports", "selector", "service", "unsupported_slice_keys")
 
     def __init__(self, service: Object) -> None:
         self.service = service
         self.selector: Selector = from_labels(service["spec"]["selector"])
         self.families = {type_: FamilyEndpoints(type_) for type_ in service["spec"].get("ipFamilies") or ["IPv4"]}
         self.unsupported_slice_keys: dict[str, None] = {}  # keys of its slices whose address type is none of its IP families
+        # False once a Pod has had an address that the apiserver refuses in an endpoint, such as a loopback address.
+        self.has_valid_addresses = True
+        has_named_port = any(isinstance(port.get("targetPort"), str) for port in service["spec"].get("ports") or ())
+        self.numbered_ports = None if has_named_port else ports_of(service, {})  # the ports of every Pod, unless they depend on the Pod
 
     def update_slice(self, key: str, slice_: Object, exists: bool) -> None:
         """Add or update a slice of this Service, or remove it if ``exists`` is false."""
@@ -229,7 +272,7 @@ class ServiceEndpoints:
     SERVICE_ENDPOINTS bit is set in the informer's ``changed`` mask. The controllers' own handlers run only for events with that bit.
     """
 
-    __slots__ = ("_caches", "_pods_without_node", "_selected_pods", "_selectors", "affected_keys", "by_key")
+    __slots__ = ("_caches", "_pods", "_pods_without_node", "_selected_pods", "_selectors", "affected_keys", "by_key")
 
     def __init__(self, caches: Caches) -> None:
         self.by_key: dict[str, ServiceState] = {}
@@ -238,6 +281,7 @@ class ServiceEndpoints:
         self._selected_pods: dict[str, SelectedPod] = {}  # by key, the Pods that some Service selects
         self._selectors: SelectorIndex[str] = SelectorIndex()  # by Service key
         self._pods_without_node: dict[str, dict[str, None]] = {}  # missing Node -> keys of the Pods bound to it
+        self._pods = caches.informer("pods")
         for resource, handler in (("nodes", self.on_node), ("services", self.on_service), ("pods", self.on_pod), (SLICES, self.on_slice)):
             # With ``while_any``, Pod events are skipped as long as there is no Service with a selector.
             caches.informer(resource).add_keyed_handler(handler, while_any=self.by_key if resource == "pods" else None)
@@ -245,7 +289,7 @@ class ServiceEndpoints:
     def _flag_event(self, resource: str) -> None:
         """Flag the current event if it affected a Service, so that the event handlers that read ``affected_keys`` run."""
         if self.affected_keys:
-            self._caches.informer(resource).changed |= SERVICE_ENDPOINTS
+            self._caches.cached(resource).changed |= SERVICE_ENDPOINTS
 
     # -- Services --
 
@@ -276,7 +320,7 @@ class ServiceEndpoints:
 
     @reads_fields(  # the informer skips updates that change none of these fields
         "metadata.labels", "metadata.deletionTimestamp", "spec",
-        "status.phase", "status.podIP", "status.podIPs", "status.conditions",
+        "status.phase=Succeeded|Failed", "status.podIP", "status.podIPs", "status.conditions.Ready=True",
     )  # fmt: skip
     def on_pod(self, key: str, old: Object | None, new: Object | None) -> None:
         """Handle a Pod event. O(its Services) if a relevant field changed."""
@@ -285,7 +329,8 @@ class ServiceEndpoints:
             self._remove_pod(key)
         else:
             self._update_pod(key, old, new)
-        self._flag_event("pods")
+        if self.affected_keys:
+            self._pods.changed |= SERVICE_ENDPOINTS
 
     def _update_pod(self, key: str, old: Object | None, new: Object) -> None:
         if old is None or old["metadata"].get("labels") is not new["metadata"].get("labels"):
@@ -293,7 +338,7 @@ class ServiceEndpoints:
         elif key in self._selected_pods:
             services, old_fields = self._selected_pods[key]
             fields = endpoint_fields_of(new)
-            if fields != old_fields or old["spec"] is not new["spec"]:
+            if fields != old_fields or (fields is not None and old["spec"] is not new["spec"]):
                 self._selected_pods[key] = (services, fields)
                 self._set_endpoints(key, new, services, fields)
 
@@ -325,18 +370,20 @@ class ServiceEndpoints:
         state = self.by_key.get(service_key)
         if state is None:
             return
-        self.affected_keys[service_key] = None
         node = None
         if fields is not None and pod is not None:
             node = self._caches.get("nodes", fields.node) if fields.node else None
             if node is None and fields.node and not state.service["spec"].get("publishNotReadyAddresses"):
                 self._pods_without_node.setdefault(fields.node, {})[key] = None
                 fields = None
+        if fields is not None and not _are_valid(fields.addresses):
+            state.has_valid_addresses = False
         for family in state.families.values():
             endpoint = None
             if fields is not None and pod is not None:
-                endpoint = endpoint_of(state.service, pod, fields, node, family.type)
-            family.set_desired(key, endpoint)
+                endpoint = endpoint_of(state, pod, fields, node, family.type)
+            if family.set_desired(key, endpoint):
+                self.affected_keys[service_key] = None
 
     # -- Nodes and slices --
 
@@ -357,30 +404,30 @@ class ServiceEndpoints:
     def on_slice(self, key: str, old: Object | None, new: Object | None) -> None:
         """Handle an event of a slice that the EndpointSlice controller manages."""
         self.affected_keys = {}
-        latest = new if new is not None else old
-        if latest is None or not (is_managed(latest) or (old is not None and is_managed(old))):
-            return
-        keys: dict[str, None] = {}
-        for slice_ in (old, new):
-            if slice_ is not None:
-                keys[service_key_of(slice_)] = None
-        for service_key in keys:
-            state = self.by_key.get(service_key)
-            if state is None:
-                continue
-            if new is not None and is_managed(new) and service_key_of(new) == service_key:
-                state.update_slice(key, new, exists=True)
-            elif old is not None:
-                state.update_slice(key, old, exists=False)
-        self.affected_keys = keys
+        old_key = service_key_of(old) if old is not None and is_managed(old) else None
+        new_key = service_key_of(new) if new is not None and is_managed(new) else None
+        if old is not None and old_key is not None and old_key != new_key:
+            self.affected_keys[old_key] = None
+            if old_key in self.by_key:
+                self.by_key[old_key].update_slice(key, old, exists=False)
+        if new is not None and new_key is not None:
+            self.affected_keys[new_key] = None
+            if new_key in self.by_key:
+                self.by_key[new_key].update_slice(key, new, exists=True)
         self._flag_event(SLICES)
 
 
-def endpoint_of(service: Object, pod: Object, fields: EndpointFields, node: Object | None, type_: str) -> Endpoint | None:
+@lru_cache(4096)
+def _are_valid(addresses: tuple[str, ...]) -> bool:
+    return not any(map(names.check_ip, addresses)) and not any(map(names.check_endpoint_ip, addresses))
+
+
+def endpoint_of(state: ServiceState, pod: Object, fields: EndpointFields, node: Object | None, type_: str) -> Endpoint | None:
     """Build a Pod's endpoint for one IP family of a Service, or return None if the Pod has no address in that family."""
     addresses = [address for address in fields.addresses if (":" in address) == (type_ == "IPv6")]
     if not addresses:
         return None
+    service = state.service
     spec, metadata = service["spec"], pod["metadata"]
     ready = bool(spec.get("publishNotReadyAddresses")) or (fields.ready and not fields.terminating)
     value: Object = {"addresses": addresses, "conditions": {"ready": ready, "serving": fields.ready, "terminating": fields.terminating}}
@@ -396,7 +443,7 @@ def endpoint_of(service: Object, pod: Object, fields: EndpointFields, node: Obje
         hints = _hints(service, fields.node, zone)
         if hints:
             value["hints"] = hints
-    return Endpoint(ports_of(service, pod), value)
+    return Endpoint(ports_of(service, pod) if state.numbered_ports is None else state.numbered_ports, value)
 
 
 def _hints(service: Object, node: str, zone: str) -> Object:

@@ -255,6 +255,26 @@ def test_after_every_plan_each_pod_is_shown_once(first: int, rounds: list[list[t
         assert (again.create, again.update, again.delete) == ([], [], [])
 
 
+@settings(max_examples=100, deadline=None)
+@given(st.lists(st.tuples(st.sampled_from("xy"), st.none() | st.lists(st.integers(0, 8), max_size=4), st.sampled_from([HTTP, HTTP, GRPC]))))
+def test_indexing_the_difference_of_a_slice_equals_indexing_it_whole(versions) -> None:
+    class Whole(FamilyEndpoints):
+        def _apply_difference(self, *_):
+            return False
+
+    values = [*(endpoint(name, ready, HTTP).value for name in "abcd" for ready in (True, False)), {"addresses": ["10.0.0.9"]}]
+    families = FamilyEndpoints("IPv4"), Whole("IPv4")
+    for family in families:
+        for name in "abc":
+            family.set_desired(f"ns/{name}", endpoint(name, True, HTTP))
+    for key, numbers, ports in versions:
+        slice_ = None if numbers is None else {"ports": ports_value(ports), "endpoints": [values[number] for number in numbers]}
+        for family in families:
+            family.update_slice(key, slice_)
+        one, other = ((family.actual, list(family.out_of_sync), family.irregular_slices, plan(family)) for family in families)
+        assert one == other
+
+
 def test_two_pods_that_swap_their_ports_swap_their_slices() -> None:
     family, counter = FamilyEndpoints("IPv4"), [0]
     for ports in ((HTTP, GRPC), (GRPC, HTTP)):

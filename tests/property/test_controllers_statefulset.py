@@ -1,11 +1,15 @@
 """The next step of a StatefulSet, from a roster kept by difference, against a look at every Pod."""
 
+import random
+from contextlib import suppress
 from typing import Any
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from kubesim import Cluster
+from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import WatchEvent
 from kubesim.client.informer import Informer
 from kubesim.controllers.owned_pods import OwnedPods
@@ -14,6 +18,7 @@ from kubesim.controllers.statefulset.pod_index import PodIndex
 from kubesim.controllers.statefulset.pods import available_in_ns, pod_state_of
 from kubesim.controllers.view import Caches
 from kubesim.kernel import EPOCH_NS, SECOND, format_time
+from kubesim.testing import builders
 from kubesim.types import Object
 
 OWNER = [{"kind": "StatefulSet", "name": "db", "uid": "set", "controller": True}]
@@ -130,3 +135,28 @@ def test_the_next_step_is_that_of_a_look_at_every_pod(spec: Any, revisions: Any,
         deleted, mended = ([pod["metadata"]["name"] for pod in pods] for pods in (found.delete, found.repair))
         members = {pod["metadata"]["name"]: pod for pod in informer.objects.values()}
         assert (found.create, deleted, mended) == plain_plan(spec, members)
+
+
+def history_with_claims(seed: int) -> str:
+    rng, cluster = random.Random(seed), Cluster(nodes=2)
+    claim = {"metadata": {"name": "data"}, "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}
+    policy = rng.choice(["OrderedReady", "Parallel"])
+    cluster.apply(builders.deployment("db", 3, volumeClaimTemplates=[claim], podManagementPolicy=policy) | {"kind": "StatefulSet"})
+    for step in range(8):
+        cluster.run_for(rng.choice(["20ms", "30s"]))
+        retention = {"whenScaled": rng.choice(["Retain", "Delete"]), "whenDeleted": rng.choice(["Retain", "Delete", "Delete"])}
+        spec = rng.choice([{"replicas": rng.randrange(5)}, {"persistentVolumeClaimRetentionPolicy": retention}, {}])
+        with suppress(ApiError):
+            name = f"data-db-{rng.randrange(3)}"
+            if rng.random() < 0.2:
+                cluster.delete("PersistentVolumeClaim", name)
+            cluster.patch("PersistentVolumeClaim", name, {"metadata": {"ownerReferences": None}}, patch_type="merge")
+        cluster.run_for("5ms").patch("StatefulSet", "db", {"metadata": {"labels": {"step": str(step)}}, "spec": spec})
+    return cluster.run_for("2m").digest
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_claims_are_repaired_as_if_every_sync_checked_them_all(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
+    incremental = history_with_claims(seed)
+    monkeypatch.setattr(PodIndex, "follow_spec", lambda index, stateful_set: setattr(index, "unchecked", index.ordinals.copy()))
+    assert history_with_claims(seed) == incremental

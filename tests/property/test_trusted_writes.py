@@ -7,6 +7,7 @@ import pytest
 
 from kubesim import Cluster
 from kubesim.api.errors import ApiError
+from kubesim.apiserver.requests import patch
 from kubesim.apiserver.trusted import TrustedWrites
 from kubesim.testing import builders
 
@@ -118,8 +119,20 @@ def test_trusted_writes_skip_stages_unless_debugging(monkeypatch, debug):
     expected = {
         ("update", "pods", "status"), ("create", "pods", "binding"), ("patch", "pods", ""), ("update", "replicasets.apps", ""),
         ("update", "replicasets.apps", "status"), ("update", "deployments.apps", "status"), ("update", "jobs.batch", "status"),
+        ("update", "endpoints", ""), ("update", "endpointslices.discovery.k8s.io", ""),
     }  # fmt: skip
     assert not skipped if debug else expected <= set(+skipped)
+
+
+def test_a_loopback_address_is_refused_in_endpoints():
+    cluster = Cluster(nodes=1)
+    cluster.apply(builders.service("web"), builders.deployment("web", 1, pod={"nodeName": "elsewhere"}))
+    cluster.patch("Service", "web", {"spec": {"publishNotReadyAddresses": True}})
+    (pod,) = cluster.run_for("1s").list("Pod")
+    cluster.apiserver.call(patch("pods", "default", pod["metadata"]["name"], {"status": {"podIP": "10.1.1.1"}}, "merge", "status"))
+    assert "10.1.1.1" in str(cluster.run_for("1s").list("EndpointSlice")) and "10.1.1.1" in str(cluster.get("Endpoints", "web"))
+    cluster.apiserver.call(patch("pods", "default", pod["metadata"]["name"], {"status": {"podIP": "127.0.0.9"}}, "merge", "status"))
+    assert "127.0.0.9" not in str([cluster.run_for("1s").list("EndpointSlice"), cluster.get("Endpoints", "web")])
 
 
 def test_an_event_from_another_host_is_read_only_when_debugging():

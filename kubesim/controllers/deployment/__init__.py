@@ -13,6 +13,8 @@ Upstream: pkg/controller/deployment (deployment_controller.go, sync.go, recreate
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
+from kubesim._core.support.revised import equal_except
+from kubesim.api.conditions import get_condition
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import controller_of, key_of
 from kubesim.api.selectors import from_object
@@ -49,7 +51,7 @@ from kubesim.controllers.deployment.status import (
     PROGRESSING,
     StatusChange,
     condition,
-    find,
+    deadline_check_delay_ns,
     is_complete,
     pause_condition,
     rollout_status,
@@ -60,6 +62,7 @@ from kubesim.controllers.owned_pods import OwnedPods
 from kubesim.controllers.ownership import ownership_actions
 from kubesim.controllers.replicaset import by_controller
 from kubesim.controllers.revision_history import orphans_by_namespace
+from kubesim.kernel.time import SECOND
 from kubesim.types import Object
 
 
@@ -110,15 +113,24 @@ class DeploymentController(ControllerBase):
     rate_limited_resources = frozenset((DEPLOYMENTS,))
     defers_status = True  # a status update over the rate limit is dropped, and the Deployment is requeued for later
 
+    def __init__(self) -> None:
+        # By key, if the last reconcile only wrote the status of a rolling update: that write, and the ReplicaSets that it was based on.
+        self._status_writes: dict[str, tuple[Object, list[Object]]] = {}
+
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Take the next step of a Deployment."""
-        deployment = view.get(DEPLOYMENTS, key)
+        deployment, last_write = view.get(DEPLOYMENTS, key), self._status_writes.pop(key, None)
         if deployment is None:
             return DONE
         if not deployment["spec"]["selector"]:
             return _reject_empty_selector(deployment)
         owned = list(view.indexed(REPLICA_SETS, "controller", deployment["metadata"]["uid"]).values())
-        ownership_changes = _adopt_and_release(deployment, owned, view)
+        orphans = view.indexed(REPLICA_SETS, "orphan", deployment["metadata"]["namespace"])
+        if last_write is not None and not orphans and owned == last_write[1] and _is_echo(deployment, last_write[0], len(owned)):
+            delay_ns = deadline_check_delay_ns(deployment, now_ns)
+            if delay_ns is None or delay_ns > SECOND:  # the progress deadline has not passed
+                return Result((), delay_ns)
+        ownership_changes = _adopt_and_release(deployment, [*owned, *orphans.values()])
         if ownership_changes:
             return Result(ownership_changes)
         rollout = _build_rollout(deployment, owned, now_ns)
@@ -138,7 +150,22 @@ class DeploymentController(ControllerBase):
             if not actions and deployment["spec"].get("paused"):
                 actions += history_to_delete(deployment, rollout.old)
             return _result_with_status(deployment, actions, scaling_status(rollout))
-        return _roll_out(rollout, view) if is_rolling(deployment) else _recreate(rollout, view)
+        if not is_rolling(deployment):
+            return _recreate(rollout, view)
+        if rollout.new is None:
+            return _create_new(rollout, view)
+        actions, status_change = _rolling_step(rollout), rollout_status(rollout)
+        if not actions and status_change.status is not None:
+            self._status_writes[key] = ({**deployment, "status": status_change.status}, owned)
+        return _result_with_status(deployment, actions, status_change)
+
+
+def _is_echo(deployment: Object, written: Object, replica_set_count: int) -> bool:
+    """Whether a Deployment is as its controller has ``written`` it, and has no history to trim. Another sync would then change nothing."""
+    if deployment.get("status") is not written["status"] or deployment["spec"] is not written["spec"]:
+        return False
+    may_trim = replica_set_count > 1 and is_complete(deployment, deployment["status"])
+    return not may_trim and equal_except(deployment["metadata"], written["metadata"], "resourceVersion")
 
 
 def _build_rollout(deployment: Object, owned: Sequence[Object], now_ns: int) -> Rollout:
@@ -154,14 +181,12 @@ def _result_with_status(deployment: Object, actions: Sequence[Action], status_ch
     return Result(actions, status_change.requeue_after_ns)
 
 
-def _roll_out(rollout: Rollout, view: View) -> Result:
-    """Run the RollingUpdate strategy: create the new ReplicaSet, or resize the ReplicaSets, or trim the history when complete."""
-    if rollout.new is None:
-        return _create_new(rollout, view)
+def _rolling_step(rollout: Rollout) -> list[Action]:
+    """Run the RollingUpdate strategy: resize the ReplicaSets, or trim the history when complete."""
     actions = rolling.step(rollout)
     if rollout.old and not actions and is_complete(rollout.deployment, rollout.deployment.get("status") or {}):
         actions += history_to_delete(rollout.deployment, rollout.old)
-    return _result_with_status(rollout.deployment, actions, rollout_status(rollout))
+    return actions
 
 
 def _recreate(rollout: Rollout, view: View) -> Result:
@@ -247,8 +272,7 @@ def _sync_revision(rollout: Rollout) -> list[Action]:
             spec["minReadySeconds"] = min_ready
         return [update(REPLICA_SETS, {**with_annotations(new, desired_annotations), "spec": spec})]
     found_condition = None
-    conditions = (deployment.get("status") or {}).get("conditions")
-    if progress_deadline_seconds(deployment) is not None and find(conditions, PROGRESSING) is None:
+    if get_condition(deployment, PROGRESSING) is None and progress_deadline_seconds(deployment) is not None:
         message = f'Found new replica set "{new["metadata"]["name"]}"'
         found_condition = condition(PROGRESSING, "True", "FoundNewReplicaSet", message, rollout.now_ns)
     revision = desired_annotations.get(REVISION, "")
@@ -261,20 +285,18 @@ def _revision_update(deployment: Object, revision: str, new_condition: Object | 
     """Return the request that sets the revision annotation and a condition. As upstream, it uses the status subresource."""
     annotated = with_annotations(deployment, {**annotations_of(deployment), REVISION: revision})
     if new_condition is None or progress_deadline_seconds(deployment) is None:
-        return update(DEPLOYMENTS, annotated, "status")
+        return update(DEPLOYMENTS, annotated, "status").trusted()
     return _condition_update(annotated, new_condition)
 
 
 def _condition_update(deployment: Object, new_condition: Object) -> Action:
     status = deployment.get("status") or {}
     conditions = with_condition(status.get("conditions") or [], new_condition)
-    return update(DEPLOYMENTS, {**deployment, "status": {**status, "conditions": conditions}}, "status")
+    return update(DEPLOYMENTS, {**deployment, "status": {**status, "conditions": conditions}}, "status").trusted()
 
 
-def _adopt_and_release(deployment: Object, owned: Sequence[Object], view: View) -> list[Action]:
+def _adopt_and_release(deployment: Object, candidates: Sequence[Object]) -> list[Action]:
     """Adopt and release ReplicaSets. Before adopting, check with an uncached GET that the Deployment still exists."""
-    metadata = deployment["metadata"]
-    candidates = [*owned, *view.indexed(REPLICA_SETS, "orphan", metadata["namespace"]).values()]
     claim_result = claim(deployment, candidates, from_object(deployment["spec"]["selector"]).matches)
     if not claim_result.release and not claim_result.adopt:
         return []

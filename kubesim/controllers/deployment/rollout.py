@@ -8,12 +8,13 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from kubesim.api.equality import POD_SPEC, equal
-from kubesim.api.memo import IdentityMemo
+from kubesim.api.memo import evict_if_full, module_cache
 from kubesim.types import Object
 
 DEPLOYMENTS, REPLICA_SETS = "deployments.apps", "replicasets.apps"
 HASH_LABEL = "pod-template-hash"
 NO_LIMIT = 2**31 - 1  # progressDeadlineSeconds and revisionHistoryLimit: this value means "no limit"
+MATCHES_MAX = 8192
 
 
 class Rollout(NamedTuple):
@@ -32,8 +33,8 @@ class Rollout(NamedTuple):
 
 def replicas_of(obj: Object) -> int:
     """``spec.replicas`` of a Deployment or ReplicaSet."""
-    replicas = obj["spec"].get("replicas", 1)
-    return 1 if replicas is None else int(replicas)
+    replicas: int | None = obj["spec"].get("replicas")
+    return 1 if replicas is None else replicas
 
 
 def status_of(obj: Object, field: str) -> int:
@@ -43,7 +44,7 @@ def status_of(obj: Object, field: str) -> int:
 
 def total_replicas(replica_sets: Iterable[Object]) -> int:
     """Return the sum of ``spec.replicas``."""
-    return sum([replicas_of(replica_set) for replica_set in replica_sets])
+    return sum(map(replicas_of, replica_sets))
 
 
 def active(replica_sets: Iterable[Object]) -> list[Object]:
@@ -106,7 +107,7 @@ def progress_deadline_seconds(deployment: Object) -> int | None:
 
 def equal_ignoring_hash(one: Object, other: Object) -> bool:
     """Whether two Pod templates are equal but for the pod-template-hash label. Shared parts compare by identity."""
-    return _without_hash(one) == _without_hash(other) and equal(one["spec"], other["spec"], POD_SPEC)
+    return _metadata_without_hash(one) == _metadata_without_hash(other) and equal(one["spec"], other["spec"], POD_SPEC)
 
 
 def _metadata_without_hash(template: Object) -> Object:
@@ -115,7 +116,8 @@ def _metadata_without_hash(template: Object) -> Object:
     return {**metadata, "labels": labels}
 
 
-_without_hash: IdentityMemo[Object] = IdentityMemo(_metadata_without_hash)
+# Proving that an old ReplicaSet's template differs takes a walk over it. By the ids of two templates: the result, and the templates.
+_matches: dict[tuple[int, int], tuple[bool, Object, Object]] = module_cache()
 
 
 def find_new(deployment: Object, replica_sets: Iterable[Object]) -> Object | None:
@@ -123,6 +125,11 @@ def find_new(deployment: Object, replica_sets: Iterable[Object]) -> Object | Non
     template = deployment["spec"]["template"]
     oldest = None
     for replica_set in replica_sets:
-        if equal_ignoring_hash(replica_set["spec"]["template"], template) and (oldest is None or by_age(replica_set) < by_age(oldest)):
+        other = replica_set["spec"]["template"]
+        match = _matches.get((id(other), id(template)))
+        if match is None:
+            evict_if_full(_matches, MATCHES_MAX)
+            match = _matches[id(other), id(template)] = (equal_ignoring_hash(other, template), other, template)
+        if match[0] and (oldest is None or by_age(replica_set) < by_age(oldest)):
             oldest = replica_set
     return oldest

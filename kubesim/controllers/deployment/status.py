@@ -8,6 +8,7 @@ Upstream: pkg/controller/deployment/progress.go, sync.go (calculateStatus, check
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
+from kubesim.api.conditions import get_condition
 from kubesim.controllers.deployment.rollout import (
     Rollout,
     max_unavailable,
@@ -68,7 +69,7 @@ def pause_condition(deployment: Object, now_ns: int) -> Object | None:
     """Return the paused or resumed Progressing condition, or None if it needs no update."""
     if progress_deadline_seconds(deployment) is None:
         return None
-    existing = find((deployment.get("status") or {}).get("conditions"), PROGRESSING)
+    existing = get_condition(deployment, PROGRESSING)
     reason = existing["reason"] if existing else ""
     paused = bool(deployment["spec"].get("paused"))
     if reason == TIMED_OUT or paused == (reason == PAUSED):
@@ -127,9 +128,13 @@ def rollout_status(rollout: Rollout) -> StatusChange:
     else:
         conditions = _with_progressing(rollout, status, conditions)
     failure = _replica_failure(rollout)
-    status["conditions"] = with_condition(conditions, failure) if failure else without_condition(conditions, REPLICA_FAILURE)
+    if failure is not None:
+        conditions = with_condition(conditions, failure)
+    elif get_condition(deployment, REPLICA_FAILURE) is not None:
+        conditions = without_condition(conditions, REPLICA_FAILURE)
+    status["conditions"] = conditions
     if status == deployment.get("status"):
-        return StatusChange(None, _deadline_check_delay_ns(rollout, status))
+        return StatusChange(None, deadline_check_delay_ns(deployment, rollout.now_ns))
     return StatusChange(status, None)
 
 
@@ -143,7 +148,7 @@ def is_complete(deployment: Object, status: Object) -> bool:
 def _with_progressing(rollout: Rollout, status: Object, conditions: Conditions) -> Conditions:
     """Return the conditions with Progressing updated: the rollout is complete, is progressing or has timed out."""
     deployment, now_ns = rollout.deployment, rollout.now_ns
-    existing = find((deployment.get("status") or {}).get("conditions"), PROGRESSING)
+    existing = get_condition(deployment, PROGRESSING)
     if existing is not None and existing["reason"] == ROLLOUT_COMPLETE and status.get("replicas", 0) == status.get("updatedReplicas", 0):
         return conditions  # already complete: scaling is not a rollout
     subject = f'ReplicaSet "{rollout.new["metadata"]["name"]}"' if rollout.new else f'Deployment "{deployment["metadata"]["name"]}"'
@@ -178,24 +183,24 @@ def _is_timed_out(rollout: Rollout, existing: Object | None) -> bool:
     return deadline is not None and parse_time(existing["lastUpdateTime"]) + deadline * SECOND < rollout.now_ns
 
 
-def _deadline_check_delay_ns(rollout: Rollout, status: Object) -> int | None:
+def deadline_check_delay_ns(deployment: Object, now_ns: int) -> int | None:
     """Return the delay until one second after the progress deadline, as upstream, or None if no deadline applies.
 
     A rollout that has completed once has no deadline, whatever happens to its Pods later. Upstream keeps requeueing it anyway.
     """
-    deadline = progress_deadline_seconds(rollout.deployment)
-    existing = find((rollout.deployment.get("status") or {}).get("conditions"), PROGRESSING)
+    deadline = progress_deadline_seconds(deployment)
+    existing = get_condition(deployment, PROGRESSING)
     if deadline is None or existing is None:
         return None
-    if existing["reason"] in (TIMED_OUT, ROLLOUT_COMPLETE) or is_complete(rollout.deployment, status):
+    if existing["reason"] in (TIMED_OUT, ROLLOUT_COMPLETE) or is_complete(deployment, deployment["status"]):
         return None
-    return max(parse_time(existing["lastUpdateTime"]) + deadline * SECOND - rollout.now_ns, 0) + SECOND
+    return max(parse_time(existing["lastUpdateTime"]) + deadline * SECOND - now_ns, 0) + SECOND
 
 
 def _replica_failure(rollout: Rollout) -> Object | None:
     """The ReplicaFailure condition of the new ReplicaSet, or else of any other, as a condition of the Deployment."""
-    for replica_set in ([rollout.new] if rollout.new else []) + list(rollout.old):
-        failure = find((replica_set.get("status") or {}).get("conditions"), REPLICA_FAILURE)
+    for replica_set in (rollout.new, *rollout.old) if rollout.new else rollout.old:
+        failure = get_condition(replica_set, REPLICA_FAILURE)
         if failure is not None:
             time = failure.get("lastTransitionTime")
             new = {"type": REPLICA_FAILURE, "status": failure["status"], "lastUpdateTime": time, "lastTransitionTime": time}

@@ -16,6 +16,7 @@ Upstream: pkg/controller/statefulset (stateful_set.go, stateful_set_control.go, 
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from itertools import groupby
 from typing import Any
 
@@ -55,6 +56,7 @@ from kubesim.controllers.revision_history import (
 )
 from kubesim.controllers.statefulset.claims import (
     CLAIMS,
+    ClaimChanges,
     has_stale_claim,
     in_range,
     missing_claims,
@@ -99,14 +101,14 @@ class StatefulSetController(ControllerBase):
         REVISIONS: enqueue_nothing,
     }
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {REVISIONS: {"controller": by_controller, "orphan": orphans_by_namespace}}
-    derived_views: Sequence[Callable[[Any], Any]] = (OwnedPods,)  # an index of Pods by owner, which sees each event before ``watches``
+    derived_views: Sequence[Callable[[Any], Any]] = (OwnedPods, ClaimChanges)  # these see each event before ``watches``
     rate_limited_resources = frozenset((RESOURCE,))  # the controller's updates of these are rate-limited
 
     def __init__(self) -> None:
         self._revision_cache = CurrentRevisionCache()
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Take the next step of a StatefulSet. O(changed or unhealthy Pods), or O(its Pods) with PVCs or ``minReadySeconds``."""
+        """Take the next step of a StatefulSet. O(Pods that have changed or need action)."""
         stateful_set = view.get(RESOURCE, key)
         if stateful_set is None:
             return DONE
@@ -156,6 +158,7 @@ def _pod_index_of(stateful_set: Object, view: View) -> PodIndex:
         return PodIndex(stateful_set)
     pod_index: PodIndex = group.pod_index or PodIndex(stateful_set)
     group.pod_index = pod_index
+    pod_index.follow_spec(stateful_set)
     pod_index.update(group.take_changes(), view)
     return pod_index
 
@@ -193,6 +196,7 @@ class _Sync:
         self.update_revision = revisions[-1]
         self.current_revision = next((each for each in revisions if each["metadata"]["name"] == current), self.update_revision)
         self.wait_ns: int | None = None  # the delay until the next ready Pod becomes available; set by ``compute_status``
+        self.checked: list[int] = []  # the ordinals whose PVCs the plan has found to need nothing
 
     def result(self) -> Result:
         """Return the actions for PVCs, Pods, the status and the revision history."""
@@ -202,6 +206,9 @@ class _Sync:
         pod_plan = plan(
             self.stateful_set, self.pod_index, self.update_revision["metadata"]["name"], self.now_ns, self.is_consistent, self.may_create
         )
+        for ordinal in self.checked:
+            self.pod_index.set_checked(ordinal)
+            self.view.derived(ClaimChanges).listen(self.stateful_set, ordinal, partial(self.pod_index.set_unchecked, ordinal))
         # A Pod that the rolling update is about to delete no longer counts as a current replica.
         if pod_plan.is_update and revision_of(pod_plan.delete[-1]) == status["currentRevision"]:
             status["currentReplicas"] = status.get("currentReplicas", 0) - 1
@@ -277,7 +284,14 @@ class _Sync:
         """Whether the Pod's identity label and its PVCs' owner references are correct."""
         if not identity_matches(pod):
             return False
-        return not templates_of(self.stateful_set) or not ownership_updates(self.stateful_set, pod, self.view)
+        if not templates_of(self.stateful_set):
+            return True
+        if ownership_updates(self.stateful_set, pod, self.view):
+            return False
+        pod_state = pod_state_of(pod)
+        if pod_state.phase != "Pending" or not missing_claims(self.stateful_set, pod, self.view):
+            self.checked.append(pod_state.ordinal)
+        return True
 
     def may_create(self, ordinal: int) -> bool:
         """Whether the ordinal's Pod may be created: none of its PVCs is still owned by a previous Pod."""
@@ -337,11 +351,10 @@ class _Sync:
         """Compute the status from the Pods. Fields are in upstream's order."""
         current_name, update_name = self.current_revision["metadata"]["name"], self.update_revision["metadata"]["name"]
         pod_index, min_ready_seconds = self.pod_index, self.stateful_set["spec"].get("minReadySeconds", 0)
-        ready = available = len(pod_index.ready)
-        if min_ready_seconds:
-            waits = [available_in_ns(pod_index.pods[ordinal], min_ready_seconds, self.now_ns) for ordinal in pod_index.ready]
-            available = waits.count(0)
-            self.wait_ns = min(filter(None, waits), default=None)
+        ready, available = len(pod_index.ready), pod_index.available_count(min_ready_seconds, self.now_ns)
+        if available < ready:
+            _, next_available = pod_index.ready_times[available]
+            self.wait_ns = available_in_ns(pod_index.pods[next_available], min_ready_seconds, self.now_ns)
         current_count, updated_count = (len(pod_index.by_revision.get(name, ())) for name in (current_name, update_name))
         status: Object = {"observedGeneration": self.stateful_set["metadata"].get("generation", 0), "replicas": pod_index.created}
         for field, count in (("readyReplicas", ready), ("currentReplicas", current_count), ("updatedReplicas", updated_count)):

@@ -12,12 +12,14 @@ whether the Pod's ordinal is in the desired range:
 Upstream: pkg/controller/statefulset/stateful_set_utils.go (updateClaimOwnerRefForSetAndPod), stateful_pod_control.go.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from kubesim.api.meta import controller_reference
 from kubesim.apiserver.requests import Request, create, update
+from kubesim.client.informer import reads_fields
 from kubesim.controllers.contract import View
 from kubesim.controllers.statefulset.pods import claim_name, first_ordinal, ordinal_of, replicas_of, selector_labels
+from kubesim.controllers.view import Caches
 from kubesim.types import Object
 
 CLAIMS = "persistentvolumeclaims"
@@ -38,6 +40,34 @@ def in_range(stateful_set: Object, ordinal: int) -> bool:
     """Whether an ordinal is in the StatefulSet's desired range."""
     start = first_ordinal(stateful_set)
     return start <= ordinal < start + replicas_of(stateful_set)
+
+
+def claim_rules(stateful_set: Object) -> tuple[int, ...]:
+    """Return the parts of a spec that decide the owner of a PVC, or () if there are no PVCs."""
+    if not templates_of(stateful_set):
+        return ()
+    when_scaled, when_deleted = deletion_flags(stateful_set)
+    return (when_deleted, first_ordinal(stateful_set), replicas_of(stateful_set)) if when_scaled else (when_deleted,)
+
+
+class ClaimChanges:
+    """A derived view that reports the next change of a PVC which can affect its owners."""
+
+    def __init__(self, caches: Caches) -> None:
+        self._listeners: dict[str, dict[str, Callable[[], object]]] = {}  # by PVC key and StatefulSet name
+        caches.informer(CLAIMS).add_keyed_handler(self._on_claim, while_any=self._listeners)
+
+    def listen(self, stateful_set: Object, ordinal: int, on_change: Callable[[], object]) -> None:
+        """Call ``on_change`` when a PVC of this ordinal is next created, deleted or given other owners."""
+        metadata = stateful_set["metadata"]
+        for template in templates_of(stateful_set):
+            key = f"{metadata['namespace']}/{claim_name(stateful_set, template, ordinal)}"
+            self._listeners.setdefault(key, {})[metadata["name"]] = on_change
+
+    @reads_fields("metadata.ownerReferences", "metadata.deletionTimestamp")
+    def _on_claim(self, key: str, old: Object | None, new: Object | None) -> None:
+        for on_change in self._listeners.pop(key, {}).values():
+            on_change()
 
 
 def wanted_owner(stateful_set: Object, pod: Object) -> Object | None:

@@ -1,7 +1,7 @@
 """Plans the next changes to a StatefulSet's Pods, as a pure function of the set and its Pod index.
 
-The ``PodIndex`` has the set's Pods by ordinal, and sorted lists of ordinals (all, unhealthy, in need of repair, by revision), so that
-ordinals that need nothing can be skipped. Planning has three steps:
+The ``PodIndex`` has the set's Pods by ordinal, and sorted lists of ordinals (all, unhealthy, in need of repair, with unchecked
+PVCs, by revision), so that ordinals that need nothing can be skipped. Planning has three steps:
 
 1. Create, repair or replace the Pods of the desired ordinals, in ascending order.
 2. Delete the condemned Pods, whose ordinals are out of range, in descending order.
@@ -17,8 +17,10 @@ updateStatefulSetAfterInvariantEstablished).
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from heapq import merge
+from itertools import chain, groupby, islice
+from operator import itemgetter
 from typing import NamedTuple
 
 from kubesim.controllers.statefulset.pod_index import PodIndex
@@ -61,18 +63,22 @@ class _Planner:
         self.plan = Plan(create=[], delete=[], pending=[], repair=[], requeue_ns=None)
         self.requeue_ns: int | None = None
 
-    def ordinals_to_visit(self) -> Iterable[int]:
-        """Return the desired ordinals that may need action, in ascending order. Missing ones are generated lazily."""
-        if self.min_ready_seconds or self.stateful_set["spec"].get("volumeClaimTemplates"):
-            return range(self.start, self.end)  # PVCs and availability can change without a Pod event
-        needing_action = set(self.in_desired_range(self.pod_index.needs_repair))
+    def ordinals_to_visit(self) -> Iterator[int]:
+        """Yield the desired ordinals that may need action, in ascending order. Those after a stop cost nothing."""
+        index = self.pod_index
         if self.is_ordered:
-            needing_action.update(self.in_desired_range(self.pod_index.unhealthy))
-        return merge(sorted(needing_action), self.missing_ordinals())
+            sources = [index.needs_repair, index.unchecked, index.unhealthy, sorted(self.waiting_ordinals())]
+        else:  # the Pod that becomes available next decides the requeue delay
+            first_waiting = islice((ordinal for ordinal in self.waiting_ordinals() if self.start <= ordinal < self.end), 1)
+            sources = [index.needs_repair, index.unchecked, list(first_waiting)]
+        in_range = [_between(ordinals, self.start, self.end) for ordinals in sources if ordinals]
+        return map(itemgetter(0), groupby(merge(*in_range, self.missing_ordinals()))) if in_range else self.missing_ordinals()
 
-    def in_desired_range(self, ordinals: list[int]) -> list[int]:
-        """Return the ordinals of a sorted list that are in the desired range."""
-        return ordinals[bisect_left(ordinals, self.start) : bisect_left(ordinals, self.end)]
+    def waiting_ordinals(self) -> Iterator[int]:
+        """Yield the ordinals of the Pods that are ready but not available yet, in the order in which they will be."""
+        ready_times = self.pod_index.ready_times
+        for position in range(self.pod_index.available_count(self.min_ready_seconds, self.now_ns), len(ready_times)):
+            yield ready_times[position][1]
 
     def missing_ordinals(self) -> Iterator[int]:
         """Yield the desired ordinals that have no Pod, lowest first. Finding the first takes O(log n)."""
@@ -129,26 +135,30 @@ class _Planner:
         self.plan.delete.append(pod)
         return self.is_ordered
 
-    def condemned_pods(self) -> Sequence[Object]:
-        """Return the Pods whose ordinals are outside the desired range, highest ordinal first."""
-        ordinals = self.pod_index.ordinals
-        above, below = ordinals[bisect_left(ordinals, self.end) :], ordinals[: bisect_left(ordinals, self.start)]
-        return [self.pod_index.pods[ordinal] for ordinal in (*reversed(above), *reversed(below))]
+    def condemned(self, ordinals: list[int]) -> Iterator[int]:
+        """Yield the ordinals of a sorted list that are outside the desired range, highest first."""
+        above, below = range(bisect_left(ordinals, self.end), len(ordinals)), range(bisect_left(ordinals, self.start))
+        return map(ordinals.__getitem__, chain(reversed(above), reversed(below)))
+
+    def process_all_condemned(self) -> bool:
+        """Plan the Pods outside the desired range."""
+        index = self.pod_index
+        for ordinal in sorted({*self.condemned(index.unchecked), *self.condemned(index.needs_repair)}, reverse=True):
+            if not self.is_consistent(index.pods[ordinal]):
+                self.plan.repair.append(index.pods[ordinal])
+        # With OrderedReady, all Pods in the desired range are available at this point.
+        unavailable = [*index.unhealthy[:1], *self.waiting_ordinals()] if self.is_ordered else ()
+        first_unavailable = index.pods[min(unavailable)] if unavailable else None
+        return any(self.process_condemned(index.pods[ordinal], first_unavailable) for ordinal in self.condemned(index.ordinals))
 
     def run(self, update_revision: str) -> Plan:
         """Run the pass and return the plan."""
         for ordinal in self.ordinals_to_visit():
             if self.process_replica(ordinal):
                 return self.finish()
-        condemned = self.condemned_pods()
-        for pod in condemned:
-            if not self.is_consistent(pod):
-                self.plan.repair.append(pod)
-        # With OrderedReady, all Pods in the desired range are healthy at this point.
-        first_unavailable = next((pod for pod in reversed(condemned) if not self.is_available(pod)), None)
-        for pod in condemned:
-            if self.process_condemned(pod, first_unavailable):
-                return self.finish()
+        ordinals = self.pod_index.ordinals
+        if ordinals and (ordinals[0] < self.start or ordinals[-1] >= self.end) and self.process_all_condemned():
+            return self.finish()
         outdated = self.next_outdated_pod(update_revision)
         if outdated is None or outdated in self.plan.delete:
             return self.finish()
@@ -156,7 +166,7 @@ class _Planner:
         return self.finish(is_update=True)
 
     def next_outdated_pod(self, update_revision: str) -> Object | None:
-        """Return the highest outdated Pod if all Pods above it are available, else None. O(log n) without minReadySeconds."""
+        """Return the highest outdated Pod if all Pods above it are available, else None."""
         strategy = self.stateful_set["spec"].get("updateStrategy") or {}
         if strategy.get("type") == "OnDelete":
             return None
@@ -172,22 +182,22 @@ class _Planner:
     def are_available_above(self, ordinal: int) -> bool:
         """Whether every desired ordinal above ``ordinal`` has an available Pod."""
         present, unhealthy = self.pod_index.ordinals, self.pod_index.unhealthy
-        above = present[bisect_right(present, ordinal) : bisect_left(present, self.end)]
-        has_missing = len(above) < self.end - 1 - ordinal
+        has_missing = bisect_left(present, self.end) - bisect_right(present, ordinal) < self.end - 1 - ordinal
         if has_missing:
             return False
         has_unhealthy = bisect_right(unhealthy, ordinal) < bisect_left(unhealthy, self.end)
         if has_unhealthy:
             return False
-        return not self.min_ready_seconds or all(self.is_available(self.pod_index.pods[each]) for each in above)
-
-    def is_available(self, pod: Object) -> bool:
-        """Whether a Pod has been ready for ``minReadySeconds`` and is not terminating."""
-        return pod_state_of(pod).is_healthy and available_in_ns(pod, self.min_ready_seconds, self.now_ns) == 0
+        return not any(ordinal < each < self.end for each in self.waiting_ordinals())
 
     def finish(self, is_update: bool = False) -> Plan:
         """Return the finished plan."""
-        return self.plan._replace(requeue_ns=self.requeue_ns, is_update=is_update)
+        return Plan(self.plan.create, self.plan.delete, self.plan.pending, self.plan.repair, self.requeue_ns, is_update)
+
+
+def _between(ordinals: list[int], start: int, end: int) -> Iterator[int]:
+    """Yield the ordinals of a sorted list from ``start`` up to ``end``."""
+    return map(ordinals.__getitem__, range(bisect_left(ordinals, start), bisect_left(ordinals, end)))
 
 
 def plan(

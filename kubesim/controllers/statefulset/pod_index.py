@@ -10,14 +10,20 @@ from collections.abc import Iterable, Iterator
 from kubesim.api.selectors import from_object
 from kubesim.client.owners import controller_uid_of
 from kubesim.controllers.contract import View
+from kubesim.controllers.owned_pods import ready_since_ns
+from kubesim.controllers.statefulset.claims import claim_rules
 from kubesim.controllers.statefulset.pods import TERMINAL_PHASES, PodState, pod_state_of, split_pod_name
+from kubesim.kernel.time import SECOND
 from kubesim.types import Object
+
+NEVER = 1 << 63
 
 
 class PodIndex:
     """A StatefulSet's Pods by ordinal. Pods that are not named ``<set>-<ordinal>`` are left out."""
 
     __slots__ = (
+        "_claim_rules",
         "_selector",
         "_set_name",
         "_uid",
@@ -28,6 +34,8 @@ class PodIndex:
         "ordinals",
         "pods",
         "ready",
+        "ready_times",
+        "unchecked",
         "unhealthy",
     )
 
@@ -41,6 +49,9 @@ class PodIndex:
         self.unhealthy: list[int] = []  # not running and ready, or terminating
         self.needs_repair: list[int] = []  # terminal, or with a wrong pod-name label: needs action under any podManagementPolicy
         self.ready: list[int] = []  # running and ready, also while being deleted
+        self.ready_times: list[tuple[int, int]] = []  # (since when, ordinal) of those; NEVER if the time is missing
+        self.unchecked: list[int] = []  # whose PVCs are not known to need nothing; empty without ``volumeClaimTemplates``
+        self._claim_rules = claim_rules(stateful_set)
         self.created: int = 0  # number of Pods that have a phase
         self.by_revision: dict[str, list[int]] = {}  # revision name -> its Pods that have a phase and are not terminating
 
@@ -61,20 +72,49 @@ class PodIndex:
             if old_pod is not None:
                 for ordinals in self._count_pod_and_yield_its_lists(pod_state_of(old_pod), count_change=-1):
                     del ordinals[bisect_left(ordinals, ordinal)]
+                if pod_state_of(old_pod).is_running_and_ready:
+                    del self.ready_times[bisect_left(self.ready_times, (ready_since_ns(old_pod) or NEVER, ordinal))]
+                self.set_checked(ordinal)
             if pod is not None:
                 self.pods[ordinal] = pod
                 for ordinals in self._count_pod_and_yield_its_lists(pod_state_of(pod), count_change=1):
                     insort(ordinals, ordinal)
+                if pod_state_of(pod).is_running_and_ready:
+                    insort(self.ready_times, (ready_since_ns(pod) or NEVER, ordinal))
+                self.set_unchecked(ordinal)
+
+    def follow_spec(self, stateful_set: Object) -> None:
+        """Have the PVCs of all Pods checked again if the spec now gives them other owners."""
+        rules = claim_rules(stateful_set)
+        if rules != self._claim_rules:
+            self._claim_rules = rules
+            self.unchecked = self.ordinals.copy()
+
+    def set_unchecked(self, ordinal: int) -> None:
+        """Note that a Pod or one of its PVCs has changed."""
+        position = bisect_left(self.unchecked, ordinal)
+        if self._claim_rules and ordinal in self.pods and self.unchecked[position : position + 1] != [ordinal]:
+            self.unchecked.insert(position, ordinal)
+
+    def set_checked(self, ordinal: int) -> None:
+        """Note that a Pod's PVCs need nothing."""
+        position = bisect_left(self.unchecked, ordinal)
+        if self.unchecked[position : position + 1] == [ordinal]:
+            del self.unchecked[position]
+
+    def available_count(self, min_ready_seconds: int, now_ns: int) -> int:
+        """How many Pods have been ready for longer than ``min_ready_seconds``. They are the first in ``ready_times``."""
+        return bisect_left(self.ready_times, (now_ns - min_ready_seconds * SECOND,)) if min_ready_seconds else len(self.ready)
 
     def _count_pod_and_yield_its_lists(self, pod_state: PodState, count_change: int) -> Iterator[list[int]]:
         """Add ``count_change`` to ``created`` if the Pod has a phase, and yield each list of ordinals that the Pod belongs in."""
         yield self.ordinals
         if not pod_state.is_healthy:
             yield self.unhealthy
+        if pod_state.phase in TERMINAL_PHASES or not pod_state.has_identity:
+            yield self.needs_repair
         if pod_state.phase:
             self.created += count_change
-            if pod_state.phase in TERMINAL_PHASES or not pod_state.has_identity:
-                yield self.needs_repair
             if pod_state.is_running_and_ready:
                 yield self.ready
             if not pod_state.is_terminating:
