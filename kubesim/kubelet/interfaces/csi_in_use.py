@@ -6,10 +6,13 @@ Upstream: pkg/kubelet/nodestatus/setters.go (VolumesInUse).
 """
 
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING
 
+from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import patch
 from kubesim.client.informer import InformerFactory, reads_fields
+from kubesim.kubelet.worker.status_writer import SYNC_PERIOD_NS
 from kubesim.types import Object
 
 if TYPE_CHECKING:
@@ -57,15 +60,19 @@ class VolumesInUse:
             self._pods_by_volume.pop(node, None)
         elif agent.alive and agent.connected:
             self._unreported.pop(node, None)
-            body = {"status": {"volumesInUse": sorted(self._pods_by_volume[node]) or None}}
+            body = {"status": {"volumesInUse": sorted(self._pods_by_volume.get(node, ())) or None}}
             request = patch("nodes", namespace="", name=node, body=body, patch_type="merge", subresource="status")
             request.user = agent.user
-            self._factory.link.send(request)
+            self._factory.link.send(request, partial(self._on_reported, agent))
         else:
             self._unreported[node] = None
             if not self._is_watching_nodes:
                 self._is_watching_nodes = True
                 self._factory.informer("nodes").add_handler(self._on_node)
+
+    def _on_reported(self, agent: "NodeAgent", outcome: Object | ApiError) -> None:
+        if isinstance(outcome, ApiError) and outcome.reason != "NotFound":
+            agent.kernel.after(SYNC_PERIOD_NS, self._report, agent.name)
 
     @reads_fields("status.conditions")  # the informer skips updates that leave this field unchanged
     def _on_node(self, old: Object | None, new: Object | None) -> None:

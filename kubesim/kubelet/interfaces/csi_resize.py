@@ -3,11 +3,15 @@
 Upstream does this while mounting: pkg/volume/util/operationexecutor (node_expander.go, operation_generator.go).
 """
 
+from functools import partial
+
+from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import update
 from kubesim.client.informer import InformerFactory
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND
 from kubesim.kubelet.interfaces.csi_in_use import KubeletLookup
+from kubesim.kubelet.worker.status_writer import SYNC_PERIOD_NS
 from kubesim.types import Object
 
 CLAIMS, VOLUMES = "persistentvolumeclaims", "persistentvolumes"
@@ -84,8 +88,12 @@ class VolumeExpander:
             return  # the next Pod that mounts the volume will retry
         for subject in (pod, claim):
             kubelet.recorder.event(subject, "Normal", "FileSystemResizeSuccessful", text)
+        self._factory.link.send(update(CLAIMS, {**claim, "status": status}, "status"), partial(self._on_reported, key))
+
+    def _on_reported(self, key: str, outcome: Object | ApiError) -> None:
         # after a conflict, the claim's watch event causes a retry
-        self._factory.link.send(update(CLAIMS, {**claim, "status": status}, "status"))
+        if isinstance(outcome, ApiError) and outcome.reason != "Conflict":
+            self._kernel.after(SYNC_PERIOD_NS, self._expand_if_pending, key)
 
 
 def _resize_status(claim: Object) -> str:

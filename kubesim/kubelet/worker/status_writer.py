@@ -21,6 +21,7 @@ from kubesim.kubelet.worker.context import PodContext
 from kubesim.types import Object
 
 WRITE_RETRY_NS = SECOND
+SYNC_PERIOD_NS = 10 * SECOND  # how often upstream's kubelet sends again what the apiserver has refused
 
 
 class StatusWriter(PodContext):
@@ -71,7 +72,7 @@ class StatusWriter(PodContext):
         if error.reason == "NotFound" or self.state.gone:
             self.state.dirty = False
             return
-        if error.code in (400, 422):
+        if error.code in (400, 422) and " denied " not in error.message:  # a webhook or a policy may refuse it with these codes too
             raise AssertionError(f"the apiserver refuses the status of Pod {self.namespace}/{self.name}: {error}")
         self.state.dirty = True
         if error.reason == "Conflict":
@@ -111,7 +112,15 @@ class StatusWriter(PodContext):
         if not self.node.connected:
             return
         options = {"gracePeriodSeconds": 0, "preconditions": {"uid": self.uid}}
-        self.node.link.send(Request("delete", "pods", self.namespace, self.name, options=options, user=self.node.user))
+        self.node.link.send(Request("delete", "pods", self.namespace, self.name, options=options, user=self.node.user), self._on_deleted)
+
+    def _on_deleted(self, outcome: Object | ApiError) -> None:
+        if isinstance(outcome, ApiError) and outcome.reason not in ("NotFound", "Conflict"):  # a conflict means another Pod of this name
+            self.node.kernel.after(SYNC_PERIOD_NS, self._retry_delete)
+
+    def _retry_delete(self) -> None:
+        if self.node.alive and not self.state.gone:
+            self._send_delete()
 
     def reconnect(self) -> None:
         """Send the status update or the delete that was held back while the apiserver was unreachable."""
