@@ -42,8 +42,9 @@ if TYPE_CHECKING:
     from kubesim.studies.compare.comparison import Comparison as Comparison
     from kubesim.studies.compare.run import compare as compare
     from kubesim.studies.replay.batch.jobs import Job as Job
-    from kubesim.studies.replay.batch.jobs import QueuedJobs as QueuedJobs
     from kubesim.studies.replay.batch.options import BatchQueue as BatchQueue
+    from kubesim.studies.replay.batch.state import QueuedJobs as QueuedJobs
+    from kubesim.studies.replay.batch.state import QueueState as QueueState
     from kubesim.studies.replay.decisions import Decision as Decision
     from kubesim.studies.replay.decisions import JobDecision as JobDecision
     from kubesim.studies.replay.run import replay as replay
@@ -87,7 +88,8 @@ _MODULE_BY_NAME = {
     "Job": "kubesim.studies.replay.batch.jobs",
     "JobDecision": "kubesim.studies.replay.decisions",
     "Placement": "kubesim.studies.replay.speeds",
-    "QueuedJobs": "kubesim.studies.replay.batch.jobs",
+    "QueueState": "kubesim.studies.replay.batch.state",
+    "QueuedJobs": "kubesim.studies.replay.batch.state",
     "SteppedReplay": "kubesim.studies.replay.stepping",
     "Comparison": "kubesim.studies.compare.comparison",
     "compare": "kubesim.studies.compare.run",
@@ -118,6 +120,7 @@ __all__ = [
     "PluginError",
     "Process",
     "ProcessError",
+    "QueueState",
     "QueuedJobs",
     "Quorum",
     "Results",

@@ -140,6 +140,25 @@ class Autoscaler(AutoscalerBase, ABC):
             self.view.remove_object(resource, old)
         self.changed()
 
+    def add_queued_pod(self, obj: Object, is_new: bool) -> None:
+        """Treat a Pod that a batch queue has yet to create as unschedulable. If it ``is_new``, the workload has changed."""
+        now_ns = self.kernel.now_ns
+        self.view.put_pod(self.view.make_pod(obj, now_ns), "", True, "", now_ns)
+        if is_new and self.history.has_acted:
+            self.history.restart()
+        self.changed(has_new_pod=True)
+
+    def remove_queued_pod(self, uid: str) -> None:
+        """Undo ``add_queued_pod``."""
+        self.view.remove_pod(uid, self.kernel.now_ns)
+        self.last_event_messages.pop(uid, None)
+        self.changed()
+
+    def record_wait(self, since_ns: int, node_name: str) -> None:
+        """Note that a Pod that was queued since that time has been bound."""
+        if self.fleet.ready_ns.get(node_name, 0) >= since_ns:
+            self.history.waits_ns.append(self.kernel.now_ns - since_ns)
+
     def _cloud_changed(self) -> None:
         self.history.restart()
         self.changed()

@@ -9,6 +9,7 @@ out the deferred changes, and must be called before the scheduler's filter plugi
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import ExitStack
 from functools import partial
 from types import TracebackType
 from typing import Self
@@ -40,13 +41,14 @@ class Trial(Moves):
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
         if self._added_count:
-            self._engine_trial.__exit__(kind, error, traceback)
+            self._exit_stack.__exit__(kind, error, traceback)
         self.undo(self._undo_mark)
 
     def add_node(self, template: NodeTemplate) -> int:
         """Add a fresh node with its DaemonSet and static Pods; return its row."""
         if not self._added_count:
-            self._engine_trial = self.view.engine.trial().__enter__()
+            self._exit_stack = ExitStack()
+            self._engine_trial = self._exit_stack.enter_context(self.view.engine.trial())
         self._added_count += 1
         name = f"trial/{self._added_count}"
         node = template.named(name)

@@ -69,7 +69,8 @@ class View(ViewBase):
         counts_nominated: bool = True,
     ) -> None:
         self.engine = SchedulingEngine(filters_only(config or SchedulerConfig()), plugins=plugins, copies_input=False)
-        super().__init__(self.engine.table, Columns(self.engine.table.capacity), priority_min, counts_nominated)
+        table = self.engine.node_table()
+        super().__init__(table, Columns(table.capacity), priority_min, counts_nominated)
         self.rows = self.columns.rows  # ``rows(*phases)`` lists the rows in those phases
         self.filters = Filters(self.engine, lambda: self.version)  # runs the scheduler's filter plugins
         self.daemons = Daemons(self.make_pod)  # predicts the DaemonSet and static Pods of a new node
@@ -162,7 +163,7 @@ class View(ViewBase):
 
     def make_pod(self, obj: Object, now_ns: int = 0) -> Pod:
         """Build the record of a Pod without adding it to the view."""
-        parsed_spec = self.engine.memo.facts(obj["spec"])
+        parsed_spec = self.engine.parse_spec(obj["spec"])
         return Pod.of(obj, parsed_spec, self.table.demand(parsed_spec), now_ns, self.version)
 
     def set_pod(self, obj: Object, now_ns: int) -> None:

@@ -68,6 +68,10 @@ class FilterQueries:
         selecting = index.terms_selecting(pod.namespace, pod.labels, self._objects.namespace_labels(pod.namespace))
         return any(counts.size and counts.term.kind == REQUIRED_ANTI_AFFINITY for counts in selecting)
 
+    def namespace_labels(self, namespace: str) -> Mapping[str, str]:
+        """Return the labels that namespace selectors see."""
+        return self._objects.namespace_labels(namespace)
+
     def incoming_term(self, term: AffinityTerm) -> IncomingTerm:
         """Return an affinity term with its namespace selector expanded to the namespaces that exist."""
         return as_incoming_term(term, self._objects)

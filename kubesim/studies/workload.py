@@ -88,6 +88,7 @@ class Run(NamedTuple):
         input_warnings = self.warnings
         if self.queues:  # a column of the trace was not ignored after all if the user's function that orders the batch queue read it
             input_warnings = drop_ignored_column_warnings(self.warnings, self.queues.columns.read)
+            run_warnings += self.queues.queue.stalls.warnings() if self.queues.queue else ()
         all_warnings = [*input_warnings, *run_warnings, *results.warnings]
         return replace(results, warnings=all_warnings, mode=self.mode, mode_reason=self.mode_reason)
 

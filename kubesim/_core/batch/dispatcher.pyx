@@ -1,7 +1,7 @@
 """A batch queue in front of the scheduler, like Slurm's or Kueue's, for the replay of a recorded trace of jobs.
 
-The ``Dispatcher`` queues jobs as they arrive, and starts or suspends them as a ``Strategy`` decides. It works on *units*: a whole gang
-(Pods that must start together), or one Pod of any other job. When jobs arrive or end, it makes a *decision*, one pass over the queue:
+The ``Dispatcher`` queues jobs as they arrive, and starts or suspends them as a ``Strategy`` decides. When jobs arrive or end, or the nodes
+change, it makes a decision:
 
 1. ``begin_decision`` frees the resources of the Pods that have ended.
 2. ``_step`` gets the next unit from the strategy and *releases* it, which means that it creates the unit's Pods. It then waits until the
@@ -9,23 +9,18 @@ The ``Dispatcher`` queues jobs as they arrive, and starts or suspends them as a 
 3. ``finish_decision`` handles the first unit that could not start, and requests the next decision if one is needed.
 
 If the trace begins with jobs that are already running (a *warm start*), the first decision has only those, so that they get their nodes.
-
-Jobs and Pods are indexes into the trace, and a unit is the index of its first Pod. Array suffixes give the dimensions: J jobs, P Pods,
-N nodes, C resource columns.
 """
 
 cimport cython
 from libc.stdint cimport int64_t
 
-from kubesim._core.batch.jobs cimport ABSENT, ENDLESS, GIVEN_UP, RUNNING, SUBMITTED, WAITING, Jobs
-from kubesim._core.batch.order cimport Order
-from kubesim._core.batch.quota cimport Quota
-from kubesim._core.batch.node_resources cimport UnitRequest, NodeResources
-from kubesim._core.batch.strategy cimport FINISHED, SUSPEND, Strategy
-from kubesim._core.batch.timeline cimport Timeline
 from kubesim._core.batch.in_order cimport InOrderStrategy
+from kubesim._core.batch.jobs cimport ABSENT, GIVEN_UP, PARKED, RUNNING, SUBMITTED, WAITING, Jobs
+from kubesim._core.batch.node_resources cimport NodeResources
+from kubesim._core.batch.quota cimport Quota
+from kubesim._core.batch.strategy cimport FINISH, REPEAT, START_WITHIN_LIMITS, SUSPEND, Action, Strategy
 from kubesim._core.kernel.event_queue cimport EventQueue
-from kubesim._core.replay.feed cimport COMPLETED, SUSPENDED, TIMED_OUT
+from kubesim._core.replay.feed cimport COMPLETED, SUSPENDED, TIMED_OUT, TraceFeed
 
 import numpy as np
 
@@ -46,17 +41,20 @@ cdef class Dispatcher:
     Args:
         player: The ``Player`` that submits the jobs of the trace.
         strategy: Decides which units start or are suspended.
-        quota: The resource quotas of the jobs' owners, or None. The dispatcher charges jobs to them, unless the strategy is a
-            ``SuspendingStrategy``, which does that itself.
+        quota: The resource quotas of the jobs' owners, or None. A job that can never fit them is not queued.
         nodes: Maps node names to rows (node indexes), and Pods to their GPUs.
         timing: A ``Timing`` with the latencies and the interval between decisions.
 
     Attributes:
+        stalls: The ``Stalls`` that handles the units for which no job's end will make room.
+        demand: The ``QueueDemand`` that shows the waiting units to a node autoscaler, or None.
+        start_count: How often a unit has started.
         pauses: If true, the user makes the decisions: the simulation stops whenever a job can start, until ``resume`` or ``skip``.
         is_paused: Whether the simulation is stopped at such a decision.
     """
 
-    cdef object player, nodes, timing
+    cdef TraceFeed player
+    cdef object nodes, timing
     cdef object step_call, alarm_call  # the bound methods ``_step`` and ``_alarm``, created once
     cdef EventQueue kernel             # the simulation's event loop and clock
     cdef int64_t origin_ns             # the kernel's time at which the trace begins; ``now_ns`` counts from here
@@ -64,23 +62,20 @@ cdef class Dispatcher:
     cdef int64_t cycle_ns              # the duration of one scheduling cycle
     cdef int64_t interval_ns           # the time between decisions; 0 for a decision at each arrival and completion
     cdef Strategy strategy
-    cdef InOrderStrategy in_order      # the same object as ``strategy``, or None if the strategy suspends jobs
     cdef readonly Jobs jobs
     cdef NodeResources resources       # the queue's own record of what is free on each node
-    cdef Order order                   # the queued jobs, in the order in which they are considered
     cdef Quota quota
-    cdef Timeline timeline             # when the running Pods are expected to end; None without backfilling
     cdef list ended_pods               # the Pods that ``process_ends`` has yet to handle; a negative entry, ~unit, is a unit to requeue
     cdef list deferred_jobs            # in a warm start, the jobs that wait for the first decision to end; otherwise None
     cdef bint needs_decision           # something has happened since the last decision began
     cdef bint is_deciding              # a decision has begun and not finished
     cdef bint is_step_scheduled        # a call of ``_step`` is pending
-    cdef bint nodes_may_change         # nodes may be added or removed, so a job that does not fit the cluster now may fit later
     cdef bint has_one_row              # ``resources`` has a single, fixed row, so a Pod's node need not be looked up
     cdef int64_t alarm_ns              # the time of the last timer that ``wake`` has set
     cdef Py_ssize_t released_unit      # the unit that the scheduler is placing, or -1
-    cdef int64_t stuck_since_ns        # since when a unit has been blocked although no running unit will ever end, or -1
     cdef Py_ssize_t no_progress_count  # consecutive suspensions of units that had made no progress
+    cdef public object stalls, demand
+    cdef readonly int64_t start_count
     cdef public bint pauses
     cdef readonly bint is_paused
 
@@ -88,42 +83,33 @@ cdef class Dispatcher:
         self.player, self.nodes, self.timing = player, nodes, timing
         self.kernel, self.origin_ns = player.kernel, player.origin_ns
         self.latency_ns, self.cycle_ns, self.interval_ns = timing.latency_ns, timing.cycle_ns, timing.interval_ns
-        self.nodes_may_change = nodes.may_change
         self.has_one_row = strategy.resources.row_count == 1 and not nodes.may_change
         self.strategy, self.quota = strategy, quota
-        self.jobs, self.resources, self.order = strategy.jobs, strategy.resources, strategy.order
-        self.in_order = strategy if isinstance(strategy, InOrderStrategy) else None
-        self.timeline = None if self.in_order is None else self.in_order.timeline
+        self.jobs, self.resources = strategy.jobs, strategy.resources
         self.ended_pods = []
         is_warm_start = player.trace.done_ns_J.any()  # ``done_ns_J`` is how long each job had run before the trace began
         self.deferred_jobs = [] if is_warm_start else None
-        self.alarm_ns = self.released_unit = self.stuck_since_ns = -1
+        self.alarm_ns = self.released_unit = -1
         self.step_call, self.alarm_call = self._step, self._alarm
         player.gate = self._on_job_arrival
         player.requeue = self._on_requeue
         player.on_bind.append(self._on_pod_bound)
         player.on_end.append(self._on_pod_end)
+        player.on_job_end.append(self._on_job_end)
 
     cdef inline int64_t now_ns(self) noexcept:
         return self.kernel.now_ns - self.origin_ns
 
     cdef int set_state(self, Py_ssize_t unit, int state) except -1:
-        """Set a unit's state, and update its job's place in ``order`` and its charge against the quota."""
-        cdef Py_ssize_t job = self.jobs.job_P[unit]
-        self.jobs.set_state(unit, state)
-        if self.in_order is None:  # a strategy that suspends jobs also ranks the running ones, and charges the quota itself
-            return self.order.update(job, self.jobs.queued_J[job] or self.jobs.active_J[job])
-        if self.quota is not None:
-            self.quota.set_charged(job, self.jobs.active_J[job] > 0)
-        return self.order.update(job, self.jobs.queued_J[job] > 0)
+        self.jobs.set_state(unit, state, self.now_ns())
+        return self.strategy.unit_changed(unit)
 
     # ---- callbacks of the replay ---------------------------------------------------------------------------------------------
 
     def _on_job_arrival(self, Py_ssize_t job):
-        """Queue the units of a job that has arrived, and request a decision."""
+        """Queue the units of a job that has arrived and waits for no other job, and request a decision."""
         cdef Py_ssize_t unit, first_pod = self.jobs.first_pod_J[job]
         cdef Py_ssize_t unit_count = 1 if self.jobs.gang_J[job] else self.jobs.size_J[job]
-        cdef UnitRequest request
         if self.deferred_jobs is not None and not self.jobs.done_ns_J[job]:  # a warm start, and this job was not running at its beginning
             self.deferred_jobs.append(job)
             self.wake(0)
@@ -131,11 +117,9 @@ cdef class Dispatcher:
         if self.quota is not None and not self.quota.is_possible(job):  # the job can never fit its owner's quota
             return
         for unit in range(first_pod, first_pod + unit_count):
-            request = self.resources.minimum_request(unit)  # a lower bound: each Pod counts as the unit's smallest
             self.set_state(unit, WAITING)
-            # Give up at once if the unit would not even fit on the empty cluster.
-            if not self.nodes_may_change and self.resources.count(self.resources.size_NC, &request) < request.count:
-                self.give_up(unit)
+            if not self.resources.fits_empty(unit):
+                self.stalls.on_too_large(unit)
         self.wake(0)
 
     def _on_pod_bound(self, Py_ssize_t pod, node_name):
@@ -147,13 +131,11 @@ cdef class Dispatcher:
         cdef bint tracks_single_gpus = self.resources.width > self.resources.resource_count  # each GPU then has an extra column
         gpus = self.nodes.devices_of(pod, row) if tracks_single_gpus else ()
         self.resources.add_pod(pod, row, gpus)
-        if self.timeline is not None:
-            self.timeline.add_pod(pod, min(self.now_ns() + self.jobs.estimate_ns_J[job], ENDLESS))
+        self.strategy.pod_added(pod, self.now_ns())
         self.jobs.bound_P[unit] += 1
         if self.jobs.bound_P[unit] == self.jobs.unit_size(job):
-            self.jobs.started_ns_P[unit] = self.now_ns()
             self.set_state(unit, RUNNING)
-            self.stuck_since_ns = -1
+            self.start_count += 1
             if unit != self.released_unit:
                 self.wake(0)
 
@@ -161,14 +143,22 @@ cdef class Dispatcher:
         """Note that a Pod has ended. ``process_ends`` frees its resources later."""
         self.ended_pods.append(pod)
         if state == COMPLETED or state == TIMED_OUT:
-            self.jobs.left_ns_P[pod] = 0  # it has no work left
             self.no_progress_count = 0
         if state != SUSPENDED:
             self.wake(self.latency_ns)
 
+    def _on_job_end(self, Py_ssize_t job):
+        self.jobs.end(job, self.now_ns())
+
     def _on_requeue(self, Py_ssize_t unit):
         """Note that an interrupted unit must be queued again. ``~unit`` is negative, which distinguishes it from a Pod."""
         self.ended_pods.append(~unit)
+
+    def on_nodes_change(self):
+        """Note that ``resources`` has other nodes. A decision that is under way begins again."""
+        if self.is_deciding:
+            self.is_deciding, self.needs_decision = False, True
+        self.wake(0)
 
     cdef int process_ends(self) except -1:
         """Process ``self.ended_pods``: free the resources of the Pods that ended, and queue interrupted units again."""
@@ -179,8 +169,7 @@ cdef class Dispatcher:
                 continue
             unit = self.jobs.unit_of(pod)
             if self.resources.row_P[pod] >= 0:
-                if self.timeline is not None:
-                    self.timeline.remove_pod(pod)
+                self.strategy.pod_leaving(pod)
                 self.resources.remove_pod(pod)
                 self.jobs.bound_P[unit] -= 1
             if not self.jobs.bound_P[unit]:
@@ -236,21 +225,21 @@ cdef class Dispatcher:
             self.is_deciding = False
             self.needs_decision = True
         self.released_unit = -1
-        if self.is_deciding and self.in_order is None:  # free the resources of the units that this decision has suspended
+        if self.is_deciding and self.strategy.suspends:  # free the resources of the units that this decision has suspended
             self.process_ends()
         if not self.is_deciding:
             if not self.needs_decision or not self.begin_decision():
                 return
-        cdef Py_ssize_t unit = self.strategy.next_start()  # a unit, or one of the codes FINISHED and SUSPEND
-        if unit == FINISHED:
-            self.finish_decision()
-        elif unit == SUSPEND:
+        cdef Action action = self.strategy.next_action()
+        if action.verb == FINISH or action.verb == REPEAT:
+            self.finish_decision(action)
+        elif action.verb == SUSPEND:
             self.suspend()
         else:
-            self.release(unit, self.resources.limit_N if self.strategy.is_limited else None)
-            self.released_unit = unit
+            self.release(action.unit, self.strategy.limit_N if action.verb == START_WITHIN_LIMITS else None)
+            self.released_unit = action.unit
             # Allow for two writes (creation and binding) to be seen, and for one scheduling cycle per Pod.
-            self.step_after(2 * self.latency_ns + self.cycle_ns * self.jobs.unit_size(self.jobs.job_P[unit]))
+            self.step_after(2 * self.latency_ns + self.cycle_ns * self.jobs.unit_size(self.jobs.job_P[action.unit]))
 
     cdef bint begin_decision(self) except -1:
         """Begin a decision. Return False if no unit is queued, or if the simulation was paused for the user to choose."""
@@ -258,6 +247,7 @@ cdef class Dispatcher:
         self.process_ends()
         if not self.jobs.queued_count:
             self.admit_deferred()
+            self.show_demand()
             return False
         self.strategy.begin(self.now_ns())
         if self.pauses and self.deferred_jobs is None and self.has_choice():
@@ -275,6 +265,8 @@ cdef class Dispatcher:
 
     cdef int release(self, Py_ssize_t unit, limit_N) except -1:
         """Create the Pods of a unit. ``limit_N``, unless None, is the most Pods of the unit that each node may get."""
+        if self.demand is not None:
+            self.demand.withdraw(unit)
         self.set_state(unit, SUBMITTED)
         if limit_N is not None:
             self.player.confine(unit, limit_N.copy())
@@ -286,96 +278,81 @@ cdef class Dispatcher:
         cdef Py_ssize_t unit
         cdef int64_t cost_ns = self.timing.resume_cost_ns
         for unit in self.strategy.victims:
-            if self.jobs.save_progress(unit, self.now_ns(), cost_ns):
+            if self.player.suspend(unit, cost_ns):
                 self.no_progress_count = 0
             else:
                 self.no_progress_count += 1
-            self.player.suspend(unit, cost_ns)
         if self.no_progress_count > NO_PROGRESS_MAX and self.interval_ns:
             raise ValueError("the queue keeps suspending jobs before they make progress; expected an interval above resume_cost")
         return self.step_after(2 * self.latency_ns)
 
-    cdef int finish_decision(self) except -1:
+    cdef int finish_decision(self, Action action) except -1:
         """End the current decision, and request the next one if it is needed."""
         self.is_deciding = False
-        # If the decision was limited to the jobs of a warm start, or to the job that the user chose, decide again for the others.
-        if self.deferred_jobs is not None or (self.in_order is not None and self.in_order.is_chosen_only):
+        if self.deferred_jobs is not None or action.verb == REPEAT:
             self.admit_deferred()
             self.needs_decision = True
         if self.needs_decision:
             return self.schedule_step()
-        if self.strategy.first_blocked >= 0:
-            self.handle_blocked(self.strategy.first_blocked)
-        # If the order of the queue changes with time (``reorders_each_pass``), decide again at the next interval, as long as some unit will
-        # end.
+        if action.unit >= 0 and not self.jobs.ending_count:
+            self.stalls.on_blocked(action.unit, self.jobs.state_P[action.unit] == SUBMITTED)
+        self.show_demand()
+        # If the order of the queue changes with time, decide again at the next interval, as long as some unit will end.
         if self.interval_ns and self.timing.reorders_each_pass and self.jobs.queued_count and self.jobs.ending_count:
             self.wake(1)  # 1 ns is rounded up to the next interval
         return 0
 
-    cdef int handle_blocked(self, Py_ssize_t unit) except -1:
-        """Handle the first unit that could not start.
+    cdef int show_demand(self) except -1:
+        if self.demand is not None:
+            self.demand.update()
+        return 0
 
-        Release it if an autoscaler needs to see pending Pods. If no running unit will ever end, give up on it after ``patience_ns``.
-        """
-        if self.timing.creates_blocked_pods and self.jobs.state_P[unit] == WAITING:
-            self.release(unit, None)
-        if self.jobs.ending_count:  # some running unit will end, which triggers another decision
-            return 0
-        if self.in_order is None and not self.strategy.blocking:  # the unit holds up no other unit
-            return 0
-        # Waiting can help only if nodes may be added, or if the scheduler has the Pods and may still place them.
-        cdef int64_t patience_ns = self.timing.patience_ns if self.nodes_may_change or self.jobs.state_P[unit] == SUBMITTED else 0
-        if self.stuck_since_ns < 0:
-            self.stuck_since_ns = self.now_ns()
-        if self.now_ns() < self.stuck_since_ns + patience_ns:
-            return self.wake(self.stuck_since_ns + patience_ns - self.now_ns())
-        self.give_up(unit)
-        self.stuck_since_ns = -1
-        return self.wake(0)
+    # ---- units that the queue stops waiting for ------------------------------------------------------------------------------
 
-    cdef int give_up(self, Py_ssize_t unit) except -1:
-        """Stop waiting for a unit, and release its Pods so that the scheduler reports why they do not fit."""
+    def give_up(self, Py_ssize_t unit):
+        """Leave a unit to the scheduler, which reports why its Pods do not fit."""
         if self.jobs.state_P[unit] == WAITING:
-            self.player.release(unit)
-        return self.set_state(unit, GIVEN_UP)
+            self.release(unit, None)
+        self.set_state(unit, GIVEN_UP)
 
-    # ---- decisions made by the user ------------------------------------------------------------------------------------------
+    def park(self, Py_ssize_t unit):
+        """Take a waiting unit out of the queue until ``unpark``, which gives it back its place."""
+        self.set_state(unit, PARKED)
 
-    cdef bint can_start(self, Py_ssize_t job) except -1:
-        """Return whether a job's quota admits it, and its first queued unit fits now."""
-        cdef Py_ssize_t unit = self.jobs.next_queued(job, start=0)
-        if self.quota is not None and not self.quota.admits(job, self.quota.borrowing):
-            return False
-        return self.jobs.state_P[unit] == WAITING and self.strategy.fits_now(unit)
+    def unpark(self, Py_ssize_t unit):
+        self.set_state(unit, WAITING)
+
+    # ---- decisions made by the user, which need an ``InOrderStrategy`` -------------------------------------------------------
 
     cdef bint has_choice(self) except -1:
         """Return whether any queued job can start now."""
-        cdef Py_ssize_t job
-        self.order.job_filter.reset(checks_quota=False, may_borrow=False)  # visit every queued job
-        job = self.order.take()
-        while job >= 0 and not self.can_start(job):
-            job = self.order.take()
-        self.in_order.start_over(-1)  # rewind the queue; -1 means that the user has chosen no job
+        cdef InOrderStrategy strategy = <InOrderStrategy?> self.strategy
+        strategy.order.list_all()
+        cdef Py_ssize_t job = strategy.order.take()
+        while job >= 0 and not strategy.can_start(job):
+            job = strategy.order.take()
+        strategy.choose(-1)
         return job >= 0
 
     def choices(self):
         """While paused, return two arrays: the queued jobs in the queue's order, and whether each can start."""
+        cdef InOrderStrategy strategy = <InOrderStrategy?> self.strategy
         cdef Py_ssize_t job
         cdef list jobs = []
-        self.order.job_filter.reset(checks_quota=False, may_borrow=False)
-        while (job := self.order.take()) >= 0:
+        strategy.order.list_all()
+        while (job := strategy.order.take()) >= 0:
             jobs.append(job)
-        self.in_order.start_over(-1)
-        return np.array(jobs, np.int64), np.array([self.can_start(job) for job in jobs], bool)
+        return np.array(jobs, np.int64), np.array([strategy.can_start(job) for job in jobs], bool)
 
     def resume(self, Py_ssize_t job):
         """Start ``job``, which must be able to start, and then decide again. With -1, let the strategy make the whole decision."""
-        self.in_order.start_over(job)
+        (<InOrderStrategy?> self.strategy).choose(job)
         self.is_paused, self.is_deciding = False, True
         self.schedule_step()
 
     def skip(self):
         """Start nothing until the next decision."""
         self.is_paused = False
+        self.show_demand()
         if self.interval_ns:
             self.wake(1)  # 1 ns is rounded up to the next interval

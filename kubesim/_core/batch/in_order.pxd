@@ -1,32 +1,33 @@
-# Declarations for in_order.pyx, the strategy of a batch queue that starts waiting jobs in order, optionally with backfilling.
-# A unit is a set of Pods that must start together: a gang, or one Pod. A unit that does not fit is blocked. With backfilling it gets a
-# reservation (a future start time), and later units may start first if they do not delay it. A decision is one pass over the queue.
-# An array with the suffix _J has one item per job.
 cimport cython
 from libc.stdint cimport int64_t, uint8_t
 
-from kubesim._core.batch.order cimport JobFilter
+from kubesim._core.batch.backfill cimport Reservations
 from kubesim._core.batch.quota cimport Quota
-from kubesim._core.batch.strategy cimport Strategy
-from kubesim._core.batch.timeline cimport Timeline
+from kubesim._core.batch.scan cimport QueueScan
+from kubesim._core.batch.strategy cimport Misfits, Strategy
+
+cdef enum Phase:  # of a decision
+    SCANNING       # going through the queue
+    TRYING_CHOICE  # about to start the job that the user chose; if it cannot start, the scan goes on
+    IN_CHOICE      # some units of that job have started, so the decision ends with it
+    OVER
 
 
 @cython.final
 cdef class InOrderStrategy(Strategy):
-    cdef JobFilter job_filter       # a cheap test that skips the jobs that certainly cannot start
-    cdef Quota quota                # None without quotas
-    cdef Timeline timeline          # the reservations and each node's expected free resources over time; None without backfilling
-    cdef bint reserves_for_all      # every blocked unit gets a reservation (conservative backfilling), not only the first (EASY)
+    cdef QueueScan scan
+    cdef Reservations reservations      # None without backfilling
+    cdef Misfits misfits
+    cdef Quota quota                    # None without quotas; a job is charged while it has a Pod
+    cdef bint blocking                  # the first blocked unit ends the decision
     cdef const uint8_t[::1] preempts_J  # whether the scheduler may preempt for the job
-    cdef Py_ssize_t job, pod        # the current position in the queue; ``job`` is -1 between two jobs
-    cdef bint is_over               # the decision has ended
-    cdef bint filter_is_stale       # the free resources have changed since the bounds of ``job_filter`` were set
-    cdef bint is_chosen_only        # the user's policy chose the current job; if it can start, the decision ends with it
-    cdef list blocked               # the blocked units that are entitled to a reservation, in order
-    cdef Py_ssize_t reserved_count  # how many of them have been given one
-    # The start of the first reservation, if only a dry run of the scheduler can tell where its unit fits. Otherwise ENDLESS (never).
-    cdef int64_t trial_reservation_ns
-    # The pass in which each job was last blocked. ``resources.pass_number`` is the number of the current pass.
-    cdef int64_t[::1] blocked_J
+    cdef int64_t[::1] limits            # a typed view of ``limit_N``
 
-    cdef int start_over(self, Py_ssize_t chosen) except -1
+    # The current decision:
+    cdef Phase phase
+    cdef Py_ssize_t job                 # the job whose units are being tried, or -1 between two jobs
+    cdef Py_ssize_t next_pod            # the units of ``job`` before this Pod have been tried
+    cdef Py_ssize_t first_blocked       # the first unit that could not start, or -1
+
+    cdef int choose(self, Py_ssize_t job) except -1
+    cdef bint can_start(self, Py_ssize_t job) except -1

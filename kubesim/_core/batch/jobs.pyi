@@ -1,21 +1,22 @@
 import numpy as np
 from numpy.typing import NDArray
 
+from kubesim._core.replay.progress import Progress
 from kubesim.workload.traces import Trace
 
-ENDLESS_NS: int
+REMAINING: int
+ELAPSED: int
+RUN_TIME: int
+STARTED: int
+ENDED: int
 
 class Jobs:
-    def __init__(
-        self,
-        trace: Trace,
-        priority_J: NDArray[np.int64],
-        work_ns_J: NDArray[np.int64],
-        estimate_ns_J: NDArray[np.int64],
-        will_end_J: NDArray[np.bool_],
-    ) -> None: ...
+    def __init__(self, trace: Trace, progress: Progress, priority_J: NDArray[np.int64]) -> None: ...
+    @property
+    def queued_count(self) -> int: ...
     @property
     def ending_count(self) -> int: ...
-    def remaining(self, jobs_Q: NDArray[np.int64], now_ns: int) -> NDArray[np.float64]: ...
-    def elapsed(self, jobs_Q: NDArray[np.int64], now_ns: int) -> NDArray[np.float64]: ...
+    def seconds(self, jobs_Q: NDArray[np.int64], measure: int) -> NDArray[np.float64]: ...
     def running(self, jobs_Q: NDArray[np.int64]) -> NDArray[np.bool_]: ...
+    def waiting(self) -> NDArray[np.int64]: ...
+    def ended(self) -> NDArray[np.int64]: ...

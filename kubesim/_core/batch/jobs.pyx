@@ -1,51 +1,40 @@
-"""The state and the progress of each job in a batch queue, which decides when the jobs of a replayed trace reach the scheduler.
-
-A *unit* is a set of Pods that must start together: all Pods of a gang job, or a single Pod of any other job. It is identified by the index
-of its first Pod. A unit is WAITING in the queue, then SUBMITTED to the scheduler, and then RUNNING. The queue may suspend a running unit,
-which keeps its progress but needs extra time to resume.
-
-The suffix of an array's name gives its length: J jobs, P Pods, Q the jobs that a caller selects.
-"""
+"""Where each unit of a replayed trace is in its batch queue. How far it has come with its work is in the replay's ``Progress``."""
 
 cimport cython
-from libc.math cimport INFINITY
+from libc.math cimport INFINITY, NAN
 from libc.stdint cimport int64_t, uint8_t
+
+from kubesim._core.replay.position cimport ENDLESS
 
 import numpy as np
 
-ENDLESS_NS = ENDLESS
+cpdef enum:  # what ``Jobs.seconds`` can measure
+    REMAINING  # the work left, with the cost of resuming
+    ELAPSED    # the time run, from before the replay too, but not the time spent on resuming
+    RUN_TIME   # all the time run in this replay
+    STARTED
+    ENDED
 
 
 @cython.final
 cdef class Jobs:
-    """The state of every job and unit. A unit's values are at the index of its first Pod. Times are nanoseconds on the trace's clock.
+    """The state of every job and unit. Times are nanoseconds on the trace's clock. ``priority_J`` is contiguous int64."""
 
-    Args:
-        trace: The table of recorded jobs.
-        priority_J: Each job's priority. This and the next two arrays are contiguous int64.
-        work_ns_J: How long each job runs, up to its time limit; ``ENDLESS`` if it never ends.
-        estimate_ns_J: How long backfilling expects it to run.
-        will_end_J: Whether it will end once it runs, as contiguous bool.
-    """
-
-    def __init__(self, trace, priority_J, work_ns_J, estimate_ns_J, will_end_J):
+    def __init__(self, trace, Progress progress not None, priority_J):
+        self.progress, self.priority_J = progress, priority_J
         self.first_pod_J = np.ascontiguousarray(trace.first_pod_J, np.int64)
         self.size_J = np.ascontiguousarray(trace.size_J, np.int64)
         self.job_P = np.ascontiguousarray(trace.job_P, np.int64)
         self.gang_J = np.ascontiguousarray(trace.gang_J, np.uint8)
-        self.priority_J = priority_J
-        self.done_ns_J = np.array(trace.done_ns_J, np.int64)  # how long the job had run before the replay began
-        self.work_ns_J = work_ns_J
-        self.estimate_ns_J = estimate_ns_J
-        self.will_end_J = will_end_J.view(np.uint8)
+        self.done_ns_J = np.array(trace.done_ns_J, np.int64)
+        self.limit_ns_J = np.array(trace.time_limit_ns_J, np.int64)
+        self.will_end_J = ((trace.duration_ns_J >= 0) | (trace.time_limit_ns_J >= 0) | (trace.deletion_ns_P is not None)).view(np.uint8)
         self.state_P = np.zeros(trace.pod_count, np.uint8)
-        self.bound_P = np.zeros(trace.pod_count, np.int32)  # how many Pods of the unit are bound
-        self.started_ns_P = np.zeros(trace.pod_count, np.int64)
-        self.left_ns_P = np.repeat(work_ns_J, trace.size_J)  # the work left at the start of the unit's current or next run
-        self.saved_progress_ns_P = np.zeros(trace.pod_count, np.int64)
-        self.queued_J = np.zeros(trace.job_count, np.int32)  # the number of units that are WAITING or SUBMITTED
-        self.active_J = np.zeros(trace.job_count, np.int32)  # the number of units that are SUBMITTED or RUNNING
-        self.search_start_J = np.array(trace.first_pod_J, np.int64)  # no unit of the job before this index is queued
+        self.bound_P = np.zeros(trace.pod_count, np.int32)
+        self.estimate_ns_P = np.zeros(trace.pod_count, np.int64)
+        self.queued_J, self.active_J = np.zeros((2, trace.job_count), np.int32)
+        self.search_start_J = np.array(trace.first_pod_J, np.int64)
+        self.started_ns_J, self.ended_ns_J, self.ended_jobs = np.full((3, trace.job_count), -1, np.int64)
 
     cdef Py_ssize_t unit_of(self, Py_ssize_t pod) noexcept:
         cdef Py_ssize_t job = self.job_P[pod]
@@ -67,7 +56,7 @@ cdef class Jobs:
             unit += 1
         return -1
 
-    cdef void set_state(self, Py_ssize_t unit, int state) noexcept:
+    cdef void set_state(self, Py_ssize_t unit, int state, int64_t now_ns) noexcept:
         """Change the state of a unit, and update the counters that depend on it."""
         cdef Py_ssize_t job = self.job_P[unit]
         cdef int before = self.state_P[unit]
@@ -76,38 +65,44 @@ cdef class Jobs:
         self.queued_J[job] += queued
         self.queued_count += queued
         self.active_J[job] += <int> is_active(state) - <int> is_active(before)
-        if self.will_end_J[job]:  # ``ending_count`` is the number of running units that will end
+        if self.will_end_J[job]:
             self.ending_count += <int> (state == RUNNING) - <int> (before == RUNNING)
         if is_queued(state):
             self.search_start_J[job] = min(self.search_start_J[job], unit)
+        if state == WAITING:
+            self.estimate_ns_P[unit] = next_estimate_ns(self, unit)
+        elif state == RUNNING and self.started_ns_J[job] < 0:
+            self.started_ns_J[job] = now_ns
 
-    # ---- progress ------------------------------------------------------------------------------------------------------------
-
-    cdef int64_t remaining_ns(self, Py_ssize_t unit, int64_t now_ns) noexcept:
-        if self.state_P[unit] != RUNNING:
-            return self.left_ns_P[unit]
-        return max(self.left_ns_P[unit] - (now_ns - self.started_ns_P[unit]), 0)
-
-    cdef int64_t progress_ns(self, Py_ssize_t unit, int64_t now_ns) noexcept:
-        """Return how much work a unit has done. This does not grow while the unit pays the cost of resuming after a suspension."""
-        return max(self.saved_progress_ns_P[unit], self.work_ns_J[self.job_P[unit]] - self.remaining_ns(unit, now_ns))
-
-    cdef bint save_progress(self, Py_ssize_t unit, int64_t now_ns, int64_t cost_ns) noexcept:
-        """Save the progress of a running unit that is about to be suspended. Return whether it grew since the last suspension."""
-        cdef int64_t before_ns = self.saved_progress_ns_P[unit]
-        self.saved_progress_ns_P[unit] = self.progress_ns(unit, now_ns)
-        self.left_ns_P[unit] = self.remaining_ns(unit, now_ns) + cost_ns
-        return self.saved_progress_ns_P[unit] > before_ns
+    cdef void end(self, Py_ssize_t job, int64_t now_ns) noexcept:
+        """Record that a job has ended for good."""
+        self.ended_ns_J[job] = now_ns
+        self.ended_jobs[self.ended_count] = job
+        self.ended_count += 1
 
     # ---- inputs for the function that ranks jobs -----------------------------------------------------------------------------
 
-    def remaining(self, const int64_t[::1] jobs_Q not None, int64_t now_ns):
-        """Return the seconds that each job still has to run; infinite if it never ends."""
-        return mean_seconds(self, jobs_Q, now_ns, is_progress=False)
+    def seconds(self, const int64_t[::1] jobs_Q not None, int measure):
+        """Return a measure of each job. A span is the mean over its units, and a time that has not come is NaN."""
+        seconds_Q = np.empty(jobs_Q.shape[0])
+        cdef double[::1] out_Q = seconds_Q
+        cdef Py_ssize_t position
+        cdef int64_t time_ns
+        for position in range(jobs_Q.shape[0]):
+            if measure == STARTED or measure == ENDED:
+                time_ns = self.started_ns_J[jobs_Q[position]] if measure == STARTED else self.ended_ns_J[jobs_Q[position]]
+                out_Q[position] = NAN if time_ns < 0 else time_ns / 1e9
+            else:
+                out_Q[position] = mean_seconds(self, jobs_Q[position], measure)
+        return seconds_Q
 
-    def elapsed(self, const int64_t[::1] jobs_Q not None, int64_t now_ns):
-        """Return the seconds of work that each job has done, including work from before the replay began."""
-        return mean_seconds(self, jobs_Q, now_ns, is_progress=True)
+    def waiting(self):
+        """Return the jobs that have a queued unit."""
+        return np.flatnonzero(self.queued_J)
+
+    def ended(self):
+        """Return a view of the jobs that have ended, in that order."""
+        return np.asarray(self.ended_jobs)[: self.ended_count]
 
     def running(self, const int64_t[::1] jobs_Q not None):
         """Return, for each job, whether any of its units is submitted or running."""
@@ -122,20 +117,19 @@ cdef inline bint is_active(int state) noexcept:
     return state == SUBMITTED or state == RUNNING
 
 
-cdef mean_seconds(Jobs jobs, const int64_t[::1] jobs_Q, int64_t now_ns, bint is_progress):
-    """Return the progress (if ``is_progress``) or the remaining time of each job in seconds, averaged over its units."""
-    seconds_Q = np.empty(jobs_Q.shape[0])
-    cdef double[::1] out_Q = seconds_Q
-    cdef Py_ssize_t position, job, unit, count
-    cdef double total_ns
-    for position in range(jobs_Q.shape[0]):
-        job = jobs_Q[position]
-        count = 1 if jobs.gang_J[job] else jobs.size_J[job]
-        total_ns = 0
-        for unit in range(jobs.first_pod_J[job], jobs.first_pod_J[job] + count):
-            if is_progress:
-                total_ns += jobs.done_ns_J[job] + jobs.progress_ns(unit, now_ns)
-            else:
-                total_ns += jobs.remaining_ns(unit, now_ns)
-        out_Q[position] = total_ns / count / 1e9 if is_progress or jobs.work_ns_J[job] != ENDLESS else INFINITY
-    return seconds_Q
+cdef int64_t next_estimate_ns(Jobs jobs, Py_ssize_t unit) noexcept:
+    """Return how long a waiting unit is expected to run: for what is left of its time limit, or else of its work at speed 1."""
+    cdef int64_t limit_left_ns = jobs.limit_ns_J[jobs.job_P[unit]] - jobs.progress.unit_P[unit].saved.clock_ns
+    return max(jobs.progress.time_left_ns(unit), limit_left_ns, 1)
+
+
+cdef double mean_seconds(Jobs jobs, Py_ssize_t job, int measure) noexcept:
+    cdef Py_ssize_t unit, count = 1 if jobs.gang_J[job] else jobs.size_J[job]
+    cdef int64_t span_ns
+    cdef double total_ns = 0
+    for unit in range(jobs.first_pod_J[job], jobs.first_pod_J[job] + count):
+        span_ns = jobs.progress.remaining_ns(unit) if measure == REMAINING else jobs.progress.running_ns(unit)
+        if measure == ELAPSED:
+            span_ns += jobs.done_ns_J[job] - jobs.progress.resuming_ns(unit)
+        total_ns += INFINITY if span_ns == ENDLESS else <double> span_ns
+    return total_ns / count / 1e9

@@ -1,6 +1,4 @@
-# Declarations for node_resources.pyx, with which a batch queue checks whether a job fits without calling the scheduler.
-# A unit is a set of Pods that must start together (a gang), or a single Pod. Array suffixes give the dimensions: N nodes (rows),
-# R resources, C columns (the resources, then individual GPUs), P Pods, J jobs, M distinct sets of allowed nodes, S distinct job requests.
+# Array suffixes: C columns (the resources, then individual GPUs), M distinct sets of allowed nodes.
 cimport cython
 from libc.stdint cimport int32_t, int64_t, uint8_t
 
@@ -9,7 +7,7 @@ from kubesim._core.batch.jobs cimport Jobs
 cdef enum:
     WHOLE_GPU = 1000  # thousandths of one GPU
 
-cdef enum:  # where a unit may start; WITHIN_LIMITS means only as ``limit_N`` allows
+cdef enum:  # where a unit may start; WITHIN_LIMITS means with a limit on its Pods on each node
     NOWHERE, ANYWHERE, WITHIN_LIMITS
 
 
@@ -26,19 +24,12 @@ cdef class NodeResources:
     cdef Py_ssize_t row_count, resource_count, width  # N, R and C
     cdef int64_t[:, ::1] size_NC, free_NC  # each node's capacity, and what is free of it
     cdef int64_t[:, ::1] scratch_NC       # scratch space for ``fits_after_preemption``
-    cdef readonly object limit_N          # with WITHIN_LIMITS: how many Pods of the unit each node may take
-    cdef int64_t[::1] limits              # a typed view of ``limit_N``
 
     # What the jobs request:
     cdef const int64_t[:, ::1] request_PR
     cdef const int64_t[::1] gpu_milli_P   # each Pod's GPU request, in thousandths of a GPU
     cdef const uint8_t[:, ::1] allowed_MN # the distinct sets of nodes that the jobs' selectors and tolerations allow
     cdef const int64_t[::1] mask_J        # each job's index into ``allowed_MN``
-    cdef const int64_t[::1] shape_J       # an id that is equal for jobs with equal requests
-
-    # A cache of the requests that did not fit, indexed by the ids in ``shape_J``:
-    cdef int64_t[:, ::1] no_fit_S2        # two columns: the pass in which a job did not fit, and the run time for which it was tested
-    cdef int64_t pass_number              # incremented for each pass over the queue, which invalidates the cache
 
     # The Pods that are on nodes:
     cdef int32_t[::1] row_P               # the row of each Pod's node, or -1
@@ -57,8 +48,8 @@ cdef class NodeResources:
     cdef void subtract_pod(self, int64_t *free_C, const UnitRequest *request, const int64_t *free_now_C, bint starts_later) noexcept
     cdef int add_pod(self, Py_ssize_t pod, Py_ssize_t row, devices) except -1
     cdef int remove_pod(self, Py_ssize_t pod) except -1
-    cdef bint is_known_not_to_fit(self, Py_ssize_t job) noexcept
-    cdef void record_no_fit(self, Py_ssize_t job, int64_t estimate_ns) noexcept
+    cdef bint is_closed(self, Py_ssize_t row) noexcept
+    cpdef bint fits_empty(self, Py_ssize_t unit) noexcept
 
 
 cdef inline void add_scaled(int64_t *free_C, const int64_t *vector, int64_t factor, Py_ssize_t width) noexcept:

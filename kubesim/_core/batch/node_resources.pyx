@@ -3,11 +3,8 @@
 The model is a matrix, ``free_NC``, with a row for each node and a column for each resource. If Pods share GPUs, there is also a column for
 each individual GPU, in thousandths.
 
-The queue starts Pods in *units*: a whole gang (Pods that must start together), or a single Pod. A unit is identified by the index of its
-first Pod. To test whether a unit fits, its Pods are treated as identical, and the numbers that fit on each node are added up. For example,
+To test whether a unit fits, its Pods are treated as identical, and the numbers that fit on each node are added up. For example,
 nodes with 5 and 3 free CPUs take 2 + 1 Pods of 2 CPUs each, so a gang of three such Pods fits and a gang of four does not.
-
-Array suffixes give the dimensions: N nodes, R resources, C columns, P Pods, J jobs, M distinct sets of allowed nodes, S distinct requests.
 """
 
 cimport cython
@@ -18,9 +15,6 @@ from kubesim._core.batch.jobs cimport Jobs
 
 import numpy as np
 
-cdef enum:  # the columns of ``no_fit_S2``
-    PASS_NUMBER, RUN_TIME_NS
-
 
 @cython.final
 cdef class NodeResources:
@@ -30,18 +24,14 @@ cdef class NodeResources:
         request_PR: Each Pod's requests. The first Pod of a gang must request the most of each resource, and the last Pod the least.
         gpu_milli_P: Each Pod's GPU request, in thousandths of a GPU.
         mask_J: Each job's row in ``allowed_MN`` (see ``resize``), which marks the nodes that its selectors and tolerations allow.
-        shape_J: An id that is equal for jobs with equal requests.
     """
 
-    def __init__(self, Jobs jobs not None, request_PR, gpu_milli_P, mask_J, shape_J):
+    def __init__(self, Jobs jobs not None, request_PR, gpu_milli_P, mask_J):
         self.jobs = jobs
         self.request_PR = request_PR
         self.gpu_milli_P = gpu_milli_P
         self.mask_J = mask_J
-        self.shape_J = shape_J
         self.resource_count = request_PR.shape[1]
-        self.no_fit_S2 = np.zeros((len(shape_J), 2), np.int64)
-        self.pass_number = 1
         self.row_P = np.full(len(request_PR), -1, np.int32)
         self.placed = np.empty(len(request_PR), np.int32)
         self.position_P = np.empty(len(request_PR), np.int32)
@@ -55,10 +45,17 @@ cdef class NodeResources:
         self.allowed_MN = allowed_MN.view(np.uint8)
         self.free_NC = size_NC.copy()
         self.scratch_NC = size_NC.copy()
-        self.limits = self.limit_N = np.zeros(self.row_count, np.int64)
         self.usage_C = np.zeros(self.width, np.int64)
         for pod in self.placed_pods():
             add_scaled(&self.free_NC[self.row_P[pod], 0], self.usage_of(pod), -1, self.width)
+
+    cdef bint is_closed(self, Py_ssize_t row) noexcept:
+        """Return whether a node takes no new Pod, as when it is cordoned or gone. Such a node has no capacity, but may still have Pods."""
+        return not self.size_NC[row, self.resource_count - 1]  # the last resource is the number of Pods
+
+    def free(self):
+        """Return a copy of ``free_NC``."""
+        return np.array(self.free_NC)
 
     def placed_pods(self):
         """Return the Pods that have a node."""
@@ -113,6 +110,11 @@ cdef class NodeResources:
                 if total >= request.count:
                     break
         return total
+
+    cpdef bint fits_empty(self, Py_ssize_t unit) noexcept:
+        """Return whether a unit might fit on the present nodes if no Pod of the trace ran."""
+        cdef UnitRequest lower = self.minimum_request(unit)
+        return self.count(self.size_NC, &lower) >= lower.count
 
     cdef bint fits_after_preemption(self, const UnitRequest *request, int64_t priority) except -1:
         """Return whether the requested Pods would fit if all Pods below ``priority`` were removed."""
@@ -184,21 +186,3 @@ cdef class NodeResources:
         if self.devices:
             self.devices.pop(pod, None)
         return 0
-
-    # ---- jobs that did not fit -----------------------------------------------------------------------------------------------
-
-    cdef bint is_known_not_to_fit(self, Py_ssize_t job) noexcept:
-        """Return whether a job with the same requests and at most this job's estimated run time did not fit in this pass.
-
-        Free resources only shrink during a pass over the queue, so this job cannot fit either.
-        """
-        cdef Py_ssize_t shape = self.shape_J[job]
-        if self.no_fit_S2[shape, <Py_ssize_t> PASS_NUMBER] != self.pass_number:
-            return False
-        return self.no_fit_S2[shape, <Py_ssize_t> RUN_TIME_NS] <= self.jobs.estimate_ns_J[job]
-
-    cdef void record_no_fit(self, Py_ssize_t job, int64_t estimate_ns) noexcept:
-        """Record that jobs with these requests do not fit in this pass if they run for at least ``estimate_ns``."""
-        cdef Py_ssize_t shape = self.shape_J[job]
-        self.no_fit_S2[shape, <Py_ssize_t> PASS_NUMBER] = self.pass_number
-        self.no_fit_S2[shape, <Py_ssize_t> RUN_TIME_NS] = estimate_ns

@@ -1,7 +1,7 @@
 # Declarations for order.pyx, which yields the jobs of a batch queue in order and skips those that certainly cannot start.
 # A job's size is a vector of its estimated run time and its requests. Its profile is its size followed by its demand for quota.
 # A reservation is a future start time that backfilling has promised to a waiting job.
-# Array suffixes give the dimensions: J jobs, O quota owners, X columns of a job's size, R resources, F points of a Pareto front.
+# Array suffixes: O quota owners, X columns of a job's size, F points of a Pareto front.
 cimport cython
 from libc.stdint cimport int64_t, uint8_t
 
@@ -22,7 +22,7 @@ cdef class ParetoFront:
 
 @cython.final
 cdef class JobFilter:
-    cdef const int64_t[:, ::1] size_JX      # estimated run time, the smallest Pod's requests, and optionally the sum for a whole gang
+    cdef int64_t[:, ::1] size_JX            # estimated run time, the smallest Pod's requests, and optionally the sum for a whole gang
     cdef Py_ssize_t size_width, width       # the lengths of a job's size and of its profile
     cdef Quota quota                        # None without quotas
     cdef bint checks_resources, checks_quota
@@ -33,6 +33,10 @@ cdef class JobFilter:
     cdef int64_t generation                 # incremented to clear ``skipped_O`` in O(1)
 
     cdef void reset(self, bint checks_quota, bint may_borrow) noexcept
+    cdef void skip_owner(self, Py_ssize_t owner) noexcept
+    cdef void clear_free(self, int64_t until_reservation_ns) noexcept
+    cdef void ignore_free(self) noexcept
+    cdef void shorten(self, Py_ssize_t job, int64_t run_time_ns) noexcept
     cdef void write_profile(self, Py_ssize_t job, int64_t *profile) noexcept
     cdef bint passes(self, const int64_t *profile, Py_ssize_t owner) noexcept
 
@@ -44,6 +48,7 @@ cdef class Order:
     cdef int update(self, Py_ssize_t job, bint is_member) except -1
     cdef int begin(self, int64_t now_ns) except -1
     cdef int rewind(self) except -1
+    cdef int list_all(self) except -1
     cdef Py_ssize_t peek(self) except -2
     cdef bint has_any(self) except -1
     cdef Py_ssize_t take(self) except -2

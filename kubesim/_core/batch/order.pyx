@@ -113,6 +113,24 @@ cdef class JobFilter:
         self.checks_quota = checks_quota and self.quota is not None
         self.may_borrow = may_borrow
 
+    cdef void skip_owner(self, Py_ssize_t owner) noexcept:
+        """Let no job of an owner pass until ``reset``."""
+        self.skipped_O[owner] = self.generation
+
+    cdef void clear_free(self, int64_t until_reservation_ns) noexcept:
+        """Check free resources from now on. The caller must fill both fronts, which this empties."""
+        self.free_now.clear()
+        self.free_beyond.clear()
+        self.until_reservation_ns, self.checks_resources = until_reservation_ns, True
+
+    cdef void ignore_free(self) noexcept:
+        self.checks_resources = False
+
+    cdef void shorten(self, Py_ssize_t job, int64_t run_time_ns) noexcept:
+        """Keep a job's run time a lower bound for all its units. The job's order must be updated afterwards."""
+        if self.size_width:
+            self.size_JX[job, 0] = min(self.size_JX[job, 0], run_time_ns)
+
     cdef void write_profile(self, Py_ssize_t job, int64_t *profile) noexcept:
         """Write a job's profile to ``profile``. A job that already counts against its quota demands no more of it."""
         cdef Py_ssize_t column
@@ -160,6 +178,11 @@ cdef class Order:
     cdef int rewind(self) except -1:
         """Put back the jobs that were taken."""
         raise NotImplementedError
+
+    cdef int list_all(self) except -1:
+        """Make ``take`` return every member, from the front."""
+        self.job_filter.reset(checks_quota=False, may_borrow=False)
+        return self.rewind()
 
     cdef Py_ssize_t peek(self) except -2:
         """Return the first job that passes the filter and was not taken, or -1."""

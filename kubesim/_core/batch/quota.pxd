@@ -18,6 +18,7 @@ cdef class Quota:
     cdef Py_ssize_t width                  # the number of limited resources
     cdef readonly bint borrowing           # whether owners may borrow
 
+    cdef Quota copy(self)
     cdef bint covers(self, const int64_t *demand, Py_ssize_t owner, bint may_borrow) noexcept
     cpdef bint admits(self, Py_ssize_t job, bint may_borrow) noexcept
     cdef bint is_possible(self, Py_ssize_t job) noexcept

@@ -38,6 +38,10 @@ cdef class Quota:
         self.charged_generation_J = np.zeros(len(owner_J), np.int64)
         self.generation = 1
 
+    cdef Quota copy(self):
+        """Return the same quotas without charges."""
+        return Quota(self.owner_J, self.demand_JK, np.array(self.nominal_OK), np.array(self.total_K), self.borrowing)
+
     cdef bint covers(self, const int64_t *demand, Py_ssize_t owner, bint may_borrow) noexcept:
         """Return whether a demand fits in the unused quota. With an owner of -1, only the cohort's quota is checked."""
         cdef Py_ssize_t column

@@ -1,34 +1,60 @@
-# Declarations for strategy.pyx, the interface that decides which jobs of a batch queue start.
-# A unit is a group of Pods that start together: a gang, or a single Pod. It is identified by the number of its first Pod.
-# A decision is one pass over the queue. An array with the suffix ``_J`` has one entry per job.
+cimport cython
 from libc.stdint cimport int64_t, uint8_t
 
 from kubesim._core.batch.jobs cimport Jobs
 from kubesim._core.batch.order cimport Order
 from kubesim._core.batch.node_resources cimport NodeResources
 
-cdef enum:  # ``next_start`` returns these instead of a unit
-    FINISHED = -1  # the decision is over
-    SUSPEND = -2   # suspend the ``victims``, and then call ``next_start`` again
+cdef enum Verb:
+    START                # release the unit
+    START_WITHIN_LIMITS  # release it, with at most ``limit_N`` of its Pods on each node
+    SUSPEND              # suspend the ``victims``
+    FINISH               # the decision is over; the unit is the first that could not start, or -1
+    REPEAT               # the decision is over, and another must follow at once
 
-cpdef enum:  # whether a job needs a trial (a dry run of the scheduler), because resource amounts do not show where it fits
+cdef struct Action:
+    Verb verb
+    Py_ssize_t unit
+
+cpdef enum:  # whether a job needs a trial
     TRIAL_NEVER
-    TRIAL_IF_TIGHT  # for a gang of unequal Pods: a trial is needed only if the gang would not fit with every Pod as large as its largest
+    TRIAL_IF_TIGHT  # a gang of unequal Pods: only if it would not fit with every Pod as large as its largest
     TRIAL_ALWAYS
+
+
+@cython.final
+cdef class FitTest:
+    cdef NodeResources resources
+    cdef object trials                     # a ``SchedulerTrials``
+    cdef const uint8_t[::1] needs_trial_J  # a ``TRIAL_`` constant
+
+    cdef bint needs_trial(self, Py_ssize_t unit) noexcept
+    cpdef bint fits_now(self, Py_ssize_t unit) except -1
+
+
+@cython.final
+cdef class Misfits:
+    cdef const int64_t[::1] shape_J   # equal for jobs with equal requests and allowed nodes
+    cdef int64_t[::1] generation_S    # equals ``generation`` for a shape that did not fit
+    cdef int64_t[::1] run_time_ns_S   # the run time for which it was tested
+    cdef int64_t generation           # incremented to forget all shapes in O(1)
+
+    cdef void clear(self) noexcept
+    cdef void add(self, Py_ssize_t job, int64_t run_time_ns) noexcept
+    cdef bint covers(self, Py_ssize_t job, int64_t run_time_ns) noexcept
 
 
 cdef class Strategy:
     cdef Jobs jobs
     cdef NodeResources resources
-    cdef Order order               # the order of the waiting jobs
-    cdef object trials             # a ``SchedulerTrials``, which runs the dry runs
-    cdef const uint8_t[::1] needs_trial_J  # a ``TRIAL_`` constant for each job
-    cdef bint blocking             # whether a unit that cannot start blocks all units behind it
-    cdef bint is_limited           # whether the last unit from ``next_start`` must obey the per-node Pod limits in ``resources.limit_N``
-    cdef Py_ssize_t first_blocked  # the first unit of this decision that could not start, or -1
-    cdef list victims              # the units to suspend
+    cdef FitTest fit
+    cdef Order order
+    cdef bint suspends     # whether it may answer SUSPEND
+    cdef object limit_N    # the argument of the last START_WITHIN_LIMITS
+    cdef list victims      # the argument of the last SUSPEND
 
+    cdef int unit_changed(self, Py_ssize_t unit) except -1
+    cdef int pod_added(self, Py_ssize_t pod, int64_t now_ns) except -1
+    cdef int pod_leaving(self, Py_ssize_t pod) except -1
     cdef int begin(self, int64_t now_ns) except -1
-    cdef Py_ssize_t next_start(self) except -3
-    cdef bint needs_trial(self, Py_ssize_t unit) noexcept
-    cdef bint fits_now(self, Py_ssize_t unit) except -1
+    cdef Action next_action(self) except *

@@ -1,8 +1,19 @@
-"""Type stubs for the interface that decides which jobs of a batch queue start. strategy.pyx has the documentation."""
+import numpy as np
+from numpy.typing import NDArray
 
-# Whether a job needs a trial, which is a dry run of the scheduler, to find out if it fits.
+from kubesim._core.batch.node_resources import NodeResources
+from kubesim._core.batch.order import Order
+
 TRIAL_NEVER: int
 TRIAL_IF_TIGHT: int
 TRIAL_ALWAYS: int
 
-class Strategy: ...
+class FitTest:
+    def __init__(self, resources: NodeResources, trials: object, needs_trial_J: NDArray[np.uint8]) -> None: ...
+    def fits_now(self, unit: int) -> bool: ...
+
+class Misfits:
+    def __init__(self, shape_J: NDArray[np.int64]) -> None: ...
+
+class Strategy:
+    def __init__(self, fit: FitTest, order: Order) -> None: ...

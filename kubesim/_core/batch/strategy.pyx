@@ -1,62 +1,88 @@
-"""The interface that decides which jobs of a batch queue start. The ``Dispatcher`` calls it and carries out the results.
+"""``Strategy``, the interface that decides which units of a batch queue start, and two helpers that its implementations use."""
 
-A *unit* is a group of Pods that start together: a gang, or one Pod of a job of independent Pods. It is identified by the number of its
-first Pod, which is also its largest. A *decision* is one pass over the queue. A *trial* is a dry run of the scheduler, for jobs whose fit
-does not follow from resource amounts alone.
-
-The suffix of an array names its dimensions: J jobs, P Pods, N nodes, C resource columns.
-"""
-
+cimport cython
 from libc.stdint cimport int64_t
 
-from kubesim._core.batch.jobs cimport Jobs
 from kubesim._core.batch.order cimport Order
 from kubesim._core.batch.node_resources cimport UnitRequest, NodeResources
+
+import numpy as np
+
+
+@cython.final
+cdef class FitTest:
+    """Tells whether a unit fits now: by amounts where they decide, and otherwise by a trial."""
+
+    def __init__(self, NodeResources resources not None, trials, needs_trial_J):
+        self.resources, self.trials, self.needs_trial_J = resources, trials, needs_trial_J
+
+    cdef bint needs_trial(self, Py_ssize_t unit) noexcept:
+        """Return whether only a trial can tell if a unit fits, given that it would fit if all its Pods were like its smallest."""
+        cdef int need = self.needs_trial_J[self.resources.jobs.job_P[unit]]
+        if need != TRIAL_IF_TIGHT:
+            return need == TRIAL_ALWAYS
+        cdef UnitRequest upper = self.resources.request_like(unit, pod=unit)
+        return self.resources.count(self.resources.free_NC, &upper) < upper.count
+
+    cpdef bint fits_now(self, Py_ssize_t unit) except -1:
+        """Return whether the scheduler can place a unit now, without preemption."""
+        cdef UnitRequest lower = self.resources.minimum_request(unit)
+        if self.resources.count(self.resources.free_NC, &lower) < lower.count:
+            return False
+        return not self.needs_trial(unit) or self.trials.fits(unit, limit_N=None)
+
+
+@cython.final
+cdef class Misfits:
+    """The requests that did not fit since ``clear``. Free resources only shrink during a pass, so equal requests need no second test."""
+
+    def __init__(self, shape_J):
+        self.shape_J = shape_J
+        self.generation_S, self.run_time_ns_S = np.zeros((2, len(shape_J)), np.int64)
+        self.generation = 1
+
+    cdef void clear(self) noexcept:
+        self.generation += 1
+
+    cdef void add(self, Py_ssize_t job, int64_t run_time_ns) noexcept:
+        """Record that a job's requests do not fit for ``run_time_ns`` or longer."""
+        self.generation_S[self.shape_J[job]] = self.generation
+        self.run_time_ns_S[self.shape_J[job]] = run_time_ns
+
+    cdef bint covers(self, Py_ssize_t job, int64_t run_time_ns) noexcept:
+        """Return whether a job's requests are known not to fit for ``run_time_ns``."""
+        return self.generation_S[self.shape_J[job]] == self.generation and self.run_time_ns_S[self.shape_J[job]] <= run_time_ns
 
 
 cdef class Strategy:
     """The base of ``InOrderStrategy`` and ``SuspendingStrategy``.
 
-    Args:
-        resources: The free resources of each node.
-        order: The order of the waiting jobs.
-        trials: Runs the trials.
-        needs_trial_J: TRIAL_NEVER, TRIAL_IF_TIGHT or TRIAL_ALWAYS for each job. TRIAL_IF_TIGHT is for gangs of unequal Pods, which
-            need a trial only if they would not fit with every Pod as large as the largest.
-        blocking: Whether a unit that cannot start blocks all units behind it.
+    For each decision the dispatcher calls ``begin``, and then carries out each ``next_action`` until one is FINISH or REPEAT. It abandons
+    a decision if the nodes change.
     """
 
-    def __init__(self, NodeResources resources not None, Order order not None, trials, needs_trial_J, bint blocking):
-        self.jobs = resources.jobs
-        self.resources = resources
-        self.order = order
-        self.trials = trials
-        self.needs_trial_J = needs_trial_J
-        self.blocking = blocking
+    def __init__(self, FitTest fit not None, Order order not None):
+        self.fit, self.order = fit, order
+        self.resources, self.jobs = fit.resources, fit.resources.jobs
+        self.limit_N = np.zeros(0, np.int64)
         self.victims = []
+
+    cdef int unit_changed(self, Py_ssize_t unit) except -1:
+        """Note that a unit has a new state."""
+        raise NotImplementedError
+
+    cdef int pod_added(self, Py_ssize_t pod, int64_t now_ns) except -1:
+        """Note that a Pod was added to ``resources``."""
+        return 0
+
+    cdef int pod_leaving(self, Py_ssize_t pod) except -1:
+        """Note that a Pod is about to be removed from ``resources``."""
+        return 0
 
     cdef int begin(self, int64_t now_ns) except -1:
         """Begin a decision."""
         raise NotImplementedError
 
-    cdef Py_ssize_t next_start(self) except -3:
-        """Return the next unit to start. The previous unit must have been placed by now.
-
-        Return FINISHED if the decision is over, or SUSPEND if the caller must first suspend the units in ``victims``.
-        """
+    cdef Action next_action(self) except *:
+        """Return what to do next. The previous action must have taken effect by now."""
         raise NotImplementedError
-
-    cdef bint needs_trial(self, Py_ssize_t unit) noexcept:
-        """Return whether only a trial can tell if a unit fits, given that it would fit if all its Pods were like its smallest."""
-        cdef UnitRequest upper_bound = self.resources.request_like(unit, pod=unit)  # as if all its Pods were like its first and largest
-        if self.needs_trial_J[self.jobs.job_P[unit]] == TRIAL_IF_TIGHT:
-            # Compare the number of such Pods that fit in the free resources with the number of Pods in the unit.
-            return self.resources.count(self.resources.free_NC, &upper_bound) < upper_bound.count
-        return self.needs_trial_J[self.jobs.job_P[unit]] == TRIAL_ALWAYS
-
-    cdef bint fits_now(self, Py_ssize_t unit) except -1:
-        """Return whether the scheduler can place a unit now, without preemption."""
-        cdef UnitRequest request = self.resources.minimum_request(unit)  # as if all its Pods were like its smallest
-        if self.resources.count(self.resources.free_NC, &request) < request.count:
-            return False
-        return not self.needs_trial(unit) or self.trials.fits(unit, None)  # None: no limit on the unit's Pods per node

@@ -1,115 +1,133 @@
 """The strategy of a batch queue that suspends running jobs in favour of jobs that come earlier in its order.
 
-A *unit* is what starts at once: a gang (Pods that must start together), or one Pod of a job of independent Pods. It is identified by the
-index of its first Pod. A *decision* is one pass over the queue: the caller calls ``begin``, and then ``next_start`` until it is FINISHED.
-
 The decision is planned before anything is suspended. The plan hands out the nodes' capacity to the running and waiting units, in one order:
 
 - A running unit keeps running if the earlier units have left enough on its nodes. Otherwise it becomes a *victim* and is suspended.
+  It also keeps running on a node that takes no new Pods, since its suspension would help no other unit.
 - A waiting unit takes free resources first, and then those of the running units at the end of the order.
 
 For example, a node has 8 CPUs, and the order is A (waiting, 4 CPUs), B (running, 4), C (running, 4). A takes the CPUs of C, which comes
 last. B keeps running. Nothing is left for C, so it is suspended before A starts.
 
 If the scheduler deviates from the plan, the rest of the decision is planned again.
-
-The suffix of an array names its axes: N nodes (rows), C columns (resources, then individual GPUs), J jobs, P Pods.
 """
 
 cimport cython
 from libc.stdint cimport int64_t, uint8_t
 
-from kubesim._core.batch.jobs cimport RUNNING, SUBMITTED, WAITING
+from kubesim._core.batch.jobs cimport RUNNING, SUBMITTED, WAITING, Jobs
 from kubesim._core.batch.order cimport Order
 from kubesim._core.batch.quota cimport Quota
 from kubesim._core.batch.node_resources cimport UnitRequest, NodeResources
-from kubesim._core.batch.strategy cimport FINISHED, SUSPEND, TRIAL_ALWAYS, Strategy
+from kubesim._core.batch.strategy cimport FINISH, START, START_WITHIN_LIMITS, SUSPEND, TRIAL_ALWAYS, Action, FitTest, Misfits, Strategy
 
 import numpy as np
 
 
 @cython.final
 cdef class SuspendingStrategy(Strategy):
-    """Plans starts and suspensions. It inherits ``victims``, and ``first_blocked``: the first unit that could not start, or -1.
+    """Carries out a ``Plan``, action by action.
 
     Args:
-        resources: The free resources of each node.
+        fit: Tells whether a unit fits.
         order: The order of the jobs, including the running ones.
-        trials: Runs *trials*, which are dry runs of the scheduler.
-        needs_trial_J: For each job, a ``TRIAL_`` constant that says when it needs a trial.
+        shape_J: A number that is equal for jobs that fit in the same places.
         blocking: Whether a unit that cannot start blocks all units behind it.
         quota: Limits each job owner's usage, or is None.
     """
 
-    cdef Quota quota
-    cdef int64_t[::1] ordered_units    # the units of this decision, in order
-    cdef Py_ssize_t unit_count
-    cdef int64_t[::1] decided_P        # per unit, the number (``resources.pass_number``) of the last plan that handled it
-    # What the unit that is being planned can get on each node, with and without suspending units that come later in the order:
-    cdef int64_t[:, ::1] unclaimed_NC  # the capacity minus what the plan has assigned to earlier units
-    cdef int64_t[:, ::1] free_NC       # that amount minus the usage of later running units; negative where one must be suspended
-    cdef list starts                   # the planned starts as (unit, a row for each Pod), in reverse order
-    cdef set refused                   # units that the scheduler has refused in this decision
+    cdef Plan plan
     cdef bint needs_plan
-    cdef bint has_started              # whether a unit of the current plan has started
+    cdef bint has_started  # whether a unit of the current plan has started
 
-    def __init__(self, NodeResources resources, Order order, trials, needs_trial_J, bint blocking, Quota quota):
-        Strategy.__init__(self, resources, order, trials, needs_trial_J, blocking)
-        self.quota = quota
-        self.ordered_units, self.decided_P = np.zeros((2, resources.row_P.shape[0]), np.int64)
-        self.unclaimed_NC = self.free_NC = np.zeros((0, 0), np.int64)
-        self.starts = []
-        self.refused = set()
+    def __init__(self, FitTest fit, Order order, shape_J, bint blocking, Quota quota):
+        Strategy.__init__(self, fit, order)
+        self.suspends = True
+        self.plan = Plan(fit, Misfits(shape_J), blocking, None if quota is None else quota.copy())
+
+    cdef int unit_changed(self, Py_ssize_t unit) except -1:
+        cdef Py_ssize_t job = self.jobs.job_P[unit]
+        return self.order.update(job, self.jobs.queued_J[job] or self.jobs.active_J[job])
 
     cdef int begin(self, int64_t now_ns) except -1:
+        self.order.begin(now_ns)
+        self.needs_plan = True
+        return self.plan.read_order(self.order)
+
+    cdef Action next_action(self) except *:
+        cdef Py_ssize_t unit
+        while True:
+            if self.needs_plan:
+                self.needs_plan = self.has_started = False
+                self.plan.make()
+                self.victims = self.plan.victims
+                if self.victims:
+                    return Action(SUSPEND, -1)
+            if not self.plan.starts:
+                return Action(FINISH, self.plan.first_blocked)
+            unit, rows = self.plan.starts.pop()
+            if self.jobs.state_P[unit] == WAITING and self.fit.fits_now(unit):
+                self.has_started = True
+                return self.start(unit, rows)
+            # The unit cannot start as planned, so plan again. If nothing has started since the plan was made, the new plan would be
+            # the same, so leave this unit out of it.
+            if not self.has_started:
+                self.plan.refused.add(unit)
+            self.needs_plan = True
+
+    cdef Action start(self, Py_ssize_t unit, list rows) except *:
+        """Confine a unit to its planned rows if the plan suspended units. Otherwise the scheduler chooses the nodes."""
+        if not self.victims or self.resources.row_count == 1:
+            return Action(START, unit)
+        self.limit_N = np.bincount(rows, minlength=self.resources.row_count)
+        return Action(START_WITHIN_LIMITS, unit)
+
+
+@cython.final
+cdef class Plan:
+    """Hands out the capacity of the nodes and the quotas, on copies of its own."""
+
+    cdef Jobs jobs
+    cdef NodeResources resources
+    cdef FitTest fit
+    cdef bint blocking
+    # The input:
+    cdef int64_t[::1] ordered_units    # the units of this decision, in order
+    cdef Py_ssize_t unit_count
+    cdef set refused                   # units that the scheduler has refused in this decision
+    # The output:
+    cdef list starts                   # (unit, a row for each Pod), in reverse order
+    cdef list victims
+    cdef Py_ssize_t first_blocked      # the first unit that cannot start, or -1
+    # While a plan is made:
+    cdef int64_t number                # counts the plans
+    cdef int64_t[::1] decided_P        # per unit, the ``number`` of the last plan that handled it
+    cdef Quota quota                   # charged with the jobs that the plan lets run; None without quotas
+    cdef Misfits misfits
+    cdef int64_t[:, ::1] unclaimed_NC  # the capacity minus what the plan has assigned to earlier units
+    cdef int64_t[:, ::1] free_NC       # that amount minus the usage of later running units; negative where one must be suspended
+
+    def __init__(self, FitTest fit, Misfits misfits, bint blocking, Quota quota):
+        self.fit, self.resources, self.jobs = fit, fit.resources, fit.resources.jobs
+        self.misfits, self.blocking, self.quota = misfits, blocking, quota
+        self.ordered_units, self.decided_P = np.zeros((2, self.jobs.job_P.shape[0]), np.int64)
+        self.unclaimed_NC = self.free_NC = np.zeros((0, 0), np.int64)
+        self.starts, self.victims, self.refused = [], [], set()
+
+    cdef int read_order(self, Order order) except -1:
         """Begin a decision: list the units of all jobs in ``ordered_units``."""
         cdef Py_ssize_t job, unit, first_pod, job_unit_count
-        self.order.begin(now_ns)
         self.unit_count = 0
-        while (job := self.order.take()) >= 0:
+        while (job := order.take()) >= 0:
             first_pod = self.jobs.first_pod_J[job]
             job_unit_count = 1 if self.jobs.gang_J[job] else self.jobs.size_J[job]
             for unit in range(first_pod, first_pod + job_unit_count):
                 self.ordered_units[self.unit_count] = unit
                 self.unit_count += 1
         self.refused.clear()
-        self.needs_plan = True
         return 0
 
-    cdef Py_ssize_t next_start(self) except -3:  # FINISHED is -1, and SUSPEND is -2
-        """Return the next unit to start. Return SUSPEND if the caller must first suspend the ``victims``, and FINISHED at the end."""
-        cdef Py_ssize_t unit
-        while True:
-            if self.needs_plan:
-                self.plan()
-                if self.victims:
-                    return SUSPEND
-            if not self.starts:
-                return FINISHED
-            unit, rows = self.starts.pop()
-            if self.jobs.state_P[unit] == WAITING and self.fits_now(unit):
-                self.has_started = True
-                self.set_limits(rows)
-                return unit
-            # The unit cannot start as planned, so plan again. If nothing has started since the plan was made, the new plan would be
-            # the same, so leave this unit out of it.
-            if not self.has_started:
-                self.refused.add(unit)
-            self.needs_plan = True
-
-    cdef int set_limits(self, list rows) except -1:
-        """Confine the next unit to its planned rows if the plan suspended units. Otherwise the scheduler chooses the nodes."""
-        cdef Py_ssize_t row
-        self.is_limited = len(self.victims) > 0 and self.resources.row_count > 1
-        if self.is_limited:
-            self.resources.limits[:] = 0  # for each row, how many of the unit's Pods the scheduler may put there
-            for row in rows:
-                self.resources.limits[row] += 1
-        return 0
-
-    # ---- the plan ------------------------------------------------------------------------------------------------------------
-
-    cdef int plan(self) except -1:
+    cdef int make(self) except -1:
         """Fill ``starts`` and ``victims``. Jobs within their owner's quota are planned before jobs that borrow."""
         cdef Py_ssize_t position, unit
         self.reset()
@@ -131,19 +149,19 @@ cdef class SuspendingStrategy(Strategy):
             self.unclaimed_NC, self.free_NC = np.empty((2, resources.row_count, resources.width), np.int64)
         self.unclaimed_NC[:, :] = resources.size_NC
         self.free_NC[:, :] = resources.free_NC
-        resources.pass_number += 1
+        self.number += 1
+        self.misfits.clear()
         if self.quota is not None:
             self.quota.reset()
         self.victims.clear()
         self.starts.clear()
         self.first_blocked = -1
-        self.needs_plan = self.has_started = False
         return 0
 
     cdef bint is_undecided(self, Py_ssize_t unit) noexcept:
         """Return whether a unit is waiting, submitted to the scheduler or running, and the current plan has not handled it yet."""
         cdef int state = self.jobs.state_P[unit]
-        return self.decided_P[unit] != self.resources.pass_number and (state == WAITING or state == RUNNING or state == SUBMITTED)
+        return self.decided_P[unit] != self.number and (state == WAITING or state == RUNNING or state == SUBMITTED)
 
     cdef int plan_pass(self, bint may_borrow) except -1:
         """Go through the undecided units that their quota admits, and plan to keep, start or suspend each."""
@@ -156,7 +174,7 @@ cdef class SuspendingStrategy(Strategy):
                 continue
             if self.quota is not None and not self.quota.admits(job, may_borrow):
                 continue
-            self.decided_P[unit] = self.resources.pass_number
+            self.decided_P[unit] = self.number
             keeps_running = self.jobs.state_P[unit] == RUNNING and self.keep_running(unit)
             if keeps_running or self.plan_start(unit):  # a running unit that loses its nodes may still be started on others
                 if self.quota is not None:
@@ -176,7 +194,7 @@ cdef class SuspendingStrategy(Strategy):
         return False
 
     cdef bint add_usage(self, Py_ssize_t unit, int64_t[:, ::1] amounts_NC, int sign) except -1:
-        """Add a running unit's usage to ``amounts_NC``, or subtract it. Return whether none of the affected amounts is negative."""
+        """Add a running unit's usage to ``amounts_NC``, or subtract it. Return whether no amount of an open node is overdrawn."""
         cdef Py_ssize_t pod, column
         cdef const int64_t *used
         cdef int64_t *amounts_C
@@ -186,7 +204,7 @@ cdef class SuspendingStrategy(Strategy):
                 used, amounts_C = self.resources.usage_of(pod), &amounts_NC[self.resources.row_P[pod], 0]
                 for column in range(self.resources.width):
                     amounts_C[column] += sign * used[column]
-                    if used[column] and amounts_C[column] < 0:
+                    if used[column] and amounts_C[column] < 0 and not self.resources.is_closed(self.resources.row_P[pod]):
                         is_enough = False
         return is_enough
 
@@ -199,14 +217,14 @@ cdef class SuspendingStrategy(Strategy):
             return False
         if self.blocking and self.first_blocked >= 0:  # it may not overtake a unit that could not start
             return False
-        if resources.is_known_not_to_fit(job):
+        if self.misfits.covers(job, run_time_ns=0):
             return False
         cdef UnitRequest request = resources.upper_request(unit)  # treats all its Pods as equal, normally to the largest
         if resources.count(self.unclaimed_NC, &request) < request.count:  # not all its Pods fit
-            resources.record_no_fit(job, 0)  # skip the later jobs that have the same requests and run for at least 0 ns, so all of them
+            self.misfits.add(job, run_time_ns=0)
             return False
-        if self.needs_trial_J[job] == TRIAL_ALWAYS:  # only the scheduler can tell on which nodes the job may run
-            allowed_N = self.trials.possible_rows(unit, resources.row_count).view(np.uint8)
+        if self.fit.needs_trial_J[job] == TRIAL_ALWAYS:  # only the scheduler can tell on which nodes the job may run
+            allowed_N = self.fit.trials.possible_rows(unit, resources.row_count).view(np.uint8)
             request.allowed_N = &allowed_N[0]
         if unit in self.refused or resources.count(self.unclaimed_NC, &request) < request.count:
             return False

@@ -39,9 +39,10 @@ cdef class Timeline:
     cpdef int resize(self) except -1
     cdef int add_pod(self, Py_ssize_t pod, int64_t end_ns) except -1
     cdef int remove_pod(self, Py_ssize_t pod) except -1
+    cdef int move_end(self, Py_ssize_t pod, int64_t end_ns) except -1
     cdef int clear(self, int64_t now_ns) except -1
     cdef const int64_t *min_free_until(self, Py_ssize_t row, int64_t until_ns) noexcept
-    cdef int fits_around(self, const UnitRequest *lower, const UnitRequest *upper, int64_t length_ns) noexcept
+    cdef int fits_around(self, const UnitRequest *lower, const UnitRequest *upper, int64_t length_ns, int64_t *limit_N) noexcept
     cdef int64_t earliest(self, const UnitRequest *request, int64_t length_ns) noexcept
     cdef int reserve(self, const UnitRequest *request, int64_t start_ns, int64_t length_ns) except -1
     cdef int book(self, Py_ssize_t row, const UnitRequest *request, int64_t pod_count, int64_t start_ns, int64_t length_ns) except -1

@@ -11,8 +11,7 @@ In one pass over its jobs, the queue calls:
 2. ``earliest`` and ``reserve``, to find and reserve the first possible start of a job that does not fit now;
 3. ``fits_around``, to test whether a later job can start now without delaying any reservation.
 
-A *unit* is a set of Pods that must start together: a gang, or a single Pod of any other job. ENDLESS is the time "never". Array suffixes
-give the dimensions: N nodes (rows), C columns (resources, then individual GPUs), P Pods.
+ENDLESS is the time "never".
 """
 
 cimport cython
@@ -21,8 +20,8 @@ from libc.stdint cimport int64_t
 from libc.string cimport memcpy, memmove, memset
 
 from kubesim._core.batch.heap cimport Item, heapify, pop, sift_down
-from kubesim._core.batch.jobs cimport ENDLESS
 from kubesim._core.batch.node_resources cimport ANYWHERE, NOWHERE, WITHIN_LIMITS, UnitRequest, NodeResources, add_scaled
+from kubesim._core.replay.position cimport ENDLESS
 
 import numpy as np
 
@@ -84,6 +83,13 @@ cdef class Timeline:
         """Remove the expected end of a Pod. Call this before removing the Pod from the ``NodeResources``."""
         return add_change(&self.tracks[self.resources.row_P[pod]], self.end_ns_P[pod], self.resources.usage_of(pod), -1, self.width)
 
+    cdef int move_end(self, Py_ssize_t pod, int64_t end_ns) except -1:
+        """Change the expected end of a Pod."""
+        if end_ns != self.end_ns_P[pod]:
+            self.remove_pod(pod)
+            self.add_pod(pod, end_ns)
+        return 0
+
     cdef int clear(self, int64_t now_ns) except -1:
         """Remove all reservations, to begin a new pass over the queue."""
         cdef const int64_t *booking
@@ -106,11 +112,11 @@ cdef class Timeline:
             return &self.resources.free_NC[row, 0]
         return min_free_during(self, row, self.now_ns, until_ns)
 
-    cdef int fits_around(self, const UnitRequest *lower, const UnitRequest *upper, int64_t length_ns) noexcept:
+    cdef int fits_around(self, const UnitRequest *lower, const UnitRequest *upper, int64_t length_ns, int64_t *limit_N) noexcept:
         """Return where a unit can run from now for ``length_ns`` without delaying a reservation: NOWHERE, ANYWHERE or WITHIN_LIMITS.
 
         The unit's Pods may differ in size: ``lower`` treats them all as the smallest, and ``upper`` as the largest. This sets
-        ``resources.limits`` to the number of the unit's Pods that each node can take. WITHIN_LIMITS means that on some node a reservation
+        ``limit_N`` to the number of the unit's Pods that each node can take. WITHIN_LIMITS means that on some node a reservation
         makes that number less than what fits now.
         """
         cdef NodeResources resources = self.resources
@@ -119,13 +125,13 @@ cdef class Timeline:
         cdef int verdict = ANYWHERE
         for row in range(self.row_count):
             fit_now_count = resources.count_on_node(&resources.free_NC[row, 0], lower) if lower.allowed_N[row] else 0
-            resources.limits[row] = fit_now_count
+            limit_N[row] = fit_now_count
             if fit_now_count and self.tracks[row].first_ns < until_ns:  # a reservation begins here before the unit would end
                 min_free_during(self, row, self.now_ns, until_ns)  # sets ``min_free_C`` for the next line
-                resources.limits[row] = count_starting_now(self, row, upper)
-                if resources.limits[row] < fit_now_count:
+                limit_N[row] = count_starting_now(self, row, upper)
+                if limit_N[row] < fit_now_count:
                     verdict = WITHIN_LIMITS
-            total += resources.limits[row]
+            total += limit_N[row]
         return verdict if total >= lower.count else NOWHERE
 
     # ---- reserving -----------------------------------------------------------------------------------------------------------

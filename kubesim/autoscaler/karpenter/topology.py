@@ -34,10 +34,8 @@ from kubesim.scheduler.state import (
     GroupKey,
     PodQuery,
     PodSelector,
-    as_incoming_term,
     compile_constraints,
     namespace_set,
-    required_incoming_terms,
 )
 
 
@@ -178,7 +176,7 @@ class Topology:
             key = current_key(each.key)  # replaces a deprecated label key
             yield Rule(Kind.SPREAD, key, selector, each.max_skew, each.domain_count_min, node_filter, tolerations)
         for kind, field in ((Kind.AFFINITY, "podAffinity"), (Kind.ANTI_AFFINITY, "podAntiAffinity")):
-            for term in required_incoming_terms(variant.topology, namespace, field, self._view.engine.objects):
+            for term in self._view.engine.filters.required_terms(variant.topology, namespace, field):
                 yield Rule(kind, current_key(term.topology_key), term.selector)
 
     def _group(self, rule: Rule, tolerations: Tolerations) -> Group:
@@ -241,11 +239,11 @@ class Topology:
 
         A term matters if a Pod of the batch has it, or if another Pod has it and it selects a Pod of the batch.
         """
-        index, objects = self._view.table.index_of_pods, self._view.engine.objects
+        index, queries = self._view.table.index_of_pods, self._view.engine.filters
         terms: dict[AffinityTerm, list[Pod]] = {}
         if index.counts_by_term:  # for each affinity term in the cluster, the per-node counts of the Pods that have it
             for namespace, labels, _ in self._pods_by_key:
-                term_counts = index.terms_selecting(namespace, dict(labels), objects.namespace_labels(namespace))
+                term_counts = index.terms_selecting(namespace, dict(labels), queries.namespace_labels(namespace))
                 terms |= {each.term: [] for each in term_counts if each.size and each.term.kind == REQUIRED_ANTI_AFFINITY}
         for pod in pods:
             for term in _required_anti_terms(pod):
@@ -254,7 +252,7 @@ class Topology:
 
     def _inverse_group(self, term: AffinityTerm, owners: list[Pod]) -> Group:
         """Create the group that counts the Pods that have an anti-affinity term. ``owners`` are those of them that are in the batch."""
-        rule = Rule(Kind.ANTI_AFFINITY, current_key(term.topology_key), as_incoming_term(term, self._view.engine.objects).selector)
+        rule = Rule(Kind.ANTI_AFFINITY, current_key(term.topology_key), self._view.engine.filters.incoming_term(term).selector)
         term_counts = self._view.table.index_of_pods.counts_by_term.get(term)
         with_term_N = np.zeros(self._row_count, np.int64) if term_counts is None else term_counts.dense(self._row_count)
         count_N = self._subtract_pods(with_term_N, owners)

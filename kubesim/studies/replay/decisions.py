@@ -1,10 +1,6 @@
 """Pause a trace replay at each scheduling decision, so that user code can make it. ``replay(policy=...)`` and ``SteppedReplay`` use this.
 
 A ``Decision`` is the choice of a node for one Pod, and a ``JobDecision`` is the choice of the job that a batch queue starts next.
-A node is identified by its *row*: its index in the scheduler's node table, and in the arrays here.
-
-A ``Player`` is the running replay of a trace (a table of recorded jobs). Array shapes and name suffixes use these letters: N rows of the
-node table, R resources, J jobs and P Pods of the trace, Q waiting jobs.
 """
 
 from collections.abc import Callable
@@ -13,12 +9,12 @@ from typing import Any, Final
 
 import numpy as np
 
-from kubesim._core.batch.dispatcher import Dispatcher
 from kubesim.api.gpus import share_of
 from kubesim.errors import PluginError
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.state import Ints
-from kubesim.studies.replay.batch.jobs import JobColumns, QueuedJobs
+from kubesim.studies.replay.batch.assembly import AttachedQueue
+from kubesim.studies.replay.batch.state import QueuedJobs
 from kubesim.studies.replay.player import Player
 from kubesim.types import Object
 
@@ -34,7 +30,7 @@ class Decision:
     """
 
     def __init__(self, player: Player, index: int, feasible: Any) -> None:
-        self._player, self._table = player, player.engine.table
+        self._player, self._table = player, player.engine.node_table()
         self.index, self.feasible = index, _read_only(feasible)
 
     def __repr__(self) -> str:
@@ -120,16 +116,17 @@ class JobDecision:
     Attributes:
         jobs (QueuedJobs): The waiting jobs, in the queue's order.
         feasible (ndarray): Whether each job fits the free resources and its quota; bool (Q,).
+        state (QueueState): The running and ended jobs, each owner's usage, and what is free.
         can_wait (bool): Whether a job will still arrive or end. If not, waiting would last forever.
     """
 
-    def __init__(self, player: Player, columns: JobColumns, dispatcher: Dispatcher) -> None:
-        self._player = player
-        jobs_Q, feasible_Q = dispatcher.choices()
-        self.jobs = QueuedJobs(columns, _read_only(jobs_Q), player.now_ns)
+    def __init__(self, player: Player, queue: AttachedQueue) -> None:
+        self._player, self.state = player, queue.state
+        jobs_Q, feasible_Q = queue.dispatcher.choices()
+        self.jobs = QueuedJobs(queue.state, _read_only(jobs_Q))
         self.feasible = _read_only(feasible_Q)
         # ``ending_count`` counts the running jobs that will end; some jobs run forever.
-        self.can_wait = player.arrived_count < player.trace.job_count or columns.states.ending_count > 0
+        self.can_wait = player.arrived_count < player.trace.job_count or queue.dispatcher.jobs.ending_count > 0
 
     def __repr__(self) -> str:
         return f"<JobDecision at {self.time:g} s: {self.feasible.sum()} of {len(self.jobs)} waiting jobs can start>"
@@ -147,22 +144,19 @@ class DecisionLoop:
         player: The replay.
         until_ns: The time since the start of the trace at which the replay ends.
         offers_nodes: Whether to pause with a ``Decision`` for each Pod.
-        queue: A batch queue's jobs and dispatcher. If given, pause with a ``JobDecision`` whenever a job can start.
+        queue: The batch queue. If given, pause with a ``JobDecision`` whenever a job can start.
     """
 
-    def __init__(
-        self, player: Player, until_ns: int | None = None, offers_nodes: bool = True, queue: tuple[JobColumns, Dispatcher] | None = None
-    ) -> None:
+    def __init__(self, player: Player, until_ns: int | None = None, offers_nodes: bool = True, queue: AttachedQueue | None = None) -> None:
         self._player, self._until_ns = player, until_ns
         self._offers = player.offers  # pauses the scheduler at each Pod, so that this loop can choose the Pod's node
         self._offers_nodes = offers_nodes
-        self._job_columns = None if queue is None else queue[0]
-        self._dispatcher = None if queue is None else queue[1]
+        self._queue = queue
         self.current: Decision | JobDecision | None = None
         if offers_nodes:
             self._offers.start_offering()
-        if self._dispatcher is not None:
-            self._dispatcher.pauses = True
+        if queue is not None:
+            queue.dispatcher.pauses = True
 
     def advance(self) -> Decision | JobDecision | None:
         """Run to the next decision and return it. Return None at the end of the replay."""
@@ -171,9 +165,8 @@ class DecisionLoop:
         while self.current is None:
             if self._offers_nodes and (offer := self._offers.next_offer()) is not None:
                 self.current = Decision(player, *offer)
-            elif self._dispatcher is not None and self._dispatcher.is_paused:
-                assert self._job_columns is not None
-                self.current = JobDecision(player, self._job_columns, self._dispatcher)
+            elif self._queue is not None and self._queue.dispatcher.is_paused:
+                self.current = JobDecision(player, self._queue)
             elif not player.run_to_stop(self._until_ns):  # simulates until the next pause; False means that nothing is left to run
                 break
         return self.current
@@ -191,8 +184,8 @@ class DecisionLoop:
             raise ValueError(f"{choice!r} is no feasible row for {current}; expected an index at which feasible is true, or None")
 
     def _decide_job(self, current: JobDecision, choice: Any) -> None:
-        dispatcher = self._dispatcher
-        assert dispatcher is not None
+        assert self._queue is not None
+        dispatcher = self._queue.dispatcher
         if isinstance(choice, str) and choice == WAIT:
             if not current.can_wait:
                 raise ValueError(f"no job is still to arrive or to end after {current}; expected an index or None, since can_wait is false")

@@ -9,11 +9,10 @@ from dataclasses import dataclass, fields
 from numbers import Real
 from typing import Any, NamedTuple, Self
 
-from kubesim._core.batch.dispatcher import Dispatcher
 from kubesim.callables import check_sync_function
 from kubesim.cluster.config import ClusterConfig
 from kubesim.kernel.durations import Nanoseconds, duration_ns
-from kubesim.studies.replay.batch.assembly import NodeInterference, attach_gate, attach_queue
+from kubesim.studies.replay.batch.assembly import AttachedQueue, NodeInterference, attach_gate, attach_queue
 from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.studies.replay.batch.options import KUBERNETES, BatchQueue, read_queue
 from kubesim.studies.replay.batch.quotas import Quotas, compile_quotas, read_quotas
@@ -30,7 +29,7 @@ class Queues(NamedTuple):
     """The batch queue or the quota check that ``attach_queues`` has put in front of a replay's scheduler."""
 
     columns: JobColumns  # the attributes of the trace's jobs
-    dispatcher: Dispatcher | None  # runs the batch queue; None if there are only quotas
+    queue: AttachedQueue | None  # None if there are only quotas
     warnings: list[str]
 
 
@@ -74,13 +73,13 @@ class ReplayConfig(ClusterConfig):
         """Set the speeds and the checkpoints of the replay ``player``."""
         player.progress.use_checkpoints(self.checkpoint_ns, self.checkpoint_cost_ns)
         if self.speed is not None:
-            player.speeds = Speeds(player, JobColumns(player.trace, player.pods), self.speed)
+            player.speeds = Speeds(player, JobColumns(player.trace), self.speed)
 
     def attach_queues(self, player: Player, interference: NodeInterference) -> Queues | None:
         """Put the quotas and the batch queue in front of the scheduler of the replay ``player``. Return None if there is nothing to do."""
         if (self.queue is None and self.quotas is None) or not player.trace.job_count:
             return None
-        columns = JobColumns(player.trace, player.pods)
+        columns = JobColumns(player.trace)
         quota, warnings = (None, []) if self.quotas is None else compile_quotas(self.quotas, self.borrowing, columns)
         if self.queue is not None:
             return Queues(columns, attach_queue(player, columns, self.queue, quota, self, interference), warnings)

@@ -2,10 +2,6 @@
 
 This serves two purposes. The paused Pod can be *offered* to user code, which chooses its node. Or a batch queue can limit which nodes a job
 uses.
-
-Pods are identified by their index in the trace. Nodes are identified by their row in the scheduler's node table, and an array with the
-suffix _N has one item per row. A *unit* is a set of Pods that must start together (a gang) or a single Pod, and is identified by its first
-Pod.
 """
 
 from collections.abc import Callable
@@ -79,9 +75,9 @@ class PodOffers:
 
     def choose(self, row: int | None) -> None:
         """Place the offered Pod on the feasible node at ``row``. If ``row`` is None, the scheduler chooses."""
-        placement, names = self._placement, self._engine.table.names
+        placement, name_at = self._placement, self._engine.node_name_at
         if placement is None:
-            self._resume(None if row is None else [str(names[row])])
+            self._resume(None if row is None else [str(name_at(row))])
             return
         self._overrides_scheduler |= row is not None
         # ``choose`` places the unit's next Pod, and returns whether that worked.
@@ -92,7 +88,7 @@ class PodOffers:
         if not placement.is_complete:
             self.dead_end_count += 1
         uses_placement = placement.is_complete and self._overrides_scheduler
-        self._resume([str(names[each]) for each in placement.rows] if uses_placement else None)
+        self._resume([str(name_at(each)) for each in placement.rows] if uses_placement else None)
 
     def _begin_placement(self, pod: int) -> TrialPlacement | None:
         """Start a tentative placement of the Pod's unit. Return None if the unit needs none, or is a gang that does not fit."""

@@ -87,9 +87,7 @@ class SteppedReplay(Branching):
         queues = self._run.queues
         self._wait_tracker = WaitTracker(self._player, counts_gangs_once=self._decision_kind == JOB)
         offers_nodes = self._decision_kind != JOB
-        offers_jobs = self._decision_kind != NODE
-        # Job decisions need the batch queue's arrays of jobs, and its dispatcher, which starts them.
-        queue = (queues.columns, queues.dispatcher) if offers_jobs and queues and queues.dispatcher else None
+        queue = queues.queue if queues and self._decision_kind != NODE else None
         self._decisions = DecisionLoop(self._player, self._run.until_ns, offers_nodes=offers_nodes, queue=queue)
         self._is_truncated = False
 
@@ -126,7 +124,7 @@ class SteppedReplay(Branching):
     @property
     def table(self) -> NodeTable:
         """The scheduler's arrays of node resources, with one row per node. They are valid until the next ``reset``."""
-        return self._player.engine.table
+        return self._player.engine.node_table()
 
     @property
     def time(self) -> float:

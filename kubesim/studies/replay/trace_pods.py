@@ -2,9 +2,6 @@
 
 from functools import cached_property
 from itertools import count
-from typing import Any
-
-import numpy as np
 
 from kubesim._core.replay.progress import ENDLESS_NS, Progress
 from kubesim.api.gpus import devices_annotation
@@ -38,14 +35,6 @@ class TracePods:
 
     def __init__(self, trace: Trace, origin_ns: int, progress: Progress) -> None:
         self._trace, self._origin_ns, self._progress = trace, origin_ns, progress
-
-    @cached_property
-    def work_ns_J(self) -> Any:
-        """How long each job runs at speed 1, up to its time limit in whole seconds; NEVER if it does not end."""
-        limit_ns_J, duration_ns_J = self._trace.time_limit_ns_J, self._trace.duration_ns_J
-        rounded_ns_J = np.maximum(-(-limit_ns_J // SECOND), 1) * SECOND  # -(-a // b) divides and rounds up
-        exceeds_limit_J = (rounded_ns_J < duration_ns_J) | (duration_ns_J == NEVER)
-        return np.where((limit_ns_J != NEVER) & exceeds_limit_J, rounded_ns_J, duration_ns_J)
 
     def group_name(self, job: int) -> str:
         """Return the name of a gang's PodGroup."""

@@ -2,45 +2,49 @@
 
 A batch queue delays jobs before they reach the scheduler, as Slurm or Kueue do. Its ``Dispatcher`` reacts to arrivals and completions,
 an ``Order`` sorts the waiting jobs, and a ``Strategy`` picks the jobs that start. With quotas but no queue, a ``QuotaGate`` is used.
-
-A *gang* is a job whose Pods must start together. A job's *owner* is its user or team, to which a quota applies.
-
-Array suffixes give the dimensions: J jobs, P Pods, R resources, T Pod templates, X columns of a job's size (see ``_job_sizes``).
 """
 
 from typing import NamedTuple
 
 import numpy as np
 
+from kubesim._core.batch.backfill import Reservations
 from kubesim._core.batch.dispatcher import PRIORITY_LAST, Dispatcher
 from kubesim._core.batch.gate import QuotaGate
 from kubesim._core.batch.in_order import InOrderStrategy
+from kubesim._core.batch.jobs import Jobs
 from kubesim._core.batch.order import IndexedOrder, JobFilter, Order, RankedOrder
 from kubesim._core.batch.quota import Quota
-from kubesim._core.batch.strategy import TRIAL_ALWAYS, TRIAL_IF_TIGHT, Strategy
+from kubesim._core.batch.strategy import TRIAL_ALWAYS, TRIAL_IF_TIGHT, FitTest, Strategy
 from kubesim._core.batch.suspending import SuspendingStrategy
+from kubesim._core.replay.progress import ENDLESS_NS
 from kubesim.cluster.config import ClusterConfig
-from kubesim.kernel.time import MINUTE
 from kubesim.scheduler import GpuDevices
 from kubesim.scheduler.state import Bools, Ints
+from kubesim.studies.replay.batch.demand import QueueDemand
 from kubesim.studies.replay.batch.jobs import JobColumns
-from kubesim.studies.replay.batch.keys import SortKeys
+from kubesim.studies.replay.batch.keys import SortKeys, fifo_positions
+from kubesim.studies.replay.batch.nodes import NodeInterference as NodeInterference  # noqa: PLC0414
 from kubesim.studies.replay.batch.nodes import QueueNodes
 from kubesim.studies.replay.batch.options import CONSERVATIVE, BatchQueue
+from kubesim.studies.replay.batch.pools import PoolRoom
+from kubesim.studies.replay.batch.stalls import Stalls
+from kubesim.studies.replay.batch.state import QueueState
 from kubesim.studies.replay.batch.trials import SchedulerTrials
 from kubesim.studies.replay.player import Player
 from kubesim.types import Object
+from kubesim.workload.traces.trace import NEVER
 
-NEW_NODES_TIMEOUT_NS = 15 * MINUTE  # how long to wait for new nodes before giving up on a job that does not fit an idle cluster
 TOTAL_MAX = 2.0**62  # a job's total request is capped here, to stay within int64
 Z_BITS = 9  # bits per column in a Z-order key
 
 
-class NodeInterference(NamedTuple):
-    """Whether injected faults, or Pods that are not part of the trace, affect the nodes of a replay."""
+class AttachedQueue(NamedTuple):
+    """The parts of a batch queue that the replay uses."""
 
-    has_faults: bool
-    has_other_pods: bool
+    dispatcher: Dispatcher
+    state: QueueState
+    stalls: Stalls
 
 
 class Timing(NamedTuple):
@@ -50,69 +54,64 @@ class Timing(NamedTuple):
     cycle_ns: int  # the duration of one scheduling cycle
     interval_ns: int  # the time between passes over the queue; 0 means a pass at each arrival and completion
     resume_cost_ns: int  # the run time that each suspension adds to a job
-    patience_ns: int  # how long to wait before giving up on a job that the scheduler may still place
     reorders_each_pass: bool  # the sort keys are recomputed for each pass, so the order can change as time passes
-    creates_blocked_pods: bool  # create the Pods of the first job that does not fit, so that a node autoscaler sees them pending
 
 
 def attach_gate(player: Player, columns: JobColumns, quota: Quota) -> None:
     """Delay jobs only until they fit their owner's quota. They are released by priority, and then by arrival."""
     no_sizes_JX = np.zeros((player.trace.job_count, 0), np.int64)  # only the quota counts, not whether a job fits the nodes
     job_filter = JobFilter(no_sizes_JX, resource_count=0, quota=quota)
-    rank_J = SortKeys(BatchQueue(), columns).rank_J  # each job's position in the default order
-    assert rank_J is not None
+    rank_J = fifo_positions(columns)
     jobs_by_owner = np.lexsort((rank_J, player.trace.owner_J))
     QuotaGate(player, IndexedOrder(job_filter, rank_J, jobs_by_owner))  # the gate registers itself on the player
 
 
 def attach_queue(
     player: Player, columns: JobColumns, queue: BatchQueue, quota: Quota | None, config: ClusterConfig, interference: NodeInterference
-) -> Dispatcher:
+) -> AttachedQueue:
     """Put a batch queue in front of the scheduler. Raises ValueError if the queue suspends jobs and the trace has no durations."""
     if queue.suspend and player.trace.deletion_ns_P is not None:
         raise ValueError("suspend needs durations, and the Pods of this trace are deleted at recorded times; read it with read_trace")
-    # If resource amounts alone do not determine whether a job fits, the queue must dry-run the scheduler. That is called a trial.
     needs_scheduler = interference.has_other_pods or _has_other_filters(player, config)
-    nodes_may_change = any(interference) or config.autoscaler is not None
-    # The queue's own record of the nodes' free resources. If only amounts matter, it may treat several nodes as one pool.
-    nodes = QueueNodes(
-        player, columns, may_change=nodes_may_change, has_other_pods=interference.has_other_pods, may_merge_nodes=not needs_scheduler
-    )
-    keys = SortKeys(queue, columns)
-    # ``trial_J`` says when each job gets a trial. Without ``needs_scheduler`` it is 0 (never), except for a gang whose Pods have different
-    # requests. That gets TRIAL_IF_TIGHT: a trial only if the gang would not fit with every Pod as large as its largest.
+    jobs = Jobs(player.trace, player.progress, columns.priority_J)
+    nodes = QueueNodes(player, jobs, interference, is_autoscaled=player.autoscaler is not None, may_merge_nodes=not needs_scheduler)
     is_uneven_gang_J = nodes.has_unequal_pods_J & player.trace.gang_J
     trial_J = np.where(needs_scheduler, TRIAL_ALWAYS, TRIAL_IF_TIGHT * is_uneven_gang_J).astype(np.uint8)
-    resource_count = nodes.smallest_pod_JR.shape[1]
-    order = _build_order(queue, keys, _job_sizes(queue, columns, nodes), resource_count, quota, player.trace.owner_J)
-    node_resources = nodes.node_resources
-    # With ``queue.blocking``, a job that does not fit blocks the later ones.
-    strategy: Strategy
+    fit = FitTest(nodes.node_resources, SchedulerTrials(player), trial_J)
+    state = QueueState(player, columns, jobs, nodes)
+    keys = SortKeys(queue, columns, state)
+    order = _build_order(player, queue, keys, _job_sizes(queue, columns, nodes), nodes.smallest_pod_JR.shape[1], quota)
+    dispatcher = Dispatcher(player, _strategy(player, queue, nodes, fit, order, quota), quota, nodes, _timing(player, queue, config, keys))
+    pools = None if player.autoscaler is None else PoolRoom(player.autoscaler, nodes)
+    dispatcher.stalls = stalls = Stalls(player, dispatcher, nodes, fit, pools, holds_up_others=queue.blocking or not queue.suspend)
+    if pools is not None:
+        dispatcher.demand = QueueDemand(player, nodes, pools, stalls, order, quota, _is_strict(queue))
+    if nodes.may_change:
+        nodes.on_change += [stalls.on_nodes_change, dispatcher.on_nodes_change]
+        _watch_nodes(player, nodes, config.watch_latency_ns)
+    return AttachedQueue(dispatcher, state, stalls)
+
+
+def _is_strict(queue: BatchQueue) -> bool:
+    """Return whether no job starts while an earlier one does not fit."""
+    return queue.blocking and not queue.backfill
+
+
+def _strategy(player: Player, queue: BatchQueue, nodes: QueueNodes, fit: FitTest, order: Order, quota: Quota | None) -> Strategy:
     if queue.suspend:
-        strategy = SuspendingStrategy(node_resources, order, SchedulerTrials(player), trial_J, queue.blocking, quota)
-    else:
-        timeline = nodes.add_timeline() if queue.backfill else None  # tracks when the running Pods are expected to end
-        reserves_for_all = queue.backfill == CONSERVATIVE
-        strategy = InOrderStrategy(
-            node_resources, order, SchedulerTrials(player), trial_J, queue.blocking, timeline, reserves_for_all, _may_preempt(player)
-        )
-    dispatcher = Dispatcher(player, strategy, quota, nodes, _timing(player, queue, config, keys, nodes_may_change))
-    if nodes_may_change:
-        _watch_nodes(player, nodes, dispatcher, config.watch_latency_ns)
-    return dispatcher
+        return SuspendingStrategy(fit, order, nodes.shape_J, queue.blocking, quota)
+    reservations = Reservations(fit, nodes.add_timeline(), queue.backfill == CONSERVATIVE) if queue.backfill else None
+    return InOrderStrategy(fit, order, nodes.shape_J, queue.blocking, reservations, _may_preempt(player))
 
 
-def _timing(player: Player, queue: BatchQueue, config: ClusterConfig, keys: SortKeys, nodes_may_change: bool) -> Timing:
-    scheduler = player.scheduler.config
+def _timing(player: Player, queue: BatchQueue, config: ClusterConfig, keys: SortKeys) -> Timing:
     assert isinstance(queue.interval, int | None) and isinstance(queue.resume_cost, int)
     return Timing(
         latency_ns=config.watch_latency_ns,
-        cycle_ns=scheduler.cycle_ns,
+        cycle_ns=player.scheduler.config.cycle_ns,
         interval_ns=queue.interval or 0,
         resume_cost_ns=queue.resume_cost,
-        patience_ns=NEW_NODES_TIMEOUT_NS if nodes_may_change else scheduler.backoff_max_ns,
         reorders_each_pass=keys.rank_J is None,
-        creates_blocked_pods=config.autoscaler is not None,
     )
 
 
@@ -122,21 +121,24 @@ def _job_sizes(queue: BatchQueue, columns: JobColumns, nodes: QueueNodes) -> Int
     The columns are the estimated run time, the requests of the job's smallest Pod and, if there are gangs, those requests times the gang's
     size. A queue that suspends jobs, or that considers only its first job, needs no columns.
     """
-    if queue.suspend or (queue.blocking and not queue.backfill):
+    if queue.suspend or _is_strict(queue):
         return np.zeros((len(nodes.smallest_pod_JR), 0), np.int64)
-    parts = [columns.estimate_ns_J[:, None], nodes.smallest_pod_JR]
+    trace = columns.trace
+    longest_ns_J = np.maximum(trace.duration_ns_J, trace.time_limit_ns_J)  # only a first guess, which ``JobFilter.shorten`` corrects
+    parts = [np.where(longest_ns_J == NEVER, ENDLESS_NS, longest_ns_J)[:, None], nodes.smallest_pod_JR]
     if (nodes.count_J > 1).any():  # ``count_J`` is the number of Pods of a gang, and 1 for any other job
         is_huge_JR = nodes.smallest_pod_JR.astype(float) * nodes.count_J[:, None] > TOTAL_MAX
         parts.append(np.where(is_huge_JR, int(TOTAL_MAX), nodes.smallest_pod_JR * nodes.count_J[:, None]))
     return np.ascontiguousarray(np.hstack(parts))
 
 
-def _build_order(queue: BatchQueue, keys: SortKeys, size_JX: Ints, resource_count: int, quota: Quota | None, owner_J: Ints) -> Order:
+def _build_order(player: Player, queue: BatchQueue, keys: SortKeys, size_JX: Ints, resource_count: int, quota: Quota | None) -> Order:
     job_filter = JobFilter(size_JX, resource_count, None if queue.suspend else quota)
-    if keys.rank_J is None or queue.suspend or queue.backfill == CONSERVATIVE:  # these queues visit all jobs in each pass
+    visits_all_jobs = queue.suspend or queue.backfill == CONSERVATIVE or (player.autoscaler is not None and not _is_strict(queue))
+    if keys.rank_J is None or visits_all_jobs:
         return RankedOrder(job_filter, keys)
     # Group the jobs by owner (if there are quotas) and then by size, so that the index can skip whole groups that cannot start.
-    owners = () if quota is None else (owner_J,)
+    owners = () if quota is None else (player.trace.owner_J,)
     return IndexedOrder(job_filter, keys.rank_J, np.lexsort((keys.rank_J, _z_order(size_JX), *owners)))
 
 
@@ -168,20 +170,19 @@ def _has_complex_constraints(pod: Object) -> bool:
 
 def _may_preempt(player: Player) -> Bools:
     """Return whether the Pods of each job may preempt other Pods."""
-    is_enabled = any(framework.post_filter for framework in player.engine.frameworks.values())
+    is_enabled = player.engine.has_post_filter
     may_preempt_T = np.array([is_enabled and each.spec.get("preemptionPolicy") != "Never" for each in player.trace.templates], bool)
     return np.asarray(may_preempt_T[player.trace.template_J])
 
 
-def _watch_nodes(player: Player, nodes: QueueNodes, dispatcher: Dispatcher, latency_ns: int) -> None:
-    """Wake the dispatcher after a change to the nodes that affects the trace's Pods, once the scheduler has seen that change."""
+def _watch_nodes(player: Player, nodes: QueueNodes, latency_ns: int) -> None:
+    """Refresh the queue's nodes after each change, once the scheduler has seen that change."""
     due_ns = -1  # the time of the latest scheduled check, or -1
 
     def check() -> None:
         nonlocal due_ns
         due_ns = -1
-        if nodes.refresh():
-            dispatcher.wake(0)  # without delay
+        nodes.refresh()
 
     def changed() -> None:
         nonlocal due_ns

@@ -4,7 +4,7 @@ Some orders never change, and are computed once: a user's ``order`` function, "f
 again each time the queue is scanned for jobs to start: a user's ``rank`` function, "srtf" (shortest remaining time first) and "las" (least
 attained service). The built-in orders sort by priority first.
 
-The suffix of an array says what it has one entry for: ``_J`` all jobs of the trace, ``_Q`` the jobs that are queued now.
+An array with the suffix ``_Q`` has an entry for each job that is queued now.
 """
 
 from collections.abc import Sequence
@@ -16,8 +16,9 @@ from numpy.typing import NDArray
 from kubesim.errors import PluginError
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.state import Floats, Ints
-from kubesim.studies.replay.batch.jobs import JobColumns, Order, QueuedJobs
+from kubesim.studies.replay.batch.jobs import JobColumns, Order
 from kubesim.studies.replay.batch.options import BatchQueue
+from kubesim.studies.replay.batch.state import QueuedJobs, QueueState
 
 PROGRESS_COLUMNS = {"srtf": "remaining", "las": "elapsed"}  # built-in key -> the attribute of ``QueuedJobs`` that it sorts by
 
@@ -29,14 +30,14 @@ class SortKeys:
         rank_J: Each job's position in the order if the order never changes, else None.
     """
 
-    def __init__(self, queue: BatchQueue, columns: JobColumns) -> None:
-        self._columns, self._rank = columns, queue.rank
+    def __init__(self, queue: BatchQueue, columns: JobColumns, state: QueueState) -> None:
+        self._columns, self._state, self._rank = columns, state, queue.rank
         self._has_priorities = bool(columns.priority_J.any())
         self.rank_J: Ints | None = None
         if queue.order is not None:
             self.rank_J = _positions_by_order(queue.order, columns)
         elif queue.rank in (None, "fifo"):
-            self.rank_J = _sort_positions([-columns.priority_J])
+            self.rank_J = fifo_positions(columns)
         elif queue.rank == "sjf":
             self.rank_J = _sort_positions([-columns.priority_J, columns.seconds_J["duration"]])
 
@@ -44,7 +45,7 @@ class SortKeys:
         """Return a float for each job. Raises PluginError if a rank function fails."""
         if self.rank_J is not None:
             return self.rank_J[jobs_Q].astype(float)
-        jobs = QueuedJobs(self._columns, jobs_Q, now_ns)
+        jobs = QueuedJobs(self._state, jobs_Q)
         if not callable(self._rank):
             key_Q: Floats = getattr(jobs, PROGRESS_COLUMNS[str(self._rank)])
             return _sort_positions([-jobs.priority, key_Q]).astype(float) if self._has_priorities else key_Q
@@ -69,6 +70,11 @@ class SortKeys:
         if np.count_nonzero(is_nan_Q):
             raise ValueError(f"the key of the job at {self._columns.trace.location(jobs_Q[is_nan_Q.argmax()])} is NaN")
         return key_Q
+
+
+def fifo_positions(columns: JobColumns) -> Ints:
+    """Return each job's position in the default order: by priority, and then by arrival."""
+    return _sort_positions([-columns.priority_J])
 
 
 def _sort_positions(keys: Sequence[NDArray[Any]]) -> Ints:

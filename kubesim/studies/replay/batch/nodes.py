@@ -4,23 +4,29 @@ The model is read from the scheduler's node table, which has one row per node. I
 and *masks*: the sets of nodes that each kind of Pod may use. If the nodes are interchangeable, as when every Pod takes one processor, they
 are merged into one *pool* of Pod slots. That gives the same results and is faster.
 
-The suffix of an array's name gives its dimensions, so ``request_PR`` is Pods by resources:
-
-- N nodes, M masks, P Pods, J jobs, T Pod templates
-- R the requested resources, followed by the Pod count
-- C the R columns, followed by one column for each GPU of a node
+Array suffixes: M masks; R the requested resources, followed by the Pod count; C those, followed by one column for each GPU of a node.
 """
+
+from collections.abc import Callable
+from typing import NamedTuple
 
 import numpy as np
 
+from kubesim._core.batch.jobs import Jobs
 from kubesim._core.batch.node_resources import NodeResources
 from kubesim._core.batch.timeline import Timeline
 from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE
-from kubesim.scheduler import Prepared, Rejection, Scope
+from kubesim.scheduler import PodInfo
 from kubesim.scheduler.state import Bools, Ints
-from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.studies.replay.player import Player
 from kubesim.workload.traces.tables.frame import combinations
+
+
+class NodeInterference(NamedTuple):
+    """Whether injected faults, or Pods that are not part of the trace, affect the nodes of a replay."""
+
+    has_faults: bool
+    has_other_pods: bool
 
 
 class QueueNodes:
@@ -28,9 +34,9 @@ class QueueNodes:
 
     Args:
         player: The replay, which has the trace and the scheduling engine.
-        columns: The attributes of the trace's jobs.
-        may_change: Whether nodes may be added, removed or changed.
-        has_other_pods: Whether Pods that are not part of the trace use the nodes.
+        jobs: The states of the trace's jobs.
+        interference: What else affects the nodes.
+        is_autoscaled: Whether an autoscaler adds and removes nodes.
         may_merge_nodes: Whether resource amounts, node selectors and taints alone determine where a Pod fits.
 
     Attributes:
@@ -39,20 +45,29 @@ class QueueNodes:
         smallest_pod_JR: The requests of each job's last Pod, which is its smallest.
         has_unequal_pods_J: Whether a job's Pods have different requests.
         count_J: How many Pods of each job must start together.
+        mask_J, shape_J: Jobs with the same mask may use the same nodes, and jobs with the same shape fit in the same places.
+        on_change: Callbacks that run when ``refresh`` has changed the model.
     """
 
-    def __init__(self, player: Player, columns: JobColumns, *, may_change: bool, has_other_pods: bool, may_merge_nodes: bool) -> None:
+    def __init__(self, player: Player, jobs: Jobs, interference: NodeInterference, *, is_autoscaled: bool, may_merge_nodes: bool) -> None:
         trace = player.trace
-        self._player, self._table = player, player.engine.table
-        self.may_change = may_change
-        self._has_other_pods = has_other_pods
+        self._player, self._table = player, player.engine.node_table()
+        self._remembers_best, self.has_other_pods = any(interference), interference.has_other_pods
+        self.may_change = any(interference) or is_autoscaled
+        self.on_change: list[Callable[[], object]] = []
         is_requested_R = trace.requests_PR.any(axis=0)
-        self._resource_names = [name for name, is_requested in zip(trace.resources, is_requested_R) if is_requested]
-        self.request_PR: Ints = np.ones((trace.pod_count, len(self._resource_names) + 1), np.int64)
+        self.resource_names = [name for name, is_requested in zip(trace.resources, is_requested_R) if is_requested]
+        self.request_PR: Ints = np.ones((trace.pod_count, len(self.resource_names) + 1), np.int64)
         self.request_PR[:, :-1] = trace.requests_PR[:, is_requested_R]
-        mask_J, self._sample_jobs = _assign_masks(player)
+        self.mask_J, sample_jobs = _assign_masks(player)
+        self._sample_pods = [
+            player.engine.parse(player.pods.stored_object(pod, uid="sample")) for pod in trace.first_pod_J[sample_jobs].tolist()
+        ]
+        # The most that each row has ever offered, which a fault or other Pods may have taken away only for a while.
+        self._best_NR = np.zeros((0, len(self.resource_names) + 1), np.int64)
+        self._ever_allowed_MN = np.zeros((len(sample_jobs), 0), bool)
         self._size_NC, self._allowed_MN = self._read_nodes()
-        pool_size = self._pool_size() if may_merge_nodes and not may_change else None
+        pool_size = self._pool_size() if may_merge_nodes and not self.may_change else None
         if pool_size is not None:
             self.request_PR = np.ones((trace.pod_count, 1), np.int64)
             self._size_NC, self._allowed_MN = np.array([[pool_size]], np.int64), np.ones((len(self._allowed_MN), 1), bool)
@@ -60,11 +75,10 @@ class QueueNodes:
         self.smallest_pod_JR = self.request_PR[trace.first_pod_J + trace.size_J - 1]
         self.has_unequal_pods_J: Bools = (largest_JR != self.smallest_pod_JR).any(axis=1)
         self.count_J: Ints = np.where(trace.gang_J, trace.size_J, 1)
-        # Jobs with the same shape number fit in the same places. Each job with unequal Pods gets a number of its own.
+        # Each job with unequal Pods gets a shape of its own.
         uneven_id_J = self.has_unequal_pods_J * (np.arange(trace.job_count) + 1)  # 0 for a job whose Pods are equal
-        shape_J = _group_numbers(mask_J, self.count_J, uneven_id_J, *largest_JR.T)
-        jobs = columns.states  # the queue's compiled ``Jobs`` table
-        self.node_resources = NodeResources(jobs, self.request_PR, self._gpu_milli_P(), mask_J, shape_J)
+        self.shape_J = _group_numbers(self.mask_J, self.count_J, uneven_id_J, *largest_JR.T)
+        self.node_resources = NodeResources(jobs, self.request_PR, self._gpu_milli_P(), self.mask_J)
         self.node_resources.resize(self._size_NC, self._allowed_MN)
         self.timeline: Timeline | None = None
 
@@ -74,19 +88,38 @@ class QueueNodes:
         self.timeline.resize()
         return self.timeline
 
-    def refresh(self) -> bool:
-        """Read the node table again, and return whether that changed anything."""
+    def refresh(self) -> None:
+        """Read the node table again."""
         size_NC, allowed_MN = self._read_nodes()
-        if np.array_equal(size_NC, self._size_NC) and np.array_equal(allowed_MN, self._allowed_MN):
-            return False
         # Never shrink the arrays, because a removed node may still have Pods.
         padding = np.maximum(np.subtract(self._size_NC.shape, size_NC.shape), 0)
-        self._size_NC = np.pad(size_NC, [(0, each) for each in padding])
-        self._allowed_MN = np.pad(allowed_MN, ((0, 0), (0, padding[0])))
+        if padding.any():
+            size_NC, allowed_MN = np.pad(size_NC, [(0, each) for each in padding]), np.pad(allowed_MN, ((0, 0), (0, padding[0])))
+        if np.array_equal(size_NC, self._size_NC) and np.array_equal(allowed_MN, self._allowed_MN):
+            return
+        self._size_NC, self._allowed_MN = size_NC, allowed_MN
         self.node_resources.resize(self._size_NC, self._allowed_MN)
         if self.timeline is not None:
             self.timeline.resize()
-        return True
+        for callback in self.on_change:
+            callback()
+
+    def open_names(self) -> list[str]:
+        """Return the names of the nodes that some job may use."""
+        return [name for row in np.flatnonzero(self._is_open_N).tolist() if (name := self._table.names[row])]
+
+    def is_open_N(self, count: int) -> Bools:
+        """Return whether some job may use each of the first ``count`` rows of the node table."""
+        return self._is_open_N if len(self._is_open_N) == count else np.append(self._is_open_N, np.zeros(count, bool))[:count]
+
+    def room_for(self, job: int, request_R: Ints, on_empty: bool) -> tuple[int, int]:
+        """Return how many Pods with a request fit, by amounts alone, and how many more would if each node were as it was at its best."""
+        allowed_N = self._allowed_MN[self.mask_J[job]]
+        present = int(pod_counts((self._size_NC if on_empty else self.node_resources.free())[allowed_N], request_R).sum())
+        if not self._remembers_best:
+            return present, 0
+        best = pod_counts(self._best_NR[self._ever_allowed_MN[self.mask_J[job]]], request_R).sum()
+        return present, int(best - pod_counts(self._size_NC[allowed_N], request_R).sum())
 
     def row_of(self, node_name: str) -> int:
         """Return the row of a node that a Pod was just bound to. Refresh the model first if the node is new to it."""
@@ -106,68 +139,71 @@ class QueueNodes:
     def _read_nodes(self) -> tuple[Ints, Bools]:
         """Return each node's available capacity, and the masks. There is at least one row. A node that no Pod may use has no capacity."""
         table, count = self._table, self._table.row_count
-        columns = [table.column(name) for name in self._resource_names]
+        columns = [table.column(name) for name in self.resource_names]
         size_NR = np.column_stack((table.allocatable_NR[:count, columns], table.pod_count_max_N[:count]))
         size_NC = np.hstack((size_NR - self._used_by_others(count), self._gpu_sizes(size_NR)))
-        allowed_MN = np.array([self._allowed_N(job) for job in self._sample_jobs], bool).reshape(len(self._sample_jobs), count)
-        size_NC *= np.reshape(allowed_MN.any(axis=0), (-1, 1))
+        allowed_MN = np.array([self._allowed_N(pod) for pod in self._sample_pods], bool).reshape(len(self._sample_pods), count)
+        if self._remembers_best:
+            self._remember_best(size_NR, allowed_MN)
+        self._is_open_N: Bools = np.asarray(allowed_MN.any(axis=0))
+        size_NC *= self._is_open_N[:, None]
         padding = (0, 0 if count else 1)  # add an empty row if there is no node
         return np.ascontiguousarray(np.pad(size_NC, (padding, (0, 0))), np.int64), np.pad(allowed_MN, ((0, 0), padding))
 
+    def _remember_best(self, size_NR: Ints, allowed_MN: Bools) -> None:
+        count = len(size_NR)
+        if (added := count - len(self._best_NR)) > 0:
+            self._best_NR = np.pad(self._best_NR, ((0, added), (0, 0)))
+            self._ever_allowed_MN = np.pad(self._ever_allowed_MN, ((0, 0), (0, added)))
+        np.maximum(self._best_NR[:count], size_NR, out=self._best_NR[:count])
+        self._ever_allowed_MN[:, :count] |= allowed_MN
+
     def _used_by_others(self, count: int) -> Ints:
         """Return the requests of the Pods that are not part of the trace, on each of the first ``count`` rows."""
-        used_NR = np.zeros((count, len(self._resource_names) + 1), np.int64)
-        if not self._has_other_pods:
+        used_NR = np.zeros((count, len(self.resource_names) + 1), np.int64)
+        if not self.has_other_pods:
             return used_NR
         for row in range(count):
             for info in self._table.pods[row].values():
                 if not self._player.is_trace_pod(info):
                     # Add the Pod's requests (``real``: without the scheduler's non-zero defaults), and 1 to the Pod count.
-                    used_NR[row] += [*(info.facts.requests.real.get(name, 0) for name in self._resource_names), 1]
+                    used_NR[row] += [*(info.facts.requests.real.get(name, 0) for name in self.resource_names), 1]
         return used_NR
 
     def _gpu_sizes(self, size_NR: Ints) -> Ints:
         """Return the capacity of each individual GPU in thousandths. There are no columns unless Pods request fractions of a GPU."""
-        if SHARE_RESOURCE not in self._resource_names:
+        if SHARE_RESOURCE not in self.resource_names:
             return size_NR[:, :0]
-        count_N = size_NR[:, self._resource_names.index(SHARE_RESOURCE)] // WHOLE
+        count_N = size_NR[:, self.resource_names.index(SHARE_RESOURCE)] // WHOLE
         return np.where(np.arange(count_N.max(initial=1)) < count_N[:, None], WHOLE, 0)
 
     def _gpu_milli_P(self) -> Ints:
         """Return each Pod's GPU request in thousandths, or a one-element placeholder unless Pods request fractions of a GPU."""
-        if SHARE_RESOURCE not in self._resource_names:
+        if SHARE_RESOURCE not in self.resource_names:
             return np.zeros(1, np.int64)
-        milli_P = self.request_PR[:, self._resource_names.index(SHARE_RESOURCE)]
-        whole_P = self.request_PR[:, self._resource_names.index(GPU)] if GPU in self._resource_names else 0
+        milli_P = self.request_PR[:, self.resource_names.index(SHARE_RESOURCE)]
+        whole_P = self.request_PR[:, self.resource_names.index(GPU)] if GPU in self.resource_names else 0
         return np.ascontiguousarray(np.maximum(milli_P, whole_P * WHOLE))
 
-    def _allowed_N(self, job: int) -> Bools:
-        """Return which nodes a job's Pods may use, according to the built-in filter plugins that depend only on the node."""
-        engine, table = self._player.engine, self._table
-        pod = engine.parse(self._player.pods.stored_object(int(self._player.trace.first_pod_J[job]), uid="sample"))
-        framework = engine.frameworks.get(pod.facts.scheduler_name)
-        allowed_N: Bools = table.alive_N[: table.row_count] != 0
-        if not framework or not table.row_count:
-            return allowed_N
-        for plugin in framework.filter:
-            if plugin.filter_scope is not Scope.NODE or plugin in framework.custom:
-                continue
-            outcome = plugin.pre_filter(pod)
-            if isinstance(outcome, Prepared):
-                allowed_N &= plugin.filter(outcome.state, None) == 0  # None filters all rows; the result code 0 means that the Pod fits
-            elif isinstance(outcome, Rejection):
-                allowed_N[:] = False
-        return allowed_N
+    def _allowed_N(self, pod: PodInfo) -> Bools:
+        """Return which nodes a Pod may use, according to the built-in filter plugins that depend only on the node."""
+        engine = self._player.engine
+        if engine.has_profile(pod.facts.scheduler_name):
+            return engine.filters.allowed_when_empty_N(pod)
+        return np.asarray(self._table.alive_N[: engine.row_count] != 0)
 
     def _pool_size(self) -> int | None:
         """Return how many Pods fit on all nodes together, or None if that depends on which Pods they are or where they go."""
-        if SHARE_RESOURCE in self._resource_names or (self._allowed_MN != self._allowed_MN[0]).any():
+        if SHARE_RESOURCE in self.resource_names or (self._allowed_MN != self._allowed_MN[0]).any():
             return None
-        pod_counts = []  # how many Pods fit on each node: first with the smallest requests, then with the largest
-        for request_R in (self.request_PR.min(axis=0), self.request_PR.max(axis=0)):
-            is_requested_R = request_R > 0
-            pod_counts.append((self._size_NC[:, is_requested_R] // request_R[is_requested_R]).min(axis=1))
-        return int(pod_counts[0].sum()) if np.array_equal(*pod_counts) else None
+        most_N, fewest_N = (pod_counts(self._size_NC, each) for each in (self.request_PR.min(axis=0), self.request_PR.max(axis=0)))
+        return int(most_N.sum()) if np.array_equal(most_N, fewest_N) else None
+
+
+def pod_counts(amounts_NC: Ints, request_R: Ints) -> Ints:
+    """Return how many Pods with a request fit in each row of amounts."""
+    columns = np.flatnonzero(request_R)
+    return np.asarray(np.maximum(amounts_NC[:, columns] // request_R[columns], 0).min(axis=1))
 
 
 def _assign_masks(player: Player) -> tuple[Ints, list[int]]:

@@ -7,7 +7,8 @@ from typing import Literal, NamedTuple
 
 from kubesim.callables import check_sync_function
 from kubesim.kernel.durations import Duration, Nanoseconds, duration_ns
-from kubesim.studies.replay.batch.jobs import Order, Rank
+from kubesim.studies.replay.batch.jobs import Order
+from kubesim.studies.replay.batch.state import Rank
 from kubesim.workload.traces.reading import SPAN_NS_MAX
 
 KUBERNETES, CONSERVATIVE = "kubernetes", "conservative"

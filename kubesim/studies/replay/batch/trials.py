@@ -2,9 +2,6 @@
 
 The queue usually compares resource amounts. That is not enough with custom filter plugins, with Pod affinity, or for a gang (Pods that must
 start together) whose Pods have different requests. It then asks for a dry run, called a *trial*.
-
-Pods are identified by their index in the trace, and nodes by their row in the scheduler's node table. A *unit* is a gang or a single Pod,
-and is identified by its first Pod. Arrays with the suffix ``_N`` have one entry per node.
 """
 
 from collections.abc import Iterable, Sequence
@@ -13,7 +10,7 @@ from operator import itemgetter
 
 import numpy as np
 
-from kubesim._core.batch.jobs import ENDLESS_NS
+from kubesim._core.replay.progress import ENDLESS_NS
 from kubesim.api.meta import without_field
 from kubesim.scheduler import PodInfo, Trial
 from kubesim.scheduler.state import Bools, Ints
@@ -29,9 +26,9 @@ class SchedulerTrials:
 
     def __init__(self, player: Player) -> None:
         self._player, self._engine = player, player.engine
-        self.has_pods_below = player.engine.table.has_pods_below  # (priority) -> whether any Pod has a lower one; for preemption
+        self.has_pods_below = player.engine.has_pods_below  # (priority) -> whether any Pod has a lower one; for preemption
         self._possible_rows_cache: dict[int, Bools] = {}  # by unit
-        self._cache_epoch = -1  # the table's ``node_epoch`` for which that cache is valid
+        self._cache_epoch = -1  # the engine's ``node_version`` for which that cache is valid
 
     def fits(self, unit: int, limit_N: Ints | None) -> bool:
         """Return whether the scheduler can place a unit now."""
@@ -68,8 +65,8 @@ class SchedulerTrials:
 
     def possible_rows(self, unit: int, row_count: int) -> Bools:
         """Return which nodes could take a unit's smallest Pod if no other Pod of the trace were running."""
-        if self._cache_epoch != self._engine.table.node_epoch:
-            self._cache_epoch = self._engine.table.node_epoch  # the nodes have changed
+        if self._cache_epoch != self._engine.node_version:
+            self._cache_epoch = self._engine.node_version  # the nodes have changed
             self._possible_rows_cache = {}
         if unit not in self._possible_rows_cache:
             running = self._running_pods()
@@ -91,7 +88,7 @@ class SchedulerTrials:
         return [self._engine.parse(without_field(obj, ("spec", "schedulingGroup"))) for obj in objects]
 
     def _running_pods(self) -> dict[int, PodInfo]:
-        return {pod: info for row in range(self._engine.table.row_count) for pod, info in self._player.infos_on(row)}
+        return {pod: info for row in range(self._engine.row_count) for pod, info in self._player.infos_on(row)}
 
 
 def _remove_pods(trial: Trial, running: dict[int, PodInfo], pods: Iterable[int]) -> None:

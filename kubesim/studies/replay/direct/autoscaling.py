@@ -47,7 +47,7 @@ class DirectEnvironment:
         # Pairs of a resource's column in the trace and its column in the autoscaler's node table.
         columns = [(index, view.table.column(resources[index])) for index in range(len(resources))]
         info_factory = PodInfoFactory(
-            player.trace, columns, lambda pod: view.engine.memo.info(player.pods.stored_object(pod, uid="")), player.pods
+            player.trace, columns, lambda pod: view.engine.parse(player.pods.stored_object(pod, uid="")), player.pods
         )
         copy_gpus = self._copy_gpu_assignment if config.scheduler_plugins else None
         watcher = AutoscalerWatcher(self.kernel, self.autoscaler, info_factory, self._latency_ns, Pod, copy_gpus)
@@ -61,11 +61,10 @@ class DirectEnvironment:
         """Copy the GPUs that the scheduler chose for a Pod into the autoscaler's record of that Pod, ``info``."""
         if not self.autoscaler.view.table.gpus.need(info):  # the Pod requests no GPUs
             return
-        scheduler_nodes = self._player.engine.table
-        row = scheduler_nodes.find(node_name)  # the node's index, or -1
+        row = self._player.engine.row_of(node_name)  # the node's index, or -1
         if row < 0:
             return
-        for scheduled in scheduler_nodes.pods[row].values():
+        for scheduled in self._player.engine.pods_at(row).values():
             if scheduled.index == info.index and scheduled.gpus is not None:  # ``index`` identifies a Pod of the trace
                 info.gpus = scheduled.gpus
                 if self.autoscaler.view.filters.gpu_checker is None:  # a custom plugin may read the annotation

@@ -1,0 +1,28 @@
+cimport cython
+from libc.stdint cimport int64_t
+
+from kubesim._core.batch.jobs cimport Jobs
+from kubesim._core.batch.node_resources cimport NodeResources, UnitRequest
+from kubesim._core.batch.strategy cimport FitTest
+from kubesim._core.batch.timeline cimport Timeline
+
+
+@cython.final
+cdef class Reservations:
+    cdef Jobs jobs
+    cdef NodeResources resources
+    cdef FitTest fit
+    cdef Timeline timeline
+    cdef bint is_conservative        # every blocked unit gets a reservation, and not only the first (EASY)
+    cdef int64_t origin_ns           # the kernel's time at the timeline's time 0
+    cdef list units                  # the blocked units that are entitled to a reservation, in order
+    cdef Py_ssize_t booked_count     # how many of them ``timeline`` has
+    cdef int64_t trial_start_ns      # the start of the first reservation if only a trial can tell where its unit fits, else ENDLESS
+
+    cdef int clear(self, int64_t now_ns) except -1
+    cdef int add_pod(self, Py_ssize_t pod, int64_t now_ns) except -1
+    cdef int follow_speeds(self) except -1
+    cdef int add(self, Py_ssize_t unit) except -1
+    cdef int fits_around(self, Py_ssize_t unit, const UnitRequest *lower, int64_t *limit_N) except -1
+    cdef bint needs_joint_trial(self, Py_ssize_t unit) noexcept
+    cdef bint passes_joint_trial(self, Py_ssize_t unit, limit_N) except -1

@@ -1,0 +1,5 @@
+from kubesim._core.batch.strategy import FitTest
+from kubesim._core.batch.timeline import Timeline
+
+class Reservations:
+    def __init__(self, fit: FitTest, timeline: Timeline, is_conservative: bool) -> None: ...

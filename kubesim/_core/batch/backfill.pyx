@@ -1,0 +1,104 @@
+"""``Reservations``: the future start times that backfilling promises to blocked units during one decision.
+
+A later unit starts only if it delays no reservation. For example, with 2 CPUs free and the whole node reserved in an hour, a job of 2 CPUs
+may start if it takes 30 minutes, but not if it takes two hours. A reservation is computed only when a later unit would otherwise start.
+"""
+
+cimport cython
+from libc.stdint cimport int64_t
+
+from kubesim._core.batch.node_resources cimport ANYWHERE, NOWHERE
+from kubesim._core.batch.strategy cimport TRIAL_ALWAYS
+from kubesim._core.replay.position cimport ENDLESS
+
+
+@cython.final
+cdef class Reservations:
+    """The reservations of one decision. They are booked in ``timeline``, which also has the expected ends of the running Pods."""
+
+    def __init__(self, FitTest fit not None, Timeline timeline not None, bint is_conservative):
+        self.fit, self.resources, self.jobs = fit, fit.resources, fit.resources.jobs
+        self.timeline, self.is_conservative = timeline, is_conservative
+        self.units = []
+
+    cdef int clear(self, int64_t now_ns) except -1:
+        self.origin_ns = self.jobs.progress.kernel.now_ns - now_ns
+        self.units.clear()
+        self.booked_count, self.trial_start_ns = 0, ENDLESS
+        return self.timeline.clear(now_ns)
+
+    cdef int add_pod(self, Py_ssize_t pod, int64_t now_ns) except -1:
+        """Expect the end of a Pod that has just got its node."""
+        return self.timeline.add_pod(pod, min(now_ns + self.jobs.estimate_ns_P[self.jobs.unit_of(pod)], ENDLESS))
+
+    cdef int follow_speeds(self) except -1:
+        """Expect each working Pod without a time limit to end when it will at its present speed."""
+        cdef Py_ssize_t position, pod, unit
+        cdef int64_t now_ns = self.jobs.progress.kernel.now_ns - self.origin_ns
+        for position in range(self.resources.placed_count if self.jobs.progress.varies else 0):
+            pod = self.resources.placed[position]
+            unit = self.jobs.unit_of(pod)
+            if self.jobs.limit_ns_J[self.jobs.job_P[pod]] < 0 and self.jobs.progress.is_working(unit):
+                self.timeline.move_end(pod, min(now_ns + self.jobs.progress.time_left_ns(unit), ENDLESS))
+        return 0
+
+    cdef int add(self, Py_ssize_t unit) except -1:
+        """Note a blocked unit."""
+        if self.is_conservative or not self.units:
+            self.units.append(unit)
+        return 0
+
+    cdef int fits_around(self, Py_ssize_t unit, const UnitRequest *lower, int64_t *limit_N) except -1:
+        """Return where a unit that fits now can run without delaying a reservation: NOWHERE, ANYWHERE, or WITHIN_LIMITS of ``limit_N``."""
+        if not self.units:
+            return ANYWHERE
+        cdef UnitRequest upper = self.resources.request_like(unit, pod=unit)
+        cdef int64_t estimate_ns = self.jobs.estimate_ns_P[unit]
+        cdef int verdict = self.timeline.fits_around(lower, &upper, estimate_ns, limit_N) if self.booked_count else ANYWHERE
+        while verdict != NOWHERE and self.booked_count < len(self.units):
+            reserve(self, self.units[self.booked_count])
+            self.booked_count += 1
+            verdict = self.timeline.fits_around(lower, &upper, estimate_ns, limit_N)
+        return verdict
+
+    cdef bint needs_joint_trial(self, Py_ssize_t unit) noexcept:
+        """Return whether a unit would still run when a reservation begins that amounts alone cannot protect."""
+        return self.trial_start_ns != ENDLESS and self.timeline.now_ns + self.jobs.estimate_ns_P[unit] > self.trial_start_ns
+
+    cdef bint passes_joint_trial(self, Py_ssize_t unit, limit_N) except -1:
+        """Return whether the scheduler can place a unit now, and the first blocked one later. Set ``limit_N`` to the nodes that it used."""
+        ended_pods = [pod for end_ns, pod in self.timeline.ends() if end_ns <= self.trial_start_ns]
+        return self.fit.trials.fits_without_delaying(unit, limit_N, self.units[0], ended_pods)
+
+
+cdef int reserve(Reservations self, Py_ssize_t unit) except -1:
+    """Book a reservation for a blocked unit, unless it will never fit. Only the first blocked unit may use a trial for this."""
+    cdef int need = self.fit.needs_trial_J[self.jobs.job_P[unit]]
+    cdef int64_t length_ns = self.jobs.estimate_ns_P[unit]
+    cdef UnitRequest upper = self.resources.upper_request(unit)
+    cdef UnitRequest lower = self.resources.minimum_request(unit)
+    cdef bint may_use_trial = need and not self.booked_count
+    cdef int64_t lower_bound_ns = self.timeline.earliest(&lower, length_ns) if may_use_trial else 0
+    cdef int64_t start_ns = self.timeline.earliest(&upper, length_ns)
+    # For a gang of unequal Pods, a trial adds nothing if the upper and the lower bound of its request give the same start.
+    cdef bint only_sizes_differ = need != TRIAL_ALWAYS and upper.amounts != lower.amounts
+    cdef bint bounds_agree = only_sizes_differ and start_ns == lower_bound_ns
+    if may_use_trial and lower_bound_ns != ENDLESS and not bounds_agree:
+        start_ns = reserve_by_trial(self, unit, lower_bound_ns, length_ns)
+        self.trial_start_ns = start_ns if need == TRIAL_ALWAYS else ENDLESS
+    elif start_ns != ENDLESS:
+        self.timeline.reserve(&upper, start_ns, length_ns)
+    return 0
+
+
+cdef int64_t reserve_by_trial(Reservations self, Py_ssize_t unit, int64_t lower_bound_ns, int64_t length_ns) except -1:
+    """Let a trial find a unit's start and the node of each of its Pods, and book exactly those. Return the start."""
+    cdef Py_ssize_t pod
+    cdef int64_t start_ns
+    cdef UnitRequest request
+    start_ns, rows = self.fit.trials.earliest(unit, lower_bound_ns, self.timeline.ends())
+    for pod, row in enumerate(rows, unit):
+        request = self.resources.request_like(unit, pod)
+        if row < self.resources.row_count:  # the scheduler may know a node that the queue has yet to read
+            self.timeline.book(row, &request, pod_count=1, start_ns=start_ns, length_ns=length_ns)
+    return start_ns

@@ -1,0 +1,107 @@
+"""``Demand``: the units of a batch queue that wait only for nodes, which a node autoscaler must see.
+
+A unit that its quota holds back waits for more than nodes. So does one behind units that take all that the pools can still add, and leaving
+those out keeps the autoscaler's work independent of the queue's length.
+"""
+
+cimport cython
+from libc.stdint cimport int64_t
+
+from kubesim._core.batch.jobs cimport WAITING, Jobs
+from kubesim._core.batch.node_resources cimport NodeResources
+from kubesim._core.batch.order cimport Order
+from kubesim._core.batch.quota cimport Quota
+
+
+@cython.final
+cdef class Demand:
+    """Lists those units. ``kind_J`` is equal for jobs that can use the same nodes and pools."""
+
+    cdef Jobs jobs
+    cdef NodeResources resources
+    cdef Order order
+    cdef Quota quota                # a copy, on which the waiting jobs are charged as if they started; None without quotas
+    cdef bint blocking              # a job that cannot start holds back the later ones
+    cdef const int64_t[::1] kind_J
+    cdef double[:, ::1] room_KR     # during ``units``: the resources that are left for each kind of job
+
+    def __init__(self, NodeResources resources not None, Order order not None, Quota quota, bint blocking, kind_J):
+        self.jobs, self.resources, self.order = resources.jobs, resources, order
+        self.quota = None if quota is None else quota.copy()
+        self.blocking, self.kind_J = blocking, kind_J
+
+    def units(self, headroom_KR, parked):
+        """Return the units in the order of the last decision, and then those of ``parked``. Call this only between decisions.
+
+        ``headroom_KR`` is what the pools that can hold each kind of job may still add.
+        """
+        cdef Py_ssize_t job, unit
+        cdef list units = []
+        cdef set held_owners = set()
+        self.reset(headroom_KR)
+        self.order.list_all()
+        while self.jobs.queued_count and (job := self.order.take()) >= 0:
+            if self.quota is not None and (self.quota.owner_J[job] in held_owners or not self.admit(job)):
+                if self.blocking:
+                    held_owners.add(self.quota.owner_J[job])
+            elif not self.add_job(job, units) and self.blocking:
+                break
+        for unit in parked:
+            if self.quota is None or self.admit(self.jobs.job_P[unit]):
+                self.add_unit(unit, units)
+        return units
+
+    cdef int reset(self, headroom_KR) except -1:
+        """Give each kind its headroom and all that is free now, and charge the running jobs."""
+        cdef Py_ssize_t kind, row, column, position
+        cdef double free
+        self.room_KR = headroom_KR.copy()
+        for column in range(self.resources.resource_count):
+            free = 0
+            for row in range(self.resources.row_count):
+                free += max(self.resources.free_NC[row, column], 0)
+            for kind in range(self.room_KR.shape[0]):
+                self.room_KR[kind, column] += free
+        if self.quota is not None:
+            self.quota.reset()
+            for position in range(self.resources.placed_count):
+                self.quota.set_charged(self.jobs.job_P[self.resources.placed[position]], True)
+        return 0
+
+    cdef bint admit(self, Py_ssize_t job) noexcept:
+        if not self.quota.admits(job, self.quota.borrowing):
+            return False
+        self.quota.set_charged(job, True)
+        return True
+
+    cdef bint add_job(self, Py_ssize_t job, list units) except -1:
+        """Add the waiting units of a job. Return whether there is room for all of them."""
+        cdef Py_ssize_t unit = self.jobs.next_queued(job, start=0)
+        while unit >= 0:
+            if self.jobs.state_P[unit] == WAITING and not self.add_unit(unit, units):
+                return False
+            unit = self.jobs.next_queued(job, unit + self.jobs.unit_size(job))
+        return True
+
+    cdef bint add_unit(self, Py_ssize_t unit, list units) except -1:
+        """Add a unit unless an earlier one has overdrawn the room of its kind. Return whether there is room for it.
+
+        The first unit without room is added too, so that the autoscaler keeps the idle nodes that it is waiting to fill.
+        """
+        cdef Py_ssize_t pod, column, job = self.jobs.job_P[unit]
+        cdef double *room_R = &self.room_KR[self.kind_J[job], 0]
+        if is_overdrawn(room_R, self.resources.resource_count):
+            return False
+        units.append(unit)
+        for pod in range(unit, unit + self.jobs.unit_size(job)):
+            for column in range(self.resources.resource_count):
+                room_R[column] -= self.resources.request_PR[pod, column]
+        return not is_overdrawn(room_R, self.resources.resource_count)
+
+
+cdef inline bint is_overdrawn(const double *room_R, Py_ssize_t width) noexcept:
+    cdef Py_ssize_t column
+    for column in range(width):
+        if room_R[column] < 0:
+            return True
+    return False

@@ -1,0 +1,80 @@
+"""``QueueScan``: the jobs that one decision of a queue without suspension must look at, in order.
+
+It leaves out the jobs that their quota does not admit and, after the first blocked job, those that certainly do not fit. If owners may
+borrow, it traverses the queue twice: first for the jobs within their owner's quota, and then for the others.
+"""
+
+cimport cython
+from libc.stdint cimport int64_t
+
+from kubesim._core.replay.position cimport ENDLESS
+
+import numpy as np
+
+
+@cython.final
+cdef class QueueScan:
+    """A cursor over an ``Order``, which sets that order's filter. scan.pxd explains the arguments."""
+
+    def __init__(self, Order order not None, NodeResources resources not None, Timeline timeline, bint blocking, bint yields_misfits):
+        self.order, self.job_filter, self.quota = order, order.job_filter, order.job_filter.quota
+        self.resources, self.timeline = resources, timeline
+        self.blocking, self.yields_misfits = blocking, yields_misfits
+        self.blocked_in_J = np.zeros(order.is_member_J.shape[0], np.int64)
+
+    cdef int restart(self) except -1:
+        """Begin a scan at the front of the queue."""
+        self.number += 1
+        self.skips_misfits = False
+        return traverse(self, may_borrow=False)
+
+    cdef Py_ssize_t next_job(self) except -2:
+        """Return the next job, or -1. A job that was blocked is not returned again."""
+        cdef Py_ssize_t job
+        while True:
+            job = take(self)
+            if job < 0:
+                if self.quota is None or not self.quota.borrowing or self.may_borrow:
+                    return -1
+                traverse(self, may_borrow=True)
+            elif self.quota is not None and not self.quota.admits(job, self.may_borrow):
+                self.job_filter.skip_owner(self.quota.owner_J[job])
+            elif self.blocked_in_J[job] != self.number:
+                return job
+
+    cdef void note_blocked(self, Py_ssize_t job) noexcept:
+        self.blocked_in_J[job] = self.number
+        self.skips_misfits = True
+
+    cdef void note_less_free(self) noexcept:
+        """Note that a unit is about to start, or has got a reservation."""
+        self.knows_free = False
+
+
+cdef int traverse(QueueScan scan, bint may_borrow) except -1:
+    scan.may_borrow, scan.knows_free = may_borrow, False
+    # A blocking queue must see a job that exceeds its quota, in order to skip that owner.
+    scan.job_filter.reset(checks_quota=not scan.blocking, may_borrow=may_borrow)
+    return scan.order.rewind()
+
+
+cdef Py_ssize_t take(QueueScan scan) except -2:
+    if scan.skips_misfits and not scan.knows_free:
+        read_free(scan)
+        if scan.yields_misfits:
+            if not scan.order.has_any():
+                return -1
+            scan.job_filter.ignore_free()
+    return scan.order.take()
+
+
+cdef void read_free(QueueScan scan) noexcept:
+    """Give the filter what is free now, and what stays free when the first reservation begins. A longer job must fit in the latter."""
+    cdef int64_t first_ns = ENDLESS if scan.timeline is None else scan.timeline.first_ns
+    cdef Py_ssize_t row
+    scan.job_filter.clear_free(ENDLESS if first_ns == ENDLESS else first_ns - scan.timeline.now_ns)
+    for row in range(scan.resources.row_count):
+        scan.job_filter.free_now.add(&scan.resources.free_NC[row, 0])
+        if first_ns != ENDLESS:
+            scan.job_filter.free_beyond.add(scan.timeline.min_free_until(row, first_ns + 1))
+    scan.knows_free = True

@@ -1,0 +1,65 @@
+"""``OwnerUsage``: how much of one resource the jobs of each owner hold now, and have used so far. An update costs O(Pods that ran since)."""
+
+cimport cython
+from libc.stdint cimport int64_t, uint8_t
+
+from kubesim._core.batch.node_resources cimport NodeResources
+from kubesim._core.replay.progress cimport Progress
+
+import numpy as np
+
+cdef int64_t SECOND = 1_000_000_000
+
+
+@cython.final
+cdef class OwnerUsage:
+    """Sums each Pod's amount times its time running. ``on_bind`` must be called for each later binding."""
+
+    cdef NodeResources resources
+    cdef const int64_t[::1] owner_P, amount_P
+    cdef int64_t[::1] counted_ns_P       # the time running that the sums include
+    cdef int64_t[::1] watched            # the first ``watched_count`` entries are the Pods that may have run since the last update
+    cdef Py_ssize_t watched_count
+    cdef uint8_t[::1] is_watched_P
+    # Whole seconds and the nanoseconds beyond them are summed apart. Both sums are then exact, so that owners with equal usage tie.
+    cdef double[::1] seconds_O, nanoseconds_O
+
+    def __init__(self, NodeResources resources not None, owner_P, amount_P, Py_ssize_t owner_count):
+        self.resources, self.owner_P, self.amount_P = resources, owner_P, amount_P
+        self.watched_count = len(owner_P)
+        self.watched = np.arange(self.watched_count, dtype=np.int64)
+        self.is_watched_P = np.ones(self.watched_count, np.uint8)
+        self.counted_ns_P = np.zeros(self.watched_count, np.int64)
+        self.seconds_O, self.nanoseconds_O = np.zeros((2, owner_count))
+
+    def on_bind(self, Py_ssize_t pod, node_name):
+        if not self.is_watched_P[pod]:
+            self.is_watched_P[pod] = True
+            self.watched[self.watched_count] = pod
+            self.watched_count += 1
+
+    def used(self):
+        """Return each owner's amount times seconds."""
+        cdef Progress progress = self.resources.jobs.progress
+        cdef Py_ssize_t position, pod, kept_count = 0
+        cdef int64_t running_ns, before_ns
+        for position in range(self.watched_count):
+            pod = self.watched[position]
+            before_ns, running_ns = self.counted_ns_P[pod], progress.running_ns(self.resources.jobs.unit_of(pod))
+            self.seconds_O[self.owner_P[pod]] += <double> self.amount_P[pod] * (running_ns // SECOND - before_ns // SECOND)
+            self.nanoseconds_O[self.owner_P[pod]] += <double> self.amount_P[pod] * (running_ns % SECOND - before_ns % SECOND)
+            self.counted_ns_P[pod] = running_ns
+            self.is_watched_P[pod] = self.resources.row_P[pod] >= 0
+            self.watched[kept_count] = pod
+            kept_count += self.is_watched_P[pod]
+        self.watched_count = kept_count
+        return np.add(self.seconds_O, np.divide(self.nanoseconds_O, SECOND))
+
+    def held(self):
+        """Return the sum of the amounts of each owner's Pods that have a node."""
+        cdef double[::1] held_O = np.zeros(self.seconds_O.shape[0])
+        cdef Py_ssize_t position, pod
+        for position in range(self.resources.placed_count):
+            pod = self.resources.placed[position]
+            held_O[self.owner_P[pod]] += self.amount_P[pod]
+        return np.asarray(held_O)

@@ -1,0 +1,77 @@
+"""``QueueDemand``: show a node autoscaler the jobs that wait in a batch queue only for nodes.
+
+Their Pods are not created, because the scheduler would then place them in its own order. The autoscaler gets them directly instead, as it
+would from a ProvisioningRequest of Kueue, and treats them like unschedulable Pods.
+"""
+
+import numpy as np
+
+from kubesim._core.batch.demand import Demand
+from kubesim._core.batch.order import Order
+from kubesim._core.batch.quota import Quota
+from kubesim.api.meta import without_field
+from kubesim.scheduler.state import Floats, Ints
+from kubesim.studies.replay.batch.nodes import QueueNodes
+from kubesim.studies.replay.batch.pools import PoolRoom
+from kubesim.studies.replay.batch.stalls import Stalls
+from kubesim.studies.replay.player import Player
+
+
+class QueueDemand:
+    """Keeps the autoscaler's queued Pods equal to the units that ``Demand`` lists. The dispatcher calls ``update`` and ``withdraw``."""
+
+    def __init__(
+        self, player: Player, nodes: QueueNodes, pools: PoolRoom, stalls: Stalls, order: Order, quota: Quota | None, blocking: bool
+    ) -> None:
+        self._player, self._pools, self._stalls, self._autoscaler = player, pools, stalls, pools.autoscaler
+        kind_J, self._holds_KL = _kinds(nodes, pools)
+        self._demand = Demand(nodes.node_resources, order, quota, blocking, kind_J)
+        self._shown: dict[int, int] = {}  # unit -> since when the autoscaler has seen it
+        self._released: dict[int, int] = {}  # Pod -> that time, from the release of its unit until it is bound
+        self._is_known_P = np.zeros(player.trace.pod_count, bool)  # whether the autoscaler has seen the unit before, queued or running
+        player.on_bind.append(self._on_bind)
+
+    def update(self) -> None:
+        """Add and remove queued Pods after a decision."""
+        headroom_KR = self._holds_KL @ (self._pools.size_LR * self._pools.missing_L[:, None].astype(float))
+        units = self._demand.units(headroom_KR, self._stalls.waiting_for_nodes())
+        for unit in sorted(self._shown.keys() - units):
+            self._hide(unit)
+        for unit in units:
+            if unit not in self._shown:
+                self._show(unit)
+
+    def withdraw(self, unit: int) -> None:
+        """Note that a unit is about to get real Pods."""
+        self._is_known_P[unit] = True
+        if unit in self._shown:
+            self._released |= dict.fromkeys(self._player.gang_pods(unit), self._hide(unit))
+
+    def _show(self, unit: int) -> None:
+        self._shown[unit] = self._player.kernel.now_ns
+        for pod in self._player.gang_pods(unit):
+            obj = without_field(self._player.pods.stored_object(pod, _uid(pod)), ("spec", "schedulingGroup"))
+            self._autoscaler.add_queued_pod(obj, is_new=not self._is_known_P[unit])
+        self._is_known_P[unit] = True
+
+    def _hide(self, unit: int) -> int:
+        for pod in self._player.gang_pods(unit):
+            self._autoscaler.remove_queued_pod(_uid(pod))
+        return self._shown.pop(unit)
+
+    def _on_bind(self, pod: int, node_name: str) -> None:
+        if pod in self._released:
+            self._autoscaler.record_wait(self._released.pop(pod), node_name)
+
+
+def _uid(pod: int) -> str:
+    return f"queued-{pod}"
+
+
+def _kinds(nodes: QueueNodes, pools: PoolRoom) -> tuple[Ints, Floats]:
+    """Group the jobs by their allowed nodes and the pools that are large enough. Return each job's kind, and 1 for each pool of a kind."""
+    _, job_S, shape_J = np.unique(nodes.shape_J, return_index=True, return_inverse=True)
+    smallest_SR = nodes.smallest_pod_JR[job_S]
+    holds_by_pool = [(smallest_SR <= size_R).all(axis=1) for size_R in pools.size_LR]
+    kinds, kind_S = np.unique(np.column_stack([nodes.mask_J[job_S], *holds_by_pool]), axis=0, return_inverse=True)
+    return np.ascontiguousarray(kind_S.ravel()[shape_J], np.int64), kinds[:, 1:].astype(float)

@@ -1,0 +1,54 @@
+"""``PoolRoom``: what the pools of a node autoscaler can still add for the jobs of a batch queue.
+
+The amounts are upper bounds, since they ignore selectors, DaemonSets and the autoscaler's own limits. The suffix ``_L`` is by pool.
+"""
+
+from collections import Counter
+from typing import TYPE_CHECKING
+
+import numpy as np
+
+from kubesim.api.resources import PODS, node_amounts
+from kubesim.scheduler.state import Ints
+from kubesim.studies.replay.batch.nodes import QueueNodes
+
+if TYPE_CHECKING:
+    from kubesim.autoscaler.base import Autoscaler
+
+
+class PoolRoom:
+    """The sizes of the pools' nodes, and how many more of them the queue may get.
+
+    Attributes:
+        size_LR: The allocatable resources of a new node of each pool, in the columns of ``QueueNodes.request_PR``.
+    """
+
+    def __init__(self, autoscaler: "Autoscaler", nodes: QueueNodes) -> None:
+        self.autoscaler, self._nodes = autoscaler, nodes
+        self._pools = autoscaler.cloud.pools
+        row_by_name = {pool.name: row for row, pool in enumerate(self._pools)}
+        self.size_LR = np.zeros((len(self._pools), len(nodes.resource_names) + 1), np.int64)
+        for offering in autoscaler.cloud.offerings:
+            amounts = node_amounts(offering.template.node["status"]["allocatable"])
+            size_R = self.size_LR[row_by_name[offering.pool.name]]
+            np.maximum(size_R, [amounts.get(name, 0) for name in (*nodes.resource_names, PODS)], out=size_R)
+        self._missing_L: Ints | None = None
+        nodes.on_change.append(self._forget)
+
+    def _forget(self) -> None:
+        self._missing_L = None
+
+    @property
+    def missing_L(self) -> Ints:
+        """Each pool's maximum, less its nodes that take Pods. A node that is starting, down or being removed is missing."""
+        if self._missing_L is None:
+            known = self.autoscaler.view.nodes
+            offerings = (known[name].offering for name in self._nodes.open_names() if name in known)
+            sizes = Counter(offering.pool.name for offering in offerings if offering)
+            self._missing_L = np.array([max(pool.max - sizes[pool.name], 0) for pool in self._pools], np.int64)
+        return self._missing_L
+
+    @property
+    def is_growing(self) -> bool:
+        """Whether a launched node has yet to take Pods."""
+        return bool(self.autoscaler.fleet.starting)

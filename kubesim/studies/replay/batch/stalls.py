@@ -1,0 +1,124 @@
+"""``Stalls``: what a batch queue does with a unit for which no job's end will make room, so that it does not block the others for good.
+
+If nodes cannot help it either, the queue *gives up*: the scheduler gets its Pods, and says why they do not fit. If nodes may still come
+or return, it keeps its place for a while, and is then *parked*: it leaves the queue, and gets its place back when they are there.
+"""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import numpy as np
+
+from kubesim._core.batch.dispatcher import Dispatcher
+from kubesim._core.batch.strategy import FitTest
+from kubesim.kernel.time import MINUTE
+from kubesim.report.units import format_count
+from kubesim.studies.replay.batch.nodes import QueueNodes, pod_counts
+from kubesim.studies.replay.batch.pools import PoolRoom
+from kubesim.studies.replay.player import Player
+
+NEW_NODES_TIMEOUT_NS = 15 * MINUTE  # how long a unit keeps its place while no node is known to be coming
+
+
+class Outlook(NamedTuple):
+    """Upper bounds of how many Pods of a unit fit."""
+
+    needed: int
+    present: int  # on the nodes that take Pods now
+    returning: int  # in addition, if faults ended and other Pods left
+    new: int  # on the nodes that the pools can add
+
+    @property
+    def is_hopeless(self) -> bool:
+        """Whether the unit, which does not fit now, never will."""
+        more = self.returning + self.new
+        return not more or self.present + more < self.needed
+
+
+class Parked(NamedTuple):
+    """Why a unit is parked."""
+
+    was_too_large: bool  # it would not have fitted even on empty nodes
+    is_hopeless: bool
+
+
+class Stalls:
+    """Handles the stalled units of ``dispatcher``. With ``holds_up_others`` false, a blocked unit needs no handling."""
+
+    def __init__(
+        self, player: Player, dispatcher: Dispatcher, nodes: QueueNodes, fit: FitTest, pools: PoolRoom | None, holds_up_others: bool
+    ) -> None:
+        self._player, self._dispatcher, self._nodes, self._fit, self._pools = player, dispatcher, nodes, fit, pools
+        self._holds_up_others = holds_up_others
+        self._parked: dict[int, Parked] = {}
+        self._since_ns = 0  # when the queue began to wait without a running job that will end
+        self._since_start_count = -1  # the dispatcher's ``start_count`` at that time
+        self._was_expecting = False  # whether nodes were known to be coming at the last look
+
+    def waiting_for_nodes(self) -> list[int]:
+        """Return the parked units that new nodes can help."""
+        return [unit for unit, parked in self._parked.items() if not parked.is_hopeless]
+
+    def on_too_large(self, unit: int) -> None:
+        """Handle a new unit that would not fit on the present nodes even if they were empty."""
+        outlook = self._outlook(unit, on_empty=True) if self._nodes.may_change else None
+        if outlook is None or outlook.is_hopeless:
+            self._set_aside(unit, parks=outlook is not None and outlook.new > 0, is_hopeless=True)
+
+    def on_blocked(self, unit: int, is_submitted: bool) -> None:
+        """Handle the first unit that could not start, while no running unit will end. The scheduler has its Pods if ``is_submitted``."""
+        if not self._holds_up_others:
+            return
+        outlook = self._outlook(unit, on_empty=False)
+        may_get_nodes = not outlook.is_hopeless
+        if may_get_nodes or self._nodes.has_other_pods:
+            patience_ns = NEW_NODES_TIMEOUT_NS
+        else:
+            patience_ns = self._player.scheduler.config.backoff_max_ns if is_submitted else 0
+        if (left_ns := patience_ns - self._waited_ns(may_get_nodes)) > 0:
+            self._dispatcher.wake(left_ns)
+            return
+        # Pending Pods would make an autoscaler buy nodes for a part of a gang. Beside other Pods, they may get room by preemption.
+        parks = outlook.new > 0 or (may_get_nodes and not self._nodes.has_other_pods)
+        self._set_aside(unit, parks and not is_submitted, outlook.is_hopeless)
+        if is_submitted or not self._dispatcher.jobs.queued_count:
+            self._since_start_count = -1
+        self._dispatcher.wake(0)
+
+    def on_nodes_change(self) -> None:
+        """Queue the parked units again that the nodes can now hold."""
+        for unit, parked in list(self._parked.items()):
+            if self._nodes.node_resources.fits_empty(unit) and (parked.was_too_large or self._fit.fits_now(unit)):
+                del self._parked[unit]
+                self._dispatcher.unpark(unit)
+                self._since_start_count = -1
+
+    def warnings(self) -> Iterator[str]:
+        """Yield a warning about the jobs that are still parked."""
+        trace = self._player.trace
+        if jobs := sorted({trace.job_P[unit] for unit in self._parked}):
+            count = format_count(len(jobs), "job")
+            yield f"the queue has set aside {count} that the nodes cannot hold, the first at {trace.location(jobs[0])}"
+
+    def _waited_ns(self, may_get_nodes: bool) -> int:
+        """Return how long the queue has waited since a unit started, or since nodes were last known to be coming."""
+        is_expecting = may_get_nodes and (self._player.awaits_recovery() or (self._pools is not None and self._pools.is_growing))
+        if self._since_start_count != self._dispatcher.start_count or is_expecting or self._was_expecting:
+            self._since_ns, self._since_start_count = self._player.now_ns, self._dispatcher.start_count
+        self._was_expecting = is_expecting
+        return self._player.now_ns - self._since_ns
+
+    def _set_aside(self, unit: int, parks: bool, is_hopeless: bool) -> None:
+        if parks:
+            self._parked[unit] = Parked(not self._nodes.node_resources.fits_empty(unit), is_hopeless)
+            self._dispatcher.park(unit)
+        else:
+            self._dispatcher.give_up(unit)
+
+    def _outlook(self, unit: int, on_empty: bool) -> Outlook:
+        nodes, job = self._nodes, int(self._player.trace.job_P[unit])
+        needed = int(nodes.count_J[job])
+        request_R = nodes.request_PR[unit + needed - 1]
+        present, returning = nodes.room_for(job, request_R, on_empty)
+        new = 0.0 if self._pools is None else np.dot(pod_counts(self._pools.size_LR, request_R), self._pools.missing_L.astype(float))
+        return Outlook(needed, present, returning, int(min(new, needed)))

@@ -1,0 +1,244 @@
+"""What a rank function or a ``JobDecision`` sees: ``QueuedJobs`` and their ``QueueState``. Nothing is computed before it is read."""
+
+from collections.abc import Callable
+from typing import Any
+
+import numpy as np
+from numpy.typing import ArrayLike, NDArray
+
+from kubesim._core.batch.jobs import ELAPSED, ENDED, REMAINING, RUN_TIME, STARTED, Jobs
+from kubesim._core.batch.usage import OwnerUsage
+from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE
+from kubesim.api.resources import PODS
+from kubesim.kernel.time import SECOND
+from kubesim.scheduler.state import Bools, Floats, Ints
+from kubesim.studies.replay.batch.jobs import JobColumns
+from kubesim.studies.replay.batch.nodes import QueueNodes
+from kubesim.studies.replay.player import Player
+
+
+class QueuedJobs:
+    """Jobs of a batch queue, such as those to sort. Each attribute is a new numpy array with a value per job; times are seconds.
+
+    ``jobs["header"]`` is any other column of the trace's table: floats if it has only numbers, else strings.
+
+    Attributes:
+        index (ndarray): Each job's row in ``Results.jobs``.
+        state (QueueState): The other jobs and the nodes.
+    """
+
+    __slots__ = ("_columns", "_states", "index", "state")
+
+    def __init__(self, state: "QueueState", index: Ints) -> None:
+        self._columns, self._states = state._columns, state._jobs
+        self.state, self.index = state, index
+
+    def __len__(self) -> int:
+        return len(self.index)
+
+    def __repr__(self) -> str:
+        return f"<QueuedJobs: {len(self):,} at {self.state.time:g} s>"
+
+    def __getitem__(self, header: str) -> NDArray[Any]:
+        if not isinstance(header, str):
+            raise TypeError(f"the column is {header!r}; expected a header. The jobs are columns, such as jobs.duration, and not rows")
+        # jobs["duration"] means jobs.duration, unless the file has an extra column of that name.
+        if isinstance(getattr(QueuedJobs, header, None), property) and header not in self._columns.trace.other_columns:
+            return np.asarray(getattr(self, header))
+        return self._columns.extra_column_J(header)[self.index]
+
+    @property
+    def name(self) -> NDArray[np.object_]:
+        """Each job's name."""
+        return self._columns.strings_J["name"][self.index]
+
+    @property
+    def owner(self) -> NDArray[np.object_]:
+        """The user or team that owns each job, or an empty string."""
+        return self._columns.strings_J["owner"][self.index]
+
+    @property
+    def arrival(self) -> Floats:
+        """When each job arrived, in seconds since the start of the trace."""
+        return self._columns.seconds_J["arrival"][self.index]
+
+    @property
+    def duration(self) -> Floats:
+        """Each job's total run time; infinite if it never ends."""
+        return self._columns.seconds_J["duration"][self.index]
+
+    @property
+    def time_limit(self) -> Floats:
+        """Each job's time limit; infinite if it has none."""
+        return self._columns.seconds_J["time_limit"][self.index]
+
+    @property
+    def estimate(self) -> Floats:
+        """The run time that backfilling assumes: each job's time limit, or its duration if it has no limit."""
+        return self._columns.seconds_J["estimate"][self.index]
+
+    @property
+    def remaining(self) -> Floats:
+        """How long each job still has to run at speed 1, including the time that it takes to resume after a suspension.
+
+        If a job's Pods start independently rather than as a gang, this is the mean over its Pods.
+        """
+        return self._states.seconds(self.index, REMAINING)
+
+    @property
+    def elapsed(self) -> Floats:
+        """How long each job has run so far. If a job's Pods start independently, this is the mean over its Pods.
+
+        If the replay begins in the middle of the trace (``warm_start``), the time that the job ran before then is included, and so is
+        time whose work was lost. The time spent on resuming after a suspension is not.
+        """
+        return self._states.seconds(self.index, ELAPSED)
+
+    @property
+    def started(self) -> Floats:
+        """When each job first started; NaN if it has not."""
+        return self._states.seconds(self.index, STARTED)
+
+    @property
+    def ended(self) -> Floats:
+        """When each job ended; NaN if it has not."""
+        return self._states.seconds(self.index, ENDED)
+
+    @property
+    def running(self) -> Bools:
+        """Whether each job is running. Running jobs are included only if the queue suspends jobs, or if some of their Pods still wait."""
+        return self._states.running(self.index)
+
+    @property
+    def pods(self) -> Ints:
+        """Each job's number of Pods."""
+        return np.asarray(self._columns.trace.size_J[self.index])
+
+    @property
+    def priority(self) -> Ints:
+        """The priority of each job's Pods."""
+        return np.asarray(self._columns.priority_J[self.index])
+
+    def request(self, resource: str) -> NDArray[Any]:
+        """Return each job's total request: millicores of "cpu", bytes of "memory", whole and fractional GPUs for "gpu", or a count."""
+        return self._columns.request_J(resource)[self.index]
+
+    def usage(self, resource: str) -> Floats:
+        """Return each job's request times the seconds that it has run in this replay, including costs and lost work."""
+        return np.asarray(self.request(resource) * self._states.seconds(self.index, RUN_TIME))
+
+    def owner_usage(self, resource: str) -> Floats:
+        """Return, for each job, the sum of ``usage`` over all jobs of its owner, whether they wait, run or have ended."""
+        return np.asarray(self.state._usage_O(resource)[self._columns.trace.owner_J[self.index]])
+
+    def owner_allocated(self, resource: str) -> Floats:
+        """Return, for each job, what the running Pods of its owner request now."""
+        return np.asarray(self.state._allocated_O(resource)[self._columns.trace.owner_J[self.index]])
+
+
+class QueueState:
+    """The jobs and nodes of a replay with a batch queue, as they are now. It is ``jobs.state`` in a rank function, and ``decision.state``.
+
+    Resources are named, and counted, as in ``QueuedJobs.request``.
+
+    Examples:
+        >>> import kubesim
+        >>> def fitting_first(jobs, now):
+        ...     return jobs.request("cpu") > jobs.state.free("cpu").max()
+        >>> jobs = [{"arrival": second, "duration": 60, "cpu": cpu} for second, cpu in enumerate([6, 4, 2])]
+        >>> kubesim.replay(jobs, nodes=1, queue=kubesim.BatchQueue(rank=fitting_first)).jobs["started"]
+        [0.0, 60.0, 2.0]
+    """
+
+    def __init__(self, player: Player, columns: JobColumns, jobs: Jobs, nodes: QueueNodes) -> None:
+        self._player, self._columns, self._jobs, self._nodes = player, columns, jobs, nodes
+        self._usages: dict[str, OwnerUsage] = {}
+
+    def __repr__(self) -> str:
+        return f"<QueueState at {self.time:g} s: {len(self.waiting):,} jobs wait, {len(self.running):,} run, {len(self.ended):,} ended>"
+
+    @property
+    def time(self) -> float:
+        """The current time, in seconds since the start of the trace."""
+        return self._player.now_ns / SECOND
+
+    @property
+    def waiting(self) -> QueuedJobs:
+        """The jobs with a Pod in the queue, in order of arrival."""
+        return QueuedJobs(self, self._jobs.waiting())
+
+    @property
+    def running(self) -> QueuedJobs:
+        """The jobs with a Pod on a node, in order of arrival."""
+        return QueuedJobs(self, np.unique(self._player.trace.job_P[self._nodes.node_resources.placed_pods()]))
+
+    @property
+    def ended(self) -> QueuedJobs:
+        """The jobs that have ended, the latest last."""
+        index = self._jobs.ended()
+        index.setflags(write=False)
+        return QueuedJobs(self, index)
+
+    def usage(self, resource: str) -> dict[str, float]:
+        """Return each owner's requests times the seconds that they have run so far, including costs and lost work."""
+        return dict(zip(self._player.trace.owners, self._usage_O(resource).tolist()))
+
+    def allocated(self, resource: str) -> dict[str, float]:
+        """Return what the running Pods of each owner request now."""
+        return dict(zip(self._player.trace.owners, self._allocated_O(resource).tolist()))
+
+    @property
+    def node_names(self) -> list[str | None]:
+        """The node of each entry of ``free`` and ``allocatable``; None where a node was removed."""
+        engine = self._player.engine
+        return list(map(engine.node_name_at, range(engine.row_count)))
+
+    def allocatable(self, resource: str) -> Floats:
+        """Return each node's amount of a resource; 0 for a node that takes no job, such as one that is cordoned or known to be down."""
+        return self._node_amounts(resource)[0]
+
+    def free(self, resource: str) -> Floats:
+        """Return what each node has left of ``allocatable``."""
+        allocatable_N, used_N = self._node_amounts(resource)
+        return np.maximum(allocatable_N - used_N, 0)
+
+    def _node_amounts(self, resource: str) -> tuple[Floats, Floats]:
+        self._columns.request_J(resource)  # raises KeyError for an unknown name
+        table = self._player.engine.node_table()
+        count, scale = table.row_count, 1
+        if resource == "gpu":
+            resource, scale = (SHARE_RESOURCE, WHOLE) if SHARE_RESOURCE in self._player.trace.resources else (GPU, 1)
+        if resource == PODS:
+            size_N, used_N = table.pod_count_max_N[:count], table.pod_count_N[:count]
+        elif (column := table.columns.find(resource)) >= 0:
+            size_N, used_N = table.allocatable_NR[:count, column], table.used_NR[:count, column]
+        else:
+            size_N = used_N = np.zeros(count)
+        return size_N * self._nodes.is_open_N(count) / scale, used_N / scale
+
+    def _usage_O(self, resource: str) -> Floats:
+        return self._usage_of(resource).used() / (WHOLE if resource == "gpu" else 1)
+
+    def _allocated_O(self, resource: str) -> Floats:
+        return self._usage_of(resource).held() / (WHOLE if resource == "gpu" else 1)
+
+    def _usage_of(self, resource: str) -> OwnerUsage:
+        if resource not in self._usages:
+            trace = self._player.trace
+            self._columns.request_J(resource)  # raises KeyError for an unknown name
+            owner_P = np.ascontiguousarray(trace.owner_J[trace.job_P], np.int64)
+            self._usages[resource] = OwnerUsage(self._nodes.node_resources, owner_P, self._request_P(resource), len(trace.owners))
+            self._player.on_bind.append(self._usages[resource].on_bind)
+        return self._usages[resource]
+
+    def _request_P(self, resource: str) -> Ints:
+        """Return each Pod's request, which for "gpu" is in thousandths."""
+        trace = self._player.trace
+        if resource == "gpu":
+            return np.maximum(self._request_P(GPU) * WHOLE, self._request_P(SHARE_RESOURCE))
+        if resource in trace.resources:
+            return np.ascontiguousarray(trace.requests_PR[:, trace.resources.index(resource)], np.int64)
+        return np.full(trace.pod_count, resource == PODS, np.int64)
+
+
+Rank = Callable[[QueuedJobs, float], ArrayLike]  # takes the jobs and the current time in seconds, and returns their sort keys
