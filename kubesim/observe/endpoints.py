@@ -9,33 +9,30 @@ class ReadyEndpoints:
     """The uids of the Pods that have a ready endpoint in some EndpointSlice."""
 
     def __init__(self) -> None:
-        self._by_slice: dict[str, set[str]] = {}  # by the slice's uid
-        self._slice_counts: dict[str, int] = {}  # by the Pod's uid
+        # The slice's uid -> its endpoints by ``id``. A write shares the unchanged endpoints, so only the others need to be read.
+        self._by_slice: dict[str, dict[int, Object]] = {}
+        self._counts: dict[str, int] = {}  # a Pod's uid -> how many ready endpoints it has
 
     def __contains__(self, uid: str) -> bool:
-        return uid in self._slice_counts
+        return uid in self._counts
 
     def observe(self, slice_: Object, is_removed: bool) -> list[str]:
-        """Take in a write of a slice, and return the uids of the Pods that it adds, sorted. O(its endpoints)."""
-        before = self._by_slice.pop(slice_["metadata"]["uid"], set())
-        after = set() if is_removed else _ready_uids(slice_)
+        """Take in a write of a slice, and return the uids of the Pods whose ready endpoint is new or has changed, sorted."""
+        endpoints = () if is_removed else slice_.get("endpoints") or ()
+        before, after = self._by_slice.pop(slice_["metadata"]["uid"], {}), dict(zip(map(id, endpoints), endpoints))
         if after:
             self._by_slice[slice_["metadata"]["uid"]] = after
-        counts = self._slice_counts
-        for uid in before - after:
-            counts[uid] -= 1
-            if not counts[uid]:
+        counts, added = self._counts, []
+        for key in before.keys() ^ after.keys():
+            endpoint = after.get(key) or before.get(key) or {}
+            uid = (endpoint.get("targetRef") or {}).get("uid")
+            if not uid or (endpoint.get("conditions") or {}).get("ready") is False:
+                continue
+            if key in after:
+                counts[uid] = counts.get(uid, 0) + 1
+                added.append(uid)
+            elif counts[uid] > 1:
+                counts[uid] -= 1
+            else:
                 del counts[uid]
-        added = sorted(after - before)
-        for uid in added:
-            counts[uid] = counts.get(uid, 0) + 1
-        return added
-
-
-def _ready_uids(slice_: Object) -> set[str]:
-    endpoints = slice_.get("endpoints") or ()
-    try:  # the controller's slices have all these fields
-        return {each["targetRef"]["uid"] for each in endpoints if each["conditions"]["ready"]}
-    except (KeyError, TypeError):
-        ready = (each for each in endpoints if (each.get("conditions") or {}).get("ready") is not False)
-        return {uid for each in ready if (uid := (each.get("targetRef") or {}).get("uid"))}
+        return sorted(added)
