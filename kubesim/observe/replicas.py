@@ -122,6 +122,7 @@ class Replicas(WriteObserver):
         unready: Container[str] = (),
         has_endpoints: bool = False,
     ) -> None:
+        self.resources = frozenset((*WORKLOADS, "services", "pods", SLICES))  # other writes do not call ``on_write``
         self.groups: dict[Key, Group] = {}
         self._selectors: SelectorIndex[Key] = SelectorIndex()
         self._tracked_pods: dict[str, _TrackedPod] = {}  # by uid
