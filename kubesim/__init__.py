@@ -144,7 +144,10 @@ def __getattr__(name: str) -> Any:
     """Import a public name at its first use."""
     if name not in _MODULE_BY_NAME:
         raise AttributeError(f"module 'kubesim' has no attribute {name!r}")
-    value = getattr(import_module(_MODULE_BY_NAME[name]), name)
+    from kubesim.collector import GC_POSTPONEMENT
+
+    with GC_POSTPONEMENT.during_import():
+        value = getattr(import_module(_MODULE_BY_NAME[name]), name)
     globals()[name] = value
     return value
 

@@ -1,7 +1,7 @@
 """Postpones the older generations of Python's garbage collector while a long kubesim call, such as a simulation run, is in progress.
 
 A run allocates millions of long-lived objects and almost no cycles, so collections of generations 1 and 2 find nothing and take a third of
-the time. Collections of generation 0 ("young" collections) continue, ``gc.freeze`` is not used, and the thresholds are restored after the
+the time. Collections of generation 0 ("young" collections) continue, nothing stays frozen, and the thresholds are restored after the
 call. If the application has disabled or tuned the collector, it is left alone.
 """
 
@@ -54,6 +54,22 @@ class GcPostponement:
         self.catch_up()
         with self.during_call():
             yield
+
+    @contextmanager
+    def during_import(self) -> Iterator[None]:
+        """Postpone all collections inside this block, which imports modules. Nearly all that they allocate stays."""
+        saved = gc.get_threshold()
+        raised = (POSTPONED_OBJECTS_MAX, *saved[1:])
+        if saved in DEFAULT_THRESHOLDS:
+            gc.set_threshold(*raised)
+        try:
+            yield
+        finally:
+            if saved in DEFAULT_THRESHOLDS and gc.get_threshold() == raised:
+                if gc.isenabled() and not gc.get_freeze_count():  # move it to the oldest generation without scanning it
+                    gc.freeze()
+                    gc.unfreeze()
+                gc.set_threshold(*saved)
 
     def catch_up(self) -> None:
         """Run the postponed collections of generation 1, so that Python's own rule for a full collection can free earlier clusters.

@@ -5,7 +5,6 @@ fields have their zero value. As in upstream's internal PodSpec type, ``hostNetw
 Type codes such as "a" (list), "m" (map), "@" (struct) and "*" (any type) are listed in ``schema.py``.
 """
 
-import difflib
 import re
 from collections.abc import Iterable
 from functools import cache
@@ -14,7 +13,6 @@ from typing import Any
 import orjson
 
 from kubesim.api.always import always_written_fields, is_pointer
-from kubesim.api.go_order import order_of
 from kubesim.api.schema import Field, definition
 from kubesim.types import Object
 
@@ -51,6 +49,8 @@ def go_name(name: str) -> str:
 
 def _to_go_value(value: Any, field_type: Field) -> Any:
     """Convert a JSON value to the form of its Go struct: Go's field names, and zero values for the absent fields."""
+    from kubesim.api.go_order import order_of
+
     if field_type.code == "a":
         return None if value is None else [_to_go_value(item, field_type.item or Field("*")) for item in value]
     if field_type.code == "m":
@@ -107,5 +107,7 @@ def diff(old: Any, new: Any, schema: str, keep: Iterable[str] = ()) -> str:
     if names := [go_name(name) for name in keep]:
         before, after = ({name: side[name] for name in side if name in names} for side in (before, after))
     left, right = _indented_json(before, 0).splitlines(), _indented_json(after, 0).splitlines()
+    import difflib
+
     shown = list(difflib.unified_diff(left, right, lineterm=""))[2:]  # without the "---" and "+++" lines
     return "".join(f"{line}\n" for line in shown)

@@ -4,8 +4,10 @@ With a single-process control plane, the client is the ``ApiServer`` itself. Wit
 ``HAClient``, which sends requests through the load balancer of the simulated network.
 """
 
+from __future__ import annotations
+
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubesim._core.store.revision_store import RevisionStore
 from kubesim.api.errors import ApiError
@@ -16,11 +18,13 @@ from kubesim.apiserver.outbound import OutboundClient
 from kubesim.apiserver.registry import Registry
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer, Audit
-from kubesim.client.network_link import NetworkLink
 from kubesim.hosting.process import in_process, wait_until
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MINUTE
 from kubesim.types import Object
+
+if TYPE_CHECKING:
+    from kubesim.client.network_link import NetworkLink
 
 REQUEST_TIMEOUT_NS = 5 * MINUTE
 

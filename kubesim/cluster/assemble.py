@@ -8,6 +8,8 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
 
 from kubesim._core.store.revision_store import RevisionStore
+from kubesim.apiserver.admission import DEFAULT_PROFILE
+from kubesim.apiserver.admission.contract import Plugin
 from kubesim.apiserver.allocators import SERVICE_CIDR
 from kubesim.apiserver.requests import Request, create
 from kubesim.apiserver.server import ApiServer, Audit
@@ -22,12 +24,9 @@ from kubesim.controllers.runner import ControllerManager
 from kubesim.etcd.local import LocalEtcd
 from kubesim.faults.contract import Undo
 from kubesim.faults.effects import ActiveEffects
-from kubesim.faults.scenario import ScenarioError
 from kubesim.kernel.loop import Kernel
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.scheduler import Scheduler
-from kubesim.snapshot import restore
-from kubesim.snapshot.admission import admission_profile
 
 CONTROLLER_MANAGER = "kube-controller-manager"
 SERVERS = ("kube-apiserver", "etcd")  # the components whose outage stops every client
@@ -147,6 +146,8 @@ class LocalControlPlane:
 
     def slow_disk(self, host: str, latency_ns: int) -> Undo:
         """Raise ScenarioError: this etcd has no disk."""
+        from kubesim.faults.scenario import ScenarioError
+
         raise ScenarioError(f'host: "{host}": there is no etcd on it')
 
 
@@ -164,7 +165,11 @@ def assemble(config: ClusterConfig, audit: Sequence[Audit] = ()) -> ControlPlane
             plane.send(request)
         return plane
     snapshot = config.snapshot  # a dump of a real cluster to start from, if any
+    profile: Sequence[str | Plugin] = DEFAULT_PROFILE
     if snapshot:
+        from kubesim.snapshot import admission, restore
+
+        profile = admission.admission_profile(snapshot)
         kernel, etcd = restore.restored_store(
             snapshot, config.seed, config.start_ns, config.kinds, shuffle_ties=config.shuffle_ties, frozen=config.debug
         )
@@ -172,7 +177,6 @@ def assemble(config: ClusterConfig, audit: Sequence[Audit] = ()) -> ControlPlane
         kernel = Kernel(config.seed, config.start_ns, config.shuffle_ties)
         etcd = LocalEtcd(kernel)
     service_cidr = snapshot.service_cidr if snapshot else SERVICE_CIDR
-    profile = admission_profile(snapshot)
     apiserver = ApiServer(kernel, etcd, kinds=config.kinds, profile=profile, debug=config.debug, service_cidr=service_cidr)
     apiserver.audit.extend(audit)
     metrics = metrics_api.MetricsApi(apiserver)
@@ -232,6 +236,8 @@ def start_controllers(
     available = all_controllers(for_clients=chosen is not None, for_cloud=True)
     controllers = [each for each in available if chosen is None or chosen(each.name)]
     if config.snapshot:
+        from kubesim.snapshot import restore
+
         controllers = restore.adapt_controllers(config.snapshot, controllers)
     manager = ControllerManager(kernel, create_link(config, kernel, apiserver, CONTROLLER_MANAGER, links), controllers)
     # In managedFields, the writes of every controller appear under the name of the controller manager.

@@ -2,12 +2,10 @@
 
 from typing import TYPE_CHECKING
 
-from kubesim.api.crd import karpenter
 from kubesim.api.meta import annotations_of, labels_of, name_of, uid_of
 from kubesim.api.node_template import ObjectsOf
 from kubesim.api.problems import Problem
 from kubesim.apiserver.requests import create
-from kubesim.autoscaler.options import KARPENTER
 from kubesim.cluster.bundled_crds import DEFINITIONS, await_served
 from kubesim.cluster.config import ClusterConfig
 from kubesim.cluster.control_plane import ControlPlane
@@ -33,6 +31,7 @@ def start_autoscaler(config: ClusterConfig, plane: ControlPlane, objects: Object
     if settings is None:
         return None
     from kubesim.autoscaler import component  # imported late, because most clusters have no autoscaler
+    from kubesim.autoscaler.options import KARPENTER
 
     if settings.name == KARPENTER:
         _install_karpenter_crds(plane)
@@ -45,6 +44,8 @@ def start_autoscaler(config: ClusterConfig, plane: ControlPlane, objects: Object
 
 def _install_karpenter_crds(plane: ControlPlane) -> None:
     """Install kubesim's CustomResourceDefinitions for Karpenter, unless they exist. The user may apply the real ones later."""
+    from kubesim.api.crd import karpenter
+
     for definition in karpenter.DEFINITIONS:
         if plane.apiserver.peek(DEFINITIONS, "", name_of(definition)) is None:
             plane.apiserver.call(create(DEFINITIONS, "", definition))

@@ -17,8 +17,6 @@ from kubesim.hosting.process import in_process, sleep
 from kubesim.kernel.time import MILLISECOND, MINUTE
 from kubesim.kubelet.models import behaviors
 from kubesim.kubelet.stages.definition import DEFINITION as STAGES
-from kubesim.kubelet.stages.functions import FUNCTIONS
-from kubesim.kubelet.stages.stage import read_stage
 from kubesim.types import Object
 
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
@@ -38,11 +36,18 @@ def _check_node_pool(obj: Object) -> Iterable[tuple[str, str]]:
     return extra_validation_errors(obj)
 
 
+def _stage_errors(stage: Object) -> Sequence[tuple[str, str]]:
+    from kubesim.kubelet.stages.functions import FUNCTIONS
+    from kubesim.kubelet.stages.stage import read_stage
+
+    return read_stage(stage, FUNCTIONS)[1]
+
+
 BUNDLED_CRDS = {
     crd.definition["metadata"]["name"]: crd
     for crd in (
         BundledCrd(behaviors.DEFINITION, behaviors.check),  # kubesim's Behavior, which configures how simulated containers act
-        BundledCrd(STAGES, lambda stage: read_stage(stage, FUNCTIONS)[1]),  # kwok's Stage; the second result is the list of errors
+        BundledCrd(STAGES, _stage_errors),  # kwok's Stage
         *(BundledCrd(definition, lambda obj: ()) for definition in snapshots.DEFINITIONS),
     )
 }

@@ -61,7 +61,6 @@ from kubesim.kubelet.models.contract import Model
 from kubesim.observe.flow import Flow
 from kubesim.observe.metrics import Metrics
 from kubesim.observe.recorder import Recorder
-from kubesim.observe.report import summary_report
 from kubesim.observe.summary import summarize
 from kubesim.observe.timeline import Entry, Timeline
 from kubesim.observe.waits import Lister, Wait, waits
@@ -234,6 +233,8 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         return f"<Cluster: {nodes:,} nodes, {pods:,} Pods, at {format_time(self.kernel.now_ns)}, seed {self.config.seed}>"
 
     def _repr_html_(self) -> str:
+        from kubesim.observe.report import summary_report
+
         return summary_report(self.summary(), title="kubesim cluster")._repr_html_()
 
     def __enter__(self) -> Self:

@@ -10,25 +10,24 @@ from inspect import signature
 from typing import TYPE_CHECKING, Any, cast
 
 from kubesim.api.problems import Problem
-from kubesim.autoscaler.settings import AutoscalerSettings, configure_autoscaler
 from kubesim.client.leader_election import ElectionSettings
 from kubesim.cloud.balancing import ALGORITHMS, ROUND_ROBIN
 from kubesim.cluster.durations import Duration, duration_ns, unit_warning
 from kubesim.kernel.time import EPOCH_NS, MICROSECOND, MILLISECOND, SECOND, format_duration, parse_time
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.kubelet.models.contract import Model
-from kubesim.proxy.modes import all_modes
 from kubesim.scheduler import Plugin, SchedulerConfig, SchedulerSource, Transport, configure_scheduler, no_transport, scheduler_warnings
 from kubesim.types import Object
 from kubesim.workload.node_sources import Nodes, make_nodes
 from kubesim.workload.nodes import NODES_MAX, not_ready_warnings, with_zones
 from kubesim.workload.pools import PoolSource, describes_pools, pool_groups, pools_without_nodes, read_pools
 
-if TYPE_CHECKING:  # these are slow to import, and a trace replay that runs only the scheduler needs neither
+if TYPE_CHECKING:  # these are slow to import, and a trace replay that runs only the scheduler needs none of them
     from kubesim.api.kinds import KindRegistry
+    from kubesim.autoscaler.settings import AutoscalerSettings
     from kubesim.snapshot.model import Snapshot
 else:
-    Snapshot = Any  # so that typing.get_type_hints resolves the fields
+    AutoscalerSettings = Snapshot = Any  # so that typing.get_type_hints resolves the fields
 
 SHARED_NODES_MAX = 16  # clusters with up to this many default nodes share the same Node objects
 DEFAULT_NODES = 10
@@ -82,8 +81,8 @@ class ClusterConfig:
         for name in ("shuffle_ties", "debug", "record"):
             if not isinstance(getattr(self, name), bool):
                 raise ValueError(f"{name} is {getattr(self, name)!r}; expected True or False")
-        if self.proxy_mode not in all_modes():
-            raise ValueError(f"proxy_mode is {self.proxy_mode!r}; expected one of {', '.join(all_modes())}")
+        if self.proxy_mode != "iptables":  # the default needs no import of kube-proxy
+            _check_proxy_mode(self.proxy_mode)
         if self.snapshot is not None and self.is_spread:
             raise ValueError("a dump or saved cluster runs on a control plane in one process; expected no control_planes or etcd_members")
         names = set(self.snapshot.objects.get("nodes", ()) if self.snapshot else ())
@@ -206,6 +205,8 @@ def _nodes_and_autoscaler(
     groups = pool_groups(pools_without_nodes(pools, [*node_objects, *dump_nodes])) if pools else []
     node_objects += make_nodes(groups, warn) if groups else []
     if name is not None:
+        from kubesim.autoscaler.settings import configure_autoscaler
+
         settings = configure_autoscaler(name, options, pools)
         # Build the cloud provider once now, so that a pool without a node size is rejected early.
         settings.cloud(lambda resource: [*node_objects, *dump_nodes] if resource == "nodes" else (), warnings=[])
@@ -249,6 +250,13 @@ def time_ns(field: str, value: str | datetime) -> int:
         if moment.year in YEARS:
             return parse_time((moment if moment.tzinfo else moment.replace(tzinfo=UTC)).isoformat())
     raise ValueError(f'{field} is {value!r}; expected a time such as "2026-03-01T08:00:00Z", from {YEARS[0]} to {YEARS[-1]}')
+
+
+def _check_proxy_mode(name: str) -> None:
+    from kubesim.proxy.modes import all_modes
+
+    if name not in all_modes():
+        raise ValueError(f"proxy_mode is {name!r}; expected one of {', '.join(all_modes())}")
 
 
 def _check_range(field: str, value: Any, low: int, high: int) -> None:

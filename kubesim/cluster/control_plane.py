@@ -3,8 +3,10 @@
 ``LocalControlPlane`` implements it in one process, and ``HAControlPlane`` on several simulated hosts.
 """
 
+from __future__ import annotations
+
 from collections.abc import Callable, Collection
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from kubesim._core.store.revision_store import RevisionStore
 from kubesim.apiserver.requests import Request
@@ -13,10 +15,12 @@ from kubesim.cluster.api_client import ApiClient
 from kubesim.cluster.usage import KubeletUsage
 from kubesim.controllers.runner import ControllerManager
 from kubesim.faults.contract import Undo
-from kubesim.faults.hosts import Hosts
 from kubesim.kernel.loop import Kernel
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.scheduler import Scheduler
+
+if TYPE_CHECKING:
+    from kubesim.faults.hosts import Hosts
 
 
 class ControlPlane(Protocol):

@@ -26,10 +26,7 @@ from kubesim.errors import ForkError
 from kubesim.hosting.cluster.supervisor import Supervisor
 from kubesim.kernel.loop import Kernel
 from kubesim.scheduler import SchedulerConfig
-from kubesim.snapshot.archives import BYTES_MAX
-from kubesim.snapshot.model import Snapshot, SnapshotError
-from kubesim.snapshot.read import DumpSource, malformed_as_error, read_snapshot
-from kubesim.snapshot.saved import write_cluster
+from kubesim.snapshot.model import BYTES_MAX, DumpSource, Snapshot, SnapshotError
 
 # Fields of the configuration that a saved cluster stores as they are.
 SAVED_OPTIONS = ("seed", "timeline_entries_max", "proxy_mode", "shuffle_ties", "debug", "record")
@@ -81,6 +78,8 @@ class CopyMixin(Branching):
         Raises:
             SnapshotError: A ValueError: the dump is unreadable, too large or has no Nodes.
         """
+        from kubesim.snapshot.read import malformed_as_error, read_snapshot
+
         sources: Any = paths
         if len(paths) == 1 and isinstance(paths[0], Snapshot):
             snapshot = paths[0]
@@ -155,6 +154,8 @@ class CopyMixin(Branching):
         Code is not saved: callbacks, controllers, webhook functions and scheduled faults. What is left out is added to ``warnings``, now
         and after loading. Raises SnapshotError if the file cannot be written.
         """
+        from kubesim.snapshot.saved import write_cluster
+
         check_intact(self.parts.kernel)
         snapshot = _capture(self.parts, self.config)
         unsaved_code = {
@@ -184,6 +185,8 @@ class CopyMixin(Branching):
         Raises:
             SnapshotError: The file is damaged, is not a saved cluster, is from a later release, or needs an option.
         """
+        from kubesim.snapshot.read import read_snapshot
+
         snapshot = read_snapshot(path)
         if not snapshot.revision:  # only ``save`` records the etcd revision; it is 0 in a dump
             raise SnapshotError(f"{path}: not a saved cluster; open a dump with Cluster.from_snapshot")

@@ -1,5 +1,7 @@
 """The methods of ``Cluster`` that inject and end faults, such as node failures, partitions and component crashes."""
 
+from __future__ import annotations
+
 from functools import cached_property
 from operator import attrgetter
 from pathlib import Path
@@ -7,18 +9,16 @@ from typing import TYPE_CHECKING, Any, cast
 
 from kubesim.cluster.control_plane import ControlPlane
 from kubesim.cluster.durations import Duration
-from kubesim.cluster.fault_target import ClusterTarget
 from kubesim.cluster.journal import Journal, recorded
 from kubesim.cluster.selecting import select_nodes
 from kubesim.faults.contract import Fault
-from kubesim.faults.injector import Injector
-from kubesim.faults.node_sets import named_nodes
-from kubesim.faults.scenario import make_fault, read_scenario
 from kubesim.network.links import NodeLinks
 
 if TYPE_CHECKING:
     from kubesim.cluster.cluster import Cluster
+    from kubesim.cluster.fault_target import ClusterTarget
     from kubesim.faults.hosts import Hosts
+    from kubesim.faults.injector import Injector
     from kubesim.quorum.quorum import Quorum
 
 POWER_FAULTS = ("fail-node", "shutdown-node")
@@ -46,16 +46,20 @@ class FaultMixin:
     @cached_property
     def _target(self) -> ClusterTarget:
         """The interface through which faults act on this cluster."""
+        from kubesim.cluster.fault_target import ClusterTarget
+
         return ClusterTarget(cast("Cluster", self))
 
     @cached_property
     def faults(self) -> Injector:
         """The injected faults: ``log`` lists each start and end, ``end(number)`` ends one fault and ``end_all()`` all of them."""
+        from kubesim.faults.injector import Injector
+
         # Record the calls of these four methods, so that a fork can repeat them on its own ``faults``.
         return self.journal.track(Injector(self._target), attrgetter("faults"), "schedule", "begin", "end", "end_all")
 
     @property
-    def hosts(self) -> "Hosts":
+    def hosts(self) -> Hosts:
         """The control plane's hosts: ``cluster.hosts["master-1"].kill()``. Raises RuntimeError unless it is multi-host."""
         from kubesim.cluster.host_faults import InjectingHosts
 
@@ -64,7 +68,7 @@ class FaultMixin:
         return InjectingHosts(self, self.parts.hosts)
 
     @cached_property
-    def quorum(self) -> "Quorum":
+    def quorum(self) -> Quorum:
         """The control plane's etcd cluster, as a ``Quorum`` whose members are named after their hosts.
 
         ``Quorum.check`` verifies only what happens after this property is first read. Raises RuntimeError unless the control plane
@@ -101,14 +105,20 @@ class FaultMixin:
         Raises:
             ScenarioError: The kind or a field is invalid.
         """
+        from kubesim.faults.scenario import make_fault
+
         return self.faults.schedule(make_fault(self._target, kind, seed=seed, at=at, duration=duration, **parameters))
 
     def inject_file(self, path: str | Path) -> list[int]:
         """Schedule the faults of a file, relative to now, and return their numbers. Raises ScenarioError if invalid."""
+        from kubesim.faults.scenario import read_scenario
+
         return [self.faults.schedule(fault) for fault in read_scenario(path, self._target)]
 
     def _begin(self, kind: str, **parameters: Any) -> int:
         """Start a fault immediately, and return its number. The parameter ``name``, if given, is the fault's own label."""
+        from kubesim.faults.scenario import make_fault
+
         return self.faults.begin(make_fault(self._target, kind, **parameters))
 
     def fail_node(self, name: str) -> None:
@@ -127,6 +137,8 @@ class FaultMixin:
 
         The kubelet reports its status and starts its Pods again. A power fault ends once all the nodes that it names are running.
         """
+        from kubesim.faults.node_sets import named_nodes
+
         select_nodes(self.parts.apiserver, [name])  # raises for an unknown node
         kubelets, node_states = self.parts.kubelets.nodes, self._target.nodes
         node_states.boot(self.parts.kubelets.node(name))

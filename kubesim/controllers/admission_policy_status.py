@@ -13,8 +13,6 @@ from typing import NamedTuple
 from kubesim.api import conditions, schema
 from kubesim.api.cel.errors import CompileError
 from kubesim.api.cel.types import DeclType
-from kubesim.api.crd.declared import TEXT, declared
-from kubesim.api.crd.published import METADATA, structural
 from kubesim.api.kinds.parts.policy_expressions import Environment
 from kubesim.api.kinds.registry import resource_table
 from kubesim.apiserver.requests import patch
@@ -159,6 +157,9 @@ def _param_type(kind: Object) -> GroupVersionKind:
 
 def _cel_type(type_: GroupVersionKind, view: View, now_ns: int) -> DeclType | None:
     """Return the CEL type of a kind, or None without a schema. As upstream, the type name ends with the clock's nanoseconds."""
+    from kubesim.api.crd.declared import declared
+    from kubesim.api.crd.published import structural
+
     name = schema.name_of(*type_)  # the name of a built-in kind's OpenAPI definition
     # ``structural`` returns that definition with its references inlined, and ``declared`` converts a schema to a CEL type.
     openapi_schema = structural(name) if name is not None else _custom_resource_schema(type_, view)
@@ -167,6 +168,9 @@ def _cel_type(type_: GroupVersionKind, view: View, now_ns: int) -> DeclType | No
 
 def _custom_resource_schema(type_: GroupVersionKind, view: View) -> Object | None:
     """The schema of a custom resource, as it is published."""
+    from kubesim.api.crd.declared import TEXT
+    from kubesim.api.crd.published import METADATA, structural
+
     for definition in view.list(DEFINITIONS):
         if (definition["spec"]["group"], definition["spec"]["names"]["kind"]) == (type_.group, type_.kind):
             version = _served_version(definition, type_.version)

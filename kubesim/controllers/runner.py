@@ -53,7 +53,7 @@ class ControllerManager:
         if mode not in MODES:
             raise ValueError(f"mode is {mode!r}; expected one of {', '.join(MODES)}")
         self.mode = mode
-        self.reads_own_writes = mode == "1.36"  # a key is not reconciled until the caches show its writes
+        self.reads_own_writes: bool = mode == "1.36"  # a key is not reconciled until the caches show its writes
         self.kernel = kernel
         self.link = link
         self.busy_ns = busy_ns

@@ -11,8 +11,6 @@ from collections.abc import Iterable
 from struct import Struct
 from typing import NamedTuple
 
-import google_crc32c
-
 from kubesim._core.store.records import KeyValue
 from kubesim._core.store.revision_store import Compacted, FutureRevision, RevisionStore
 from kubesim.etcd.wire.codec import encode_key_value
@@ -49,6 +47,8 @@ def hash_records(records: Iterable[KeyValue], revision: int, compact_revision: i
     ``kept`` has the (mod_revision, sub) of each record that a compaction at ``revision`` would keep. As in etcd, an empty set disables
     that check.
     """
+    import google_crc32c
+
     crc = google_crc32c.value(b"key")
     for record in records:
         mod_revision = record.mod_revision

@@ -5,17 +5,21 @@ methods here take effect immediately, regardless of any active faults. Faults ca
 faults. The hosts that users get from ``cluster.hosts`` are wrappers that inject faults.
 """
 
+from __future__ import annotations
+
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
-from kubesim.etcd.cluster import EtcdCluster
 from kubesim.faults.host_states import HostStates
 from kubesim.faults.member_faults import MemberFaults
 from kubesim.kernel.durations import Duration, Nanoseconds, duration_ns
 from kubesim.kernel.network import LinkProfile, Network
 from kubesim.kernel.time import MICROSECOND
+
+if TYPE_CHECKING:
+    from kubesim.etcd.cluster import EtcdCluster
 
 Partition = tuple[tuple[str, ...], ...]  # groups of host names
 INTRA_HOST_LINK = LinkProfile(latency_ns=20 * MICROSECOND, quantum_ns=100 * MICROSECOND)  # between two processes of one host
@@ -62,7 +66,7 @@ class Losses(NamedTuple):
 class Host:
     """One machine of the control plane. Its methods are idempotent and can be called in any state."""
 
-    def __init__(self, hosts: "Hosts", name: str, processes: Iterable[Process]) -> None:
+    def __init__(self, hosts: Hosts, name: str, processes: Iterable[Process]) -> None:
         self.name = name
         self.processes = {process.name: process for process in processes}
         self.is_up = True

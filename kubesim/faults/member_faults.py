@@ -1,9 +1,14 @@
 """Inject faults into an etcd member's disk and clock. Each method returns a function that ends its fault, and faults may overlap."""
 
+from __future__ import annotations
+
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from kubesim.etcd.clock import RATE_PPM_MAX
-from kubesim.etcd.cluster import EtcdCluster
+
+if TYPE_CHECKING:
+    from kubesim.etcd.cluster import EtcdCluster
 
 
 class MemberFaults:

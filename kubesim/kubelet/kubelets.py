@@ -9,8 +9,10 @@ Nodes and Pods directly. An ``AdoptingAgent`` is a kubelet that takes over Pods 
 Upstream: pkg/kubelet, which runs as one process per node.
 """
 
+from __future__ import annotations
+
 from collections.abc import Callable, Container
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubesim.api.conditions import is_down, is_true
 from kubesim.api.meta import name_of, without_field
@@ -35,8 +37,10 @@ from kubesim.kubelet.registration import complete_node
 from kubesim.kubelet.shared import SharedState
 from kubesim.kubelet.shutdown import periods_of
 from kubesim.kubelet.stages.definition import RESOURCE as STAGES
-from kubesim.kubelet.stages.player import Stages
 from kubesim.types import Object
+
+if TYPE_CHECKING:
+    from kubesim.kubelet.stages.player import Stages
 
 NO_POD_IP_MESSAGE = "no IP address is left in the node's spec.podCIDR (a /24 holds 253 Pods)"
 NO_KUBELET_MESSAGE = (
@@ -234,6 +238,8 @@ class Kubelets(SharedState):
 
     def _on_crd(self, old: Object | None, new: Object | None) -> None:
         """Start watching Behaviors or Stages once their CRD is established."""
+        from kubesim.kubelet.stages.player import Stages
+
         if new is None or not is_true(new, "Established"):
             return
         if new["metadata"]["name"] == BEHAVIORS and self.behaviors is None:

@@ -4,16 +4,20 @@ Each step of the trace is a write to the Deployment or an object that it owns, o
 objects add what happened outside the API, such as the scheduler's choice and container starts.
 """
 
+from __future__ import annotations
+
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import SECOND
 from kubesim.observe.changes import changes, describe_endpoint_conditions
-from kubesim.report import Report, Section
 from kubesim.types import Object
+
+if TYPE_CHECKING:
+    from kubesim.report import Section
 
 PODS_MAX = 2  # Pods traced; the others are only counted
 STEPS_MAX = 500
@@ -107,6 +111,8 @@ class Flow:
         return f"<Flow: {len(self.steps)} steps of Deployment {self.namespace}/{self.name}>" if self.name else "<Flow: no Deployment yet>"
 
     def _repr_html_(self) -> str:
+        from kubesim.report import Report
+
         return Report("kubesim", repr(self)[1:-1], sections=[self.section()])._repr_html_()
 
     def _object_written(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
@@ -181,6 +187,8 @@ class Flow:
 
 def flow_section(steps: Sequence[Step]) -> Section:
     """Return the main steps as a table. The route that most writes take is stated once, below it."""
+    from kubesim.report import Section
+
     all_routes = (step.component.partition(" → ")[2] for step in steps)
     routes = Counter(route for route in all_routes if route not in ("", "CRI"))
     usual_route = routes.most_common(1)[0][0] if routes else ""

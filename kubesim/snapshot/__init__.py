@@ -1,6 +1,18 @@
 """Read ``kubectl`` dumps of real clusters and files from ``Cluster.save``, fill in missing objects, and load them into a simulation."""
 
+from importlib import import_module
+from typing import TYPE_CHECKING
+
 from kubesim.snapshot.model import Snapshot, SnapshotError
-from kubesim.snapshot.read import read_snapshot
+
+if TYPE_CHECKING:
+    from kubesim.snapshot.read import read_snapshot
 
 __all__ = ["Snapshot", "SnapshotError", "read_snapshot"]
+
+
+def __getattr__(name: str) -> object:
+    """Import the reader at its first use, since most clusters start without a dump."""
+    if name not in __all__:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return getattr(import_module(f"{__name__}.read"), name)

@@ -14,7 +14,6 @@ from kubesim import compression
 from kubesim.api.files import STDIN, source_name
 from kubesim.snapshot.model import SnapshotError
 
-BYTES_MAX = 2 << 30
 SUFFIXES = (".json", ".yaml", ".yml")
 ZIP_MAGIC = b"PK\x03\x04"
 TAR_MAGIC, TAR_MAGIC_OFFSET = b"ustar", 257

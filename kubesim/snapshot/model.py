@@ -3,8 +3,10 @@
 A snapshot comes either from a dump (``kubectl get`` output of a real cluster) or from a saved cluster (a file from ``Cluster.save``).
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
 
 from kubesim.api.kinds import KINDS
 from kubesim.api.meta import key, key_of
@@ -15,6 +17,8 @@ from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import EPOCH_NS, format_time
 from kubesim.types import Object
 
+BYTES_MAX = 2 << 30  # of a dump
+DumpSource = str | Path | Mapping[str, Any] | Sequence[Mapping[str, Any]]
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 PLACEHOLDER_ANNOTATION = "kubesim.dev/stand-in"  # the annotation on placeholders for objects that the dump lacks
 EXAMPLES_MAX = 3

@@ -1,24 +1,21 @@
 """``read_snapshot``: read a ``kubectl`` dump of a real cluster, or a file from ``Cluster.save``, into a ``Snapshot`` for simulation."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from traceback import walk_tb
-from typing import Any
 
 from kubesim.api.documents import value_at
 from kubesim.api.files import source_name
 from kubesim.api.meta import key_of
 from kubesim.snapshot import saved
-from kubesim.snapshot.archives import BYTES_MAX, DumpFiles
+from kubesim.snapshot.archives import DumpFiles
 from kubesim.snapshot.assumptions import complete
 from kubesim.snapshot.bundles import BundleReader, is_must_gather_pod_file
 from kubesim.snapshot.collecting import Collector
 from kubesim.snapshot.coverage import check_namespaces
-from kubesim.snapshot.model import Snapshot, SnapshotError
+from kubesim.snapshot.model import BYTES_MAX, DumpSource, Snapshot, SnapshotError
 from kubesim.snapshot.parsing import check_nesting, documents
-
-DumpSource = str | Path | Mapping[str, Any] | Sequence[Mapping[str, Any]]
 
 
 def read_snapshot(

@@ -4,13 +4,15 @@ Nodes can be described as a number, as Node objects, as groups (a count and a te
 as node pools (machine types with prices). This module recognises the form and calls its reader.
 """
 
+from __future__ import annotations
+
 import re
 import warnings
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import groupby
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubesim.api import files
 from kubesim.api.meta import name_of
@@ -20,8 +22,9 @@ from kubesim.types import Object
 from kubesim.workload.manifests import Item
 from kubesim.workload.nodes import GROUP, NODES_MAX, from_count, nodes_of_entry
 from kubesim.workload.pools import check_pools, pool_groups
-from kubesim.workload.traces.csv_rows import Warn
-from kubesim.workload.traces.reading import is_trace, read_node_csv
+
+if TYPE_CHECKING:
+    from kubesim.workload.traces.csv_rows import Warn
 
 Nodes = int | str | Path | Mapping[str, Any] | Sequence[Mapping[str, Any]]
 EXPECTED_FORMS = 'Node objects, groups with a count, rows with cpu and memory, or "pools:"'
@@ -31,8 +34,11 @@ OBJECT_FIELDS = frozenset(("kind", "apiVersion", "metadata", "spec", "status", "
 
 def make_nodes(nodes: Any, warn: Warn = warnings.warn) -> list[Object]:
     """Return the Node objects that ``nodes`` describes. Raises ValueError with the location of the problem."""
-    if hasattr(nodes, "columns") or is_trace(nodes):  # a data frame, or a table file
-        return read_node_csv(nodes, warn)
+    if not isinstance(nodes, int | list):
+        from kubesim.workload.traces.reading import is_trace, read_node_csv
+
+        if hasattr(nodes, "columns") or is_trace(nodes):  # a data frame, or a table file
+            return read_node_csv(nodes, warn)
     nodes = nodes.tolist() if hasattr(nodes, "dtype") else nodes  # a NumPy array or number
     if is_object(nodes):
         return from_entries([nodes], "nodes", warn)
@@ -45,6 +51,8 @@ def make_nodes(nodes: Any, warn: Warn = warnings.warn) -> list[Object]:
 
 def read_nodes(path: str | Path, warn: Warn = warnings.warn) -> list[Object]:
     """Return the Nodes of a file."""
+    from kubesim.workload.traces.reading import read_node_csv
+
     text, source = files.read_text(path), files.source_name(path)
     if not text.strip():  # a failed `kubectl get nodes > file` leaves an empty file
         raise refusal(source, "the file is empty; expected Node objects, or a count and a template")
@@ -105,6 +113,8 @@ def _nodes_of_items(items: Sequence[Item], source: str, warn: Warn) -> list[Obje
 
 
 def _row_nodes(items: Sequence[Item], source: str, warn: Warn) -> list[Object]:
+    from kubesim.workload.traces.reading import read_node_csv
+
     try:
         has_names = any("name" in item.object for item in items)
         rows = [{"name": f"node-{number}", **item.object} if has_names else item.object for number, item in enumerate(items, 1)]

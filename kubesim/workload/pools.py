@@ -19,7 +19,6 @@ from kubesim.api.plain import Interner
 from kubesim.api.problems import refusal
 from kubesim.kernel.time import MINUTE, read_duration
 from kubesim.types import Object
-from kubesim.workload import instance_types
 from kubesim.workload.node_pool import POOL_LABEL, PRICE_ANNOTATION, pool_of
 from kubesim.workload.nodes import NODES_MAX, ZONE, ZONES_MAX
 
@@ -64,6 +63,8 @@ class Pool:
 
         Raise ValueError if the result has no allocatable cpu and memory.
         """
+        from kubesim.workload import instance_types
+
         base_node = base_node or {"metadata": {}}
         base_allocatable = base_node.get("status", {}).get("allocatable", {})
         allocatable = {**base_allocatable, **{name: str(amount) for name, amount in self.allocatable.items()}}

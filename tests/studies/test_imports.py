@@ -24,3 +24,33 @@ def test_annotations_resolve_without_those_imports():
     assert "progress" in typing.get_type_hints(kubesim.replay)
     assert "snapshot" in typing.get_type_hints(kubesim.ClusterConfig)
     assert "workers" in typing.get_type_hints(explore)
+
+
+CLUSTER_SCRIPT = """
+import gc, sys
+thresholds = gc.get_threshold()
+from kubesim import Cluster
+assert gc.get_threshold() == thresholds
+cluster = Cluster(nodes=2)
+cluster.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"}, "spec": {"containers": [{"name": "a", "image": "a"}]}})
+cluster.run_until_converged()
+print(*sys.modules)
+
+from importlib import import_module
+from kubesim.api.kinds import KINDS
+from kubesim.api.kinds.registry import _module_names
+names = {kind.kind.lower(): (kind, kind.resource, kind.namespaced, kind.singular, kind.short_names) for kind in KINDS}
+for module in (import_module(f"kubesim.api.kinds.{name}") for name in _module_names()):
+    kind = module.KIND
+    if not hasattr(module, "GATE"):
+        assert names[kind.kind.lower()] == (kind, kind.resource, kind.namespaced, kind.singular, kind.short_names), kind.kind
+"""
+
+
+def test_a_cluster_imports_kinds_and_features_at_their_first_use():
+    modules = subprocess.run([sys.executable, "-c", CLUSTER_SCRIPT], capture_output=True, text=True, check=True).stdout.split()
+    unwanted = (
+        "api.cel.evaluation", "api.go_template", "api.kinds.ingress", "api.kinds.resourceclaim", "autoscaler", "etcd.raft", "proxy",
+        "report", "snapshot.read", "workload.traces.reading",
+    )  # fmt: skip
+    assert [name for name in unwanted if f"kubesim.{name}" in modules] == []

@@ -5,16 +5,17 @@ A ``Kind`` is the apiserver's description of a resource type: its names, default
 Upstream: apiextensions-apiserver/pkg/registry/customresource (strategy.go, status_strategy.go) and pkg/apiserver/customresource_handler.go.
 """
 
+from __future__ import annotations
+
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import cache, partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubesim.api import errors, field
 from kubesim.api.crd import defaults, paths, values
 from kubesim.api.crd.conversion import webhook_client_config
 from kubesim.api.crd.definitions import define
-from kubesim.api.crd.rules import Rules, compile_rules, rule_errors
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.columns import NAME
@@ -22,6 +23,9 @@ from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_er
 from kubesim.api.kinds.parts.table import UNKNOWN, age_cell, human_duration
 from kubesim.kernel.time import SECOND, parse_time
 from kubesim.types import Object
+
+if TYPE_CHECKING:
+    from kubesim.api.crd.rules import Rules
 
 # After a schema error with one of these reasons, the CEL rules are not evaluated.
 BLOCKING_REASONS = frozenset((errors.NOT_FOUND, errors.REQUIRED, errors.TOO_LONG, errors.TOO_MANY, errors.TYPE_INVALID))
@@ -43,6 +47,8 @@ def schema_of(version: Object) -> Object:
 
 def kind_of(definition: Object, version: Object | None = None) -> Kind:
     """Build the Kind for one version of a CRD, by default its storage version."""
+    from kubesim.api.crd.rules import compile_rules
+
     version = version or storage_version(definition)
     spec, version_schema = definition["spec"], schema_of(version)
     names, subresources = spec["names"], version.get("subresources") or {}
@@ -127,6 +133,8 @@ def _prepare_status(new: Object, old: Object) -> Object:
 
 def _object_errors(schema: Object, rules: Rules | None, obj: Object, old: Object | None) -> list[FieldError]:
     """Validate an object against its schema, its list keys and, if the values are well-typed, its CEL rules."""
+    from kubesim.api.crd.rules import rule_errors
+
     found = values.validate(obj, schema) if old is None else values.validate(obj, schema, old=old)
     found += values.list_errors(obj, schema)
     if rules is None:

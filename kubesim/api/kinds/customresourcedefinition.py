@@ -12,7 +12,6 @@ import orjson
 from kubesim.api import conditions, field, names
 from kubesim.api.crd.definitions import FINALIZER
 from kubesim.api.crd.field_paths import resolve_path
-from kubesim.api.crd.structure import schema_errors
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.columns import NAME_AND_AGE
@@ -138,6 +137,8 @@ def _has_default(value: Any) -> bool:
 
 
 def _spec_errors(spec: Object) -> Iterator[FieldError]:
+    from kubesim.api.crd.structure import schema_errors
+
     group = spec.get("group", "")
     scope = spec.get("scope", "")
     crd_names = spec.get("names") or {}
@@ -170,6 +171,8 @@ def _schema(settings: Object) -> Any:
 
 def _versions_errors(common: Object, versions: list[Object]) -> Iterator[FieldError]:
     """Validate each version and the list as a whole."""
+    from kubesim.api.crd.structure import schema_errors
+
     for index, version in enumerate(versions):
         if _schema(common) is None and _schema(version) is None:
             yield field.required(f"spec.versions[{index}].schema.openAPIV3Schema")

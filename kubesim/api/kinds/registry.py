@@ -1,11 +1,12 @@
 """The registry of kinds. A kind with specific behaviour has a module; the others are generated from the discovery data.
 
-Each module in ``kinds`` that defines ``KIND`` is registered, and a duplicate resource is an error. A module that also defines ``GATE`` is
-an alpha kind, served only with that feature gate (``kinds_with``).
+A module in ``kinds`` is named after its kind, defines ``KIND``, and is imported when that kind is first used. A module that also defines
+``GATE`` is an alpha kind, served only with that feature gate (``kinds_with``).
 """
 
 import gzip
 from collections.abc import Iterable, Iterator
+from dataclasses import fields
 from functools import cache
 from importlib import import_module
 from pkgutil import get_data, iter_modules
@@ -168,28 +169,51 @@ def generic_kind(row: dict[str, Any]) -> Kind:
     )
 
 
-def _kinds_from_modules(gate: str | None = None) -> Iterator[Kind]:
-    """Yield the kinds whose module has this ``GATE``, or with None those that need no gate, in the order of the module names."""
-    package = import_module("kubesim.api.kinds")
-    for module in sorted(iter_modules(package.__path__), key=lambda module: module.name):
-        if module.ispkg or module.name in _HELPER_MODULES:
-            continue
-        kind_module = import_module(f"kubesim.api.kinds.{module.name}")
-        if getattr(kind_module, "GATE", None) == gate:
-            yield kind_module.KIND
+class _DeferredKind(Kind):  # noqa: PLW1641 - no Kind is hashable
+    """A kind that has only its names. When another field is read, it takes all from its module and becomes a plain ``Kind``."""
+
+    __slots__ = ()
+
+    def __init__(self, row: dict[str, Any]) -> None:
+        known = {name: row[name] for name in ("group", "version", "kind", "plural", "singular", "namespaced")}
+        known |= {"short_names": tuple(row.get("shortNames", ())), "is_custom": False, "defaults_on_read": False}
+        for name, value in known.items():
+            object.__setattr__(self, name, value)
+        self.__post_init__()
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(_DeferredKind.load(self), name)
+
+    def __eq__(self, other: object) -> bool:
+        return _DeferredKind.load(self) == other
+
+    def load(self) -> Kind:
+        """Import the module, and return this kind."""
+        defined = import_module(f"kubesim.api.kinds.{self.kind.lower()}").KIND
+        for each in fields(Kind):
+            object.__setattr__(self, each.name, getattr(defined, each.name))
+        object.__setattr__(self, "__class__", Kind)
+        return self
+
+
+def _module_names() -> list[str]:
+    modules = iter_modules(import_module("kubesim.api.kinds").__path__)
+    return sorted(module.name for module in modules if not module.ispkg and module.name not in _HELPER_MODULES)
 
 
 def built_in_kinds() -> KindRegistry:
     """Return a registry of all kinds that a v1.36 server stores."""
-    registry = KindRegistry(_kinds_from_modules())
-    for row in resource_table()["resources"]:
-        gvk = (row["group"], row["version"], row["kind"])
+    rows = [row for row in resource_table()["resources"] if (row["group"], row["version"], row["kind"]) not in _ALIASES]
+    by_module_name = {row["kind"].lower(): row for row in rows}
+    registry = KindRegistry(_DeferredKind(by_module_name[name]) for name in _module_names() if name in by_module_name)
+    for row in rows:
         api_version = f"{row['group']}/{row['version']}" if row["group"] else row["version"]
-        if "get" in row["verbs"] and "create" in row["verbs"] and gvk not in _ALIASES and not registry.find_gvk(api_version, row["kind"]):
+        if "get" in row["verbs"] and "create" in row["verbs"] and not registry.find_gvk(api_version, row["kind"]):
             registry.add(generic_kind(row))
     return registry
 
 
 def kinds_with(kinds: Iterable[Kind], gate: str) -> KindRegistry:
     """Return a registry of ``kinds`` plus the kinds that the feature gate enables."""
-    return KindRegistry((*kinds, *_kinds_from_modules(gate)))
+    modules = [import_module(f"kubesim.api.kinds.{name}") for name in _module_names()]
+    return KindRegistry((*kinds, *(module.KIND for module in modules if getattr(module, "GATE", None) == gate)))

@@ -9,20 +9,24 @@ that yield the HTTP requests to webhooks and are resumed with the replies.
 Upstream: pkg/kubeapiserver/options/plugins.go (the order), apiserver/pkg/admission/reinvocation.go.
 """
 
-from collections.abc import Callable, Generator, Sequence
-from typing import Any
+from __future__ import annotations
 
-from kubesim.api.cel.authorizer import Authorizer, Decision
+from collections.abc import Callable, Generator, Sequence
+from typing import TYPE_CHECKING, Any
+
 from kubesim.apiserver.admission.chain import AdmissionChain
-from kubesim.apiserver.dynamic import mutating, validating, webhooks
-from kubesim.apiserver.dynamic.expressions import bindings_of
-from kubesim.apiserver.dynamic.invocations import Invocation, Policy, compile_policies, invocations, with_converted_objects
+from kubesim.apiserver.dynamic import webhooks
 from kubesim.apiserver.dynamic.operation import DELETE, Operation, user_of
 from kubesim.apiserver.dynamic.versions import VersionConverter
 from kubesim.apiserver.outbound import OutboundRequest
 from kubesim.apiserver.registry import ADMISSION_CONFIG
 from kubesim.apiserver.storage import Storage
 from kubesim.types import Object
+
+if TYPE_CHECKING:
+    from kubesim.api.cel.authorizer import Authorizer, Decision
+    from kubesim.apiserver.dynamic import mutating
+    from kubesim.apiserver.dynamic.invocations import Invocation, Policy
 
 GROUP = "admissionregistration.k8s.io"
 VALIDATING_POLICIES, VALIDATING_BINDINGS = f"validatingadmissionpolicies.{GROUP}", f"validatingadmissionpolicybindings.{GROUP}"
@@ -37,6 +41,12 @@ PLUGINS = {  # configuration resource -> the admission plugin that uses it, whic
 NAMESPACE_FIELDS = ("metadata", "spec", "status")
 
 
+def _allow(user: object, attributes: object) -> Decision:
+    from kubesim.api.cel.authorizer import Decision
+
+    return Decision(allowed=True)
+
+
 class DynamicAdmission:
     """The dynamic admission of one server."""
 
@@ -48,7 +58,7 @@ class DynamicAdmission:
         self._uids = storage.kernel.rng(f"{storage.name}/admission-review")
         self.is_on = False  # whether any policy or webhook may be configured
         # Backs the CEL variable ``authorizer``. It allows everything until the HTTP server installs its authorizer here.
-        self.decide: Callable[..., Decision] = lambda user, attributes: Decision(allowed=True)
+        self.decide: Callable[..., Decision] = _allow
         self._is_stale = True
         self._validating: tuple[Policy, ...] = ()
         self._mutating: tuple[Policy, ...] = ()
@@ -67,6 +77,13 @@ class DynamicAdmission:
         def objects_of(resource: str) -> list[Object]:
             return [] if PLUGINS.get(resource) in self._admission.disabled else self._storage.peek_all(resource)
 
+        if not any(map(objects_of, PLUGINS)):  # as in most clusters, which then never import CEL
+            self._validating = self._mutating = self._validating_hooks = self._mutating_hooks = ()
+            self.is_on = False
+            return
+        from kubesim.apiserver.dynamic import mutating, validating
+        from kubesim.apiserver.dynamic.invocations import compile_policies
+
         self._validating = compile_policies(objects_of(VALIDATING_POLICIES), objects_of(VALIDATING_BINDINGS), validating.validations_of)
         self._mutating = compile_policies(objects_of(MUTATING_POLICIES), objects_of(MUTATING_BINDINGS), mutating.mutations_of)
         self._validating_hooks = webhooks.hooks_of(objects_of(VALIDATING_HOOKS), is_mutating=False)
@@ -84,6 +101,8 @@ class DynamicAdmission:
         if self._is_stale:
             self._refresh()
         if operation.resource.name not in ADMISSION_CONFIG and (self._mutating or self._mutating_hooks):
+            from kubesim.apiserver.dynamic import mutating
+
             # These track which policies and which webhooks must run again in the second round.
             policy_state, hook_state = mutating.ReinvocationState(), mutating.ReinvocationState()
             is_changed = yield from self._mutate_once(operation, policy_state, hook_state, is_reinvocation=False)
@@ -106,6 +125,9 @@ class DynamicAdmission:
             return
         versions = self._converter.versions_of(operation)
         if self._validating:
+            from kubesim.apiserver.dynamic import validating
+            from kubesim.apiserver.dynamic.invocations import invocations, with_converted_objects
+
             policy_invocations = invocations(self._storage, self._validating, operation, versions)
             for index, each in enumerate(policy_invocations):
                 policy_invocations[index] = yield from with_converted_objects(each, operation, self._converter)
@@ -130,6 +152,9 @@ class DynamicAdmission:
         self, operation: Operation, policy_state: mutating.ReinvocationState, hook_state: mutating.ReinvocationState, is_reinvocation: bool
     ) -> Generator[Any, Any, bool]:
         """Run one round of the mutating policies and then the mutating webhooks. Return whether the object has changed."""
+        from kubesim.apiserver.dynamic import mutating
+        from kubesim.apiserver.dynamic.invocations import invocations
+
         versions = self._converter.versions_of(operation)
         is_changed = False
         if self._mutating:
@@ -165,6 +190,8 @@ class DynamicAdmission:
 
     def _version_to_call(self, hook: webhooks.Hook, operation: Operation, versions: Sequence[str]) -> Generator[Any, Any, str]:
         """Return the API version in which a webhook gets the objects, and convert them to it. Return "" if it is not to be called."""
+        from kubesim.apiserver.dynamic.expressions import bindings_of
+
         version = webhooks.matching_version(hook, operation, versions, self._namespace)
         if not version:
             return ""
@@ -186,6 +213,8 @@ class DynamicAdmission:
 
     def _cel_variables(self, operation: Operation, invocation: Invocation) -> Object:
         """Return the CEL variables for one invocation of a policy."""
+        from kubesim.apiserver.dynamic.expressions import bindings_of
+
         version = invocation.version
         namespace = self._namespace(operation.namespace) if operation.namespace and not operation.is_namespace else None
         return bindings_of(
@@ -195,6 +224,8 @@ class DynamicAdmission:
         )  # fmt: skip
 
     def _authorizer(self, operation: Operation) -> Authorizer:
+        from kubesim.api.cel.authorizer import Authorizer
+
         requested = operation.resource_in(operation.request_version)
         attributes = {
             "group": requested["group"], "resource": requested["resource"], "subresource": operation.subresource,

@@ -10,21 +10,25 @@ Upstream: apiserver/pkg/admission/plugin/webhook (generic/webhook.go, mutating/d
 request/admissionreview.go, errors/statuserror.go), client-go/rest/request.go (the errors for a bad reply).
 """
 
+from __future__ import annotations
+
 from base64 import b64decode
 from binascii import Error as BadBase64
 from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import orjson
 
 from kubesim.api.errors import ApiError, bad_request, forbidden
 from kubesim.api.patch import PatchFailed, apply_operations
-from kubesim.apiserver.dynamic.expressions import Expression, expression, match_conditions
 from kubesim.apiserver.dynamic.matching import Namespaces, namespace_matches, object_matches, version_of
 from kubesim.apiserver.dynamic.operation import Operation
 from kubesim.apiserver.outbound import OutboundRequest, Reply
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
+
+if TYPE_CHECKING:
+    from kubesim.apiserver.dynamic.expressions import Expression
 
 REVIEW = "AdmissionReview"
 GROUP = "admission.k8s.io"
@@ -78,6 +82,8 @@ class CallFailed(Exception):
 
 def hooks_of(configurations: Iterable[Object], is_mutating: bool) -> tuple[Hook, ...]:
     """The webhooks of all configurations, ordered by configuration name."""
+    from kubesim.apiserver.dynamic.expressions import expression
+
     hooks = []
     for configuration in sorted(configurations, key=lambda each: str(each["metadata"]["name"])):
         for index, config in enumerate(configuration.get("webhooks") or ()):
@@ -101,6 +107,8 @@ def matching_version(hook: Hook, operation: Operation, versions: Sequence[str], 
 
 def meets_conditions(hook: Hook, operation: Operation, bindings: Object) -> bool:
     """Whether a webhook's match conditions are true for the CEL variables ``bindings``. Raises ApiError 403."""
+    from kubesim.apiserver.dynamic.expressions import match_conditions
+
     matched = match_conditions(hook.conditions, bindings, hook.ignores_failures)
     if matched.error:
         raise forbidden(operation.resource.name, operation.name or "Unknown", matched.error)

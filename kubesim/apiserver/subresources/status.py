@@ -4,7 +4,6 @@ Everything else comes from the stored object (the kind's ``prepare_status``), so
 Upstream: the status strategies under pkg/registry/*/*/strategy.go.
 """
 
-from kubesim.api.kinds.certificatesigningrequest import with_condition_timestamps
 from kubesim.api.kinds.parts.validation import status_errors
 from kubesim.apiserver.pipeline import Pipeline, is_from_client
 from kubesim.apiserver.registry import Resource
@@ -24,6 +23,8 @@ def _with_phase_time(api: Pipeline, volume: Object, old: Object) -> Object:
 
 def _with_condition_times(api: Pipeline, request: Object, old: Object) -> Object:
     """Fill in the timestamps of a CertificateSigningRequest's conditions."""
+    from kubesim.api.kinds.certificatesigningrequest import with_condition_timestamps
+
     return with_condition_timestamps(request, old, api.storage.now_text())
 
 

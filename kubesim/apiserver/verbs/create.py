@@ -18,7 +18,6 @@ from kubesim.apiserver.pipeline import Pipeline, Strategy
 from kubesim.apiserver.registry import EVENTS, Resource, no_such_method
 from kubesim.apiserver.requests import Request
 from kubesim.etcd.requests import PutEach
-from kubesim.etcd.write_batcher import BATCH_WRITES_MAX
 from kubesim.types import Object
 
 
@@ -75,6 +74,8 @@ def create_batch(sink: ServerSink, api: Pipeline, resource: Resource, request: R
 
     ``sink.writes`` is a fast path. It turns Events into etcd writes, and stops at the first Event that needs the full ``create`` handler.
     """
+    from kubesim.etcd.write_batcher import BATCH_WRITES_MAX
+
     if resource.name != EVENTS:
         raise no_such_method()
     events, start = request.obj, 0

@@ -19,7 +19,6 @@ from kubesim.api import field, schema
 from kubesim.api.always import complete
 from kubesim.api.equality import unchanged_from
 from kubesim.api.errors import ApiError, bad_request, invalid
-from kubesim.api.go_order import in_go_order
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.patch import apply_json_patch, apply_merge_patch, apply_strategic_patch
@@ -194,6 +193,8 @@ def _invalid_patch(resource: Resource, request: Request, old: Object, why: str) 
 
 def patched_text(resource: Resource, request: Request, old: Object) -> str:
     """The patched object as JSON. Upstream's patch library sorts the keys of the maps that it has changed, and no others."""
+    from kubesim.api.go_order import in_go_order
+
     object_schema = Field("@", ref=resource.kind.schema)  # "@" means a reference to a named definition
     original = in_go_order(complete(old, resource.kind.schema), object_schema)  # ``old`` as Go would serialize it
     new = apply_patch(request, original, resource.kind.schema)

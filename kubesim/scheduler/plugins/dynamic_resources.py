@@ -11,10 +11,12 @@ which is 0 if the Pod fits. ``pod.facts`` is the parsed Pod spec.
 Upstream: plugins/dynamicresources/dynamicresources.go.
 """
 
+from __future__ import annotations
+
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from functools import cached_property, reduce
 from operator import or_
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
@@ -44,13 +46,13 @@ from kubesim.scheduler.framework.contract import (
     UntilPodUpdate,
     always,
 )
-from kubesim.scheduler.plugins.devices.allocation import Allocator, devices_in_use
-from kubesim.scheduler.plugins.devices.inventory import FAILED, DeviceInventory, allocation_score, classes_of
-from kubesim.scheduler.plugins.devices.slices import DeviceError, NodeFailure, pools_of
 from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.node_selector import compile_terms, term_matches, term_matches_rows
 from kubesim.scheduler.state.pod_facts import DEVICES, PodInfo
 from kubesim.types import Object
+
+if TYPE_CHECKING:
+    from kubesim.scheduler.plugins.devices.inventory import DeviceInventory
 
 RESERVATIONS_MAX = 256
 FINALIZER = "resource.kubernetes.io/delete-protection"
@@ -165,9 +167,13 @@ class DynamicResources(Plugin):
 
     @cached_property
     def _inventory(self) -> DeviceInventory:
+        from kubesim.scheduler.plugins.devices.inventory import DeviceInventory
+
         return DeviceInventory(self.table, self.objects)
 
     def filter(self, state: ClaimState, rows: RowsOrAll) -> Ints:
+        from kubesim.scheduler.plugins.devices.inventory import FAILED
+
         table, index = self.table, self.table.index(rows)
         # A negative score means that the claims cannot be allocated on that row; FAILED means that the search raised an error.
         scores_K = self._inventory.scores(state.unallocated)[index] if state.unallocated else np.zeros(len(index), np.int64)
@@ -191,11 +197,17 @@ class DynamicResources(Plugin):
         return self._allocation_code(state, self._allocate_uncached, row) if state.unallocated else 0
 
     def _allocate_uncached(self, claims: Sequence[Object], row: int) -> list[Object] | None:
+        from kubesim.scheduler.plugins.devices.allocation import Allocator, devices_in_use
+        from kubesim.scheduler.plugins.devices.inventory import classes_of
+        from kubesim.scheduler.plugins.devices.slices import pools_of
+
         pools = pools_of(self.objects.all("resourceslices"), self.table.labels[row], self.table.names[row] or "")
         return Allocator(pools, devices_in_use(self.objects.all("resourceclaims")), classes_of(self.objects)).allocate(claims)
 
     def _allocation_code(self, state: ClaimState, allocate: Callable[[Sequence[Object], int], list[Object] | None], row: int) -> int:
         """Try ``allocate`` on a row and return the reason code. An allocation error is added to ``state.errors``."""
+        from kubesim.scheduler.plugins.devices.slices import DeviceError, NodeFailure
+
         try:
             return NO_DEVICES if allocate(state.unallocated, row) is None else 0
         except DeviceError as error:
@@ -224,6 +236,8 @@ class DynamicResources(Plugin):
         return np.where(self.filter(state, rows) == 0, self._inventory.scores(state.unallocated)[index], 0)
 
     def score_row(self, state: ClaimState | None, row: int) -> int:
+        from kubesim.scheduler.plugins.devices.inventory import allocation_score
+
         if state is None or not state.unallocated or self.filter_row(state, row):
             return 0
         return allocation_score(state.unallocated, self._allocate_uncached(state.unallocated, row) or ())

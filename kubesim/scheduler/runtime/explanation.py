@@ -4,16 +4,19 @@ An explanation runs one cycle and changes nothing. A bound Pod is first taken of
 A row is a node's index in the node table, and an array with the suffix ``_N`` has one item per row.
 """
 
+from __future__ import annotations
+
 from collections.abc import Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from kubesim.report import Report, Section
-from kubesim.report.units import format_count
 from kubesim.scheduler.framework.contract import Rejection
 from kubesim.scheduler.runtime.cycle import SignatureState
 from kubesim.scheduler.state.pod_facts import PodInfo
+
+if TYPE_CHECKING:
+    from kubesim.report import Report, Section
 
 TOP_DEFAULT = 5
 
@@ -138,6 +141,9 @@ class Explanation:
 
     def report(self, top: int = TOP_DEFAULT, node: str | None = None, versus: str | None = None) -> Report:
         """Return a report of the ``top`` best nodes (0 for all). It always includes the Pod's node and the two that are compared."""
+        from kubesim.report import Report, Section
+        from kubesim.report.units import format_count
+
         where = f"is on {self.bound_to}" if self.bound_to else "is pending"
         lines = [f"Pod {self.pod} {where}. {self.feasible_count:,} of {format_count(len(self._rows), 'node')} can take it.", self.message]
         outcomes = {name: self.node(name) for name in (self.bound_to, *self._nodes_to_compare(node, versus)) if name}
@@ -154,6 +160,8 @@ class Explanation:
 
     def _scores_section(self, scored: dict[str, Any]) -> Section:
         """Return the table of ``scored`` (node -> (total, scores by plugin)). Only plugins whose scores differ get a column."""
+        from kubesim.report import Section
+
         ranked = sorted(scored.items(), key=lambda item: -item[1][0])
         distinct_scores = {plugin: {points[plugin] for _, points in scored.values()} for plugin in self._scores_by_plugin}
         differing = [plugin for plugin, scores in distinct_scores.items() if len(scores) > 1]

@@ -8,7 +8,6 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from kubesim.api import field, names
-from kubesim.api.cel.checker import check
 from kubesim.api.cel.errors import CompileError
 from kubesim.api.cel.types import BOOL, DYN, STRING, Type, parse_type
 from kubesim.api.errors import FieldError
@@ -44,6 +43,8 @@ def duplicate_key_errors(keys: Sequence[str], path: str) -> list[FieldError]:
 
 def selector_errors(selector: Object, path: str) -> list[FieldError]:
     """Validate a device selector, which must be a boolean CEL expression."""
+    from kubesim.api.cel.checker import check
+
     if selector.get("cel") is None:
         return [field.required(f"{path}.cel")]
     text = selector["cel"].get("expression", "")

@@ -11,11 +11,9 @@ import re
 from collections.abc import Mapping, Sequence
 
 from kubesim.api import field, names
-from kubesim.api.cel.checker import check
 from kubesim.api.cel.errors import CompileError
 from kubesim.api.cel.lexer import RESERVED
 from kubesim.api.cel.types import BOOL, BYTES, DYN, NULL, SCALARS, STRING, DeclType, Type, list_of, parse_type
-from kubesim.api.crd.declared import nested_object_fields
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import enum_errors, required_syntax_errors, syntax_errors
 from kubesim.types import Object
@@ -74,6 +72,8 @@ class Environment:
     """
 
     def __init__(self, has_params: bool, *, has_variables: bool, types: Mapping[str, DeclType] = {}) -> None:
+        from kubesim.api.crd.declared import nested_object_fields
+
         self.variables: dict[str, Type] = {}
         # The fields of every object type nested in ``types``, by type name.
         self._objects = {name: fields for type_ in types.values() for name, fields in nested_object_fields(type_).items()}
@@ -99,6 +99,8 @@ class Environment:
 
     def check(self, source: str, names: Mapping[str, Type] | None = None) -> Type:
         """Return the type of an expression, or raise CompileError. ``names``, if given, replaces the top-level names in scope."""
+        from kubesim.api.cel.checker import check
+
         return check(source, self.names if names is None else names, self.field_of).type
 
     def declare_variable(self, name: str, source: str) -> None:

@@ -9,7 +9,6 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from kubesim.api import cel
-from kubesim.api.cel.functions import FUNCTIONS
 from kubesim.api.cel.values import Quantity
 from kubesim.scheduler.state.node_selector import compile_terms, term_matches
 from kubesim.types import Object
@@ -145,6 +144,8 @@ def _by_domain(values: Mapping[str, Any], driver: str) -> _ByDomain:
 
 
 def _attribute_value(value: Mapping[str, Any]) -> Any:
+    from kubesim.api.cel.functions import FUNCTIONS
+
     kind, found = next(iter(value.items()))
     return FUNCTIONS["semver"](found) if kind == "version" else found
 
@@ -162,7 +163,7 @@ def cel_value_of(device: Device) -> dict[str, Any]:
 
 
 @lru_cache(maxsize=1024)
-def _compiled(expression: str) -> cel.Program:
+def _compiled(expression: str) -> "cel.Program":
     return cel.compile_expression(expression, ("device",))
 
 
