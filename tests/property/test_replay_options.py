@@ -1,6 +1,8 @@
 """Combinations of a replay's options. Each runs and keeps the invariants, or is refused by name."""
 
 from collections import Counter
+from dataclasses import replace
+from math import inf
 
 import numpy as np
 import pytest
@@ -10,10 +12,20 @@ from hypothesis import strategies as st
 import kubesim
 from kubesim import BatchQueue
 from kubesim.scheduler import ScalarPlugin
+from kubesim.studies.replay.stepping import WORKLOAD_OPTIONS
+from kubesim.studies.workload import read_workload
+from tests.studies.conservation import check_time_is_conserved
 from tests.studies.modes import assert_equal_results
 
 NODES = [{"name": "small", "count": 2, "cpu": 4, "memory_gib": 8}, {"name": "big", "cpu": 8, "memory_gib": 8, "gpu": 2}]
 POOLS = [{"name": "extra", "price": 1, "max": 2, "allocatable": {"cpu": 8, "memory": "16Gi"}}]
+
+NODE_NAMES = ["small-1", "small-2", "big"]
+WEB = {"containers": [{"name": "web", "image": "web:1", "resources": {"requests": {"cpu": "1"}}}]}
+MANIFESTS = [{
+    "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"},
+    "spec": {"replicas": 2, "selector": {"matchLabels": {"app": "web"}}, "template": {"metadata": {"labels": {"app": "web"}}, "spec": WEB}},
+}]  # fmt: skip
 
 
 class Crowded(ScalarPlugin):
@@ -35,6 +47,25 @@ def shortest(job):
     return job.duration
 
 
+def by_owner(job, placement):
+    return 2 if job.owner == "a" else 0.5
+
+
+def by_neighbours(job, placement):
+    return 1 / min(1 + len(placement.neighbours), 3)
+
+
+SPEED_RANGES = {None: lambda job: [1], by_owner: lambda job: [2 if job["owner"] == "a" else 0.5], by_neighbours: lambda job: [1 / 3, 1]}
+
+
+def linked(rows, dropped):
+    """Name the jobs, and turn ``after``, a distance up the table, into a name."""
+    named = [
+        {**row, "name": f"j{index}", "after": f"j{index - row['after']}" * (0 < row["after"] <= index)} for index, row in enumerate(rows)
+    ]
+    return [{key: value for key, value in row.items() if key not in dropped} for row in named]
+
+
 jobs = st.fixed_dictionaries({
     "arrival": st.integers(0, 20),
     "duration": st.sampled_from([0, 1, 2.5, 7, 7, 20, 20, 45, None]),
@@ -46,11 +77,19 @@ jobs = st.fixed_dictionaries({
     "gang": st.booleans(),
     "time_limit": st.sampled_from([None, None, 5, 60]),
     "owner": st.sampled_from("ab"),
+    "after": st.sampled_from([0, 0, 0, 0, 1, 3]),
 })  # fmt: skip
-traces = st.builds(
-    lambda rows, dropped: [{key: value for key, value in row.items() if key not in dropped} for row in rows],
-    st.lists(jobs, min_size=6, max_size=14),
-    st.sets(st.sampled_from(["gpu", "priority", "instances"])),
+traces = st.builds(linked, st.lists(jobs, min_size=6, max_size=14), st.sets(st.sampled_from(["gpu", "priority", "instances", "after"])))
+node_faults = st.builds(
+    lambda kind, node, at, span: {"fault": kind, "name": node, "node": node, "at": f"{at}s"} | ({"duration": span} if span else {}),
+    st.sampled_from(["fail-node", "fail-node", "fail-node", "cordon-node", "drain-node"]),
+    st.sampled_from(NODE_NAMES),
+    st.sampled_from([0.5, 3.5, 9.25, 21.5, 40.5]),
+    st.sampled_from(["4s", "4s", "70s", "20m", None]),
+)
+RANDOM_FAILURES = {"fault": "random-failures", "duration": "2m", "mtbf": "60s", "mttr": "10s"}
+faults = st.one_of(
+    st.just([]), st.just([RANDOM_FAILURES]), *[st.lists(node_faults, min_size=1, max_size=3, unique_by=lambda each: each["node"])] * 2
 )
 queues = st.one_of(
     st.sampled_from(["kubernetes", "fifo", "sjf", "backfill", "conservative", "srtf", "las", shortest]),
@@ -84,12 +123,30 @@ EXTRAS = {
     "policy": {"policy": last_node},
     "tie_break": {"tie_break": "first"},
     "autoscaler": {"autoscaler": "cluster-autoscaler", "pools": POOLS, "until": "5m"},
+    "karpenter": {"autoscaler": "karpenter", "pools": POOLS, "until": "5m"},
+    "manifests": {"manifests": MANIFESTS},
+    "speed": {"speed": by_owner},
+    "neighbours": {"speed": by_neighbours},
+    "checkpoint": {"checkpoint": "3s"},
+    "checkpoint_cost": {"checkpoint": "6s", "checkpoint_cost": "1s"},
 }
 
 
 def combinations(*without):
-    names = st.lists(st.sampled_from([name for name in EXTRAS if name not in without]), max_size=4)
-    return st.builds(lambda queue, names: {"queue": queue, **{k: v for name in names for k, v in EXTRAS[name].items()}}, queues, names)
+    def merged(queue, names, faults):
+        return {"queue": queue, "faults": faults or None, **{key: value for name in names for key, value in EXTRAS[name].items()}}
+
+    drawn_faults = st.just([]) if "faults" in without else faults
+    return st.builds(merged, queues, st.lists(st.sampled_from([name for name in EXTRAS if name not in without]), max_size=5), drawn_faults)
+
+
+def replay(rows, nodes, **options):
+    """Like ``kubesim.replay``, but also with manifests, which only the commands and ``compare`` take."""
+    if "manifests" not in options:
+        return kubesim.replay(rows, nodes, **options)
+    inputs = {name: options.pop(name) for name in WORKLOAD_OPTIONS & options.keys()}
+    workload = read_workload(rows, nodes=nodes, **inputs)
+    return workload.start(workload.configure({"nodes": nodes, **options}), seed=0).finish()
 
 
 def unless_refused(function, *arguments, **options):
@@ -97,30 +154,45 @@ def unless_refused(function, *arguments, **options):
     try:
         return function(*arguments, **options)
     except ValueError as error:
-        causes = ("no job arrives in the window", "needs a batch queue without suspend", "offers no decision", "episode_jobs is")
+        causes = (
+            "no job arrives in the window",
+            "needs a batch queue without suspend",
+            "offers no decision",
+            "episode_jobs is",
+            "needed for faults",
+        )
         if not any(cause in str(error) for cause in causes):
             raise
         return None
 
 
+def check_time(results, options):
+    seconds = {name: float(options[name][:-1]) for name in ("checkpoint", "checkpoint_cost") if name in options}
+    resume_cost = 1.5 * (getattr(options["queue"], "resume_cost", 0) == "1500ms")
+    check_time_is_conserved(results, SPEED_RANGES[options.get("speed")], **seconds, resume_cost=resume_cost)
+
+
+def check_dependencies(results, rows):
+    ended = {job["name"]: inf if job["ended"] is None else job["ended"] for job in results.jobs}
+    after = {row["name"]: row.get("after") for row in rows}
+    assert all(pod["bound"] >= ended.get(after.get(pod["job"]), 0) for pod in results.pods if pod["bound"] is not None)
+
+
 def check_invariants(results, options):
-    pods, end = list(results.pods), results.series["time"][-1]
     assert all(peak is None or peak <= 1 for name in results.nodes.names if name.endswith("_peak") for peak in results.nodes[name])
-    run, starts = Counter(), {}
-    for pod in (pod for pod in pods if pod["bound"] is not None):
-        run[pod["job"]] += (end if pod["ended"] is None else pod["ended"]) - pod["bound"]
+    starts = {}
+    for pod in (pod for pod in results.pods if pod["bound"] is not None):
         starts.setdefault(pod["job"], []).append(pod["bound"])
     for job in results.jobs:
         assert job["started"] is None or job["started"] >= job["arrival"]
         assert not job["gang"] or all(count % job["pods"] == 0 for count in Counter(starts.get(job["name"], ())).values())
-        if job["state"] == "Completed":
-            cost = 1.5 * (getattr(options["queue"], "resume_cost", 0) == "1500ms") * (job["pods"] if job["gang"] else 1)
-            work = job["pods"] * job["duration"] + job["lost_pod_seconds"] + cost * job["suspensions"]
-            assert run[job["name"]] == pytest.approx(work, abs=0.01)
-    if "until" not in options and None not in results.jobs["duration"]:
+    check_time(results, options)
+    loses_nodes = any("duration" not in fault for fault in options["faults"] or ())
+    waits_for_stuck_job = any("a job that it comes after" in warning for warning in results.warnings)
+    if "until" not in options and None not in results.jobs["duration"] and not loses_nodes and not waits_for_stuck_job:
         stuck = [job for job in results.jobs if job["state"] in ("Pending", "Running")]
         assert all(job["pods"] > 1 or job["cpu"] > 6 for job in stuck)
-    if "quotas" in options:
+    if "quotas" in options and "manifests" not in options:
         limit = options["quotas"]["*"]["cpu"] * (len(set(results.jobs["owner"])) + 2 * ("borrowing" in options))
         assert max(results.series["cpu_allocated"]) <= limit
     if "saturate" not in options:
@@ -133,12 +205,26 @@ def check_invariants(results, options):
 @settings(max_examples=80, deadline=None, derandomize=True)
 @given(traces, combinations())
 def test_a_replay_keeps_the_invariants(rows, options):
-    if results := unless_refused(kubesim.replay, rows, NODES, **options):
+    if results := unless_refused(replay, rows, NODES, **options):
         check_invariants(results, options)
+        if "warm_start" not in options:
+            check_dependencies(results, rows)
+
+
+@pytest.mark.parametrize("column", ["running_pod_seconds", "overhead_pod_seconds", "lost_pod_seconds", "duration"])
+@pytest.mark.parametrize("error", [-1, 1])
+def test_the_check_of_time_finds_a_wrong_second(column, error):
+    reboot = {"fault": "fail-node", "name": "big", "node": "big", "at": "10s", "duration": "4s"}
+    options = {"queue": "fifo", "faults": [reboot], **EXTRAS["checkpoint_cost"]}
+    results = kubesim.replay([{"arrival": 0, "duration": 20, "cpu": 8}], NODES, **options)
+    check_time(results, options)
+    jobs = kubesim.Table({name: [results.jobs[name][0] + error] if name == column else results.jobs[name] for name in results.jobs.names})
+    with pytest.raises(AssertionError):
+        check_time(replace(results, jobs=jobs), options)
 
 
 @settings(max_examples=15, deadline=None, derandomize=True)
-@given(traces, combinations("saturate"))
+@given(traces, combinations("saturate", "manifests"))
 def test_both_modes_agree(rows, options):
     if direct := unless_refused(kubesim.replay, rows, NODES, mode="direct", **options):
         assert_equal_results(direct, kubesim.replay(rows, NODES, mode="cluster", **options))
@@ -151,12 +237,17 @@ def test_a_stepped_replay_that_leaves_each_decision_equals_the_replay(rows, opti
         decision = stepped.reset()
         while decision is not None:
             decision = stepped.step(None)
-        assert stepped.results() == kubesim.replay(rows, NODES, **options)
+        assert stepped.results() == replay(rows, NODES, **options)
 
 
 @pytest.mark.slow
 @settings(max_examples=20, deadline=None, derandomize=True)
-@given(traces, combinations("policy", "autoscaler", "saturate"), st.sampled_from(["node", "job"]), st.sampled_from([None, 4]))
+@given(
+    traces,
+    combinations("policy", "autoscaler", "karpenter", "faults", "saturate"),
+    st.sampled_from(["node", "job"]),
+    st.sampled_from([None, 4]),
+)
 def test_an_episode_of_random_actions_keeps_the_invariants(rows, options, decisions, episode_jobs):
     pytest.importorskip("gymnasium")
     from kubesim.studies.environment import SchedulingEnv
@@ -181,7 +272,7 @@ def test_a_comparison_has_the_metrics_of_its_replays(rows, options, other):
     metrics = {"longest": lambda results: results.metrics["job_wait_max_seconds"]}
     comparison = kubesim.compare(variants, trace=rows, nodes=NODES, metrics=metrics, seeds=1, executor=1, progress=False, **options)
     for run in comparison.runs:
-        expected = kubesim.replay(rows, NODES, **variants[run["variant"]], **options).metrics
+        expected = replay(rows, NODES, **variants[run["variant"]], **options).metrics
         assert {name: run[name] for name in expected} == expected
         assert run["longest"] == expected["job_wait_max_seconds"]
     assert comparison.answer()

@@ -70,9 +70,11 @@ def test_a_suspended_job_waits_for_its_node():
     assert results.jobs["suspensions"] == [1, 1, 0]
 
 
-def test_the_order_outlasts_a_long_outage():
-    outage = [{"fault": "fail-node", "node": "n1", "at": "1s", "duration": "2h"}]
-    results = kubesim.replay([job(100, 30, instances=2, gang=True), job(101, 20)], machines(2), queue="fifo", faults=outage)
+@pytest.mark.parametrize("mode", ["direct", "cluster"])
+@pytest.mark.parametrize(("kind", "at"), [("fail-node", "1s"), ("cordon-node", "0s")])
+def test_the_order_outlasts_a_long_outage(mode, kind, at):
+    outage = [{"fault": kind, "node": "n1", "at": at, "duration": "2h"}]
+    results = kubesim.replay([job(100, 30, instances=2, gang=True), job(101, 20)], machines(2), queue="fifo", faults=outage, mode=mode)
     assert results.jobs["started"][1] == results.jobs["ended"][0] > 7200
 
 
@@ -109,3 +111,16 @@ def test_least_attained_service_counts_the_clock():
     jobs = [job(0, 100, name="slow"), job(10, 100, name="fast"), job(15, 1)]
     results = kubesim.replay(jobs, machines(1), queue="las", speed=lambda job, placement: 0.1 if job.name == "slow" else 1)
     assert results.jobs["ended"][1] == 111
+
+
+def test_a_job_that_needs_a_closed_node_leaves_the_reservation_to_the_next():
+    cordon = [{"fault": "cordon-node", "node": "n2", "at": "0s", "duration": "1h"}]
+    jobs = [job(1, 100, 2), job(2, 10, instances=2, gang=True), job(3, 10), job(4, 500, 2)]
+    assert kubesim.replay(jobs, machines(2), queue="backfill", faults=cordon).jobs["started"][2:] == [101, 111]
+
+
+def test_waiting_ends_at_the_arrival_of_a_job_that_comes_after_another():
+    stepped = kubesim.SteppedReplay([job(0, 10, name="a"), job(5, 10, name="b", after="a")], machines(1), decisions="job")
+    assert stepped.reset().can_wait
+    decision = stepped.step("wait")
+    assert (decision.time, decision.can_wait) == (5, False)

@@ -22,7 +22,7 @@ cdef class Reservations:
     cdef int clear(self, int64_t now_ns) except -1
     cdef int add_pod(self, Py_ssize_t pod, int64_t now_ns) except -1
     cdef int follow_speeds(self) except -1
-    cdef int add(self, Py_ssize_t unit) except -1
+    cdef bint add(self, Py_ssize_t unit) except -1
     cdef int fits_around(self, Py_ssize_t unit, const UnitRequest *lower, int64_t *limit_N) except -1
     cdef bint needs_joint_trial(self, Py_ssize_t unit) noexcept
     cdef bint passes_joint_trial(self, Py_ssize_t unit, limit_N) except -1

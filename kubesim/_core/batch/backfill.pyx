@@ -42,11 +42,14 @@ cdef class Reservations:
                 self.timeline.move_end(pod, min(now_ns + self.jobs.progress.time_left_ns(unit), ENDLESS))
         return 0
 
-    cdef int add(self, Py_ssize_t unit) except -1:
-        """Note a blocked unit."""
-        if self.is_conservative or not self.units:
+    cdef bint add(self, Py_ssize_t unit) except -1:
+        """Note a blocked unit, and return whether any unit has a reservation.
+
+        A unit that needs more than the present nodes can have none, so it leaves that of EASY to the next.
+        """
+        if self.is_conservative or (not self.units and self.resources.fits_empty(unit)):
             self.units.append(unit)
-        return 0
+        return len(self.units) > 0
 
     cdef int fits_around(self, Py_ssize_t unit, const UnitRequest *lower, int64_t *limit_N) except -1:
         """Return where a unit that fits now can run without delaying a reservation: NOWHERE, ANYWHERE, or WITHIN_LIMITS of ``limit_N``."""

@@ -119,8 +119,8 @@ cdef Py_ssize_t next_unit(InOrderStrategy self) except -2:
 cdef int block(InOrderStrategy self, Py_ssize_t unit) except -1:
     """Record that a unit of the current job cannot start now."""
     self.scan.note_blocked(self.job)
-    if self.reservations is not None:
-        self.reservations.add(unit)
+    if self.reservations is None or self.reservations.add(unit):
+        self.scan.skip_misfits()
     if self.first_blocked < 0:
         self.first_blocked = unit
     if not reserves_for_all(self):

@@ -1,6 +1,6 @@
 """``QueueScan``: the jobs that one decision of a queue without suspension must look at, in order.
 
-It leaves out the jobs that their quota does not admit and, after the first blocked job, those that certainly do not fit. If owners may
+It leaves out the jobs that their quota does not admit and, on request, those that certainly do not fit. If owners may
 borrow, it traverses the queue twice: first for the jobs within their owner's quota, and then for the others.
 """
 
@@ -44,6 +44,9 @@ cdef class QueueScan:
 
     cdef void note_blocked(self, Py_ssize_t job) noexcept:
         self.blocked_in_J[job] = self.number
+
+    cdef void skip_misfits(self) noexcept:
+        """Leave out the jobs that certainly do not fit, for the rest of this scan."""
         self.skips_misfits = True
 
     cdef void note_less_free(self) noexcept:

@@ -190,6 +190,9 @@ class DecisionLoop:
             if not current.can_wait:
                 raise ValueError(f"no job is still to arrive or to end after {current}; expected an index or None, since can_wait is false")
             dispatcher.skip()
+            player = self._player
+            if player.arrived_count < player.trace.job_count:  # the queue is not told of a job that arrives and waits for another
+                dispatcher.wake(int(player.trace.arrival_ns_J[player.arrived_count]) - player.now_ns)
         elif choice is None or _is_feasible(choice, current.feasible):
             dispatcher.resume(-1 if choice is None else int(current.jobs.index[choice]))  # -1 lets the queue choose
         else:

@@ -89,7 +89,7 @@ class SteppedReplay(Branching):
         offers_nodes = self._decision_kind != JOB
         queue = queues.queue if queues and self._decision_kind != NODE else None
         self._decisions = DecisionLoop(self._player, self._run.until_ns, offers_nodes=offers_nodes, queue=queue)
-        self._is_truncated = False
+        self._is_truncated = self._has_ended = False
 
     def _branch_kernel(self) -> Kernel:
         """Return the simulation's event loop to the base class ``Branching``, which provides the methods ``branch`` and ``branches``."""
@@ -163,6 +163,7 @@ class SteppedReplay(Branching):
 
     def _advance(self) -> Decision | JobDecision | None:
         decision = self._decisions.advance()
+        self._has_ended = decision is None
         if decision is None and self._run.until_ns is not None:
             self._is_truncated = not self._player.done and not self._player.kernel.is_idle
             self._player.run(self._run.until_ns)
@@ -170,4 +171,5 @@ class SteppedReplay(Branching):
 
     def results(self) -> Results:
         """Return the results of the run so far."""
-        return self._run.results()
+        faults = self._player.faults if self._has_ended else None
+        return self._run.results([] if faults is None else list(map(str, faults.no_effect_warnings())))

@@ -39,6 +39,8 @@ class _JobNames:
 
     def _rows_of_variant(self, row: int, word: str) -> list[int]:
         """Look up a name in another case or punctuation, or a number that was saved as a float."""
+        if not word.isascii():  # what is left of it might be another job's name
+            return []
         try:
             name = cells.name(self._frame.row(row, {"after": word.removesuffix(".0")}), "after", default="")
         except ValueError:

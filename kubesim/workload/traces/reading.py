@@ -48,6 +48,7 @@ __all__ = [
     "read_trace",
     "replay",
 ]
+NON_TABLE_FORMATS = (FORMATS["azure-packing"], FORMATS["batsim"], philly)  # SQLite or JSON
 
 
 def read_trace(
@@ -135,6 +136,8 @@ def _read(source: Source, name: str | None, context: ReadContext, selection: Sel
     # ``frame`` is the table with standard fields. With ``is_pod_per_core``, a node must allow as many Pods as it has cores.
     frame, nodes, is_pod_per_core = module.read(content, context)
     del content  # free the file's text before the arrays are built
+    if module in NON_TABLE_FORMATS and (context.mapping.columns or context.mapping.ignored):
+        context.warn(f"{frame.source}: this format has no columns to map, so only constants such as cpu=const:2 apply")
     set_constants(frame, context.mapping.constants)  # they also replace what the format has derived
     if context.mapping.reads_dependencies and "after" not in frame:
         raise ValueError(f"{frame.source}: after=true, but the trace has no dependencies; expected after=HEADER, a column of job names")
@@ -151,8 +154,7 @@ def _format_module(content: Content, name: str | None) -> Any:
     if name is not None and ALIASES.get(name, name) not in FORMATS:
         raise ValueError(f"the trace format is {name!r}; expected one of {known}")
     module = None if name is None else FORMATS[ALIASES.get(name, name)]
-    # These three formats are SQLite or JSON rather than tables, so a file that does not match cannot be read at all.
-    if module is not None and module in (FORMATS["azure-packing"], FORMATS["batsim"], philly) and not module.matches(content):
+    if module is not None and module in NON_TABLE_FORMATS and not module.matches(content):  # such a file cannot be read at all
         raise ValueError(f"{content.name}:1: this is not in the format {name}")
     module = module or next((each for each in FORMATS.values() if each.matches(content)), None)
     if module is None:

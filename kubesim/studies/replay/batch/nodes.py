@@ -124,7 +124,7 @@ class QueueNodes:
     def row_of(self, node_name: str) -> int:
         """Return the row of a node that a Pod was just bound to. Refresh the model first if the node is new to it."""
         row = self._table.find(node_name)
-        if self.may_change and (row >= len(self._size_NC) or not self._size_NC[row].any()):
+        if self.may_change and (row >= len(self._size_NC) or not self._size_NC.item(row, len(self.resource_names))):
             self.refresh()
         return row
 

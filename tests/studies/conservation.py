@@ -1,0 +1,53 @@
+"""For every job of a replay, time running = work + costs + lost work. The time running is taken from the Pods and the faults' log."""
+
+from math import ceil, inf
+
+import pytest
+
+TOLERANCE = 0.02  # in a cluster, a Pod's start and end are reported a watch latency apart from when they happen
+
+
+def seconds_running(pods, outages, end, restarts):
+    """Return how long all these Pods ran at once on nodes with power. Only if it ``restarts`` does a Pod run again after an outage."""
+    if any(pod["ready"] is None for pod in pods):
+        return 0
+    now, end = max(pod["ready"] for pod in pods), min(end if pod["ended"] is None else pod["ended"] for pod in pods)
+    gaps = [(off, on if restarts else inf) for pod in pods for off, on in outages.get(pod["node"], ()) if off >= pod["ready"]]
+    total = 0
+    for off, on in [*sorted(gaps), (end, end)]:
+        total += max(min(off, end) - now, 0)
+        now = max(now, on)
+    return total
+
+
+def check_time_is_conserved(results, speed_range=lambda job: (1, 1), checkpoint=inf, checkpoint_cost=0, resume_cost=0):
+    """A fault that cuts the power must be named after its node. ``speed_range`` gives a job's lowest and highest speed."""
+    outages, attempts = {}, {}
+    for fault in results.faults:
+        if fault["kind"] == "fail-node":
+            outages.setdefault(fault["name"], []).append((fault["start"], inf if fault["end"] is None else fault["end"]))
+    is_gang = dict(zip(results.jobs["name"], results.jobs["gang"]))
+    for pod in (pod for pod in results.pods if pod["job"]):
+        attempts.setdefault(pod["job"], {}).setdefault((is_gang[pod["job"]] or pod["name"], pod["attempt"]), []).append(pod)
+    for job in results.jobs:
+        runs = attempts.get(job["name"], {}).values()
+        restarts = job["duration"] is None  # such a Pod has restartPolicy Always
+        running = sum(len(pods) * seconds_running(pods, outages, results.series["time"][-1], restarts) for pods in runs)
+        tolerance = TOLERANCE * sum(map(len, runs))
+        assert job["running_pod_seconds"] == pytest.approx(running, abs=tolerance), job
+        costs, lost = job["overhead_pod_seconds"], job["lost_pod_seconds"]
+        assert min(costs, lost) >= 0 and (lost <= tolerance or outages or any(pod["ended"] is not None for pods in runs for pod in pods))
+        _check_work_and_costs(job, running - costs - lost, tolerance, speed_range(job), checkpoint, checkpoint_cost, resume_cost)
+
+
+def _check_work_and_costs(job, working, tolerance, speeds, checkpoint, checkpoint_cost, resume_cost):
+    """A completed job has done all its work and paid all its costs, and any other job no more than that."""
+    duration = inf if job["duration"] is None else job["duration"]
+    checkpoints = max(ceil(min(duration, 1e9) / checkpoint) - 1, 0)
+    costs = job["pods"] * checkpoints * checkpoint_cost + (job["pods"] if job["gang"] else 1) * job["suspensions"] * resume_cost
+    share = job["state"] == "Completed"
+    assert (share and job["pods"] * duration / max(speeds)) - tolerance <= working <= job["pods"] * duration / min(speeds) + tolerance, job
+    assert share * costs - tolerance <= job["overhead_pod_seconds"] <= costs + tolerance, job
+    if job["time_limit"]:
+        allowed = job["pods"] * job["time_limit"] + (job["pods"] if job["gang"] else 1) * job["suspensions"] * resume_cost
+        assert working + job["overhead_pod_seconds"] <= allowed + tolerance, job
