@@ -2,7 +2,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from kubesim._core.replay.progress import Progress
-from kubesim.workload.traces import Trace
+from kubesim.workload.traces.trace import Trace
 
 REMAINING: int
 ELAPSED: int

@@ -213,7 +213,7 @@ class QueueState:
         elif (column := table.columns.find(resource)) >= 0:
             size_N, used_N = table.allocatable_NR[:count, column], table.used_NR[:count, column]
         else:
-            size_N = used_N = np.zeros(count)
+            size_N = used_N = np.zeros(count, np.int64)
         return size_N * self._nodes.is_open_N(count) / scale, used_N / scale
 
     def _usage_O(self, resource: str) -> Floats:
