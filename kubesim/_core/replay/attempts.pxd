@@ -11,6 +11,7 @@ cdef enum:  # the fields of the log, in the order of the result class ``Attempts
 cdef class Attempt:
     cdef readonly Py_ssize_t number, pod  # its index in the log, and that of its Pod in the trace
     cdef readonly Py_ssize_t node         # the number of its node, or NEVER
+    cdef readonly Py_ssize_t binding      # its place in the order of all bindings
     cdef readonly bint has_ended
     cdef object failure, nominated        # its status: the PodScheduled condition as (is an error, message), and the nominated node
     # What the watch has delivered:
@@ -28,7 +29,8 @@ cdef class AttemptLog:
     cdef int64_t[:, ::1] log_FA
     cdef list by_number  # None once the scheduler has seen the attempt end
     cdef list by_pod     # the attempt of each Pod of the trace that has not ended, or None
-    cdef list by_node    # for each node, the attempts on it that have not ended: an ordered set, in order of binding
+    cdef dict by_node    # node number -> the set of attempts on it that have not ended; None until it is first needed
+    cdef Py_ssize_t binding_count
     cdef readonly dict node_numbers  # by name
 
     cdef Attempt add(self, Py_ssize_t pod, int64_t time_ns)

@@ -7,6 +7,7 @@ class Attempt:
     number: int
     pod: int
     node: int
+    binding: int
     has_ended: bool
     info: PodInfo
     is_seen_bound: bool

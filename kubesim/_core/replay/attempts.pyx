@@ -9,6 +9,8 @@ from libc.stdint cimport int64_t
 
 from kubesim._core.replay.feed cimport NEVER, STARTING, UNSCHEDULED
 
+from operator import attrgetter
+
 import numpy as np
 
 
@@ -25,14 +27,11 @@ cdef class AttemptLog:
 
     def __init__(self, Py_ssize_t pod_count):
         self.log_FA = np.empty((FIELD_COUNT, pod_count + 1), np.int64)
-        self.by_number, self.by_pod, self.by_node, self.node_numbers = [], [None] * pod_count, [], {}
+        self.by_number, self.by_pod, self.node_numbers = [], [None] * pod_count, {}
 
     def add_node(self, name):
         """Return the number of a node, and give it one if it has none."""
-        if name not in self.node_numbers:
-            self.node_numbers[name] = len(self.by_node)
-            self.by_node.append({})
-        return self.node_numbers[name]
+        return self.node_numbers.setdefault(name, len(self.node_numbers))
 
     cdef Attempt add(self, Py_ssize_t pod, int64_t time_ns):
         cdef Attempt attempt = Attempt.__new__(Attempt)
@@ -54,7 +53,10 @@ cdef class AttemptLog:
 
     cdef int bind(self, Attempt attempt, node_name, int64_t time_ns) except -1:
         attempt.node = self.node_numbers[node_name]
-        (<dict> self.by_node[attempt.node])[attempt] = None
+        attempt.binding = self.binding_count
+        self.binding_count += 1
+        if self.by_node is not None:
+            self.by_node.setdefault(attempt.node, set()).add(attempt)
         self.log_FA[BOUND_NS, attempt.number] = time_ns
         self.log_FA[NODE, attempt.number] = attempt.node
         self.log_FA[STATE, attempt.number] = STARTING
@@ -63,8 +65,8 @@ cdef class AttemptLog:
     cdef int end(self, Attempt attempt, int state, int64_t time_ns) except -1:
         attempt.has_ended = True
         self.by_pod[attempt.pod] = None
-        if attempt.node != NEVER:
-            del (<dict> self.by_node[attempt.node])[attempt]
+        if self.by_node is not None and attempt.node != NEVER:
+            self.by_node[attempt.node].remove(attempt)
         self.log_FA[ENDED_NS, attempt.number] = time_ns
         self.log_FA[STATE, attempt.number] = state
         return 0
@@ -82,9 +84,14 @@ cdef class AttemptLog:
     def on_node(self, name):
         """Return the attempts on a node in order of binding, or for the name "" those without a node."""
         cdef Attempt attempt
-        if name:
-            return list(self.by_node[self.node_numbers[name]])
-        return [attempt for attempt in self.by_pod if attempt is not None and attempt.node == NEVER]
+        if not name:
+            return [attempt for attempt in self.by_pod if attempt is not None and attempt.node == NEVER]
+        if self.by_node is None:
+            self.by_node = {}
+            for attempt in self.by_pod:
+                if attempt is not None and attempt.node != NEVER:
+                    self.by_node.setdefault(attempt.node, set()).add(attempt)
+        return sorted(self.by_node.get(self.node_numbers[name], ()), key=attrgetter("binding"))
 
     def columns(self):
         """Return a view (F, A) of the log, which has the numeric fields of ``Attempts``."""

@@ -9,7 +9,7 @@ from libc.stdint cimport int64_t
 
 from kubesim._core.replay.position cimport ENDLESS
 from kubesim._core.replay.progress cimport Progress
-from kubesim._core.replay.steps cimport PRIORITY_DELETION, PRIORITY_NORMAL, PRIORITY_RESUBMIT, Actor, Fifo, Step
+from kubesim._core.replay.steps cimport PRIORITY_DELETION, PRIORITY_NORMAL, PRIORITY_RESUBMIT, Actor, Fifo, Step, pop, push
 
 import numpy as np
 
@@ -76,7 +76,7 @@ cdef class TraceFeed(Actor):
         cdef Py_ssize_t unit
         cdef int64_t now_ns = self.kernel.now_ns - self.origin_ns
         if action == RESUBMIT:
-            unit = self.interrupted_units.pop()
+            unit = pop(self.interrupted_units)
             return self.create_job(self.job_P[unit]) if self.gang_J[self.job_P[unit]] else self.create_pod(unit)
         while self.arrived_count < self.size_J.shape[0] and self.arrival_ns_J[self.arrived_count] <= now_ns:
             self.arrived_count += 1
@@ -183,7 +183,7 @@ cdef class TraceFeed(Actor):
         if self.requeue is not None:
             self.requeue(unit)
             return 0
-        self.interrupted_units.push(unit)
+        push(self.interrupted_units, unit)
         self.kernel.insert(self.kernel.now_ns + self.latency_ns, PRIORITY_RESUBMIT, self.resubmission, ())
         return 0
 

@@ -8,7 +8,7 @@ from kubesim._core.scheduler.pods cimport Facts, PodInfo
 cdef class PodInfoFactory:
     cdef object source                         # builds the API object of a Pod on demand
     cdef object template_of                    # index of a Pod -> a fully parsed ``PodInfo``; called once per template
-    cdef dict templates                        # index of a Pod template in the trace -> its ``PodInfo``
+    cdef list templates                        # the ``PodInfo`` of each Pod template of the trace, or None until it is needed
     cdef const int64_t[:, ::1] requests_PR
     cdef const int64_t[::1] job_P, template_J  # the job of each Pod, and the Pod template of each job
     cdef const uint8_t[::1] gang_J             # whether the Pods of a job must be placed together

@@ -31,7 +31,7 @@ cdef class PodInfoFactory:
     def __init__(self, trace, columns, template_of, source):
         self.source = source
         self.template_of = template_of
-        self.templates = {}  # the index of a Pod template in the trace -> its ``PodInfo``
+        self.templates = [None] * len(trace.templates)
         self.last_pod = -1  # the Pod for which the last parsed spec, ``last_facts``, was built
         self.requests_PR = int64_array(trace.requests_PR)
         self.job_P = int64_array(trace.job_P)
@@ -43,7 +43,7 @@ cdef class PodInfoFactory:
         """Return a new record. Consecutive Pods of a job with equal requests share their parsed spec (``facts``)."""
         cdef Py_ssize_t job = self.job_P[pod], width = self.requests_PR.shape[1]
         cdef const int64_t *requests = &self.requests_PR[pod, 0]
-        cdef PodInfo template = self.templates.get(self.template_J[job])
+        cdef PodInfo template = self.templates[self.template_J[job]]
         if template is None:
             template = self.templates[self.template_J[job]] = self.template_of(pod)
             template.indexed_group_key = template.group_key()  # the namespace and labels, computed once for all copies

@@ -10,7 +10,7 @@ from kubesim._core.replay.attempts cimport Attempt
 from kubesim._core.replay.feed cimport COMPLETED, FAILED, RUNNING, TIMED_OUT
 from kubesim._core.replay.position cimport ENDLESS
 from kubesim._core.replay.progress cimport Containers, Progress
-from kubesim._core.replay.steps cimport PRIORITY_LATE, Fifo, Step, is_empty
+from kubesim._core.replay.steps cimport PRIORITY_LATE, Fifo, Step, is_empty, pop, push
 from kubesim._core.replay.store cimport DirectPodStore
 from kubesim._core.replay.watch cimport BOUND, PodHandler
 
@@ -27,7 +27,7 @@ cdef class DirectKubelets(PodHandler):
     cdef DirectPodStore store
     cdef Progress progress
     cdef set dark_nodes  # the numbers of the nodes without power
-    cdef Fifo unreported  # the attempts that have a status to report
+    cdef Fifo unreported  # the numbers of the attempts that have a status to report
     cdef Step reporting
     cdef public object on_pod
     cdef readonly set tainted_nodes
@@ -70,14 +70,16 @@ cdef class DirectKubelets(PodHandler):
     cdef int report(self, Attempt attempt, int state) except -1:
         """Queue a status. A later one for the same attempt in this instant replaces it."""
         attempt.state_to_report = state
-        self.unreported.push(attempt)
+        push(self.unreported, attempt.number)
         return self.store.steps.late(self.reporting)
 
     cdef int act(self, int action) except -1:
         """Write the statuses that are queued."""
         cdef Attempt attempt
         while not is_empty(self.unreported):
-            attempt = <Attempt> self.unreported.pop()
+            attempt = <Attempt> self.store.log.by_number[pop(self.unreported)]
+            if attempt is None:  # it was deleted in this instant
+                continue
             if attempt.state_to_report == RUNNING:
                 self.store.mark_running(attempt)
             else:

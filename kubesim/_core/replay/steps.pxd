@@ -1,4 +1,5 @@
 cimport cython
+from libc.stdint cimport int64_t
 
 from kubesim._core.kernel.event_queue cimport EventQueue, Wakeup
 
@@ -13,15 +14,27 @@ cdef enum:  # the priorities of a replay's events; within an instant, the lowest
 
 @cython.final
 cdef class Fifo:
-    cdef list items  # those before ``start`` and from ``end`` on are None
-    cdef Py_ssize_t start, end
+    cdef int64_t *items  # a ring whose size is ``mask + 1``, a power of two
+    cdef size_t mask, start, end  # ``start`` and ``end`` count all pops and pushes
 
-    cdef int push(self, item) except -1
-    cdef object pop(self)
+    cdef int grow(self) except -1
 
 
 cdef inline bint is_empty(Fifo fifo) noexcept:
     return fifo.start == fifo.end
+
+
+cdef inline int push(Fifo fifo, int64_t item) except -1:
+    if fifo.end - fifo.start > fifo.mask:
+        fifo.grow()
+    fifo.items[fifo.end & fifo.mask] = item
+    fifo.end += 1
+    return 0
+
+
+cdef inline int64_t pop(Fifo fifo) noexcept:
+    fifo.start += 1
+    return fifo.items[(fifo.start - 1) & fifo.mask]
 
 
 cdef class Actor:
@@ -32,11 +45,15 @@ cdef class Actor:
 cdef class Steps:
     cdef readonly EventQueue kernel
     cdef bint is_running  # a step that the kernel has called has not returned yet
-    cdef Fifo next_steps  # the Wakeups that come before every event in the kernel
+    cdef Fifo next_steps  # the addresses of the Wakeups that come before every event in the kernel; their owners keep them alive
+    cdef public int64_t horizon_ns  # a step may move the clock on to this time; 0 unless the replay alone drives the kernel
     cdef Wakeup late_step  # a step of PRIORITY_LATE that was requested while ``is_running``, or None
+    cdef Wakeup ahead_step  # the step that follows once the current one has returned, at ``ahead_ns``; or None
+    cdef int64_t ahead_ns
 
     cdef int once(self, Wakeup step) except -1
     cdef int again(self, Wakeup step) except -1
+    cdef int after(self, Wakeup step, int64_t delay_ns) except -1
     cdef int late(self, Wakeup step) except -1
     cdef int run_next_steps(self) except -1
 

@@ -6,6 +6,7 @@ class Actor: ...
 
 class Steps:
     kernel: Kernel
+    horizon_ns: int
     def __init__(self, kernel: Kernel) -> None: ...
 
 class Step(Wakeup):

@@ -2,44 +2,42 @@
 
 Most steps of a Pod follow one another within an instant: a binding is sent to the watch, or an exit is reported. If the kernel has no other
 event in that instant, such a step would be its next event, so it is called directly once the current step has returned. Otherwise it goes
-to the kernel. The order of all events is the same either way.
+to the kernel. The same holds for a step that follows a watch latency later. The order of all events is the same either way.
 """
 
 cimport cython
+from cpython.mem cimport PyMem_Free, PyMem_Malloc
+from libc.stdint cimport int64_t, intptr_t
 
 from kubesim._core.kernel.event_queue cimport EventQueue, Wakeup
 
 cdef enum:
-    POPPED_MAX = 1024  # a Fifo drops the slots of its popped items only when there are more than this many
-    PENDING = -1       # the handle of a Wakeup that is pending outside the kernel
+    FIFO_SIZE = 16
+    PENDING = -1  # the handle of a Wakeup that is pending outside the kernel
 
 
 @cython.final
 cdef class Fifo:
-    """A FIFO queue that keeps its memory when it is emptied. That happens several times per Pod, and a list would reallocate each time."""
+    """A queue of integers. Use ``push``, and ``pop`` unless it ``is_empty``."""
 
     def __cinit__(self):
-        self.items = []
+        self.items, self.mask = <int64_t *> PyMem_Malloc(FIFO_SIZE * sizeof(int64_t)), FIFO_SIZE - 1
+        if self.items == NULL:
+            raise MemoryError
 
-    cdef int push(self, item) except -1:
-        if self.end < len(self.items):
-            self.items[self.end] = item
-        else:
-            self.items.append(item)
-        self.end += 1
+    def __dealloc__(self):
+        PyMem_Free(self.items)
+
+    cdef int grow(self) except -1:
+        cdef size_t position, mask = 2 * self.mask + 1
+        cdef int64_t *items = <int64_t *> PyMem_Malloc((mask + 1) * sizeof(int64_t))
+        if items == NULL:
+            raise MemoryError
+        for position in range(self.start, self.end):
+            items[position & mask] = self.items[position & self.mask]
+        PyMem_Free(self.items)
+        self.items, self.mask = items, mask
         return 0
-
-    cdef object pop(self):
-        """Remove and return the first item. The queue must not be empty."""
-        item = self.items[self.start]
-        self.items[self.start] = None
-        self.start += 1
-        if self.start == self.end:
-            self.start = self.end = 0
-        elif self.start > POPPED_MAX and 2 * self.start > self.end:
-            del self.items[: self.start]
-            self.start, self.end = 0, self.end - self.start
-        return item
 
 
 cdef class Actor:
@@ -85,13 +83,26 @@ cdef class Steps:
             step.set()
             return 0
         step.handle = PENDING
-        return self.next_steps.push(step)
+        return push(self.next_steps, <intptr_t> <void *> step)
 
     cdef int again(self, Wakeup step) except -1:
         """Run a step of the normal priority once more, even if it is pending."""
         if self.is_running and not has_event_now(self.kernel, PRIORITY_NORMAL):
-            return self.next_steps.push(step)
+            return push(self.next_steps, <intptr_t> <void *> step)
         self.kernel.insert(self.kernel.now_ns, PRIORITY_NORMAL, step, ())
+        return 0
+
+    cdef int after(self, Wakeup step, int64_t delay_ns) except -1:
+        """Run a step of the normal priority after a delay. The current step must schedule nothing more."""
+        if not delay_ns:
+            return self.again(step)
+        cdef EventQueue kernel = self.kernel
+        cdef int64_t time_ns = kernel.now_ns + delay_ns
+        cdef bint is_last = self.is_running and is_empty(self.next_steps) and self.late_step is None and not kernel.stop_requested
+        if is_last and time_ns <= self.horizon_ns and (not kernel.heap_count or time_ns < kernel.heap[0].time_ns):
+            self.ahead_step, self.ahead_ns = step, time_ns
+        else:
+            kernel.insert(time_ns, PRIORITY_NORMAL, step, ())
         return 0
 
     cdef int late(self, Wakeup step) except -1:
@@ -106,7 +117,7 @@ cdef class Steps:
         cdef Wakeup step
         while True:
             if not is_empty(self.next_steps):
-                step = <Wakeup> self.next_steps.pop()
+                step = <Wakeup> <void *> <intptr_t> pop(self.next_steps)
                 if self.kernel.stop_requested:
                     self.kernel.insert(self.kernel.now_ns, PRIORITY_INTERRUPTED, step, ())
                 else:
@@ -117,6 +128,10 @@ cdef class Steps:
                     step.set()
                 else:
                     step.run()
+            elif self.ahead_step is not None:
+                step, self.ahead_step = self.ahead_step, None
+                self.kernel.now_ns = self.ahead_ns
+                step.run()
             else:
                 return 0
 

@@ -14,7 +14,7 @@ cdef class DirectPodStore(PodStore):
     cdef TraceFeed feed
     cdef readonly AttemptLog log
     cdef readonly PodWatch watch
-    cdef Fifo ended  # the attempts whose end the feed has yet to handle, each followed by its state
+    cdef Fifo ended  # the Pods whose end the feed has yet to handle, each followed by its state
     cdef Step notification
 
     cdef int64_t now_ns(self) noexcept

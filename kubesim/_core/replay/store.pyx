@@ -5,7 +5,7 @@ from libc.stdint cimport int64_t
 
 from kubesim._core.replay.attempts cimport READY_NS, SHARED_GPU, STATE, WAIT_REASON, Attempt, AttemptLog
 from kubesim._core.replay.feed cimport NEVER, RUNNING, UNREADY, UNSCHEDULED, PodStore, TraceFeed
-from kubesim._core.replay.steps cimport Fifo, Step, Steps
+from kubesim._core.replay.steps cimport Fifo, Step, Steps, pop, push
 from kubesim._core.replay.watch cimport BOUND, CREATED, ENDED, OTHER, STARTED, PodWatch
 from kubesim._core.scheduler.pods cimport PodInfo
 
@@ -92,11 +92,11 @@ cdef class DirectPodStore(PodStore):
             return 0
         self.log.end(attempt, state, self.now_ns())
         self.watch.add(ENDED, attempt)
-        self.ended.push(attempt)
-        self.ended.push(state)
+        push(self.ended, attempt.pod)
+        push(self.ended, state)
         return self.steps.again(self.notification)
 
     cdef int act(self, int action) except -1:
         """Tell the feed of one attempt that has ended."""
-        cdef Attempt attempt = <Attempt> self.ended.pop()
-        return self.feed.end_pod(attempt.pod, self.ended.pop())
+        cdef Py_ssize_t pod = pop(self.ended)
+        return self.feed.end_pod(pod, pop(self.ended))

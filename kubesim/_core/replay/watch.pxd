@@ -18,7 +18,8 @@ cdef class PodWatch(Actor):
     cdef AttemptLog log
     cdef int64_t latency_ns
     cdef public PodHandler scheduler, kubelets
-    cdef Fifo writes  # the undelivered changes: the kind and the attempt, and for STATUS_UPDATED the new status
+    cdef Fifo writes  # the undelivered changes, each as ``attempt.number << CHANGE_BITS | kind``
+    cdef object statuses  # a deque with the new status for each of them that is STATUS_UPDATED
     cdef Py_ssize_t unsent_count, in_transit_count  # the changes that wait for ``sending``, and the earlier ones in transit
     cdef Step sending, delivery
     cdef object on_send  # called once, at the next ``sending``; or None

@@ -8,10 +8,13 @@ cimport cython
 from libc.stdint cimport int64_t
 
 from kubesim._core.replay.attempts cimport Attempt, AttemptLog
-from kubesim._core.replay.steps cimport PRIORITY_NORMAL, Actor, Fifo, Step, Steps
+from kubesim._core.replay.steps cimport Actor, Fifo, Step, Steps, pop, push
+
+from collections import deque
 
 cdef enum:
     SEND, DELIVER
+    CHANGE_BITS = 3
 
 
 cdef class PodHandler(Actor):
@@ -27,7 +30,7 @@ cdef class PodWatch(Actor):
     """Delivers each change to ``scheduler`` and then to ``kubelets``, which the caller sets."""
 
     def __init__(self, Steps steps not None, AttemptLog log not None, int64_t latency_ns):
-        self.steps, self.log, self.latency_ns, self.writes = steps, log, latency_ns, Fifo()
+        self.steps, self.log, self.latency_ns, self.writes, self.statuses = steps, log, latency_ns, Fifo(), deque()
         self.sending, self.delivery = Step(steps, self, SEND), Step(steps, self, DELIVER)
 
     def when_sending(self, function):
@@ -36,14 +39,13 @@ cdef class PodWatch(Actor):
         self.steps.once(self.sending)
 
     cdef int add(self, int change, Attempt attempt) except -1:
-        self.writes.push(change)
-        self.writes.push(attempt)
+        push(self.writes, attempt.number << CHANGE_BITS | change)
         self.unsent_count += 1
         return self.steps.once(self.sending)
 
     cdef int add_status(self, Attempt attempt, tuple status) except -1:
-        self.add(STATUS_UPDATED, attempt)
-        return self.writes.push(status)
+        self.statuses.append(status)
+        return self.add(STATUS_UPDATED, attempt)
 
     cdef int act(self, int action) except -1:
         return self.send() if action == SEND else self.deliver()
@@ -53,10 +55,7 @@ cdef class PodWatch(Actor):
             function, self.on_send = self.on_send, None
             function()
         if self.unsent_count and not self.in_transit_count:
-            if self.latency_ns:
-                self.steps.kernel.insert(self.steps.kernel.now_ns + self.latency_ns, PRIORITY_NORMAL, self.delivery, ())
-            else:
-                self.steps.again(self.delivery)
+            self.steps.after(self.delivery, self.latency_ns)
         self.in_transit_count += self.unsent_count
         self.unsent_count = 0
         return 0
@@ -64,12 +63,12 @@ cdef class PodWatch(Actor):
     cdef int deliver(self) except -1:
         cdef Py_ssize_t count = self.in_transit_count
         cdef Attempt attempt
-        cdef int change
+        cdef int64_t write, change
         self.in_transit_count = 0
         for _ in range(count):
-            change = self.writes.pop()
-            attempt = <Attempt> self.writes.pop()
-            status = self.writes.pop() if change == STATUS_UPDATED else None
+            write = pop(self.writes)
+            change, attempt = write & ((1 << CHANGE_BITS) - 1), <Attempt> self.log.by_number[write >> CHANGE_BITS]
+            status = self.statuses.popleft() if change == STATUS_UPDATED else None
             if change == ENDED:
                 self.log.by_number[attempt.number] = None
             self.scheduler.on_change(change, attempt, status)

@@ -9,7 +9,7 @@ A flush moves the Pods whose back-off or wait has ended to the active queue. A g
 cimport cython
 from libc.stdint cimport int64_t
 
-from kubesim._core.kernel.event_queue cimport Wakeup
+from kubesim._core.kernel.event_queue cimport EventQueue, Wakeup
 from kubesim._core.scheduler.cycle cimport CompiledCycle
 from kubesim._core.scheduler.failure cimport Failure
 from kubesim._core.scheduler.outcomes cimport Outcomes
@@ -46,7 +46,7 @@ cdef class BatchRunner:
 
     def run(self):
         """Schedule one batch of Pods. If more are ready, run again after the other events of this simulated instant."""
-        cdef int64_t now_ns = self.kernel.now_ns
+        cdef int64_t now_ns = (<EventQueue> self.kernel).now_ns if isinstance(self.kernel, EventQueue) else self.kernel.now_ns
         cdef Py_ssize_t count, remaining = self.batch_max
         while remaining > 0 and not self.is_busy:
             queued = self.queue.pop(now_ns)

@@ -29,14 +29,14 @@ cdef class PodAccounting:
         """Add a Pod to a row. Its requests by table column, ``info.facts.demand``, must have been computed."""
         info.row = row
         info.indexed_group_key = info.group_key()
-        self.pods[row][info.uid] = info
+        (<dict> self.pods[row])[info.uid] = info
         return self.update_counts(info, 1)
 
     cpdef int remove_from_row(self, PodInfo info) except -1:
         """Remove a Pod from its row. Raise KeyError if it is not there."""
         if info.row < 0:
             raise KeyError(info.uid)
-        del self.pods[info.row][info.uid]
+        del (<dict> self.pods[info.row])[info.uid]
         self.update_counts(info, -1)
         info.row = -1
         return 0
@@ -63,7 +63,8 @@ cdef class PodAccounting:
     cdef int update_counts(self, PodInfo info, int sign) except -1:
         """Add a Pod to all counts (``sign=1``), or subtract it (``sign=-1``)."""
         cdef LabelGroup group = self.group_of(info.indexed_group_key)
-        priority = info.facts.priority
+        cdef object priority = info.facts.priority  # boxed once
+        cdef Py_ssize_t remaining
         self.rows.add_usage(info.row, <Demand?> info.facts.demand, sign)
         # Two cases need the slower Python index: the Pod has affinity terms, or its group appears or disappears while counters exist.
         if info.facts.has_pod_terms or ((group is None or (sign < 0 and group.size == 1)) and self.index.has_counters):
@@ -76,7 +77,9 @@ cdef class PodAccounting:
                 (<Counts> counter).add(info.row, sign)
             if not group.size:
                 del self.groups[info.indexed_group_key]
-        self.priorities[priority] = remaining = self.priorities.get(priority, 0) + sign
-        if not remaining:
+        remaining = <Py_ssize_t> self.priorities.get(priority, 0) + sign
+        if remaining:
+            self.priorities[priority] = remaining
+        else:
             del self.priorities[priority]
         return self.log.append(info.row)

@@ -76,12 +76,15 @@ cdef class Resource:
         self.nominal = Column(capacity) if has_nominal else None
         self.is_on_all_nodes = True
 
-    cdef void store(self, Column column, Py_ssize_t row, int64_t amount) noexcept:
-        """Write one amount, and track the largest so far. A negative amount counts as infinite, which disables the kernels."""
-        column.values[row] = amount
-        self.largest = INFINITY if amount < 0 else max(self.largest, <double> amount)
+
+cdef inline void store(Resource resource, double *values, Py_ssize_t row, int64_t amount) noexcept:
+    """Write one amount, and track the largest so far. A negative amount counts as infinite, which disables the kernels."""
+    values[row] = amount
+    if not 0 <= values[row] <= resource.largest:
+        resource.largest = INFINITY if amount < 0 else values[row]
 
 
+@cython.final
 cdef class ResourceScores:
     """The resource plugins of one profile, valid while the table keeps its capacity.
 
@@ -102,8 +105,9 @@ cdef class ResourceScores:
             raise ValueError(f"rows: {self.capacity} is no multiple of {BLOCK_ROWS}")
         self.kernels = choose_kernels(is_portable)
         self.rows = rows
-        self.allocated = [(column, float(weight)) for column, weight in allocated]
-        self.balanced = list(balanced)
+        self.allocated = np.array([column for column, _ in allocated], np.int64)
+        self.weights = np.array([weight for _, weight in allocated], float)
+        self.balanced = np.array(list(balanced), np.int64)
         self.resources = []
         self.slots = Column(self.capacity, -INFINITY)  # how many more Pods fit on each row
         self.scratch = Column(self.capacity, -INFINITY)
@@ -154,14 +158,17 @@ cdef class ResourceScores:
             return
         self.size = max(self.size, (row // BLOCK_ROWS + 1) * BLOCK_ROWS)
         self.slots.values[row] = rows.count_max_N[row] - rows.count_N[row]
+        cdef const int64_t *allocatable = &rows.allocatable_NR[row, 0]
+        cdef const int64_t *used = &rows.used_NR[row, 0]
+        cdef const int64_t *nominal = &rows.nonzero_used_N2[row, 0]
         for column in range(len(self.resources)):
             resource = <Resource> self.resources[column]
-            resource.store(resource.allocatable, row, rows.allocatable_NR[row, column])
-            resource.store(resource.used, row, rows.used_NR[row, column])
-            resource.is_on_all_nodes &= rows.allocatable_NR[row, column] > 0
+            store(resource, resource.allocatable.values, row, allocatable[column])
+            store(resource, resource.used.values, row, used[column])
+            resource.is_on_all_nodes &= allocatable[column] > 0
             if column < NOMINAL_COLUMNS:
-                resource.store(resource.nominal, row, rows.nonzero_used_N2[row, column])
-                resource.nominal_differs |= rows.nonzero_used_N2[row, column] != rows.used_NR[row, column]
+                store(resource, resource.nominal.values, row, nominal[column])
+                resource.nominal_differs |= nominal[column] != used[column]
         self.copy_percents(row)
 
     cdef void copy_percents(self, Py_ssize_t row) noexcept:
@@ -228,7 +235,7 @@ cdef class ResourceScores:
         cdef Query *query = &self.query
         cdef Py_ssize_t index
         self.sync()
-        if max(len(self.allocated), len(self.balanced)) > TERMS_MAX:
+        if max(self.allocated.shape[0], self.balanced.shape[0]) > TERMS_MAX:
             self.is_exact = False
             return False
         self.is_exact = True
@@ -243,10 +250,11 @@ cdef class ResourceScores:
             update_column(self, self.base, self.kernels.base)
         return self.is_exact
 
-    @cython.boundscheck(True)
-    cdef Resource set_term(self, Term *term, Py_ssize_t column, int64_t request, double limit):
+    cdef inline Resource set_term(self, Term *term, Py_ssize_t column, int64_t request, double limit):
         """Point a term at a resource column. Clear ``is_exact`` if the request or any amount reaches ``limit``."""
-        cdef Resource resource = self.resources[column]
+        if not 0 <= column < len(self.resources):
+            raise IndexError(f"resource column {column} of {len(self.resources)}")
+        cdef Resource resource = <Resource> self.resources[column]
         term.allocatable, term.used, term.request = resource.allocatable.values, resource.used.values, request
         self.is_exact &= 0 <= request < limit and resource.largest < limit
         return resource
@@ -255,17 +263,18 @@ cdef class ResourceScores:
         """Fill the query's terms for the NodeResourcesFit score."""
         cdef Query *query = &self.query
         cdef Term *term
-        cdef Py_ssize_t column
+        cdef Py_ssize_t index, column
         cdef int64_t request
         # ``is_pair`` selects a faster kernel, for linear scores of exactly two resources that all nodes have.
         query.is_pair = query.strategy != CAPACITY_RATIO
         query.allocation_count = 0
-        for column, weight in self.allocated:
+        for index in range(self.allocated.shape[0]):
+            column = self.allocated[index]
             request = demand.scored[column] if column < NOMINAL_COLUMNS else demand.amount_of(column)
             if request or column < FIXED_COLUMNS:
                 term = &query.allocation[query.allocation_count]
                 resource = self.set_term(term, column, request, SCORED_MAX)
-                term.weight = weight
+                term.weight = self.weights[index]
                 if resource.nominal_differs:
                     term.used = resource.nominal.values
                 query.is_pair &= resource.is_on_all_nodes and resource.largest < PAIR_MAX
@@ -279,7 +288,7 @@ cdef class ResourceScores:
         cdef uint64_t resource_bits = 0  # which entries of ``balanced`` are scored for this Pod
         cdef int64_t request
         cdef bint requests_any = False
-        for index in range(len(self.balanced)):
+        for index in range(self.balanced.shape[0]):
             column = self.balanced[index]
             request = demand.amount_of(column)
             if request or column < FIXED_COLUMNS:
@@ -292,7 +301,8 @@ cdef class ResourceScores:
             count = resource_bits = 0
         query.balance_count = count
         query.is_pair &= query.allocation_count == 2 and query.balance_count == 2
-        self.base = self.bases.get(resource_bits)
+        if self.base is None or resource_bits != self.base_bits:
+            self.base, self.base_bits = self.bases.get(resource_bits), resource_bits
         if self.base is None:
             evict_if_full(self.bases, RECENT_MAX)
             self.base = self.bases[resource_bits] = Column(self.capacity, INFINITY)

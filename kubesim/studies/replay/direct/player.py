@@ -114,10 +114,16 @@ class DirectPlayer(Player):
     def run(self, until_ns: int | None = None, progress: Callable[[], object] | None = None) -> None:
         """Run until ``until_ns`` after the start of the trace, or to the end if it is None."""
         self._prepare_run(until_ns)
+        self._store.steps.horizon_ns = self.origin_ns + (TIMEOUT_NS if until_ns is None else until_ns)
         if until_ns is not None:
             virtual.run(self.kernel, self.origin_ns + until_ns, progress=progress)
         elif not self.is_over:
             virtual.run(self.kernel, self.origin_ns + TIMEOUT_NS, progress=progress, until_idle=True)
+
+    def run_to_stop(self, until_ns: int | None) -> bool:
+        """Run as the base class does."""
+        self._store.steps.horizon_ns = self.origin_ns + (TIMEOUT_NS if until_ns is None else until_ns)
+        return super().run_to_stop(until_ns)
 
     @virtual.GC_POSTPONEMENT.during_call()
     def results(self, warnings: Iterable[object] = ()) -> Results:
