@@ -1,6 +1,7 @@
 """``kubesim etcd``: run an etcd member as a process, with etcd's flags. Bad input prints one line and exits with status 2."""
 
 import json
+import os
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -9,6 +10,7 @@ from typing import Any
 
 import click
 
+from kubesim.cli.etcd_settings import flags_without_effect, read_settings
 from kubesim.cli.main import EXIT_BAD_INPUT
 from kubesim.cli.reporting import print_error
 from kubesim.server.etcd.files import BadDataDir
@@ -18,12 +20,13 @@ DEFAULTS = Flags()
 Command = Callable[..., Any]
 
 
-def _flag_option(name: str, help_text: str) -> Callable[[Command], Command]:
+def _flag_option(name: str, help_text: str, has_former_name: bool = False) -> Callable[[Command], Command]:
     """Return the option ``--name``, with the type and the default of the matching field of ``Flags``."""
     default = getattr(DEFAULTS, name.replace("-", "_"))
     if isinstance(default, bool):  # as in Go, the value is optional: both --name and --name=false are accepted
         return click.option(f"--{name}", type=bool, is_flag=False, flag_value=True, default=default, help=help_text)
-    return click.option(f"--{name}", type=type(default), default=default, show_default=True, help=help_text)
+    names = [f"--{name}", f"--experimental-{name}"] if has_former_name else [f"--{name}"]
+    return click.option(*names, type=type(default), default=default, show_default=True, help=help_text)
 
 
 def _tls_options(prefix: str) -> Callable[[Command], Command]:
@@ -99,18 +102,22 @@ def _print_version(context: click.Context, parameter: click.Parameter, is_wanted
 @_flag_option("auto-compaction-mode", "periodic or revision.")
 @_flag_option("auto-compaction-retention", "Hours, a duration, or revisions to keep; 0 disables automatic compaction.")
 @_flag_option("unsafe-no-fsync", "Acknowledge writes without fsync; a machine crash may lose them.")
+@_flag_option("strict-reconfig-check", "Refuse a change of members that would leave no connected majority.")
 @_flag_option("auth-token-ttl", "Lifetime of an unused token, in seconds.")
 @_flag_option("bcrypt-cost", "Cost of password hashing, 4 to 31.")
 @_flag_option("heartbeat-interval", "Milliseconds between heartbeats.")
 @_flag_option("election-timeout", "Milliseconds without a heartbeat before an election.")
 @_flag_option("snapshot-count", "Log entries between snapshots.")
-@_flag_option("watch-progress-notify-interval", "Interval of progress notifications on idle watches.")
+@_flag_option("watch-progress-notify-interval", "Interval of progress notifications on idle watches.", has_former_name=True)
 @_tls_options("")
 @_tls_options("peer-")
+@flags_without_effect
 @click.option("--version", is_flag=True, is_eager=True, expose_value=False, callback=_print_version, help="Print etcd's version.")
 @click.pass_context
 def etcd(context: click.Context, **flag_values: object) -> None:
     """Serve etcd's v3 API, alone or as a member of a cluster.
+
+    A flag that is not given is read from its variable, such as ETCD_DATA_DIR. A warning names each setting that is ignored.
 
     \b
     Example:
@@ -118,6 +125,10 @@ def etcd(context: click.Context, **flag_values: object) -> None:
     """
     if context.invoked_subcommand is not None:
         return
+    with _exit_on_bad_input("kubesim etcd"):
+        flag_values, warnings = read_settings(context, os.environ)
+    for warning in warnings:
+        print(f"kubesim etcd: warning: {warning}", file=sys.stderr, flush=True)
     flags = Flags()
     for name, value in flag_values.items():
         if name.startswith("peer_"):

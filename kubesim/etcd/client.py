@@ -18,8 +18,8 @@ from kubesim._core.kernel.event_queue import PRIORITY_BACKGROUND
 from kubesim._core.store.records import Change
 from kubesim.etcd.errors import EtcdError, status_of
 from kubesim.etcd.member_requests import Status
-from kubesim.etcd.requests import AnyRequest, Request, named
-from kubesim.etcd.unavailable import UNAVAILABLE, ConnectionLost, ConnectionRefused, DeadlineExceeded
+from kubesim.etcd.requests import READS, AnyRequest, Request, named
+from kubesim.etcd.unavailable import UNAVAILABLE, ClusterError, ConnectionLost, ConnectionRefused, DeadlineExceeded, NoLeader
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.kernel.timer import Timer
@@ -48,6 +48,7 @@ class _Call:
     backoff_factor: int = 1
     attempt_id: int = 0  # the ID of the latest attempt; responses to earlier attempts are ignored
     endpoint: str = ""
+    unknown_outcome: ClusterError | None = None  # the error of an earlier attempt that may have taken effect
 
 
 class Watch:
@@ -76,6 +77,7 @@ class Watch:
         self.number = 0  # the sequence number of the stream's last message; a gap means that a message was lost
         self.has_recent_message = False  # whether a message has arrived since ``_check_silence`` last ran
         self.backoff_factor = 1
+        self.requires_leader = False  # whether it ends with NoLeader, instead of resuming, when its member has long had no leader
         self.timer = Timer(client.kernel)  # schedules the next ``_check_silence``
 
     def cancel(self) -> None:
@@ -171,12 +173,16 @@ class EtcdClient:
             return
         if isinstance(error, DISCONNECT_ERRORS):
             self._avoid(call.endpoint)
+        if isinstance(error, ClusterError) and error.is_outcome_unknown and call.request.kind not in READS:
+            call.unknown_outcome = error
         if error is not None and call.attempt_count <= RETRIES_MAX and self.is_retryable(call.request, error):
             if call.attempt_count % len(self.endpoints):
                 self._attempt(call)
             else:  # a round of all members is complete
                 self._back_off(call, error)
             return
+        if isinstance(error, ClusterError):
+            error = call.unknown_outcome or error  # a refusal of the last attempt says nothing about the earlier ones
         self._finish(call, response, error)
 
     def _back_off(self, call: _Call, error: Exception) -> None:
@@ -185,8 +191,7 @@ class EtcdClient:
         call.attempt_count += (factor - 1) * len(self.endpoints)  # a longer pause counts as the rounds that it replaces
         self.kernel.after(factor * BACKOFF_NS, self._attempt, call, priority=PRIORITY_BACKGROUND)
 
-    @staticmethod
-    def is_retryable(request: Request, error: Exception) -> bool:
+    def is_retryable(self, request: Request, error: Exception) -> bool:
         """Whether to retry at another member: after a refused connection, and for ``RETRYABLE_REQUEST_KINDS`` after any Unavailable."""
         if isinstance(error, ConnectionRefused):
             return True
@@ -201,8 +206,11 @@ class EtcdClient:
     def _time_out(self, call: _Call) -> None:
         call.deadline_handle = 0
         if self._calls.pop(call.attempt_id, None) is not None:
-            self._avoid(call.endpoint)
+            self._on_silence(call.endpoint)
         call.done(None, DeadlineExceeded())
+
+    def _on_silence(self, endpoint: str) -> None:
+        self._avoid(endpoint)
 
     # -- suspending the timers while the cluster is idle, which speeds up the simulation
 
@@ -266,9 +274,12 @@ class EtcdClient:
         watch.stream = self._last_id
         watch.number = 0
         watch.has_recent_message = True
-        watch.endpoint = self._next_endpoint()
+        watch.endpoint = self._endpoint_to_resume(watch)
         self._watches[watch.stream] = watch
         self._send(watch.endpoint, ("watch", watch.stream, watch.key, watch.range_end, watch.next_revision))
+
+    def _endpoint_to_resume(self, watch: Watch) -> str:
+        return self._next_endpoint()
 
     def _on_watch_message(self, watch: Watch, kind: str, message: tuple[Any, ...]) -> None:
         if kind in ("reset", "watch_refused"):
@@ -291,7 +302,7 @@ class EtcdClient:
             if watch.next_revision == 0 or revision_or_error >= watch.next_revision:
                 watch.next_revision = revision_or_error + 1
                 watch.on_changes(changes, revision_or_error)
-        elif status_of(revision_or_error)[0] == UNAVAILABLE:
+        elif status_of(revision_or_error)[0] == UNAVAILABLE and not (watch.requires_leader and isinstance(revision_or_error, NoLeader)):
             self.kernel.after(BACKOFF_NS, self._reopen, watch, watch.stream, priority=PRIORITY_BACKGROUND)
         else:
             del self._watches[watch.stream]
@@ -305,7 +316,7 @@ class EtcdClient:
         """Reopen the watch at another member if it has received nothing since the last check, and schedule the next check."""
         if self.watch_silence_ns and watch.stream in self._watches:
             if not watch.has_recent_message:
-                self._avoid(watch.endpoint)
+                self._on_silence(watch.endpoint)
                 self._open(watch)
             watch.has_recent_message = False
             watch.timer.start(self.watch_silence_ns, self._check_silence, watch)

@@ -19,6 +19,7 @@ from dataclasses import replace
 from functools import partial
 
 from kubesim.etcd.client import EtcdClient
+from kubesim.etcd.connections import Connections
 from kubesim.etcd.disk import Disk, DiskProfile
 from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.idle import IdleSkipper
@@ -78,6 +79,7 @@ class EtcdCluster:
             self._add_machine(info, infos).member.bootstrap(infos)
         for machine in self.machines.values():
             machine.boot()
+        self.connections = Connections(network, self.machines)
         self.idle = IdleSkipper(network, self.machines, self.settings)
         if skip_idle:
             self.idle.start()
@@ -86,6 +88,7 @@ class EtcdCluster:
         """Create a host with a stopped member and an empty disk, and link it to the other members and to the clients."""
         host = info.host
         machine = Machine(self.network, info, peers, Disk(self.kernel, host, self.disk_profile), self.settings, self.observer)
+        machine.service.connected_for_ns = lambda peer: self.connections.age_ns(host, peer)
         if self.in_turns:
             member = machine.member
             member.merges_messages = True

@@ -2,11 +2,10 @@
 
 Raft keeps a separate configuration of voters, which the same log entries change. The changes are in ``member_requests.py``.
 
-Upstream: etcd ``server/etcdserver/api/membership/cluster.go``. Differs: in a simulation an address is a host name, and etcd's rule that
-refuses an addition while another member has been connected for less than 5 s is not applied.
+Upstream: etcd ``server/etcdserver/api/membership/cluster.go``. Differs: in a simulation an address is a host name.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from hashlib import sha1
 from typing import NamedTuple
 
@@ -19,9 +18,12 @@ from kubesim.etcd.unavailable import (
     NotLearner,
     PeerExists,
     TooManyLearners,
+    Unhealthy,
 )
+from kubesim.kernel.time import SECOND
 
 LEARNER_COUNT_MAX = 1
+HEALTHY_AFTER_NS = 5 * SECOND  # a member counts towards a safe change once it has been connected for this long
 
 
 class MemberInfo(NamedTuple):
@@ -110,6 +112,24 @@ class Members:
             return  # otherwise a cluster of one could never grow
         if started_count < (len(voters) + added_count) // 2 + 1:
             raise NotEnoughStarted
+
+    def check_connected(self, change: NewMember | MemberRemove, own_id: int, connected_for_ns: Callable[[str], int | None]) -> None:
+        """Raise Unhealthy if the voters that have been connected for 5 s would lose the majority. A new member counts as down.
+
+        ``connected_for_ns`` gives the age of the connection to an address, or None if there is none.
+        """
+        ages_ns = {
+            info.member_id: HEALTHY_AFTER_NS if info.member_id == own_id else connected_for_ns(info.host)
+            for info in self.by_id.values()
+            if not info.is_learner
+        }
+        healthy_count = sum(age_ns is not None and age_ns >= HEALTHY_AFTER_NS for age_ns in ages_ns.values())
+        if isinstance(change, NewMember):
+            is_safe = len(ages_ns) == 1 or healthy_count >= (len(ages_ns) + 1) // 2 + 1
+        else:  # a learner or a member that is down can always be removed
+            is_safe = ages_ns.get(change.member_id) is None or healthy_count - 1 >= (len(ages_ns) - 1) // 2 + 1
+        if not is_safe:
+            raise Unhealthy
 
     def check_committed(self, change: Request) -> None:
         """Validate a change again when it is applied, since an earlier entry may have made it invalid. Raises EtcdError."""

@@ -86,6 +86,8 @@ class Service:
         self.member = member
         self.client_urls = client_urls
         self.lease_manager = LeaseManager(member)
+        # How long this member has been connected to an address. Without it, no change of members is refused as unhealthy.
+        self.connected_for_ns: Callable[[str], int | None] | None = None
         self._token = token
         self._last_lease_id = 0
         self._proposal_count = 0
@@ -246,6 +248,8 @@ class Service:
         logged = NewMember(self._new_member(request)) if isinstance(request, MemberAdd) else request
         try:
             change = self._checked_change(logged)
+            if self.connected_for_ns is not None and isinstance(logged, NewMember | MemberRemove):
+                self.member.members.check_connected(logged, self.member.member_id, self.connected_for_ns)
         except EtcdError as error:
             done(None, error)
             return

@@ -103,9 +103,10 @@ class BadTransferee(ClusterError):
 
 
 class TransferTimeout(ClusterError):
-    """A leadership transfer has timed out."""
+    """A leadership transfer has timed out. The old leader may have stepped down all the same."""
 
     message = "etcdserver: request timed out, leader transfer took too long"
+    is_outcome_unknown = True
 
 
 class NotSupportedForLearner(ClusterError):
@@ -155,6 +156,12 @@ class TooManyLearners(ClusterError):
 
     code = FAILED_PRECONDITION
     message = "etcdserver: too many learner members in cluster"
+
+
+class Unhealthy(ClusterError):
+    """After the change, the members that the serving member has been connected to for 5 s would not be a quorum."""
+
+    message = "etcdserver: unhealthy cluster"
 
 
 class NotEnoughStarted(ClusterError):

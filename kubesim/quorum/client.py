@@ -19,7 +19,15 @@ from kubesim.etcd.library.errors import OutcomeUnknown, Unavailable
 from kubesim.etcd.library.keyspace import Keyspace
 from kubesim.etcd.library.watch import Feed
 from kubesim.etcd.requests import Range, Request, TimeToLive
-from kubesim.etcd.unavailable import DEADLINE_EXCEEDED, UNAVAILABLE, ClusterError, NotSupportedForLearner, ProposalDropped, TooManyRequests
+from kubesim.etcd.unavailable import (
+    DEADLINE_EXCEEDED,
+    UNAVAILABLE,
+    ClusterError,
+    NoLeader,
+    NotSupportedForLearner,
+    ProposalDropped,
+    TooManyRequests,
+)
 from kubesim.quorum.checks.operations import describe, is_read
 from kubesim.quorum.checks.watches import WatchRecord
 from kubesim.quorum.client_host import ClientHost
@@ -31,9 +39,9 @@ Outcome = tuple[Any, Exception | None]  # (response, error)
 class Client(Keyspace):
     """A client of a quorum, with the same methods as ``Store``. A call advances virtual time until the response arrives or it times out.
 
-    The client uses the members in round robin order, and skips those that it cannot reach or that have no leader. It retries reads, and
-    writes that no member has accepted. A call without a response raises ``Unavailable``, or ``OutcomeUnknown`` if it may have taken
-    effect.
+    The client uses the members in round robin order. Unless it was made with ``clientv3=True``, it skips those that it cannot reach or
+    that have no leader. It retries reads, the requests of leases, and writes that no member has accepted. A call without a response raises
+    ``Unavailable``, or ``OutcomeUnknown`` if it may have taken effect.
 
     Attributes:
         name (str): The name of the client's host, by which fault methods refer to it.
@@ -41,11 +49,13 @@ class Client(Keyspace):
 
     __slots__ = ("_connection", "_environment", "_host", "_is_serializable", "name")
 
-    def __init__(self, environment: Environment, host: ClientHost, endpoints: list[str], timeout_ns: int, serializable: bool) -> None:
+    def __init__(
+        self, environment: Environment, host: ClientHost, endpoints: list[str], timeout_ns: int, serializable: bool, clientv3: bool = False
+    ) -> None:
         self.name = host.name
         self._environment = environment
         self._host = host
-        self._connection = host.connect(endpoints, timeout_ns)
+        self._connection = host.connect(endpoints, timeout_ns, clientv3)
         self._is_serializable = serializable
 
     def __repr__(self) -> str:
@@ -69,14 +79,14 @@ class Client(Keyspace):
             raise_user_error(request, error)
         return environment.to_user_form(response)  # converted to the form that users get
 
-    def _feed(self, key: bytes, range_end: bytes | None, revision: int) -> Feed:
+    def _feed(self, key: bytes, range_end: bytes | None, revision: int, require_leader: bool) -> Feed:
         """Start a watch. A read comes first, to determine the start revision or to raise Compacted before this call returns."""
         if revision:
             with suppress(FutureRevision):
                 self._execute(Range(key, revision=revision))
         start_revision = revision or self.revision + 1
         with self._environment.driver.exclusive():
-            return _ClientFeed(self, WatchRecord(key, range_end, start_revision))
+            return _ClientFeed(self, WatchRecord(key, range_end, start_revision), require_leader)
 
 
 def raise_user_error(request: Request, error: Exception) -> None:
@@ -96,7 +106,7 @@ def _is_transient(error: ClusterError) -> bool:
 class _ClientFeed:
     """Buffers the events of a client's watch until the user reads them."""
 
-    def __init__(self, client: Client, record: WatchRecord) -> None:
+    def __init__(self, client: Client, record: WatchRecord, require_leader: bool) -> None:
         self._environment = environment = client._environment
         self._host = client._host
         self._timeout_ns = client._connection.timeout_ns
@@ -106,6 +116,7 @@ class _ClientFeed:
         self._error: Exception | None = None
         self._is_cancelled = False
         self._watch = client._connection.watch(record.key, record.range_end, record.start_revision, self._on_changes, self._on_end)
+        self._watch.requires_leader = require_leader
         if environment.history is not None:
             environment.history.watches.append(record)
         if environment.process_name() == self._host.name:  # the caller is a spawned function, whose watch must end if it is killed
@@ -114,12 +125,16 @@ class _ClientFeed:
     def _on_changes(self, changes: Sequence[KeyValue], revision: int) -> None:
         if self._environment.history is not None:
             self._record.received(changes, revision)
+        self._record.revision = revision
         if changes:
             self._events += changes
             self._wake()
 
     def _on_end(self, error: Exception) -> None:
-        self._record.ended(error)
+        if isinstance(error, NoLeader):  # as the caller has asked for
+            error = Unavailable(f"{self._record} has ended ({error}). Its events up to revision {self._record.revision} were delivered")
+        else:
+            self._record.ended(error)
         self._error = error
         self._wake()
 

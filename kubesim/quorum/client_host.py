@@ -10,10 +10,12 @@ from functools import partial
 from typing import Any
 
 from kubesim.etcd.client import EtcdClient
+from kubesim.etcd.clientv3 import Clientv3
 from kubesim.etcd.cluster import EtcdCluster
 from kubesim.etcd.raft import NONE
 from kubesim.faults.hosts import Hosts, Process
 from kubesim.hosting import process
+from kubesim.quorum.traffic import ClientTap, Traffic
 
 PROCESS = "client"  # the name of the host's only process, as faults refer to it
 MISSED_PROGRESS_MAX = 3  # a watch that misses this many progress notifications moves to another member
@@ -30,7 +32,7 @@ class ClientHost:
         on_kill: An ordered set of callbacks that cancel the function's watches when a fault kills it.
     """
 
-    def __init__(self, name: str, etcd: EtcdCluster, hosts: Hosts) -> None:
+    def __init__(self, name: str, etcd: EtcdCluster, hosts: Hosts, traffic: Traffic) -> None:
         self.name = name
         self.address = f"{name}/{PROCESS}"
         self.program: process.Process | None = None
@@ -38,21 +40,27 @@ class ClientHost:
         self._etcd = etcd
         self._clients: list[EtcdClient] = []
         self._is_killed = self._is_paused = False
-        etcd.add_client_host(self.address, self._receive)
+        self._tap = ClientTap(traffic, name, partial(etcd.network.send, self.address), self._receive)
+        etcd.add_client_host(self.address, self._tap.receive)
         # This ``Process`` only lists the hooks that faults call; ``process.Process`` is what runs the spawned function.
         hosts.add(name, [Process(PROCESS, (self.address,), self._start, self._stop, self._pause, self._resume)])
 
     # -- clients
 
-    def connect(self, endpoints: list[str], timeout_ns: int) -> EtcdClient:
+    def connect(self, endpoints: list[str], timeout_ns: int, clientv3: bool = False) -> EtcdClient:
         """Return a new client of the members at ``endpoints``. The list is not copied, so the client sees members that are added later."""
         send = partial(self._send, len(self._clients) << ID_BITS)
-        client = EtcdClient(self._etcd.kernel, self.address, endpoints, send, timeout_ns)
+        client = (Clientv3 if clientv3 else EtcdClient)(self._etcd.kernel, self.address, endpoints, send, timeout_ns)
         client.endpoints = endpoints  # share the caller's list, in place of the copy that the constructor made
-        client.is_healthy = self._is_healthy
+        client.is_healthy = None if clientv3 else self._is_healthy
         client.watch_silence_ns = MISSED_PROGRESS_MAX * self._etcd.settings.progress_ns
         self._clients.append(client)
         return client
+
+    @property
+    def longest_timeout_ns(self) -> int:
+        """The longest timeout of the clients on this host, or 0."""
+        return max((client.timeout_ns for client in self._clients), default=0)
 
     def reopen_watches(self) -> None:
         """Reopen the watches of all clients on this host."""
@@ -61,7 +69,7 @@ class ClientHost:
 
     def _send(self, high_bits: int, destination: str, message: tuple[Any, ...]) -> None:
         """Send a client's message, with the client's index added to the message's ID (the second field)."""
-        self._etcd.network.send(self.address, destination, (message[0], high_bits | message[1], *message[2:]))
+        self._tap.send(destination, (message[0], high_bits | message[1], *message[2:]))
 
     def _receive(self, source: str, message: tuple[Any, ...]) -> None:
         """Route a message to the client whose index is in the message's ID."""

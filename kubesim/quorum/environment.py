@@ -20,6 +20,8 @@ from kubesim.kernel.loop import Kernel
 from kubesim.quorum.checks.history import History
 from kubesim.quorum.checks.observer import Checks
 from kubesim.quorum.client_host import ClientHost
+from kubesim.quorum.linearizability.recorder import Recorder
+from kubesim.quorum.traffic import Traffic
 
 Result = TypeVar("Result")
 Method = TypeVar("Method", bound=Callable[..., Any])
@@ -78,6 +80,8 @@ class Environment:
         self.driver = Driver(self.kernel)
         self.member_addresses = etcd.hosts  # the addresses of all members, including removed ones; clients share this list
         self.client_hosts: dict[str, ClientHost] = {}
+        self.recorders: list[Recorder] = []
+        self.traffic = Traffic()
         self.on_member_added: list[Callable[[str], object]] = []  # called with the address of a member that was added
         self.closing = ExitStack()  # the cleanup that ``Quorum.close`` runs
         self.copy_obstacle: Callable[[], str] = lambda: ""  # returns why the simulation cannot be copied, or "" if it can
@@ -99,7 +103,7 @@ class Environment:
         if name not in self.client_hosts:
             if not isinstance(name, str) or not name or name in self.hosts:
                 raise ValueError(f"name is {name!r}; expected a string that is not the name of a member or another host")
-            self.client_hosts[name] = ClientHost(name, self.etcd, self.hosts)
+            self.client_hosts[name] = ClientHost(name, self.etcd, self.hosts, self.traffic)
         return self.client_hosts[name]
 
     def process_name(self) -> str | None:

@@ -8,15 +8,21 @@ A host runs an etcd member, a client, or a *spawned function*: user code that ``
 """
 
 from collections.abc import Iterable, Mapping
+from datetime import timedelta
+from functools import cached_property
 from typing import Any, Protocol
 
+from kubesim._core.store.plain_calls import to_bytes
 from kubesim.faults.contract import Fault
 from kubesim.faults.injector import Injector
 from kubesim.faults.registry import all_kinds
 from kubesim.faults.scenario import ScenarioError, from_value
 from kubesim.kernel.durations import Duration, duration_ns
+from kubesim.quorum import aimed_faults
+from kubesim.quorum.aimed_faults import AimedFault, Aiming
 from kubesim.quorum.client_host import PROCESS
 from kubesim.quorum.environment import Environment, exclusive
+from kubesim.quorum.traffic import WRITE_VERBS, Message
 
 KINDS = (
     "cut-link", "drift-clock", "fail-host", "isolate-host", "lose-quorum", "lossy-links", "partition-hosts", "partition-members",
@@ -175,11 +181,72 @@ class FaultMethods:
         """Make a member's clock run fast or slow: ``0.01`` gains 1 %. A fast clock shortens its timeouts and, on the leader, the leases."""
         return self._inject_on_host("drift-clock", member, duration, rate=rate)
 
+    # -- requests in flight
+
+    @cached_property
+    def _aiming(self) -> Aiming:
+        return Aiming(self._environment, self.inject)
+
+    @exclusive
+    def aim(
+        self,
+        kind: str,
+        host: HostLike,
+        verb: str | None = None,
+        *,
+        prefix: str | bytes = "",
+        after: int = 0,
+        duration: str | timedelta | None = None,
+    ) -> AimedFault:
+        """Let a fault hit a request or watch event that is still to come: ``aim("lost-answer", "alice", "txn")``.
+
+        Args:
+            kind: ``lost-answer``, ``lost-request``, ``late-request``, ``delay``, ``crash-before``, ``crash-after``, ``pause``,
+                ``lease-expiry``, ``leader-change``, ``partition`` or ``compaction``.
+            host: The client or program whose message it hits.
+            verb: Such as ``get``, ``put``, ``txn`` or ``keep-alive``, or ``watch`` for an event. The default is any write.
+            prefix: Count only the messages whose key begins so.
+            after: How many such messages pass first.
+            duration: Replaces the kind's own duration.
+
+        Raises:
+            ValueError: An argument is invalid, or this kind cannot hit this verb or host.
+        """
+        name, key_prefix = name_of(host), to_bytes(prefix, "prefix")
+        verbs = self._aimed_verbs(kind, name, verb)
+        if type(after) is not int or after < 0:
+            raise ValueError(f"after is {after!r}; expected a whole number of 0 or more")
+        if not isinstance(duration, str | timedelta | None):
+            raise ValueError(f'duration is {duration!r}; expected a unit, as in "5s"')
+
+        def matches(message: Message) -> bool:
+            return message.host == name and message.verb in verbs and message.key.startswith(key_prefix)
+
+        fault = AimedFault(kind, matches, after, None if duration is None else duration_ns("duration", duration))
+        self._aiming.waiting.append(fault)
+        return fault
+
+    def _aimed_verbs(self, kind: str, name: str, verb: str | None) -> tuple[str, ...]:
+        """Return the verbs that an aimed fault waits for. Raises ValueError."""
+        client_hosts = self._environment.client_hosts
+        if kind not in aimed_faults.KINDS:
+            raise ValueError(f"kind is {kind!r}; expected one of {', '.join(aimed_faults.KINDS)}")
+        if name not in client_hosts:
+            raise ValueError(f"the host is {name!r}; expected a client or a program: {', '.join(client_hosts) or 'there is none yet'}")
+        _, verbs, needs_program = aimed_faults.KINDS[kind]
+        if needs_program:
+            self._checked_process_name(name)
+        if verb is not None and verb not in verbs:
+            raise ValueError(f"verb is {verb!r}; {kind} can hit {', '.join(verbs)}")
+        return WRITE_VERBS if verb is None else (verb,)
+
     @exclusive
     def heal(self, fault: int | None = None) -> None:
-        """End the fault with this number, or all faults that have begun."""
+        """End the fault with this number, or all faults that have begun. Without a number, aimed faults stop waiting too."""
         if fault is not None and type(fault) is not int:
             raise TypeError(f"fault is {fault!r}; expected the number that a fault's method has returned")
+        if fault is None and self._environment.traffic.listener is not None:
+            self._aiming.waiting.clear()
         for number, active in reversed(self.faults.active().items()):
             if number == fault or (fault is None and _is_quorum_fault(active)):
                 self.faults.end(number)

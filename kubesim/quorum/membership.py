@@ -8,16 +8,17 @@ in ``Member.name`` and ``MemberInfo.host``.
 """
 
 from collections.abc import Callable
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from kubesim.etcd.library.errors import Unavailable
 from kubesim.etcd.member_requests import MemberAdd, MemberPromote, MemberRemove, MoveLeader
-from kubesim.etcd.membership import MemberInfo
+from kubesim.etcd.membership import HEALTHY_AFTER_NS, MemberInfo
 from kubesim.etcd.raft import FOLLOWER, LEADER
 from kubesim.etcd.requests import Request
+from kubesim.etcd.unavailable import Unhealthy
 from kubesim.faults.hosts import etcd_process
 from kubesim.kernel.loop import PRIORITY_BACKGROUND
-from kubesim.quorum.client import Outcome, raise_user_error
+from kubesim.quorum.client import raise_user_error
 from kubesim.quorum.environment import ADDRESS_SUFFIX, Environment, exclusive, member_name
 
 MEMBERS_MAX = 9
@@ -43,7 +44,8 @@ class MemberStatus(NamedTuple):
 class MembershipMethods:
     """The base class of ``Quorum`` that has its membership methods.
 
-    A change is a request to the leader, so it takes virtual time and raises the same errors as a client's write.
+    A change is a request to the leader, so it takes virtual time and raises the same errors as a client's write. As in etcd, one that
+    would leave no majority of connected members is refused as ``Unavailable``. A member counts after 5 s, which the call waits for.
     """
 
     _environment: Environment
@@ -133,22 +135,34 @@ class MembershipMethods:
     def _send_to_leader(self, request: Request) -> None:
         """Wait for a leader, send it ``request``, and wait for the response."""
         environment = self._environment
-        etcd, timeout_ns = environment.etcd, environment.etcd.settings.request_timeout_ns
-        if not environment.driver.run_until(self._has_ready_leader, timeout_ns):
+        if not environment.driver.run_until(self._has_ready_leader, environment.etcd.settings.request_timeout_ns):
             raise Unavailable(f"{request.kind}: the quorum has no leader. The request had no effect")
 
-        def send(done: Callable[[Outcome], None]) -> None:
-            def on_response(response: Any, error: Exception | None) -> None:
-                done((response, error))
-
-            endpoints = [etcd.leader.name] if etcd.leader is not None else environment.member_addresses
-            environment.client_host(ADMIN).connect(endpoints, 2 * timeout_ns).submit(request, on_response)
-
-        _, error = environment.driver.wait(send)
+        error = self._attempt(request)
+        if isinstance(error, Unhealthy) and (wait_ns := self._until_healthy_ns()):
+            environment.driver.run_for(wait_ns)
+            error = self._attempt(request)
         if error is not None:
             if isinstance(request, MemberAdd) and getattr(error, "is_outcome_unknown", False):  # the add may still be applied
                 self._start_when_added(request.host)
             raise_user_error(request, error)
+
+    def _attempt(self, request: Request) -> Exception | None:
+        environment, etcd = self._environment, self._environment.etcd
+
+        def send(done: Callable[[Exception | None], None]) -> None:
+            endpoints = [etcd.leader.name] if etcd.leader is not None else environment.member_addresses
+            client = environment.client_host(ADMIN).connect(endpoints, 2 * etcd.settings.request_timeout_ns)
+            client.submit(request, lambda response, error: done(error))
+
+        return environment.driver.wait(send)
+
+    @exclusive
+    def _until_healthy_ns(self) -> int:
+        """Return how long the leader's youngest connection needs before etcd counts it, or 0 if waiting would change nothing."""
+        etcd = self._environment.etcd
+        ages_ns = [etcd.connections.age_ns(etcd.leader.name, peer) for peer in etcd.hosts] if etcd.leader is not None else []
+        return max([0, *(HEALTHY_AFTER_NS - age_ns for age_ns in ages_ns if age_ns is not None)])
 
     def _has_ready_leader(self) -> bool:
         """Whether a leader has applied the entries of earlier terms. Until then, Raft ignores membership changes."""

@@ -23,6 +23,7 @@ from kubesim.quorum.checks.operations import Operation
 from kubesim.quorum.client import Client
 from kubesim.quorum.environment import Environment, exclusive
 from kubesim.quorum.failing import FaultMethods
+from kubesim.quorum.linearizability.recorder import Recorder
 from kubesim.quorum.membership import MEMBERS_MAX
 from kubesim.quorum.serving import ServingMethods
 from kubesim.quorum.standalone import Timing, standalone
@@ -48,6 +49,7 @@ class Quorum(ServingMethods, FaultMethods, Branching):
         shuffle_ties: Run simultaneous events in an order drawn from the seed, to expose races.
         record: Keep the history that ``check`` needs. Its size grows with the number of calls.
         debug: Also check all of Raft's rules after every step of every member, and raise at once. This is several times slower.
+        clientv3: The default of this argument of ``client``.
 
     Raises:
         ValueError: An argument is invalid.
@@ -63,6 +65,9 @@ class Quorum(ServingMethods, FaultMethods, Branching):
         >>> quorum.check()
     """
 
+    _clientv3 = False
+    _has_programs_under_test = False  # then the clients that spawned functions create are like clientv3
+
     def __init__(
         self,
         members: int = 3,
@@ -75,6 +80,7 @@ class Quorum(ServingMethods, FaultMethods, Branching):
         shuffle_ties: bool = False,
         record: bool = True,
         debug: bool = False,
+        clientv3: bool = False,
     ) -> None:
         timing = Timing(duration_ns("latency", latency), duration_ns("fsync", fsync), duration_ns("election_timeout", election_timeout))
         if not 10 * MILLISECOND <= timing.election_ns <= 50 * SECOND:
@@ -90,6 +96,7 @@ class Quorum(ServingMethods, FaultMethods, Branching):
         member_count = _checked_integer("members", members, 1, MEMBERS_MAX)
         snapshot_count = _checked_integer("snapshot_count", snapshot_count, 1, 10**9)
         self._environment = standalone(kernel, member_count, timing, snapshot_count, checks)
+        self._clientv3 = clientv3
 
     @classmethod
     def _of(cls, environment: Environment) -> Self:
@@ -119,7 +126,13 @@ class Quorum(ServingMethods, FaultMethods, Branching):
 
     @exclusive
     def client(
-        self, name: str | None = None, *, members: str | Iterable[str] | None = None, timeout: Duration = "10s", serializable: bool = False
+        self,
+        name: str | None = None,
+        *,
+        members: str | Iterable[str] | None = None,
+        timeout: Duration = "10s",
+        serializable: bool = False,
+        clientv3: bool | None = None,
     ) -> Client:
         """Return a new client, which has the key-value, watch and lease methods of ``Store``.
 
@@ -128,6 +141,8 @@ class Quorum(ServingMethods, FaultMethods, Branching):
             members: The members that the client connects to. The default is all members, including those added later.
             timeout: How long a call waits for its response.
             serializable: Read from one member without asking the others. Such a read needs no majority, and may be stale.
+            clientv3: Know as little as etcd's Go client: keep sending to a member that is silent or has no leader, and leave watches
+                there. Otherwise the client knows which members are healthy. The default is the quorum's.
         """
         environment = self._environment
         endpoints = environment.member_addresses
@@ -139,7 +154,9 @@ class Quorum(ServingMethods, FaultMethods, Branching):
         timeout_ns = self._checked_duration_ns("timeout", timeout)
         if name is None:
             name = environment.process_name() or self._free_client_name()
-        return Client(environment, environment.client_host(name), endpoints, timeout_ns, serializable)
+        if clientv3 is None:
+            clientv3 = self._clientv3 or (self._has_programs_under_test and environment.process_name() is not None)
+        return Client(environment, environment.client_host(name), endpoints, timeout_ns, serializable, clientv3)
 
     def _free_client_name(self) -> str:
         hosts = self._environment.hosts
@@ -217,11 +234,18 @@ class Quorum(ServingMethods, FaultMethods, Branching):
         history = self._environment.history
         return [] if history is None else list(history.operations)
 
+    def recorder(self, model: Callable[[], object]) -> Recorder:
+        """Return a ``Recorder`` for the operations of your own program, with this quorum's hosts and times. ``check`` verifies it too."""
+        recorder = Recorder(model, where=lambda: (self._environment.process_name() or "", self.virtual_seconds))
+        self._environment.recorders.append(recorder)
+        return recorder
+
     @exclusive
     def check(self, *, stale_reads: bool = True) -> None:
         """Verify Raft's invariants, that the members agree, that the clients' history is linearizable, and that watches miss nothing.
 
-        It can be called at any time, also under faults, and takes no virtual time.
+        It also verifies that refused requests had no effect, and that leases last their TTL and take their keys with them, and checks each
+        ``recorder``. It can be called at any time, also under faults, and takes no virtual time.
 
         Args:
             stale_reads: Whether serializable reads may be stale. They must always show a state that existed.
@@ -236,6 +260,9 @@ class Quorum(ServingMethods, FaultMethods, Branching):
         history.check_order(stale_reads)
         checks.check()
         history.check_responses(checks.reference)
+        history.check_renewals(checks.leases.renewals)
+        for recorder in self._environment.recorders:
+            recorder.check()
 
     # -- branches
 

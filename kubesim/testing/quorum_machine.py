@@ -12,17 +12,18 @@ from hypothesis import strategies as st
 from hypothesis.stateful import initialize, precondition, rule
 
 from kubesim.errors import Error
-from kubesim.kernel.durations import Duration, Nanoseconds
+from kubesim.kernel.durations import Duration
 from kubesim.kernel.time import SECOND, read_duration
-from kubesim.quorum import Broken, Quorum
-from kubesim.testing.generate.quorum_faults import KINDS, process_faults, quorum_faults
+from kubesim.quorum import Broken, Quorum, aimed_faults
+from kubesim.quorum.recovery import default_settle_time, recover
+from kubesim.testing.generate.quorum_faults import KINDS, message_faults, process_faults, quorum_faults
 from kubesim.testing.lengths import HealingMachine
 from kubesim.types import Object
 
 TIME_STEPS = ("1s", "100ms", "2ms", "4s")
 WARM_UP = "100ms"  # before the first step, so that the first fault finds the functions at work
 SEED_MAX = 255  # a seed changes only small delays, and shrinking a large one takes many runs
-RECOVERY_TIMEOUT = "1m"  # after the faults, for a leader and for every member to catch up
+AIM_TIMEOUT_NS = 3 * SECOND  # how long a step waits for its aimed fault to hit; after that the fault stays aimed
 CLIENT_HOST = "quorum-machine"  # the simulated host from which the state machine sends its own requests
 VOTERS_MIN = 3  # needed for a removal; with two, the remaining voter may never learn of it, and would wait for a majority forever
 
@@ -30,18 +31,21 @@ VOTERS_MIN = 3  # needed for a removal; with two, the remaining voter may never 
 class QuorumMachine(HealingMachine):
     """Subclass it, spawn functions in ``setup``, add invariants or rules, and run ``YourMachine.TestCase``.
 
-    The inherited rules let time pass, and inject faults into the members, the network and the spawned functions. An example fails when
-    a function raises or an invariant does not hold. Every example ends with ``heal``, ``quorum.check`` and ``check_converged``.
+    The inherited rules let time pass, and inject faults into the members, the network and the spawned functions, and aim faults at the
+    functions' requests. An example fails when a function raises or an invariant does not hold. Every example ends with ``heal``,
+    ``quorum.check`` and ``check_converged``.
 
     The base class ``HealingMachine`` draws the number of steps, and calls ``_finish`` after the last one.
 
     Attributes:
         members: The number of etcd members.
-        quorum_options: Further arguments of ``Quorum``, such as ``snapshot_count``.
-        fault_kinds: The kinds of fault to inject; None for all kinds of ``strategies.quorum_faults``.
+        quorum_options: Further arguments of ``Quorum``, such as ``snapshot_count``. Unless it has ``clientv3``, the clients that the
+            functions create are like clientv3, and all others know which members are healthy.
+        fault_kinds: The kinds of fault to inject; None for all kinds of ``strategies.quorum_faults`` and of ``Quorum.aim``.
         changes_members: Whether members are added and removed.
         compacts: Whether the history is compacted, which ends the watches that lag.
-        settle_time: How long the functions run on after the quorum has recovered. Raise it above their longest sleep or timeout.
+        settle_time: How long the functions run on after the quorum has recovered. The default is 5 s more than the longest timeout of a
+            client, and at least 15 s. Raise it above their longest sleep.
     """
 
     members = 3
@@ -49,14 +53,15 @@ class QuorumMachine(HealingMachine):
     fault_kinds: Collection[str] | None = None
     changes_members = False
     compacts = False
-    settle_time: Duration = "5s"
+    settle_time: Duration | None = None
 
     def __init__(self) -> None:
         super().__init__()
         for kind in self.fault_kinds or ():
-            if kind not in KINDS:
-                raise ValueError(f"fault_kinds has {kind!r}; expected some of {', '.join(KINDS)}")
+            if kind not in KINDS and kind not in aimed_faults.KINDS:
+                raise ValueError(f"fault_kinds has {kind!r}; expected some of {', '.join([*KINDS, *aimed_faults.KINDS])}")
         self._seed = 0
+        self._seen_verbs: set[tuple[str, str]] = set()  # (host, verb)
         self._faults_end_ns = 0  # when the last drawn fault ends
 
     @cached_property
@@ -64,6 +69,8 @@ class QuorumMachine(HealingMachine):
         """The quorum of this example."""
         options = {"members": self.members, "seed": self._seed, **self.quorum_options}
         quorum = vars(self)["quorum"] = Quorum(**options)  # cached early, because ``setup`` uses this property
+        quorum._has_programs_under_test = "clientv3" not in options
+        quorum._aiming.on_message = lambda message, fault: self._seen_verbs.add((message.host, message.verb))
         self.setup()
         return quorum
 
@@ -97,8 +104,22 @@ class QuorumMachine(HealingMachine):
         """Pause, kill, isolate or slow down a spawned function for a while."""
         self.inject(fault)
 
+    @precondition(lambda self: not self._message_faults().is_empty)
+    @rule(fault=st.runner().flatmap(lambda self: self._message_faults()))
+    def aim(self, fault: Object) -> None:
+        """Let a fault hit a request or watch event of a spawned function while it is in flight."""
+        aimed = self.quorum.aim(**fault)
+        self.quorum._environment.driver.run_until(lambda: aimed.has_hit, AIM_TIMEOUT_NS)
+
+    def _message_faults(self) -> st.SearchStrategy[Object]:
+        """Return the faults for the verbs that each function has used so far."""
+        programs = {process.name for process in self.quorum.processes}
+        default_kinds = [kind for kind in aimed_faults.KINDS if kind != "compaction" or self.compacts]
+        places = sorted((host, verb) for host, verb in self._seen_verbs if host in programs)
+        return message_faults(tuple(places), tuple(default_kinds if self.fault_kinds is None else self.fault_kinds))
+
     def _now_ns(self) -> int:
-        return round(self.quorum.virtual_seconds * SECOND)
+        return self.quorum._environment.kernel.now_ns
 
     @precondition(lambda self: self.compacts)
     @rule()
@@ -137,19 +158,8 @@ class QuorumMachine(HealingMachine):
 
         Finally, run for ``settle_time``.
         """
-        quorum = self.quorum
-        quorum.run_for(Nanoseconds(max(self._faults_end_ns - self._now_ns(), 0)))
-        quorum.heal()
-        revision = max(quorum.status(name).revision for name in quorum.members)
-
-        def has_recovered(quorum: Quorum) -> bool:
-            statuses = [quorum.status(name) for name in quorum.members]
-            return quorum.leader is not None and all(each.revision >= revision for each in statuses)
-
-        quorum.run_until(has_recovered, RECOVERY_TIMEOUT)
-        for host in quorum._environment.client_hosts.values():
-            host.reopen_watches()  # detecting a dead watch would take up to 30 s
-        quorum.run_for(self.settle_time)
+        recover(self.quorum, self._faults_end_ns)
+        self.quorum.run_for(default_settle_time(self.quorum) if self.settle_time is None else self.settle_time)
 
     def _finish(self) -> None:
         self.heal()

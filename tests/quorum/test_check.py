@@ -8,8 +8,8 @@ import pytest
 from kubesim import Quorum
 from kubesim.etcd import Get, Key, Put, Unavailable
 from kubesim.quorum import Broken
-from kubesim.selftest import linearizability
 from tests.etcd.schedules.bugs import BUGS
+from tests.quorum.test_recorder import Register, is_linearizable, recorded
 
 
 def bug(name):
@@ -75,15 +75,14 @@ def test_a_member_with_another_state_is_found():
         quorum.run_for("1s").check()
 
 
-def register_history(quorum):
-    """The puts and gets of one key, for the general checker, which knows nothing of revisions."""
-    for each in quorum.history:
-        is_put = each.request[0] == "put"
-        if each.error is None and each.returned_ns is not None:
-            value = None if is_put or not each.response.kvs else each.response.kvs[0].value
-            yield linearizability.Operation(("write", each.request[2]) if is_put else ("read",), value, each.called_ns, each.returned_ns)
-        elif is_put:
-            yield linearizability.Operation(("write", each.request[2]), None, each.called_ns, None)
+def register_events(quorum):
+    """The puts and gets of one key, which are made one after the other, for the general checker. It knows nothing of revisions."""
+    for number, each in enumerate(quorum.history):
+        operation = ("read",) if each.is_read else ("write", each.request.value)
+        if each.error is None or not each.is_read:
+            value = each.response.kvs[0].value if each.is_read and each.response.kvs else None
+            yield number, "invoke", operation, None, None
+            yield number, "ok" if each.error is None else "info", operation, None, value
 
 
 def test_the_verdict_agrees_with_a_search_of_all_orders():
@@ -104,5 +103,5 @@ def test_the_verdict_agrees_with_a_search_of_all_orders():
             verdicts.append(True)
         except Broken:
             verdicts.append(False)
-        assert linearizability.check(linearizability.REGISTER, list(register_history(quorum))).ok == verdicts[-1], seed
+        assert is_linearizable(recorded(Register, register_events(quorum))) == verdicts[-1], seed
     assert set(verdicts) == {True, False}

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from kubesim._core.store.records import KeyValue
 from kubesim.etcd.api import kv
 from kubesim.etcd.api import lease as leases
-from kubesim.etcd.api.calls import Future
+from kubesim.etcd.api.calls import Future, start
 from kubesim.etcd.api.context import Call, Context
 from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.unavailable import UNKNOWN
@@ -55,8 +55,13 @@ def prefix_end(prefix: bytes) -> bytes:
 
 async def lock(context: Context, call: Call, message: Fields) -> Fields:
     """Wait for a lock and return the key that holds it."""
-    _, key, header = await _acquire(context, call, message.get("name", b"") + b"/", message.get("lease", 0), value=b"")
-    return {"header": header, "key": key}
+    prefix = message.get("name", b"") + b"/"
+    record, _ = await _enqueue(context, call, prefix, message.get("lease", 0), value=b"")
+    await _wait_for_turn(context, call, prefix, record)
+    reread = await kv.range_(context, call, {"key": record.key})
+    if not reread["kvs"]:
+        raise SessionExpired
+    return {"header": reread["header"], "key": record.key}
 
 
 async def unlock(context: Context, call: Call, message: Fields) -> Fields:
@@ -65,11 +70,8 @@ async def unlock(context: Context, call: Call, message: Fields) -> Fields:
     return {"header": response["header"]}
 
 
-async def _acquire(context: Context, call: Call, prefix: bytes, lease: int, value: bytes) -> tuple[KeyValue, bytes, Fields]:
-    """Put a key under the prefix and wait until it is the oldest. Return its key-value, the key, and a response header.
-
-    If the call is cancelled, the key stays until its lease ends.
-    """
+async def _enqueue(context: Context, call: Call, prefix: bytes, lease: int, value: bytes) -> tuple[KeyValue, Fields]:
+    """Put the lease's key under the prefix, unless it exists. Return its key-value and a response header."""
     if not lease:
         lease = (await leases.grant(context, call, {"TTL": SESSION_TTL_SECONDS}))["ID"]
     key = prefix + b"%x" % lease
@@ -79,14 +81,17 @@ async def _acquire(context: Context, call: Call, prefix: bytes, lease: int, valu
         "failure": [{"request_range": {"key": key}}],
     }
     response = await kv.txn(context, call, txn)
-    record = response["responses"][-1]["response_range"]["kvs"][0]
-    if not response["succeeded"] and value and record.value != value:
-        await kv.put(context, call, {"key": key, "value": value, "lease": lease})
-    await _wait_for_older_keys(context, call, prefix, record.create_revision - 1)
-    reread = await kv.range_(context, call, {"key": key})
-    if not reread["kvs"]:
-        raise SessionExpired
-    return reread["kvs"][0], key, reread["header"]
+    return response["responses"][-1]["response_range"]["kvs"][0], response["header"]
+
+
+async def _wait_for_turn(context: Context, call: Call, prefix: bytes, record: KeyValue) -> None:
+    """Wait until no key under the prefix is older than ``record``. If the call is cancelled, delete that key."""
+    try:
+        await _wait_for_older_keys(context, call, prefix, record.create_revision - 1)
+    except GeneratorExit:
+        own = {"leader": {"key": record.key, "rev": record.create_revision}}
+        start(resign(context, call, own), lambda response, error: None)
+        raise
 
 
 async def _wait_for_older_keys(context: Context, call: Call, prefix: bytes, create_revision_max: int) -> None:
@@ -132,10 +137,17 @@ async def _wait_for_change(context: Context, key: bytes, range_end: bytes | None
 
 
 async def campaign(context: Context, call: Call, message: Fields) -> Fields:
-    """Wait until the caller leads the election, with the value that it proclaims."""
-    name = message.get("name", b"")
-    record, key, header = await _acquire(context, call, name + b"/", message.get("lease", 0), message.get("value", b""))
-    return {"header": header, "leader": {"name": name, "key": key, "rev": record.create_revision, "lease": record.lease}}
+    """Wait until the caller leads the election, with the value that it proclaims.
+
+    Unlike ``lock``, and as in etcd, this does not read its key again. So it succeeds even if its lease has ended while it waited.
+    """
+    name, value = message.get("name", b""), message.get("value", b"")
+    record, header = await _enqueue(context, call, name + b"/", message.get("lease", 0), value)
+    own = {"name": name, "key": record.key, "rev": record.create_revision, "lease": record.lease}
+    if record.value != value:  # the lease has campaigned before
+        await proclaim(context, call, {"leader": own, "value": value})
+    await _wait_for_turn(context, call, name + b"/", record)
+    return {"header": header, "leader": own}
 
 
 async def proclaim(context: Context, call: Call, message: Fields) -> Fields:

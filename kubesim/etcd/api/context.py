@@ -12,6 +12,7 @@ from typing import Any
 from kubesim.etcd.alarms import QUOTA_BYTES
 from kubesim.etcd.api.calls import Future
 from kubesim.etcd.api.forward import Forwarder
+from kubesim.etcd.api.transport import Exchange, Sink
 from kubesim.etcd.auth.errors import InvalidToken, UserEmpty
 from kubesim.etcd.auth.passwords import COST, Passwords
 from kubesim.etcd.auth.store import Caller
@@ -26,7 +27,7 @@ from kubesim.etcd.txn import OPERATIONS_MAX
 from kubesim.etcd.unavailable import LeaderChanged, NoLeader, NotSupportedForLearner, RequestTooLarge
 from kubesim.etcd.watch import WatchHub
 from kubesim.etcd.wire.codec import Fields, encode
-from kubesim.etcd.wire.schema import MESSAGES
+from kubesim.etcd.wire.schema import MESSAGES, Method
 from kubesim.kernel.time import SECOND
 
 VERSION = "3.6.13"
@@ -194,6 +195,10 @@ class Context:
             return await future
         finally:
             del self._pending_proposals[request_id]
+
+    def tap(self, method: Method, sink: Sink, open_call: Callable[[Sink], Exchange]) -> Exchange:
+        """Begin a call with ``open_call(sink)``. A subclass overrides this to stand between the call and its transport."""
+        return open_call(sink)
 
     def caller_urls(self) -> dict[str, str]:
         """Return a map from the members' published client URLs to those that the current caller must use. A subclass overrides this.

@@ -7,7 +7,8 @@ exchange, which sends the responses to the sink. The transports therefore differ
 """
 
 from collections.abc import Callable
-from typing import Any, Protocol
+from functools import partial
+from typing import Any
 
 from kubesim.etcd.api import concurrency
 from kubesim.etcd.api.calls import Task, start
@@ -15,44 +16,13 @@ from kubesim.etcd.api.context import Call, Context
 from kubesim.etcd.api.lease_stream import LeaseStream
 from kubesim.etcd.api.server import KEEP_ALIVE, OBSERVE, SNAPSHOT, WATCH, unary
 from kubesim.etcd.api.snapshot_stream import SnapshotStream
+from kubesim.etcd.api.transport import Exchange, Sink
 from kubesim.etcd.api.watch_stream import WatchStream
 from kubesim.etcd.unavailable import NoLeader
 from kubesim.etcd.wire.codec import Fields
 from kubesim.etcd.wire.schema import Method
 
 NO_LEADER_ELECTIONS = 3  # streams that require a leader end after this many election timeouts without one
-
-
-class Sink(Protocol):
-    """The transport's side of a call."""
-
-    def send(self, message: Fields) -> None:
-        """Send a message."""
-
-    def end(self, error: Exception | None) -> None:
-        """End the call, with an error or None."""
-
-    def is_full(self) -> bool:
-        """Whether the send buffer is full. The transport calls ``Exchange.resume`` once the buffer has drained."""
-
-
-class Exchange:
-    """A call in progress. The transport calls its methods."""
-
-    def __init__(self, sink: Sink) -> None:
-        self._sink = sink
-
-    def receive(self, message: Fields) -> None:
-        """Handle a message from the client."""
-
-    def half_close(self) -> None:
-        """Handle the end of the client's messages."""
-
-    def resume(self) -> None:
-        """Continue sending, now that the sink's buffer has drained."""
-
-    def close(self) -> None:
-        """Abandon the call, because the client has disconnected or cancelled it."""
 
 
 class UnaryExchange(Exchange):
@@ -154,6 +124,10 @@ STREAMS: dict[str, Callable[[Context, Call, Sink], Exchange]] = {
 
 def open_exchange(context: Context, call: Call, method: Method, sink: Sink) -> Exchange:
     """Begin a call. Raises LearnerRefuses, NoLeader, or an authentication error."""
+    return context.tap(method, sink, partial(_open_call, context, call, method))
+
+
+def _open_call(context: Context, call: Call, method: Method, sink: Sink) -> Exchange:
     exchange_type = STREAMS.get(method.path)
     if exchange_type is None:
         return UnaryExchange(context, call, method, sink)

@@ -37,7 +37,7 @@ class Keyspace:
         """Execute a request and return its response."""
         raise NotImplementedError
 
-    def _feed(self, key: bytes, range_end: bytes | None, revision: int) -> Feed:
+    def _feed(self, key: bytes, range_end: bytes | None, revision: int, require_leader: bool) -> Feed:
         """Start a watch, and return the source of its events."""
         raise NotImplementedError
 
@@ -84,14 +84,25 @@ class Keyspace:
         transaction = Txn(compare, success, failure)
         return transaction.result(self._execute(requests.Txn(transaction.request)))
 
-    def watch(self, key: Text | None = None, end: Text | None = None, *, prefix: Text | None = None, revision: int = 0) -> Watch:
-        """Watch a key, the keys in [key, end), or those with a ``prefix``. Events start now, or at ``revision`` inclusive."""
+    def watch(
+        self,
+        key: Text | None = None,
+        end: Text | None = None,
+        *,
+        prefix: Text | None = None,
+        revision: int = 0,
+        require_leader: bool = False,
+    ) -> Watch:
+        """Watch a key, the keys in [key, end), or those with a ``prefix``. Events start now, or at ``revision`` inclusive.
+
+        With ``require_leader``, reading raises ``Unavailable`` once the watch's member has had no leader for three election timeouts.
+        """
         first, range_end = key_or_range(key, end, prefix)
         if range_end not in (None, b"\0") and first >= range_end:
             raise ValueError(f"the range from {first!r} to {range_end!r} is empty; expected an end after the key")
         if whole_number("revision", revision) < 0:
             raise ValueError(f"revision is {revision}; expected 0 or more")
-        return Watch(self._feed(first, range_end, int(revision)))
+        return Watch(self._feed(first, range_end, int(revision), require_leader))
 
     def compact(self, revision: int) -> None:
         """Drop the history before a revision. Reads at that revision and watches from it still work."""

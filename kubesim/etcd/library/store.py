@@ -60,7 +60,7 @@ class Store(CompiledStoreMethods, Keyspace):
         """Execute one etcd request. The methods of ``Keyspace`` are built on this and on ``_feed``."""
         return self._etcd.execute(request)
 
-    def _feed(self, key: bytes, range_end: bytes | None, revision: int) -> Feed:
+    def _feed(self, key: bytes, range_end: bytes | None, revision: int, require_leader: bool) -> Feed:
         """Start watching a key or a range, and return the source of its events."""
         return _StoreFeed(self._kernel, self._etcd.watches.watch(key, range_end, revision))
 

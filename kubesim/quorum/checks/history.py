@@ -10,16 +10,16 @@ A failed check raises ``Broken`` with the operations involved and a rule code fr
 linearizable), K11 (a serializable read shows a past state) or K12 (a refused write has no effect).
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from itertools import accumulate
 from types import SimpleNamespace
 from typing import Any, cast
 
 from kubesim._core.store.revision_store import Compacted, FutureRevision, RevisionStore
+from kubesim.etcd.errors import LeaseNotFound
 from kubesim.etcd.kv import RangeResponse
-from kubesim.etcd.requests import Request
+from kubesim.etcd.requests import Grant, KeepAlive, Request, Revoke
 from kubesim.etcd.state import State
-from kubesim.etcd.unavailable import ClusterError
 from kubesim.kernel.loop import Kernel
 from kubesim.quorum.checks.operations import Operation, revision_of
 from kubesim.quorum.checks.reference import AppliedEntry, Reference, comparable_response
@@ -103,14 +103,13 @@ class History:
         """Check every response, error and watch event against the reference."""
         entries: dict[int, list[AppliedEntry]] = {}  # keyed by id(entry.request), since equal requests may be different calls
         for entry in reference.log:
-            entries.setdefault(id(entry.request), []).append(entry)
-        granted_leases = {entry.response for entry in reference.log if entry.request is not None and entry.request.kind == "grant"}
+            entries.setdefault(id(getattr(entry.request, "origin", entry.request)), []).append(entry)
         with_revisions = []
         for operation in self.operations:
             if operation.is_read:
                 _check_read(operation, reference)
-            elif operation.request.kind == "grant" and operation.response is not None and operation.response not in granted_leases:
-                raise _violation("K1", "an acknowledged lease is not in the log", operation)
+            elif isinstance(operation.request, Grant):
+                _check_grant(operation, entries.get(id(operation.request), []))
             elif operation.request.kind in LOGGED_KINDS:
                 effect = _check_write(operation, entries.get(id(operation.request), []))
                 if effect is not None:
@@ -119,25 +118,43 @@ class History:
         for watch in self.watches:
             watch.check(reference.history)
 
+    def check_renewals(self, renewals: Container[int]) -> None:
+        """Check each ``KeepAlive`` against ``renewals``, which has the ``id`` of those that renewed a lease."""
+        for operation in self._returned:
+            if isinstance(operation.request, KeepAlive):
+                has_renewed = id(operation.request) in renewals
+                if operation.response and not has_renewed:
+                    raise _violation("K1", "an acknowledged renewal did not reach the leader", operation)
+                if has_renewed and operation.is_refused:
+                    raise _violation("K12", "a renewal that failed for certain has renewed the lease", operation)
+
 
 def _violation(rule: str, text: str, *operations: Operation) -> Broken:
     return Broken(rule, text, tuple(map(str, operations)))
 
 
+def _check_grant(operation: Operation, entries: list[AppliedEntry]) -> None:
+    """Check a grant against its entries. There may be several, since clients retry it."""
+    if operation.response is not None and all(operation.response != entry.response for entry in entries):
+        raise _violation("K1", "an acknowledged lease is not in the log", operation)
+    if entries and operation.is_refused:
+        raise _violation("K12", "a lease was granted, although the request failed for certain", operation)
+
+
 def _check_write(operation: Operation, entries: list[AppliedEntry]) -> AppliedEntry | None:
     """Check a write against the entries that carry its request, and return the entry with which it took effect."""
-    may_be_retried = operation.request.kind == "revoke"  # clients retry a revoke, since only the first can have an effect
+    may_be_retried = isinstance(operation.request, Revoke)  # clients retry a revoke, since only the first can have an effect
     if len(entries) > 1 and not may_be_retried:
         raise _violation("K1", f"a write was executed {len(entries)} times, at revisions {[each.revision for each in entries]}", operation)
     outcome = operation.response if operation.error is None else operation.error
     # If the client cannot know the outcome, the write may or may not be in the log.
-    if operation.is_outcome_unknown or (may_be_retried and operation.error is not None):
+    if operation.is_outcome_unknown or (may_be_retried and isinstance(operation.error, LeaseNotFound)):
         return entries[0] if entries else None
     if not entries:
         if operation.error is None:
             raise _violation("K1", "an acknowledged write is not in the log", operation)
         return None
-    if isinstance(operation.error, ClusterError):  # the cluster refused the write; errors with an unknown outcome were handled above
+    if operation.is_refused:
         raise _violation("K12", f"a write that failed for certain was executed at revision {entries[0].revision}", operation)
     if comparable_response(outcome) != entries[0].response:
         raise _violation("K1", f"a write should have returned {entries[0].response}", operation)

@@ -13,6 +13,7 @@ from kubesim.etcd.cluster import EtcdCluster
 from kubesim.etcd.member import Member
 from kubesim.etcd.raft import Entry, Message
 from kubesim.etcd.requests import KeepAlive
+from kubesim.quorum.checks.leases import LeaseRules
 from kubesim.quorum.checks.raft_rules import RaftRules, check_logs
 from kubesim.quorum.checks.reference import Reference
 from kubesim.quorum.checks.rules import Broken
@@ -25,6 +26,7 @@ class Checks:
 
     def __init__(self, reference: Reference | None = None) -> None:
         self.reference = reference or Reference()
+        self.leases = LeaseRules(self.reference)
         self.members: dict[int, Member] = {}
         self._leaders: dict[int, str] = {}  # Raft term -> the name of its leader
         self._violation: Broken | None = None
@@ -60,10 +62,11 @@ class Checks:
         return check_leader
 
     def applied(self, member: Member, entry: Entry, response: Any, error: Exception | None) -> None:
-        """Compare the member with the reference."""
+        """Compare the member with the reference, and check the leases."""
         if self._violation is None:
             try:
                 self.reference.applied(member, entry, response if error is None else error)
+                self.leases.applied(member, entry, response)
             except Broken as violation:
                 self._report(violation)
 
@@ -77,7 +80,8 @@ class Checks:
         """Ignore the member's proposal to revoke an expired lease."""
 
     def renewed(self, member: Member, request: KeepAlive) -> None:
-        """Ignore the renewal of a lease."""
+        """Record the renewal of a lease."""
+        self.leases.renewed(member, request)
 
     def stepped(self, member: Member) -> None:
         """Ignore the end of a Raft step. ``StepChecks`` checks it."""

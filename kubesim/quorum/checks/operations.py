@@ -68,6 +68,11 @@ class Operation:
         return self.returned_ns is None or (isinstance(self.error, ClusterError) and self.error.is_outcome_unknown)
 
     @property
+    def is_refused(self) -> bool:
+        """Whether the client was told that the quorum is unavailable, and that the operation had no effect."""
+        return isinstance(self.error, ClusterError) and not self.error.is_outcome_unknown
+
+    @property
     def is_read(self) -> bool:
         """Whether the operation is a read, which is served without an entry in the Raft log."""
         return is_read(self.request)

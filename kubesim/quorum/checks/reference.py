@@ -70,12 +70,14 @@ class Reference:
     Attributes:
         history: A store with the same changes that is never compacted.
         log: The entries since the start, in order.
+        last_changes: The changes of the last entry.
     """
 
     def __init__(self, member: Member | None = None, full_comparison_interval: int = 0) -> None:
         self.state = State()
         self.history = RevisionStore()
         self.log: list[AppliedEntry] = []
+        self.last_changes: list[KeyValue] = []
         self._start_index = 0
         self._full_comparison_interval = full_comparison_interval
         self._saved_states: dict[int, tuple[Any, ...]] = {}  # entry index -> the comparable state after that entry
@@ -125,8 +127,9 @@ class Reference:
             except (EtcdError, Compacted, FutureRevision) as error:
                 response = error
         has_changed = store.revision != before
+        self.last_changes = store.changes(before) if has_changed else []
         if has_changed:
-            self.history.replicate(store.changes(before))
+            self.history.replicate(self.last_changes)
         comparable = comparable_response(response)
         self.log.append(AppliedEntry(entry.term, request, comparable, store.revision, store.compact_revision, has_changed))
         if self._full_comparison_interval and entry.index % self._full_comparison_interval == 0:

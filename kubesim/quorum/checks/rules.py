@@ -1,7 +1,7 @@
 """The codes and names of the rules that ``Quorum.check`` verifies on a simulated etcd cluster, and the error that reports a violation.
 
-A code begins with S for Raft's safety, K for keys and values, L for leases, or W for watches. An error message shows both the code and the
-name. docs/reference/rules.md explains each rule.
+A code begins with S for Raft's safety, K for keys and values, L for leases, W for watches, or M for a user's model. An error message
+shows both the code and the name. docs/reference/rules.md explains each rule.
 """
 
 from kubesim.errors import PicklableError
@@ -13,7 +13,7 @@ NAMES = {
     "K1": "linearizable", "K2": "revisions-agree", "K9": "entries-apply-once", "K10": "states-agree", "K11": "reads-show-the-past",
     "K12": "refused-writes-vanish", "L1": "atomic-revocation", "L3": "leases-last-their-ttl",
     "W2": "watch-order", "W5": "watch-progress", "W7": "watch-complete", "W8": "watch-previous-value", "W9": "watch-new-key",
-    "W11": "watch-compaction", "W12": "watch-end", "W14": "watch-catches-up",
+    "W11": "watch-compaction", "W12": "watch-end", "W14": "watch-catches-up", "M1": "fits-the-model",
 }  # fmt: skip
 
 

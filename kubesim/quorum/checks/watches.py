@@ -4,7 +4,7 @@ A violation raises ``Broken`` with the code of the rule: W2 event order, W5 prog
 the previous value is right, W9 a new key has no previous value, W11 only a needed compaction ends a watch, W12 no other error ends it.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from itertools import zip_longest
 
 from kubesim._core.store.records import Change
@@ -14,14 +14,19 @@ from kubesim.quorum.checks.rules import Broken
 
 
 class WatchRecord:
-    """The batches of events that one watch has received. The server claims to have sent every event up to ``revision``."""
+    """The batches of events that one watch has received. The server claims to have sent every event up to ``revision``.
 
-    def __init__(self, key: bytes, range_end: bytes | None, start_revision: int) -> None:
+    ``filters`` are those of etcd's API, "NOPUT" and "NODELETE".
+    """
+
+    def __init__(self, key: bytes, range_end: bytes | None, start_revision: int, filters: Collection[str] = ()) -> None:
         self.key = key
         self.range_end = range_end
         self.start_revision = start_revision
         self.revision = start_revision - 1
         self.error: Exception | None = None
+        self._filters = filters
+        self._previous: list[Change | None] = []  # the previous value in each event
         self._batches: list[tuple[Sequence[Change], int]] = []  # (changes, the revision up to which the batch is complete)
 
     def __str__(self) -> str:
@@ -32,8 +37,9 @@ class WatchRecord:
         """How many events it has received."""
         return sum(len(changes) for changes, _ in self._batches)
 
-    def received(self, changes: Sequence[Change], revision: int) -> None:
-        """Record a batch that claims to be complete up to a revision."""
+    def received(self, changes: Sequence[Change], revision: int, previous: Sequence[Change | None] | None = None) -> None:
+        """Record a batch that claims to be complete up to a revision. ``previous`` is what the client got as each previous value."""
+        self._previous += [change.previous for change in changes] if previous is None else previous
         self._batches.append((changes, revision))
         self.revision = revision
 
@@ -46,15 +52,17 @@ class WatchRecord:
         self._check_order()
         self._check_end()
         start = max(self.start_revision, history.compact_revision + 1)
-        received = [change for changes, _ in self._batches for change in changes if change.revision >= start]
+        changes = (change for changes, _ in self._batches for change in changes)
+        received = [(change, previous) for change, previous in zip(changes, self._previous, strict=True) if change.revision >= start]
         expected = [change for change in history.changes(start - 1) if self._covers(change)]
-        for change, wanted in zip_longest(received, expected):
+        for event, wanted in zip_longest(received, expected):
+            change, previous = event or (None, None)
             if comparable_record(change) != comparable_record(wanted):
                 raise Broken("W7", f"{self} received {change!r} in place of {wanted!r}")
             # A missing ``previous`` is accepted, since a compaction may have dropped it.
-            if change.previous is not None and comparable_record(change.previous) != comparable_record(wanted.previous):
+            if previous is not None and comparable_record(previous) not in _previous_values(wanted):
                 rule = "W9" if wanted.previous is None else "W8"
-                raise Broken(rule, f"{self} received {change!r} with {change.previous!r} before it, not {wanted.previous!r}")
+                raise Broken(rule, f"{self} received {change!r} with {previous!r} before it, not {wanted.previous!r}")
 
     def _check_order(self) -> None:
         previous_revision = self.start_revision - 1
@@ -76,8 +84,18 @@ class WatchRecord:
             raise Broken("W11", f"{self} ended at revision {self.revision} because {self.error.compact_revision} was compacted")
 
     def _covers(self, change: Change) -> bool:
-        if change.revision > self.revision:
+        if change.revision > self.revision or ("NODELETE" if change.is_delete else "NOPUT") in self._filters:
             return False
         if self.range_end is None:
             return change.key == self.key
         return self.key <= change.key and (self.range_end == b"\0" or change.key < self.range_end)
+
+
+def _previous_values(change: Change) -> list[object]:
+    """Return what may count as the value before a change. If its transaction has written the key before, the API skips that write."""
+    previous = change.previous
+    values: list[object] = [comparable_record(previous)]
+    while previous is not None and previous.revision == change.revision:
+        previous = previous.previous
+        values.append(comparable_record(previous))
+    return values

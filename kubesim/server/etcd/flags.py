@@ -73,6 +73,7 @@ class Flags:
     auto_compaction_mode: str = PERIODIC
     auto_compaction_retention: str = "0"
     unsafe_no_fsync: bool = False
+    strict_reconfig_check: bool = True
     auth_token_ttl: int = 300  # seconds
     bcrypt_cost: int = COST
     heartbeat_interval: int = 100  # milliseconds

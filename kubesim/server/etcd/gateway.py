@@ -13,7 +13,8 @@ from collections.abc import Callable
 import orjson
 
 from kubesim.etcd.api.context import Call, Context
-from kubesim.etcd.api.exchange import Exchange, LeaderMonitor, open_exchange
+from kubesim.etcd.api.exchange import LeaderMonitor, open_exchange
+from kubesim.etcd.api.transport import Exchange
 from kubesim.etcd.wire.codec import Fields, encode
 from kubesim.etcd.wire.json_text import JsonError, from_json, parse_json_stream, to_json
 from kubesim.etcd.wire.schema import Method

@@ -8,8 +8,9 @@ from typing import Any
 from urllib.parse import quote
 
 from kubesim.etcd.api.context import Call, Context
-from kubesim.etcd.api.exchange import Exchange, LeaderMonitor, open_exchange
+from kubesim.etcd.api.exchange import LeaderMonitor, open_exchange
 from kubesim.etcd.api.server import BY_PATH
+from kubesim.etcd.api.transport import Exchange
 from kubesim.etcd.wire.codec import DecodeError, Fields, decode, encode
 from kubesim.etcd.wire.schema import Method
 from kubesim.server.etcd.errors import DEADLINE_EXCEEDED, UNIMPLEMENTED, Refused, code_and_message, too_large

@@ -10,6 +10,7 @@ lists the members, so that a joining member can learn its ID and the cluster's.
 import asyncio
 import socket
 import ssl
+import time
 from collections.abc import Callable
 from typing import Any
 from urllib.parse import urlsplit
@@ -138,6 +139,7 @@ class OutgoingConnection(asyncio.Protocol):
         self._peer_urls = peer_urls
         self._url_list = peer_urls.split(",")
         self._attempt = 0
+        self._connected_ns = 0
         self._transport: asyncio.Transport | None = None
         self._http: ClientConnection
         self._stream: ClientStream
@@ -164,6 +166,7 @@ class OutgoingConnection(asyncio.Protocol):
         assert isinstance(transport, asyncio.Transport)
         self._transport = transport
         self._attempt = 0
+        self._connected_ns = time.monotonic_ns()
         _set_no_delay(transport)
         self._http = ClientConnection(transport.write)
         self._http.begin()
@@ -195,6 +198,11 @@ class OutgoingConnection(asyncio.Protocol):
     def is_connected(self) -> bool:
         """Whether there is a connection."""
         return self._transport is not None
+
+    @property
+    def age_ns(self) -> int | None:
+        """How long the connection has lasted, or None if there is none."""
+        return time.monotonic_ns() - self._connected_ns if self.is_connected else None
 
     def close(self) -> None:
         """End the connection for good."""

@@ -137,6 +137,8 @@ class Process:
         self.member.on_stop.append(lambda power_lost: self.stopped.set())
         self.peers = Peers(self.loop, cluster_id, advertised_urls, self._receive, self._known_members, client_tls_of(flags.peer_tls))
         self.peers.on_refused = self._on_peer_refused
+        if flags.strict_reconfig_check:
+            service.connected_for_ns = lambda peer_urls: self.peers.connection(peer_urls).age_ns
         self.directory.store_identity(member_id, cluster_id, is_initial_member)
         # A data directory without segments (files of the write-ahead log) means that the member starts for the first time.
         is_joining = not is_initial_member and not self.directory.segments()

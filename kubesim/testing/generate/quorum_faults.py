@@ -7,8 +7,9 @@ from typing import Any
 
 from hypothesis import strategies as st
 
-from kubesim.quorum import Quorum
+from kubesim.quorum import Quorum, aimed_faults
 from kubesim.quorum.client_host import PROCESS
+from kubesim.quorum.traffic import WRITE_VERBS
 from kubesim.types import Object
 
 KINDS = (
@@ -16,8 +17,6 @@ KINDS = (
     "drift-clock",
 )  # fmt: skip
 SHORT_DURATIONS = ("3s", "500ms")  # longer and shorter than an election timeout
-LONG_SECONDS_MIN, LONG_SECONDS_MAX = 10, 600
-BEYOND_LEASE_SECONDS = 5  # how far a long fault outlasts a lease: enough for it to be revoked, and for another client to react
 LATENCIES = ("3s", "300ms", "20ms")
 Names = tuple[str, ...]
 FaultTable = list[tuple[str, list[Object]]]  # each kind with all its sets of parameters; a kind listed twice is drawn twice as often
@@ -30,24 +29,33 @@ def quorum_faults(quorum: Quorum, kinds: Collection[str] | None = None) -> st.Se
     a TTL of more than ten minutes. ``kinds`` restricts the kinds of faults.
     """
     process_names = tuple(process.name for process in quorum.processes)
-    return _member_faults(tuple(quorum.members), process_names, _allowed_kinds(kinds), _long_seconds(quorum))
+    return _member_faults(tuple(quorum.members), process_names, _allowed_kinds(kinds), aimed_faults.long_seconds(quorum._environment))
 
 
 def process_faults(quorum: Quorum, kinds: Collection[str] | None = None) -> st.SearchStrategy[Object]:
     """Like ``quorum_faults``, for the spawned functions. The strategy is empty if there are none, or if none of ``kinds`` fits."""
-    return _spawned_process_faults(tuple(process.name for process in quorum.processes), _allowed_kinds(kinds), _long_seconds(quorum))
+    process_names = tuple(process.name for process in quorum.processes)
+    return _spawned_process_faults(process_names, _allowed_kinds(kinds), aimed_faults.long_seconds(quorum._environment))
+
+
+@lru_cache(64)
+def message_faults(places: tuple[tuple[str, str], ...], kinds: Names) -> st.SearchStrategy[Object]:
+    """Return a strategy for the arguments of ``Quorum.aim``, at one of the (host, verb) ``places``. Writes are drawn twice as often."""
+    weighted = [*places, *((host, verb) for host, verb in places if verb in WRITE_VERBS)]
+    table = [(name, [place for place in weighted if place[1] in kind.verbs]) for name, kind in aimed_faults.KINDS.items() if name in kinds]
+    rows = [(name, allowed) for name, allowed in table if allowed]
+
+    @st.composite
+    def fault(draw: st.DrawFn) -> Object:
+        kind, allowed = draw(st.sampled_from(rows))
+        host, verb = draw(st.sampled_from(allowed))
+        return {"kind": kind, "host": host, "verb": verb, "after": draw(st.sampled_from(range(4)))}
+
+    return fault() if rows else st.nothing()
 
 
 def _allowed_kinds(kinds: Collection[str] | None) -> Names:
     return KINDS if kinds is None else tuple(kinds)
-
-
-def _long_seconds(quorum: Quorum) -> int:
-    """Return a duration that outlasts the existing leases, ignoring those with a TTL above ``LONG_SECONDS_MAX``."""
-    environment = quorum._environment
-    leases = (lease for address in environment.member_addresses for lease in environment.etcd.member(address).state.leases.by_id.values())
-    longest = max((lease.ttl_seconds for lease in leases if lease.ttl_seconds <= LONG_SECONDS_MAX), default=0)
-    return max(longest + BEYOND_LEASE_SECONDS, LONG_SECONDS_MIN)
 
 
 @lru_cache(64)

@@ -39,7 +39,7 @@ QUICK = {  # bug -> the seed of the first drawn schedule that finds it: one less
     "reads-without-a-quorum": 48,
     "reads-before-its-term": 51,
     "heartbeats-commit": 0,
-    "append-aba": 94,
+    "append-aba": 154,
     "index-before-apply": 0,
     "revision-from-records": 127,
     "strips-compacted-ranges": 35,

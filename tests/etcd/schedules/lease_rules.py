@@ -1,10 +1,6 @@
-"""Check the invariants of leases during the randomized tests of the simulated etcd.
+"""A stricter L3 for the randomized tests: even a renewal that a deposed leader has acknowledged is nearly honoured.
 
-The checks assume that no member's clock drifts by more than ``SKEW_PPM_MAX`` parts per million. A violation raises an error with the code
-of the rule. This module checks two rules:
-
-- L1: revoking a lease advances the revision by one, or not at all if the lease has no keys, and leaves no key behind.
-- L3: a lease expires no sooner than its TTL after the last acknowledged renewal, or the last change of leader.
+It holds only because the schedules have fast links, and no clock that drifts by more than ``SKEW_PPM_MAX`` parts per million.
 """
 
 from typing import Any
@@ -23,7 +19,7 @@ EARLY_EXPIRY_NS_MAX = SECOND
 
 
 class LeaseChecks(StepChecks):
-    """Adds the lease rules to the checks of ``Quorum(debug=True)``. ``reference`` is the checker's own copy of etcd's state."""
+    """Adds this rule to the checks of ``Quorum(debug=True)``. ``reference`` is the checker's own copy of etcd's state."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -32,37 +28,22 @@ class LeaseChecks(StepChecks):
 
     def renewed(self, member: Member, request: Any) -> None:
         """Record the time of a renewal."""
+        super().renewed(member, request)
         self._renewed_ns[request.lease] = member.kernel.now_ns
 
     def applied(self, member: Member, entry: Entry, answer: Any, error: Exception | None) -> None:
         """Check a revocation when the first member applies it, and record grants and changes of leader."""
         is_new = entry.index == self.reference.applied_index + 1 and entry.type == NORMAL and entry.data is not None
         kind = entry.data.request[0] if is_new else None
-        if kind == "revoke":
-            self._apply_revocation(member, entry, answer, error)
-        else:
-            super().applied(member, entry, answer, error)
+        if kind == "revoke" and entry.data.number is None:  # no client requested this revocation, so the lease has expired
+            self._check_expiry(entry.data.request.lease, member.kernel.now_ns)
+        super().applied(member, entry, answer, error)
         if kind == "grant" and error is None:
             self._renewed_ns[answer] = member.kernel.now_ns  # the answer to a grant is the lease ID
         # A new leader begins its term with an empty entry, and gives every lease its full TTL again.
         if entry.data is None and member.is_leader and entry.term > self._extended_term and entry.term == member.node.raft.term:
             self._extended_term = entry.term
             self._renewed_ns = dict.fromkeys(self._renewed_ns, member.kernel.now_ns)
-
-    def _apply_revocation(self, member: Member, entry: Entry, answer: Any, error: Exception | None) -> None:
-        lease_id, store = entry.data.request[1], self.reference.state.store
-        if entry.data.number is None:  # no client requested this revocation, so the lease has expired
-            self._check_expiry(lease_id, member.kernel.now_ns)
-        keys, before = self._keys_with_lease(lease_id), store.revision
-        super().applied(member, entry, answer, error)
-        revisions = store.revision - before
-        require(revisions == bool(keys), "L1", f"revoking {lease_id:x} takes {revisions} revisions for {len(keys)} keys")
-        require(not self._keys_with_lease(lease_id), "L1", f"the revoked lease {lease_id:x} leaves keys behind")
-
-    def _keys_with_lease(self, lease_id: int) -> list[bytes]:
-        """Return the keys that have this lease. It scans the store, since the lease's own list of keys may be wrong."""
-        records = self.reference.state.store.range(b"\0", b"\0").kvs  # in etcd, this range means all keys
-        return [record.key for record in records if lease_id and record.lease == lease_id]
 
     def _check_expiry(self, lease_id: int, now_ns: int) -> None:
         _, ttl_seconds = self.reference.state.leases.time_to_live(lease_id, now_ns=0)  # the granted TTL does not depend on the time

@@ -153,6 +153,7 @@ class Run:
         self.history.check_order()
         self.checks.check()
         self.history.check_responses(self.checks.reference)
+        self.history.check_renewals(self.checks.leases.renewals)
         self._check_watches_caught_up()
         event_count = sum(record.event_count for record in self.history.watches)
         virtual_ns = self.kernel.now_ns - self.kernel.start_ns

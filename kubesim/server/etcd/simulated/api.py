@@ -9,13 +9,17 @@ from collections.abc import Callable
 from typing import Any, cast
 
 from kubesim.etcd.api.context import ApiSettings, Context
+from kubesim.etcd.api.transport import Exchange, Sink
 from kubesim.etcd.machine import Machine
-from kubesim.etcd.requests import Api, Request
+from kubesim.etcd.requests import Api, KeepAlive, Request
 from kubesim.etcd.service import Done, Service
+from kubesim.etcd.wire.schema import Method
 from kubesim.kernel.wake import Wakeup
 from kubesim.quorum.checks.history import History
 from kubesim.quorum.checks.operations import Barrier
+from kubesim.quorum.traffic import Action, Traffic
 from kubesim.server.etcd.front import ClientListener
+from kubesim.server.etcd.simulated.exchanges import TappedExchange
 
 PASSWORD_COST = 4  # bcrypt's lowest cost, because the whole simulation waits while a password is hashed
 
@@ -30,14 +34,26 @@ class RecordedContext(Context):
     ``client`` is the name of the simulated host whose request is being handled.
     """
 
-    def __init__(self, machine: Machine, cluster_id: int, history: History | None) -> None:
+    def __init__(self, machine: Machine, cluster_id: int, history: History | None, traffic: Traffic) -> None:
         super().__init__(machine.member, machine.service, ApiSettings(password_cost=PASSWORD_COST), cluster_id)
         self.client = ""
         self.urls_by_client: dict[str, dict[str, str]] = {}  # client host -> the result of ``caller_urls`` for that host
         self.history = history
+        self._traffic = traffic
         if history is not None:
             self.service = cast(Service, _RecordedService(machine.service, self, history))
         self._configure_new_state()  # inherited: applies the API settings to the member's store, and sets up its watches
+
+    def tap(self, method: Method, sink: Sink, open_call: Callable[[Sink], Exchange]) -> Exchange:
+        """Let faults hit the call, and record its watches."""
+        client = self.client
+
+        def as_client(action: Action) -> None:
+            caller, self.client = self.client, client
+            action()
+            self.client = caller
+
+        return TappedExchange(self._traffic, self.history, self.member, client, as_client, method, sink, open_call)
 
     def caller_urls(self) -> dict[str, str]:
         """Map each member's published URL to the URL that the calling host uses for that member.
@@ -61,7 +77,7 @@ class RecordedContext(Context):
 
 
 class _RecordedService:
-    """A proxy for a member's ``Service`` that records API writes in the history."""
+    """A proxy for a member's ``Service`` that records API writes and renewals in the history."""
 
     def __init__(self, service: Service, context: RecordedContext, history: History) -> None:
         self._service = service
@@ -73,13 +89,13 @@ class _RecordedService:
 
     def submit(self, request: Request, done: Done) -> None:
         """Submit a request. The history gets a copy of the response, because the API later fills in the original's header."""
-        if not isinstance(request, Api):
+        if not isinstance(request, Api | KeepAlive):
             self._service.submit(request, done)
             return
         record_response = self._history.record(self._context.client, request, _ignore)
 
         def record_and_respond(response: Any, error: Exception | None) -> None:
-            record_response(None if response is None else dict(response), error)
+            record_response(dict(response) if isinstance(response, dict) else response, error)
             done(response, error)
 
         self._service.submit(request, record_and_respond)
@@ -98,9 +114,11 @@ class MemberApi:
         on_stop: An ordered set of callbacks that reset the open connections when the member stops.
     """
 
-    def __init__(self, machine: Machine, loop: asyncio.AbstractEventLoop, cluster_id: int, history: History | None) -> None:
+    def __init__(
+        self, machine: Machine, loop: asyncio.AbstractEventLoop, cluster_id: int, history: History | None, traffic: Traffic
+    ) -> None:
         self.member = machine.member
-        self.context = RecordedContext(machine, cluster_id, history)
+        self.context = RecordedContext(machine, cluster_id, history, traffic)
         self.on_stop: dict[Callable[[], object], None] = {}
         self.flush: list[Callable[[], object]] = []
         # An idle cluster suspends its heartbeats. They must resume before input, just as before a fault, so the same method serves both.

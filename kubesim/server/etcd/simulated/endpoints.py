@@ -41,7 +41,7 @@ class Endpoints:
     def add_member(self, member_address: str) -> None:
         """Serve a member, and have it publish its URL, which clients find in the member list."""
         machine, name = self._environment.etcd.machines[member_address], member_name(member_address)
-        self._apis[name] = MemberApi(machine, self._loop, self._cluster_id, self._environment.history)
+        self._apis[name] = MemberApi(machine, self._loop, self._cluster_id, self._environment.history, self._environment.traffic)
         self._apis[name].context.urls_by_client = self._urls
         for client in self._urls:
             self._listen(name, client)

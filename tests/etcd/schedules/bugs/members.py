@@ -110,10 +110,10 @@ def _accept_duplicates(original: Any) -> Any:
 def _retry_writes(original: Any) -> Any:
     """Retry every request that failed as UNAVAILABLE, even a write that may have been executed."""
 
-    def is_retryable(request: Any, error: Exception) -> bool:
+    def is_retryable(self: EtcdClient, request: Any, error: Exception) -> bool:
         return status_of(error)[0] == UNAVAILABLE
 
-    return staticmethod(is_retryable)
+    return is_retryable
 
 
 MEMBER_BUGS = (

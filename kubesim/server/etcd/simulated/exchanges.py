@@ -1,0 +1,123 @@
+"""Passes the calls of a quorum's real clients through its ``Traffic``, where a fault can hit them, and records their watches."""
+
+from collections.abc import Callable
+from functools import partial
+
+from kubesim.etcd.api.server import WATCH
+from kubesim.etcd.api.transport import Exchange, Sink
+from kubesim.etcd.member import Member
+from kubesim.etcd.unavailable import ConnectionLost
+from kubesim.etcd.wire import records
+from kubesim.etcd.wire.codec import Fields
+from kubesim.etcd.wire.schema import Method
+from kubesim.quorum.checks.history import History
+from kubesim.quorum.traffic import EVENT, Action, Channel, Message, Traffic, describe_txn
+from kubesim.server.etcd.simulated.watches import WatchRecorder
+
+VERB_BY_METHOD = {
+    "Range": "get", "Put": "put", "DeleteRange": "delete", "Txn": "txn", "Compact": "compact", "LeaseGrant": "grant",
+    "LeaseKeepAlive": "keep-alive", "LeaseRevoke": "revoke", "LeaseTimeToLive": "time-to-live", "Lock": "lock", "Unlock": "unlock",
+    "Campaign": "campaign", "Proclaim": "proclaim", "Resign": "resign", "Leader": "leader",
+}  # fmt: skip
+
+
+class TappedExchange(Exchange):
+    """One call. It is the transport's exchange, and the sink of the member's own exchange, which ``open_call`` creates.
+
+    ``as_client(action)`` runs an action of the member with ``host`` as the calling client.
+    """
+
+    def __init__(
+        self,
+        traffic: Traffic,
+        history: History | None,
+        member: Member,
+        host: str,
+        as_client: Callable[[Action], object],
+        method: Method,
+        sink: Sink,
+        open_call: Callable[[Sink], Exchange],
+    ) -> None:
+        super().__init__(sink)
+        self._traffic = traffic
+        self._member = member
+        self._host = host
+        self._method = method
+        self._watches = WatchRecorder(history) if history is not None and method.path == WATCH else None
+        self._request: Fields = {}
+        self._is_closed = False
+        # A message that a fault has delayed is lost if the member has restarted meanwhile.
+        self._run_in_member = partial(self._run_in_epoch, member.epoch, as_client)
+        self._channel = Channel(partial(self._run_in_member, partial(self._end_call, ConnectionLost())))
+        self._call = open_call(self)
+
+    def _run_in_epoch(self, epoch: int, run: Callable[[Action], object], action: Action) -> None:
+        if epoch == self._member.epoch:
+            self._member.call_in_process(run, action)
+
+    # -- from the client
+
+    def receive(self, message: Fields) -> None:
+        """Pass on a message of a stream. The request of any other call takes effect at ``half_close``."""
+        if self._watches is not None:
+            self._watches.request(message)
+        self._request = message
+        if self._method.name == "LeaseKeepAlive":
+            self._pass_request(partial(self._call.receive, message))
+        else:
+            self._call.receive(message)
+
+    def half_close(self) -> None:
+        """Start a call that has one response."""
+        if self._method.has_response_stream:
+            self._call.half_close()
+        else:
+            self._pass_request(self._call.half_close)
+
+    def _pass_request(self, action: Action) -> None:
+        verb = VERB_BY_METHOD.get(self._method.name)
+        if verb is None or self._traffic.listener is None:
+            action()
+            return
+        request = self._request
+        key = request.get("key") or request.get("name") or request.get("leader", {}).get("name", b"")
+        if verb == "txn":
+            verb, key = describe_txn(records.txn_record(request))
+        self._traffic.pass_on(Message(self._host, self._member.name, verb, key, self._channel, partial(self._run_in_member, action)))
+
+    def resume(self) -> None:
+        """Continue sending."""
+        self._call.resume()
+
+    def close(self) -> None:
+        """Abandon the call."""
+        self._is_closed = True
+        self._call.close()
+
+    # -- from the member
+
+    def send(self, message: Fields) -> None:
+        """Pass on a response."""
+        respond = partial(self._channel.respond, partial(self._run_in_member, partial(self._deliver, message)))
+        if self._traffic.listener is not None and message.get("events"):
+            self._traffic.pass_on(Message(self._host, self._member.name, EVENT, message["events"][0]["kv"].key, self._channel, respond))
+        else:
+            respond()
+
+    def _deliver(self, message: Fields) -> None:
+        if not self._is_closed:
+            if self._watches is not None:
+                self._watches.response(message)
+            self._sink.send(message)
+
+    def end(self, error: Exception | None) -> None:
+        """End the call after the responses that are held back."""
+        self._channel.respond(partial(self._run_in_member, partial(self._end_call, error)))
+
+    def _end_call(self, error: Exception | None) -> None:
+        if not self._is_closed:
+            self._sink.end(error)
+
+    def is_full(self) -> bool:
+        """Whether the transport's buffer is full."""
+        return self._sink.is_full()
