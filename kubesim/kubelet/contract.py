@@ -19,6 +19,8 @@ class Worker(Protocol):
     """The worker that runs one Pod on the node."""
 
     uid: str
+    namespace: str
+    name: str
     pod: Object
     state: PodState
     is_static: bool  # whether it is a static Pod

@@ -6,7 +6,7 @@ from runpy import run_path
 import pytest
 
 NEED_A_TRACE = {"openb.py"}
-SMALLER = {"availability.py": {"seeds": 20}}  # make soak runs it in full
+SMALLER = {"availability.py": {"seeds": 20}, "checkpoints.py": {"work": 200 * 3600}}  # make soak and the test below run them in full
 EXAMPLES = sorted((Path(__file__).parents[2] / "examples").glob("*.py"))
 PROGRAMS = [path for path in EXAMPLES if "def main(" in path.read_text() and path.name not in NEED_A_TRACE]
 
@@ -15,3 +15,10 @@ PROGRAMS = [path for path in EXAMPLES if "def main(" in path.read_text() and pat
 def test_an_example_runs_and_prints_something(path, capsys):
     run_path(str(path), run_name="example")["main"](**SMALLER.get(path.name, {}))
     assert capsys.readouterr().out.strip()
+
+
+@pytest.mark.slow
+def test_the_best_checkpoint_interval_is_that_of_young_and_daly():
+    best, daly, ratios = run_path(str(EXAMPLES[0].with_name("checkpoints.py")), run_name="example")["main"]()
+    assert best == pytest.approx(daly, rel=0.05)
+    assert ratios == pytest.approx(1, rel=0.01)
