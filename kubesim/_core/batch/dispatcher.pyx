@@ -275,13 +275,15 @@ cdef class Dispatcher:
 
     cdef int suspend(self) except -1:
         """Suspend the running units that the strategy has chosen as victims, and save their progress."""
-        cdef Py_ssize_t unit
+        cdef Py_ssize_t unit, pod
         cdef int64_t cost_ns = self.timing.resume_cost_ns
         for unit in self.strategy.victims:
-            if self.player.suspend(unit, cost_ns):
+            if self.jobs.progress.suspend(unit, cost_ns):
                 self.no_progress_count = 0
             else:
                 self.no_progress_count += 1
+            for pod in range(unit, unit + self.jobs.unit_size(self.jobs.job_P[unit])):
+                self.player.interrupt(pod, SUSPENDED)
         if self.no_progress_count > NO_PROGRESS_MAX and self.interval_ns:
             raise ValueError("the queue keeps suspending jobs before they make progress; expected an interval above resume_cost")
         return self.step_after(2 * self.latency_ns)

@@ -10,7 +10,7 @@ from libc.stdint cimport int64_t
 from kubesim._core.batch.jobs cimport WAITING
 from kubesim._core.batch.node_resources cimport ANYWHERE, NOWHERE, WITHIN_LIMITS, UnitRequest
 from kubesim._core.batch.order cimport Order
-from kubesim._core.batch.strategy cimport FINISH, REPEAT, START, START_WITHIN_LIMITS, Action, FitTest
+from kubesim._core.batch.strategy cimport FINISH, REPEAT, START, START_WITHIN_LIMITS, Action, FitTest, is_misfit
 
 import numpy as np
 
@@ -131,7 +131,7 @@ cdef int block(InOrderStrategy self, Py_ssize_t unit) except -1:
 
 cdef int where_to_start(InOrderStrategy self, Py_ssize_t unit) except -1:
     """Return where a unit of the current job may start now: NOWHERE, ANYWHERE, or WITHIN_LIMITS of ``limit_N``."""
-    if self.jobs.state_P[unit] != WAITING or self.misfits.covers(self.job, self.jobs.estimate_ns_P[unit]):
+    if self.jobs.state_P[unit] != WAITING or is_misfit(self.misfits, self.job, self.jobs.estimate_ns_P[unit]):
         return NOWHERE
     cdef UnitRequest lower = self.resources.minimum_request(unit)
     cdef int verdict = NOWHERE

@@ -20,9 +20,10 @@ cdef class Jobs:
     cdef const int64_t[::1] limit_ns_J     # its time limit; negative if it has none
     cdef const uint8_t[::1] gang_J         # whether its Pods must start together
     cdef const uint8_t[::1] will_end_J     # whether it will end once it runs
-    cdef uint8_t[::1] state_P              # this and the next two arrays describe a unit, at the index of its first Pod
+    cdef uint8_t[::1] state_P              # this and the next three arrays describe a unit, at the index of its first Pod
     cdef int32_t[::1] bound_P              # how many of its Pods have a node
     cdef int64_t[::1] estimate_ns_P        # how long backfilling expects its current or next attempt to run; at least 1
+    cdef int64_t[::1] remaining_ns_P       # while it is WAITING: what ``progress`` says, which is read for the whole queue in each decision
     cdef int32_t[::1] queued_J             # the number of the job's units that are WAITING or SUBMITTED
     cdef int32_t[::1] active_J             # the number of the job's units that are SUBMITTED or RUNNING
     cdef int64_t[::1] search_start_J       # where the search for the job's queued units starts; none before it is queued

@@ -31,7 +31,7 @@ cdef class Jobs:
         self.will_end_J = ((trace.duration_ns_J >= 0) | (trace.time_limit_ns_J >= 0) | (trace.deletion_ns_P is not None)).view(np.uint8)
         self.state_P = np.zeros(trace.pod_count, np.uint8)
         self.bound_P = np.zeros(trace.pod_count, np.int32)
-        self.estimate_ns_P = np.zeros(trace.pod_count, np.int64)
+        self.estimate_ns_P, self.remaining_ns_P = np.zeros((2, trace.pod_count), np.int64)
         self.queued_J, self.active_J = np.zeros((2, trace.job_count), np.int32)
         self.search_start_J = np.array(trace.first_pod_J, np.int64)
         self.started_ns_J, self.ended_ns_J, self.ended_jobs = np.full((3, trace.job_count), -1, np.int64)
@@ -71,6 +71,7 @@ cdef class Jobs:
             self.search_start_J[job] = min(self.search_start_J[job], unit)
         if state == WAITING:
             self.estimate_ns_P[unit] = next_estimate_ns(self, unit)
+            self.remaining_ns_P[unit] = self.progress.remaining_ns(unit)
         elif state == RUNNING and self.started_ns_J[job] < 0:
             self.started_ns_J[job] = now_ns
 
@@ -128,8 +129,11 @@ cdef double mean_seconds(Jobs jobs, Py_ssize_t job, int measure) noexcept:
     cdef int64_t span_ns
     cdef double total_ns = 0
     for unit in range(jobs.first_pod_J[job], jobs.first_pod_J[job] + count):
-        span_ns = jobs.progress.remaining_ns(unit) if measure == REMAINING else jobs.progress.running_ns(unit)
+        if measure == REMAINING:
+            span_ns = jobs.remaining_ns_P[unit] if jobs.state_P[unit] == WAITING else jobs.progress.remaining_ns(unit)
+        else:
+            span_ns = jobs.progress.running_ns(unit)
         if measure == ELAPSED:
             span_ns += jobs.done_ns_J[job] - jobs.progress.resuming_ns(unit)
         total_ns += INFINITY if span_ns == ENDLESS else <double> span_ns
-    return total_ns / count / 1e9
+    return (total_ns if count == 1 else total_ns / count) / 1e9

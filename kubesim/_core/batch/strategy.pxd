@@ -41,7 +41,12 @@ cdef class Misfits:
 
     cdef void clear(self) noexcept
     cdef void add(self, Py_ssize_t job, int64_t run_time_ns) noexcept
-    cdef bint covers(self, Py_ssize_t job, int64_t run_time_ns) noexcept
+
+
+cdef inline bint is_misfit(Misfits misfits, Py_ssize_t job, int64_t run_time_ns) noexcept:
+    """Return whether a job's requests are known not to fit for ``run_time_ns``."""
+    cdef Py_ssize_t shape = misfits.shape_J[job]
+    return misfits.generation_S[shape] == misfits.generation and misfits.run_time_ns_S[shape] <= run_time_ns
 
 
 cdef class Strategy:

@@ -49,10 +49,6 @@ cdef class Misfits:
         self.generation_S[self.shape_J[job]] = self.generation
         self.run_time_ns_S[self.shape_J[job]] = run_time_ns
 
-    cdef bint covers(self, Py_ssize_t job, int64_t run_time_ns) noexcept:
-        """Return whether a job's requests are known not to fit for ``run_time_ns``."""
-        return self.generation_S[self.shape_J[job]] == self.generation and self.run_time_ns_S[self.shape_J[job]] <= run_time_ns
-
 
 cdef class Strategy:
     """The base of ``InOrderStrategy`` and ``SuspendingStrategy``.

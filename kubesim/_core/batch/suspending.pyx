@@ -19,7 +19,9 @@ from kubesim._core.batch.jobs cimport RUNNING, SUBMITTED, WAITING, Jobs
 from kubesim._core.batch.order cimport Order
 from kubesim._core.batch.quota cimport Quota
 from kubesim._core.batch.node_resources cimport UnitRequest, NodeResources
-from kubesim._core.batch.strategy cimport FINISH, START, START_WITHIN_LIMITS, SUSPEND, TRIAL_ALWAYS, Action, FitTest, Misfits, Strategy
+from kubesim._core.batch.strategy cimport (
+    FINISH, START, START_WITHIN_LIMITS, SUSPEND, TRIAL_ALWAYS, Action, FitTest, Misfits, Strategy, is_misfit,
+)
 
 import numpy as np
 
@@ -217,7 +219,7 @@ cdef class Plan:
             return False
         if self.blocking and self.first_blocked >= 0:  # it may not overtake a unit that could not start
             return False
-        if self.misfits.covers(job, run_time_ns=0):
+        if is_misfit(self.misfits, job, run_time_ns=0):
             return False
         cdef UnitRequest request = resources.upper_request(unit)  # treats all its Pods as equal, normally to the largest
         if resources.count(self.unclaimed_NC, &request) < request.count:  # not all its Pods fit

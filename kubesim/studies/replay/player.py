@@ -133,13 +133,6 @@ class Player(TraceFeed):
         """Limit how many Pods of the unit of ``pod`` each node may take, the next time that the scheduler tries the unit."""
         self.offers.confine(pod, limit_N)
 
-    def suspend(self, unit: int, cost_ns: int) -> bool:
-        """End a unit now. Its next attempt pays ``cost_ns``, and goes on with the work. Return whether this attempt has done any."""
-        has_progressed = self.progress.suspend(unit, cost_ns)
-        for pod in self.gang_pods(unit):
-            self.interrupt(pod, State.SUSPENDED)
-        return has_progressed
-
     def awaits_recovery(self) -> bool:
         """Return whether a fault is active that will end by itself."""
         return self.faults is not None and self.faults.awaits_recovery()

@@ -79,7 +79,7 @@ def attach_queue(
     trial_J = np.where(needs_scheduler, TRIAL_ALWAYS, TRIAL_IF_TIGHT * is_uneven_gang_J).astype(np.uint8)
     fit = FitTest(nodes.node_resources, SchedulerTrials(player), trial_J)
     state = QueueState(player, columns, jobs, nodes)
-    keys = SortKeys(queue, columns, state)
+    keys = SortKeys(queue, columns, jobs, state)
     order = _build_order(player, queue, keys, _job_sizes(queue, columns, nodes), nodes.smallest_pod_JR.shape[1], quota)
     dispatcher = Dispatcher(player, _strategy(player, queue, nodes, fit, order, quota), quota, nodes, _timing(player, queue, config, keys))
     pools = None if player.autoscaler is None else PoolRoom(player.autoscaler, nodes)

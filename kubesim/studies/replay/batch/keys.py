@@ -13,6 +13,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from kubesim._core.batch.jobs import ELAPSED, REMAINING, Jobs
 from kubesim.errors import PluginError
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.state import Floats, Ints
@@ -20,7 +21,7 @@ from kubesim.studies.replay.batch.jobs import JobColumns, Order
 from kubesim.studies.replay.batch.options import BatchQueue
 from kubesim.studies.replay.batch.state import QueuedJobs, QueueState
 
-PROGRESS_COLUMNS = {"srtf": "remaining", "las": "elapsed"}  # built-in key -> the attribute of ``QueuedJobs`` that it sorts by
+MEASURES = {"srtf": REMAINING, "las": ELAPSED}  # what each built-in key sorts by
 
 
 class SortKeys:
@@ -30,8 +31,8 @@ class SortKeys:
         rank_J: Each job's position in the order if the order never changes, else None.
     """
 
-    def __init__(self, queue: BatchQueue, columns: JobColumns, state: QueueState) -> None:
-        self._columns, self._state, self._rank = columns, state, queue.rank
+    def __init__(self, queue: BatchQueue, columns: JobColumns, jobs: Jobs, state: QueueState) -> None:
+        self._columns, self._jobs, self._state, self._rank = columns, jobs, state, queue.rank
         self._has_priorities = bool(columns.priority_J.any())
         self.rank_J: Ints | None = None
         if queue.order is not None:
@@ -45,12 +46,12 @@ class SortKeys:
         """Return a float for each job. Raises PluginError if a rank function fails."""
         if self.rank_J is not None:
             return self.rank_J[jobs_Q].astype(float)
-        jobs = QueuedJobs(self._state, jobs_Q)
-        if not callable(self._rank):
-            key_Q: Floats = getattr(jobs, PROGRESS_COLUMNS[str(self._rank)])
-            return _sort_positions([-jobs.priority, key_Q]).astype(float) if self._has_priorities else key_Q
+        if isinstance(self._rank, str):
+            key_Q = self._jobs.seconds(jobs_Q, MEASURES[self._rank])
+            return _sort_positions([-self._columns.priority_J[jobs_Q], key_Q]).astype(float) if self._has_priorities else key_Q
+        assert self._rank is not None
         try:
-            return self._as_floats(self._rank(jobs, now_ns / SECOND), jobs_Q)
+            return self._as_floats(self._rank(QueuedJobs(self._state, jobs_Q), now_ns / SECOND), jobs_Q)
         except Exception as error:
             name = getattr(self._rank, "__name__", "function")
             raise PluginError(f"the queue's rank {name} fails at {now_ns / SECOND:g} s: {error!r}") from error
