@@ -36,6 +36,10 @@ class Clock:
             self.driver = self._new_driver(is_stepped)
             self.wake()
 
+    def stop(self) -> None:
+        """Stop running the kernel."""
+        self.driver.stop()
+
     def wake(self) -> None:
         """Let the kernel run the events that are due."""
         self.driver.wake()

@@ -9,57 +9,36 @@ import contextlib
 import gc
 import json
 import socket
-import ssl
 import sys
-import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import cached_property
-from itertools import chain
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any, NamedTuple
+from typing import Any
 
 from kubesim.api.errors import ApiError
-from kubesim.api.kinds import KindRegistry
-from kubesim.api.kinds.parts.privileged import forbid_privileged
-from kubesim.api.meta import name_of
 from kubesim.api.problems import deduplicate_warnings
-from kubesim.apiserver.bootstrap import bootstrap_requests
 from kubesim.apiserver.outbound import FunctionWebhooks
-from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
-from kubesim.client.link import DirectLink
 from kubesim.cluster import metrics_api
 from kubesim.cluster.apply import Applier
-from kubesim.cluster.assemble import LocalControlPlane, add_storage, start_controllers, start_kubelets, start_scheduler, storage_requests
 from kubesim.cluster.cluster import Cluster
-from kubesim.cluster.config import SEED_MAX, ClusterConfig, configure
+from kubesim.cluster.config import ClusterConfig, configure
 from kubesim.cluster.control_plane import ControlPlane
-from kubesim.controllers.certificate_requests import set_authority
-from kubesim.controllers.root_ca_publisher import RootCaPublisher
-from kubesim.controllers.service_account_tokens import TokensController
-from kubesim.drive import virtual
 from kubesim.drive.render import render
 from kubesim.drive.session import GC_THRESHOLDS
-from kubesim.etcd.errors import EtcdError
-from kubesim.etcd.local import LocalEtcd
 from kubesim.hosting.cluster.supervisor import Supervisor
-from kubesim.kernel.loop import Kernel
-from kubesim.kernel.time import EPOCH_NS, SECOND
 from kubesim.kubelet.kubelets import Kubelets
-from kubesim.report.units import printable
 from kubesim.server.apiserver.app import App
 from kubesim.server.apiserver.audit import Audit, Policy, read_policy
 from kubesim.server.apiserver.auth import certificates
 from kubesim.server.apiserver.auth.expression_authorizer import cel_authorizer
 from kubesim.server.apiserver.auth.issuer import Issuer
-from kubesim.server.apiserver.auth.rbac import AlwaysAllow, AlwaysDeny, Rbac
+from kubesim.server.apiserver.auth.rbac import Rbac
 from kubesim.server.apiserver.auth.reviews import Reviews
-from kubesim.server.apiserver.auth.signing import CertificateAuthority
 from kubesim.server.apiserver.auth.users import Authenticator, User, read_token_file
-from kubesim.server.apiserver.bootstrap import USER, bootstrap, is_missing, maintain_kubernetes_service
-from kubesim.server.apiserver.bootstrap import bootstrap_requests as served_bootstrap_requests
+from kubesim.server.apiserver.bootstrap import USER
 from kubesim.server.apiserver.clock import Clock, Driver
 from kubesim.server.apiserver.control import Control
 from kubesim.server.apiserver.discovery.aggregation import CrdApiServices
@@ -70,42 +49,23 @@ from kubesim.server.apiserver.discovery.routes import Routes
 from kubesim.server.apiserver.exec.containers import Containers
 from kubesim.server.apiserver.exec.streams import StreamingSubresources
 from kubesim.server.apiserver.faults import Faults
-from kubesim.server.apiserver.files import CannotStart, ServerFiles, file_errors
+from kubesim.server.apiserver.files import CannotStart, ServerFiles
 from kubesim.server.apiserver.flags import BadFlags, Flags
 from kubesim.server.apiserver.flow_control import FlowSchemaStatus
-from kubesim.server.apiserver.ha import FrontServer, ServedPlane
-from kubesim.server.apiserver.identity import IdentityLease
+from kubesim.server.apiserver.ha import ServedPlane
 from kubesim.server.apiserver.listener import BACKLOG, Listener, bound_socket
 from kubesim.server.apiserver.outbound.dialer import Dialer
 from kubesim.server.apiserver.outbound.hooks import HttpOutboundClient
 from kubesim.server.apiserver.pages import NonResourceHandler
 from kubesim.server.apiserver.served_faults import ServedFaults
-from kubesim.server.apiserver.storage.journal import SavedState
-from kubesim.server.apiserver.storage.remote import ExternalEtcd, RemoteServer, ReplicaServer
-from kubesim.server.apiserver.storage.resume import simulated_nodes, start_nodes
+from kubesim.server.apiserver.startup import RESUME_NS, Authorizer, Startup, warn
+from kubesim.server.apiserver.storage.remote import ExternalEtcd, ReplicaServer
 from kubesim.server.apiserver.ui.history import History
 from kubesim.server.apiserver.ui.page import Page
-from kubesim.server.etcd.client import RemoteEtcd
 from kubesim.snapshot import Snapshot, read_snapshot
-from kubesim.snapshot.restore import restored_store
 from kubesim.workload.sources import load
 
-HOST = "kubesim"  # the name of the server's simulated host
-BOOT_NS_MAX = 60 * SECOND  # the virtual time that a new cluster gets for its nodes to register
-READY_DELAY_NS = 2 * SECOND  # a real apiserver runs this long, renewing its Lease, before it is ready
-RESUME_NS = SECOND  # the virtual time that the components get to load a stored cluster
 ETCD_WRITE_SECONDS = 0.02  # the pause between a deletion's two writes under envtest, whose test suites rely on seeing the state in between
-WATCH_HISTORY_EVENTS_MAX = 10_000
-Authorizer = Rbac | AlwaysAllow
-
-
-class Started(NamedTuple):
-    """A cluster that runs, but is not served yet."""
-
-    server: ApiServer
-    authorizer: Authorizer
-    kubelets: Kubelets | None
-    is_restored: bool  # from a data directory or a dump
 
 
 class Process:
@@ -184,17 +144,20 @@ class Process:
         brings_storage_classes = any(item.object.get("kind") == "StorageClass" for item in manifest.items)
         brings_storage_classes |= config.snapshot is not None and not config.snapshot.may_omit_kind("StorageClass")
         needs_storage = flags.default_storage_class and not brings_storage_classes
-        if flags.is_on_hosts:
-            started = self._start_on_hosts(config, loop, needs_storage)
-        else:
-            started = await self._start_in_process(config, loop, needs_storage)
-        server, authorizer, kubelets, is_restored = started
+        if flags.etcd_servers and self._sources:
+            raise BadFlags("MANIFESTS are given; expected none with --etcd-servers: apply them with kubectl")
+        startup = Startup(flags, self._files, self.socket.getsockname()[1], self._cleanup, self._exit_after_compaction)
+        try:
+            server, authorizer, kubelets, is_restored = await startup.start(config, loop, needs_storage)
+        finally:
+            self._remote = startup.remote  # ``run`` closes it, also after a failed start
+        self.clock, self._issuer, self._config_and_plane = startup.clock, startup.issuer, startup.config_and_plane
         _, plane = self._config_and_plane or (None, None)
         history = History(plane) if flags.ui and plane is not None else None
         try:
             warnings = list(config.all_warnings())
             Applier(plane.apiserver if plane else server, kubelets).apply(manifest, warnings)
-            _warn(deduplicate_warnings(warnings))
+            warn(deduplicate_warnings(warnings))
         except (ApiError, ValueError) as error:
             raise CannotStart(error.message if isinstance(error, ApiError) else str(error)) from None
         self._start_outbound(server, kubelets is not None)
@@ -206,161 +169,14 @@ class Process:
         if is_restored:
             await self.clock.advance(RESUME_NS)
 
-    async def _start_in_process(self, config: ClusterConfig, loop: asyncio.AbstractEventLoop, needs_storage: bool) -> Started:
-        """Start one apiserver, and the components that ``--components`` selects."""
-        flags, snapshot, kinds = self.flags, config.snapshot, config.kinds
-        remote = await self._connect_to_etcd() if flags.etcd_servers else None
-        with file_errors():
-            saved = self._files.journal.read() if self._files.journal is not None else None
-            kernel, etcd = self._start_store(saved) if snapshot is None else restored_store(snapshot, flags.seed, snapshot.now_ns, kinds)
-        server = await self._start_apiserver(kernel, etcd, loop, kinds)
-        authorizer = self._start_authorization(server)
-        kubelets = self._start_components(config, etcd, server, authorizer)
-        if needs_storage and self._config_and_plane is not None and saved is None:
-            add_storage(config, kernel, server)
-        is_restored = saved is not None or snapshot is not None
-        if remote is None:
-            if not is_restored:
-                virtual.run(kernel, kernel.now_ns + BOOT_NS_MAX, until_idle=True)
-                self._skip_to_serving_time(kernel)
-            self._start_clock(kernel, loop)
-        return Started(server, authorizer, kubelets, is_restored)
-
-    def _start_on_hosts(self, config: ClusterConfig, loop: asyncio.AbstractEventLoop, needs_storage: bool) -> Started:
-        """Start a control plane on simulated hosts, and the server in front of it."""
-        flags, options = self.flags, self._server_options(config.kinds)
-        config = replace(config, start_ns=self._boot_time_ns())
-        plane = ServedPlane(config, flags, options)
-        kernel, server = plane.kernel, FrontServer(plane, **options)
-        authorizer = self._start_authorization(server)
-        plane.on_controllers = lambda controllers: self._give_credentials(controllers, authorizer)
-        plane.kubelets.on_warning.append(lambda warning: _warn([str(warning)]))
-        plane.outbound_client.simulated.listeners.append(lambda warning: _warn([str(warning)]))
-        _warn(bootstrap(plane.apiserver, chain(self._served_bootstrap_requests(server), storage_requests() if needs_storage else ())))
-        virtual.run(kernel, kernel.now_ns + BOOT_NS_MAX, lambda: plane.is_settled)
-        self._skip_to_serving_time(kernel)
-        maintain_kubernetes_service(server, flags.service_cluster_ip_range, flags.advertise_address, flags.advertise_port)
-        self._config_and_plane = config, plane
-        server.clock = self._start_clock(kernel, loop)
-        return Started(server, authorizer, plane.kubelets, is_restored=False)
-
-    def _boot_time_ns(self) -> int:
-        """Return when a new cluster boots. In real time, that is in the past, so that it has booted by now."""
-        return EPOCH_NS if self.flags.time == "stepped" else time.time_ns() - BOOT_NS_MAX - READY_DELAY_NS
-
-    def _skip_to_serving_time(self, kernel: Kernel) -> None:
-        kernel.run_due(max(kernel.now_ns, EPOCH_NS + BOOT_NS_MAX if self.flags.time == "stepped" else time.time_ns()))
-
-    def _start_clock(self, kernel: Kernel, loop: asyncio.AbstractEventLoop) -> Clock:
-        self.clock = Clock(kernel, loop, self.flags.time == "stepped", self.flags.time_scale)
-        self._cleanup.callback(lambda: self.driver.stop())  # noqa: PLW0108 (the driver can change)
-        return self.clock
-
-    def _start_authorization(self, server: ApiServer) -> Authorizer:
-        """Create the issuer of tokens, and return the authorizer."""
-        modes = self.flags.authorization_mode.split(",")
-        authorizer = AlwaysAllow() if "AlwaysAllow" in modes else Rbac(server) if "RBAC" in modes else AlwaysDeny(server)
-        self._issuer = Issuer(server, self.flags.service_account_issuer, self._files.token_keys)
-        return authorizer
-
     def _read_dumps(self) -> Snapshot | None:
         """Read the cluster dumps of ``--from``, if any. Their Service CIDR replaces ``--service-cluster-ip-range``."""
         if not self.flags.dumps:
             return None
         snapshot = read_snapshot(*self.flags.dumps)
         self.flags = replace(self.flags, service_cluster_ip_range=snapshot.service_cidr)
-        _warn(snapshot.warnings)
+        warn(snapshot.warnings)
         return snapshot
-
-    def _start_store(self, saved: SavedState | None) -> tuple[Kernel, LocalEtcd]:
-        """Create the kernel and the in-process etcd, and restore ``saved`` if the data directory has an earlier run.
-
-        The clock never goes back. After a restart, or with an external etcd, a revision is mixed into the seed, because the same seed would
-        generate the UIDs of the stored objects again.
-        """
-        seed, is_stepped = self.flags.seed, self.flags.time == "stepped"
-        if saved is not None:
-            seed ^= saved.last_revision << 1
-            start_ns = max(saved.time_ns, EPOCH_NS if is_stepped else time.time_ns() - RESUME_NS)
-        elif self._remote is not None:
-            seed ^= self._remote.identity << 1  # ``identity`` is the revision that this server wrote at startup
-            start_ns = time.time_ns()
-        else:
-            start_ns = self._boot_time_ns()
-        kernel = Kernel(seed & SEED_MAX, start_ns)
-        etcd = LocalEtcd(kernel)
-        if self._files.journal is not None:
-            if saved is not None:
-                self._files.journal.restore(saved, etcd.state, kernel.now_ns)
-            self._files.journal.attach(etcd.store, kernel)
-        return kernel, etcd
-
-    def _server_options(self, all_kinds: KindRegistry) -> dict[str, Any]:
-        flags = self.flags
-        kinds = all_kinds if flags.allows_privileged() else forbid_privileged(all_kinds)
-        return {
-            "kinds": kinds, "profile": flags.profile(), "service_cidr": flags.service_cluster_ip_range,
-            "compaction_ns": flags.compaction_ns(), "track_fields": True, "watch_history_events_max": WATCH_HISTORY_EVENTS_MAX,
-        }  # fmt: skip
-
-    async def _start_apiserver(self, kernel: Kernel, etcd: LocalEtcd, loop: asyncio.AbstractEventLoop, kinds: KindRegistry) -> ApiServer:
-        flags, remote, options = self.flags, self._remote, self._server_options(kinds)
-        server = ApiServer(kernel, etcd, **options) if remote is None else await self._start_remote_apiserver(kernel, loop, remote, options)
-        server.admission.disabled = flags.disabled_plugins()
-        server.dynamic.mark_stale()  # compile the stored admission webhooks and policies before the next request
-        if "kubelet" in flags.chosen_components():  # print the warnings about skipped webhooks, whose Pods are only simulated
-            server.outbound_client.functions.simulated.listeners.append(lambda warning: _warn([str(warning)]))
-        if remote is None:  # admission is configured first, because stored webhooks and policies see these writes
-            _warn(bootstrap(server, self._served_bootstrap_requests(server)))
-        service_cidr = server.peek("servicecidrs.networking.k8s.io", "", "kubernetes")
-        if service_cidr is not None:
-            ranges = service_cidr["spec"]["cidrs"]
-            if flags.service_cluster_ip_range not in ranges:
-                _warn([f"--service-cluster-ip-range is {flags.service_cluster_ip_range}, but existing Services are from {ranges[0]}"])
-        IdentityLease(server, HOST if remote is None else f"{HOST}-{self.socket.getsockname()[1]}", USER).renew()
-        maintain_kubernetes_service(server, flags.service_cluster_ip_range, flags.advertise_address, flags.advertise_port)
-        return server
-
-    def _start_components(self, config: ClusterConfig, etcd: LocalEtcd, server: ApiServer, authorizer: Authorizer) -> Kubelets | None:
-        """Start the controllers, scheduler and kubelets that ``--components`` selects. Return the kubelets, if any."""
-        flags, kernel, remote = self.flags, server.kernel, self._remote
-        chosen = flags.chosen_components()
-        links: list[DirectLink] = []  # collects the components' in-process API clients
-        controllers = None
-        if "controller-manager" in chosen:
-            controllers = start_controllers(config, kernel, server, flags.chosen_controllers(), links=links)
-            self._give_credentials([worker.controller for worker in controllers.workers], authorizer)
-        scheduler = start_scheduler(config, kernel, server, links) if "scheduler" in chosen else None
-        kubelets = self._start_kubelets(config, server, links) if "kubelet" in chosen else None
-        if kubelets is not None:
-            kubelets.on_warning.append(lambda warning: _warn([str(warning)]))
-        if controllers is not None and scheduler is not None and kubelets is not None and remote is None:
-            plane = LocalControlPlane(kernel, etcd, server, controllers, scheduler, kubelets, links, config)
-            self._config_and_plane = config, plane
-        return kubelets
-
-    def _give_credentials(self, controllers: Sequence[Any], authorizer: Authorizer) -> None:
-        """Use the server's CA and token signer for signed certificates, ``kube-root-ca.crt`` and token Secrets."""
-        set_authority(controllers, CertificateAuthority(self.certificates.authority, authorizer))
-        root_ca = self.certificates.authority.certificate.decode()
-        for controller in controllers:
-            if isinstance(controller, RootCaPublisher):
-                controller.data = {"ca.crt": root_ca}
-                controller.is_only_publisher = self._remote is None
-            elif isinstance(controller, TokensController):
-                controller.root_ca = root_ca
-                controller.sign = self._issuer.encode
-
-    def _start_kubelets(self, config: ClusterConfig, server: ApiServer, links: list[DirectLink]) -> Kubelets:
-        if config.snapshot is not None:
-            return start_kubelets(config, server.kernel, server, links)
-        stored = simulated_nodes(server.peek_all("nodes"), server.peek_all("leases.coordination.k8s.io"))
-        if self._remote is not None:  # stored nodes that are not in --nodes may belong to another server
-            names = set(map(name_of, config.nodes))
-            stored = [node for node in stored if name_of(node) in names]
-        kubelets = start_kubelets(replace(config, nodes=()), server.kernel, server, links)
-        _warn(start_nodes(kubelets, stored, config.nodes))
-        return kubelets
 
     def _start_outbound(self, server: ApiServer, runs_kubelets: bool) -> None:
         """Give the apiserver an HTTP client for webhooks and aggregated APIs."""
@@ -407,7 +223,7 @@ class Process:
                 raise CannotStart(f"--audit-log-path {flags.audit_log_path}: {error.strerror}") from None
             self._cleanup.callback(app.audit.close)
         app.faults = Faults(kernel.rng, server.store, lambda: kernel.now_ns)
-        served_faults = ServedFaults(kernel, app.faults, (lambda: self.cluster.faults) if self._config_and_plane else None, _warn)
+        served_faults = ServedFaults(kernel, app.faults, (lambda: self.cluster.faults) if self._config_and_plane else None, warn)
         app.control = Control(server, self.clock, served_faults)
         try:
             served_faults.add_file(flags.api_faults)
@@ -420,47 +236,6 @@ class Process:
         server_address = f"{flags.advertise_address}:{flags.advertise_port}"
         app.pages = NonResourceHandler(routes, app.encoder, server_address, app.failing_checks, app.metrics, OpenApi(routes), issuer)
         app.reviews = Reviews(server, app.encoder, authenticator, authorizer, issuer)
-
-    async def _connect_to_etcd(self) -> ExternalEtcd:
-        """Connect to ``--etcd-servers`` and fill the local replica. Raises BadFlags, CannotStart."""
-        flags = self.flags
-        if self._sources:
-            raise BadFlags("MANIFESTS are given; expected none with --etcd-servers: apply them with kubectl")
-        try:
-            context = ssl.create_default_context(cafile=flags.etcd_cafile or None)
-            if flags.etcd_certfile:
-                context.load_cert_chain(flags.etcd_certfile, flags.etcd_keyfile)
-        except (OSError, ssl.SSLError) as error:
-            raise CannotStart(f"the certificates for --etcd-servers: {error.strerror or error}") from None
-        context.set_alpn_protocols(["h2"])
-        remote = self._remote = ExternalEtcd(RemoteEtcd(flags.endpoints(), context))
-        try:
-            await remote.start()
-        except EtcdError as error:
-            raise CannotStart(f"--etcd-servers {flags.etcd_servers}: {error}") from None
-        return remote
-
-    async def _start_remote_apiserver(
-        self, kernel: Kernel, loop: asyncio.AbstractEventLoop, remote: ExternalEtcd, options: dict[str, Any]
-    ) -> RemoteServer:
-        """Start an apiserver on an external etcd and ensure that the default objects exist. Raises CannotStart."""
-        remote.wake = self._start_clock(kernel, loop).wake
-        remote.on_compacted = self._exit_after_compaction
-        server = RemoteServer(kernel, remote, **options)
-        for request in (*bootstrap_requests(self.flags.service_cluster_ip_range), *self._served_bootstrap_requests(server)):
-            if is_missing(server, request):
-                outcome = await server.execute_with_retries(request)
-                if isinstance(outcome, ApiError) and outcome.code not in (404, 409):
-                    raise CannotStart(f"--etcd-servers {self.flags.etcd_servers}: {outcome.message}")
-        server.custom_resources.start()
-        return server
-
-    def _served_bootstrap_requests(self, server: ApiServer) -> Iterator[Request]:
-        """Return the requests that create the additional default objects of a cluster that is served over HTTPS."""
-        flags = self.flags
-        proxy_authority = self.certificates.proxy_authority.certificate.decode()
-        network = (flags.service_cluster_ip_range, flags.advertise_address, flags.advertise_port)
-        return served_bootstrap_requests(server.now_text(), self._files.client_ca_pem, proxy_authority, *network)
 
     def _exit_after_compaction(self) -> None:
         print("kubesim serve: exiting because etcd compacted revisions that this server had not read; restart it", file=sys.stderr)
@@ -475,7 +250,7 @@ class Process:
         embedded server passes ``on_ready``, which is called once the port accepts connections.
         """
         self.flags.check()
-        _warn(self.flags.warnings(has_manifests=bool(self._sources)))
+        warn(self.flags.warnings(has_manifests=bool(self._sources)))
         try:
             await self._run(on_ready)
         finally:
@@ -511,11 +286,6 @@ class Process:
     def close(self) -> None:
         """Stop the clock, close open resources and remove temporary files."""
         self._cleanup.close()
-
-
-def _warn(messages: Iterable[str]) -> None:
-    for message in messages:
-        print(f"kubesim serve: warning: {printable(message)}", file=sys.stderr)
 
 
 def loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
