@@ -17,6 +17,7 @@ from kubesim.studies.compare.figures import distributions_of
 from kubesim.studies.compare.replicates import Draws
 from kubesim.studies.compare.report import details_of
 from kubesim.studies.compare.variants import WORKLOAD_OPTIONS, Variant, Vary, expand, prepare
+from kubesim.studies.fault_source import FaultSource
 from kubesim.studies.replay.options import VariantOptions
 from kubesim.studies.sweep.executors import ExecutorSpec
 from kubesim.studies.sweep.grid import Seeds, seed_list
@@ -43,7 +44,7 @@ def compare(
     load: float = 1,
     limit: int | None = None,
     saturate: float | None = None,
-    faults: str | Path | None = None,
+    faults: FaultSource | None = None,
     demand: Any = None,
     until: Duration | None = None,
     recursive: bool = False,
@@ -79,7 +80,7 @@ def compare(
         load: As in ``replay``.
         limit: As in ``replay``.
         saturate: As in ``replay``.
-        faults: A FaultScenario file.
+        faults: As in ``replay``.
         demand: A file or table with a time column, a column for each metric, and optionally ``workload``. Runs last until it ends.
         until: Stop each run after this virtual time instead of when nothing more happens.
         recursive: Also read the subfolders of a folder of manifests.
