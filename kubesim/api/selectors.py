@@ -38,24 +38,21 @@ class Requirement(NamedTuple):
 class Selector:
     """A compiled label selector. Call ``matches(labels)`` to test a set of labels.
 
-    If ``requirements`` is None, the selector matches nothing. If it is empty, the selector matches everything.
+    If ``requirements`` is None, the selector matches nothing. If it is empty, the selector matches everything. ``pairs`` lists the
+    label pairs that every matching object must have.
     """
 
-    __slots__ = ("matches", "requirements")
+    __slots__ = ("matches", "pairs", "requirements")
 
     def __init__(self, requirements: tuple[Requirement, ...] | None) -> None:
         self.requirements = requirements
-        self.matches: Matcher = _compile(requirements)
+        self.pairs = [(key, values[0]) for key, operator, values in requirements or () if _is_exact(operator, values)]
+        self.matches: Matcher = _compile(requirements, self.pairs)
 
     @property
     def is_empty(self) -> bool:
         """Whether it selects everything."""
         return self.requirements == ()
-
-    @property
-    def pairs(self) -> list[tuple[str, str]]:
-        """The label pairs that every matching object must have."""
-        return [(key, values[0]) for key, operator, values in self.requirements or () if _is_exact(operator, values)]
 
     def __str__(self) -> str:
         return ",".join(_format_requirement(requirement) for requirement in self.requirements or ())
@@ -84,20 +81,14 @@ def _nothing(_: Labels) -> bool:
     return False
 
 
-def _compile(requirements: tuple[Requirement, ...] | None) -> Matcher:
-    """Compile a selector into one closure. Equality terms, the common case, are checked in a single pass."""
+def _compile(requirements: tuple[Requirement, ...] | None, pairs: list[tuple[str, str]]) -> Matcher:
+    """Compile a selector into one closure. Its equality terms, ``pairs``, are the common case and are checked in a single pass."""
     if requirements is None:
         return _nothing
-    pairs, rest = set(), []
-    for requirement in requirements:
-        key, operator, values = requirement
-        if _is_exact(operator, values):
-            pairs.add((key, values[0]))
-        else:
-            rest.append(_matcher(requirement))
-    exact = _exact_matcher(tuple(sorted(pairs)))
-    if not rest:
+    exact = _exact_matcher(tuple(pairs))
+    if len(pairs) == len(requirements):
         return exact
+    rest = [_matcher(requirement) for requirement in requirements if not _is_exact(requirement.operator, requirement.values)]
     if not pairs and len(rest) == 1:
         return rest[0]
     return lambda labels: exact(labels) and all(matches(labels) for matches in rest)

@@ -19,6 +19,9 @@ cdef extern from "Python.h":
     bint PyUnicode_IS_ASCII(object text)
     void PyObject_GC_UnTrack(void *container)
 
+cdef enum:
+    WORKLOADS_MAX = 8192  # the most sets of labels for which ``PodCopier`` keeps a Pod
+
 # The non-scalar spec fields that plugins read. Pods that differ only in other fields, such as hostname, share one parsed spec.
 cdef tuple REQUEST_FIELDS = ("containers", "initContainers", "overhead", "resources")  # equal in all Pods of a DaemonSet or StatefulSet
 cdef tuple SCHEDULING_FIELDS = REQUEST_FIELDS + (
@@ -35,41 +38,51 @@ cdef object new_tuple = tuple.__new__
 cdef class PodCopier:
     """Copies Pods as ``intern`` does, which makes equal parts one read-only object.
 
-    It saves two kinds of work. A Pod and its metadata are unique, so they are not interned. And a part that equals the same part of the
-    previous Pod is recognised without building a copy.
+    It saves two kinds of work. A Pod and its metadata are unique, so they are not interned. And a part that equals that of a similar Pod
+    is recognised without building a copy. That Pod is the last one with the same labels, or else the previous one.
     """
 
     cdef object intern
     cdef dict previous
+    cdef dict by_labels  # id(labels) -> the last Pod with these labels, which keeps them alive
 
     def __init__(self, intern):
-        self.intern, self.previous = intern, {}
+        self.intern, self.previous, self.by_labels = intern, {"metadata": {}}, {}
 
     def __call__(self, pod):
         try:
-            copied = copy_unique(pod, self.previous, self.intern)
+            copied = self.copy(pod) if type(pod) is dict else None
         except NotJson:
             copied = None
-        if copied is None:
-            return self.intern(pod)  # converts other types, and names the whole path in an error
-        self.previous = copied
+        return self.intern(pod) if copied is None else copied  # ``intern`` converts other types, and names the whole path in an error
+
+    cdef dict copy(self, dict pod):
+        cdef dict metadata = copy_fields(pod.get("metadata"), self.previous["metadata"], self.intern, None)
+        if metadata is None:
+            return None
+        labels = metadata.get("labels")
+        key = <size_t> <void *> labels
+        cdef dict copied = copy_fields(pod, self.by_labels.get(key) or self.previous, self.intern, metadata)
+        if copied is not None:
+            if len(self.by_labels) >= WORKLOADS_MAX:
+                evict_if_full(self.by_labels, WORKLOADS_MAX)
+            self.previous = self.by_labels[key] = copied
         return copied
 
 
-cdef dict copy_unique(value, previous, intern):
-    """Copy a Pod or its metadata, and intern the parts. Return None unless it is a plain dict with ASCII keys."""
+cdef dict copy_fields(value, dict similar, intern, dict metadata):
+    """Copy a Pod with its copied ``metadata``, or the metadata itself. Return None unless it is a plain dict with ASCII keys."""
     cdef dict copied = {}
     if type(value) is not dict:
         return None
     for name, part in (<dict> value).items():
         if type(name) is not str or not PyUnicode_IS_ASCII(name):
             return None
-        if type(part) is not str or not PyUnicode_IS_ASCII(part):
-            known = (<dict> previous).get(name) if type(previous) is dict else None
-            if name == "metadata" and type(part) is dict and "metadata" not in <dict> part:  # the last test ends the recursion
-                part = copy_unique(part, known, intern) or intern(part)
-            else:
-                part = known if is_identical(part, known) else intern(part)
+        if metadata is not None and name == "metadata":
+            part = metadata
+        elif type(part) is not str or not PyUnicode_IS_ASCII(part):
+            known = similar.get(name)
+            part = known if is_identical(part, known) else intern(part)
         copied[name] = part
     PyObject_GC_UnTrack(<void *> copied)  # a read-only tree cannot be in a cycle
     return copied

@@ -5,8 +5,6 @@ Two optimizations are not in upstream's pkg/scheduler/framework/runtime/framewor
 - Plugins that cannot affect a Pod are not called. A Pod's *features* are bit flags for what it uses, and each built-in plugin declares the
   ``feature`` that it needs. For example, NodePorts runs only for Pods with host ports.
 - A Pod's *signature* is the parts of it that the plugins read. Pods with equal signatures share cached filter and score results.
-
-A row is a node's index in the scheduler's node table, and ``pod.facts`` is a Pod's parsed spec.
 """
 
 from collections import defaultdict
@@ -40,7 +38,7 @@ from kubesim.scheduler.plugins import registry
 from kubesim.scheduler.plugins.default_binder import DefaultBinder
 from kubesim.scheduler.plugins.gpu_devices import GpuDevices
 from kubesim.scheduler.runtime.node_verdicts import NodeVerdictCache
-from kubesim.scheduler.state.pod_facts import IMAGES, NODE_NAME, POD_TERMS, SPREAD, PodInfo
+from kubesim.scheduler.state.pod_facts import DEVICES, IMAGES, NODE_NAME, POD_TERMS, SPREAD, PodInfo
 
 SCORE_WEIGHT_MAX = 2**31 - 1
 PERMIT_TIMEOUT_NS_MAX = 15 * MINUTE
@@ -102,6 +100,7 @@ class Framework:
         self.extenders = list(extenders)
         self._append_extenders(handle)
         self.custom = [plugin for plugin in self.plugins if type(plugin) is not built_in.get(plugin.name)]  # a subclass is custom
+        self._has_custom_gate = any(plugin in self.custom for plugin in self.pre_enqueue)
         self.gpu_devices = next((plugin for plugin in self.filter if type(plugin) is GpuDevices), None)
 
     def _create_plugins(self, classes_by_name: Mapping[str, type[Plugin]], handle: Handle) -> None:
@@ -197,7 +196,10 @@ class Framework:
 
     def gate(self, pod: PodInfo) -> tuple[str, str] | None:
         """Run PreEnqueue. Return (plugin name, message) of the first plugin that keeps the Pod out of the queue, or None."""
-        spec = pod.facts.spec
+        facts = pod.facts
+        if not (self._has_custom_gate or facts.gates or facts.group or facts.features & DEVICES):  # all that the built-in plugins check
+            return None
+        spec = facts.spec
         for plugin in self.pre_enqueue:
             if plugin.gated_by and plugin.gated_by not in spec:  # the Pod lacks the spec field that the plugin checks
                 continue

@@ -42,10 +42,14 @@ def _terms(spec: ReadOnlyObject, affinity_field: str, required_or_preferred: str
 
 def affinity_terms_of(spec: ReadOnlyObject, namespace: str) -> tuple[AffinityTerm, ...]:
     """Return a Pod's terms in the form that applies to later Pods."""
-    found = [_compile_term(term, namespace, REQUIRED_ANTI_AFFINITY, weight=0) for term in _terms(spec, "podAntiAffinity", REQUIRED)]
-    found += [_compile_term(term, namespace, REQUIRED_AFFINITY, weight=0) for term in _terms(spec, "podAffinity", REQUIRED)]
-    for affinity_field, sign in (("podAffinity", 1), ("podAntiAffinity", -1)):
-        for weighted in _terms(spec, affinity_field, PREFERRED):
+    affinity = spec.get("affinity") or {}
+    toward, away = affinity.get("podAffinity") or {}, affinity.get("podAntiAffinity") or {}
+    found = []
+    for terms, kind in ((away, REQUIRED_ANTI_AFFINITY), (toward, REQUIRED_AFFINITY)):
+        for term in terms.get(REQUIRED) or ():
+            found.append(_compile_term(term, namespace, kind, weight=0))
+    for terms, sign in ((toward, 1), (away, -1)):
+        for weighted in terms.get(PREFERRED) or ():
             found.append(_compile_term(weighted["podAffinityTerm"], namespace, PREFERRED_TERM, sign * weighted["weight"]))
     return tuple(found)
 
