@@ -29,6 +29,7 @@ class ClientHost:
 
     Attributes:
         program: The spawned function that runs on this host, if any. It has the host's name.
+        is_killed: Whether a fault has killed it, and will start it again.
         on_kill: An ordered set of callbacks that cancel the function's watches when a fault kills it.
     """
 
@@ -39,7 +40,7 @@ class ClientHost:
         self.on_kill: dict[Callable[[], object], None] = {}
         self._etcd = etcd
         self._clients: list[EtcdClient] = []
-        self._is_killed = self._is_paused = False
+        self.is_killed = self._is_paused = False
         self._tap = ClientTap(traffic, name, partial(etcd.network.send, self.address), self._receive)
         etcd.add_client_host(self.address, self._tap.receive)
         # This ``Process`` only lists the hooks that faults call; ``process.Process`` is what runs the spawned function.
@@ -87,13 +88,13 @@ class ClientHost:
     # -- the spawned function
 
     def _start(self) -> None:
-        if self._is_killed and self.program is not None and not self.program.is_alive:
+        if self.is_killed and self.program is not None and not self.program.is_alive:
             self.program.restart()
-        self._is_killed = False
+        self.is_killed = False
 
     def _stop(self, power_lost: bool) -> None:
         if self.program is not None and self.program.is_alive:
-            self._is_killed = True
+            self.is_killed = True
             self._is_paused = False
             for function in list(self.on_kill):
                 function()

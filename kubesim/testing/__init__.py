@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from kubesim.testing.exploration.report import Coverage as Coverage
     from kubesim.testing.exploration.report import Violation as Violation
     from kubesim.testing.machine import ClusterMachine as ClusterMachine
+    from kubesim.testing.quorum_exploration.explorer import explore_quorum as explore_quorum
     from kubesim.testing.quorum_machine import QuorumMachine as QuorumMachine
 
 _MODULE_BY_NAME = {
@@ -27,8 +28,9 @@ _MODULE_BY_NAME = {
     "QuorumMachine": "kubesim.testing.quorum_machine",
     "Violation": "kubesim.testing.exploration.report",
     "explore": "kubesim.testing.exploration.explorer",
+    "explore_quorum": "kubesim.testing.quorum_exploration.explorer",
 }
-__all__ = ["Client", "Coverage", "ExecCall", "ExecResult", "OperatorError", "Violation", "explore"]
+__all__ = ["Client", "Coverage", "ExecCall", "ExecResult", "OperatorError", "Violation", "explore", "explore_quorum"]
 
 
 def __getattr__(name: str) -> Any:

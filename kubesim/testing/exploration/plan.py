@@ -3,6 +3,7 @@ run.
 """
 
 import re
+from collections.abc import Container
 from typing import NamedTuple
 
 from kubesim.faults.registry import all_kinds
@@ -50,22 +51,22 @@ def encode(seed: int, plan: Plan) -> str:
     return "+".join([f"{REPLAY_FORMAT_VERSION}:{seed}", *(",".join(str(field or "") for field in each).rstrip(",") for each in plan)])
 
 
-def decode(text: str) -> tuple[int, Plan]:
-    """The seed and the plan of a replay string. Raises ValueError."""
+def decode(text: str, kinds: Container[str] | None = None) -> tuple[int, Plan]:
+    """The seed and the plan of a replay string. ``kinds`` replaces the kinds of fault of a cluster. Raises ValueError."""
     head, *entries = str(text).strip().split("+")
     try:
         if not re.fullmatch(rf"{REPLAY_FORMAT_VERSION}:\d+", head):
             raise ValueError(head)
-        return int(head.partition(":")[2]), tuple(map(_parse_injection, entries))
+        return int(head.partition(":")[2]), tuple(_parse_injection(entry, kinds) for entry in entries)
     except (ValueError, TypeError):
         raise ValueError(
             f"replay is {text!r:.200}; expected the replay string of a Violation, which starts with {REPLAY_FORMAT_VERSION}:"
         ) from None
 
 
-def _parse_injection(text: str) -> Injection:
+def _parse_injection(text: str, kinds: Container[str] | None) -> Injection:
     fields = text.split(",")
     injection = Injection(*fields[:4], *(int(each or 0) for each in fields[4:]))  # type: ignore[arg-type]
-    if injection.kind not in (all_kinds() if injection.verb else STEP_KINDS):
+    if injection.kind not in (kinds or (all_kinds() if injection.verb else STEP_KINDS)):
         raise ValueError(injection.kind)
     return injection

@@ -4,7 +4,7 @@
 An ``Injection`` is one fault at one point of the scenario, and a ``Plan`` is the injections of one run.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from fnmatch import fnmatchcase
 
 from kubesim.faults import api
@@ -26,20 +26,26 @@ def as_string_tuple(argument: str, value: Iterable[str]) -> tuple[str, ...]:
 class Selection:
     """The faults to try, by patterns of the form ``kind``, ``kind:verb`` or ``kind:verb:resource``, with ``*`` as a wildcard."""
 
-    def __init__(self, wanted: Iterable[str] = (), skipped: Iterable[str] = ()) -> None:
-        self._wanted = [_parse_pattern("faults", each) for each in as_string_tuple("faults", wanted)]
-        self._skipped = [_parse_pattern("skip_faults", each) for each in as_string_tuple("skip_faults", skipped)]
+    def __init__(
+        self,
+        wanted: Iterable[str] = (),
+        skipped: Iterable[str] = (),
+        kinds: Sequence[str] = FAULT_KINDS,
+        verbs: Sequence[str] = api.REQUESTS,
+    ) -> None:
+        self._wanted = [_parse_pattern("faults", each, kinds, verbs) for each in as_string_tuple("faults", wanted)]
+        self._skipped = [_parse_pattern("skip_faults", each, kinds, verbs) for each in as_string_tuple("skip_faults", skipped)]
 
     def allows(self, plan: Plan) -> bool:
         """Whether every fault of a plan is wanted, and none is skipped."""
         return all((not self._wanted or _matches(self._wanted, each)) and not _matches(self._skipped, each) for each in plan)
 
 
-def _parse_pattern(argument: str, pattern: str) -> list[str]:
+def _parse_pattern(argument: str, pattern: str, kinds: Sequence[str], verbs: Sequence[str]) -> list[str]:
     parts = [each or "*" for each in pattern.split(":")]
     if len(parts) > 3:
         raise ValueError(f'{argument} has {pattern!r}; expected kind, kind:verb or kind:verb:resource, such as "lost-answer:create:jobs"')
-    for part, what, known in zip(parts, ("kind", "verb"), (FAULT_KINDS, api.REQUESTS)):
+    for part, what, known in zip(parts, ("kind", "verb"), (kinds, verbs)):
         if not any(fnmatchcase(each, part) for each in known):
             raise ValueError(f"{argument} has the {what} {part!r}; expected one of {', '.join(known)}")
     return [*parts, "*", "*"][:3]

@@ -1,0 +1,184 @@
+"""``explore_quorum`` passes right programs, and finds each usual mistake with the fault that exposes it."""
+
+import time
+from contextlib import suppress
+from functools import partial
+
+import pytest
+
+from kubesim.etcd import Compacted, Key, LeaseNotFound, OutcomeUnknown, Put, Unavailable
+from kubesim.testing import Violation, explore_quorum
+from tests.quorum.test_aimed_faults import Gateway, encoded
+
+
+def retry(call):
+    while True:
+        with suppress(Unavailable):
+            return call()
+
+
+def transfer(quorum, mistake=None):
+    """Move one unit from a to b, once."""
+
+    def attempt(client):
+        a, b = client.get("a"), client.get("b")
+        writes = [Put("a", str(int(a.value) - 1)), Put("b", str(int(b.value) + 1))]
+        if mistake == "two-writes":
+            client.txn(Key("done").version == 0, [writes[0], Put("done", "")]) and client.txn(success=writes[1])
+        elif mistake == "no-marker":
+            client.txn(Key("a").mod_revision == a.mod_revision, writes)
+        else:
+            with suppress(*[OutcomeUnknown] * (mistake == "no-retry")):
+                client.txn(Key("done").version == 0, [*writes, Put("done", "")])
+
+    quorum.client().txn(success=[Put("a", "5"), Put("b", "5")])
+    run = attempt if mistake == "no-handler" else lambda client: retry(partial(attempt, client))
+    quorum.spawn(lambda: run(quorum.client()), name="teller").join()
+    assert quorum.client().get("b").value != b"5" or mistake
+
+
+def mirror(quorum, mistake=None):
+    """Copy a to b, by a read and a watch."""
+
+    def advance(client, key, value):
+        client.txn(Key(key).value < value, Put(key, value))  # a plain put that arrives late would undo a later one
+
+    def follow():
+        client = quorum.client()
+        while True:
+            with suppress(Unavailable, *[Compacted] * (mistake != "no-relist")):
+                listed = client.range(prefix="a")
+                advance(client, "b", listed[0].value)
+                for event in client.watch("a", revision=0 if mistake == "gap" else listed.revision + 1):
+                    advance(client, "b", event.value)
+
+    def write():
+        for number in range(2):
+            time.sleep(1)
+            retry(lambda number=number: advance(quorum.client(), "a", str(number + 1)))
+
+    quorum.client().txn(success=[Put("a", "0"), Put("b", "")])
+    quorum.spawn(follow)
+    quorum.spawn(write)
+    quorum.run_for("3s")
+
+
+def lock(quorum, mistake=None):
+    """Two workers add one each to a count, under a lock with a lease."""
+
+    def add(client):
+        lease = client.lease(5)
+        if held := client.txn(Key("lock").version == 0, Put("lock", "", lease=lease)):
+            count = int(client.get("count").value)
+            fence = [] if mistake else [Key("lock").create_revision == held.revision]
+            client.txn([Key(client.name).version == 0, *fence], [Put("count", str(count + 1)), Put(client.name, "")])
+        client.revoke(lease)
+
+    def work():
+        client = quorum.client()
+        while not retry(lambda: client.get(client.name)):
+            with suppress(Unavailable, LeaseNotFound):
+                add(client)
+            time.sleep(1)
+
+    quorum.client().put("count", "0")
+    for name in ("alice", "bob"):
+        quorum.spawn(work, name=name)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("scenario", [transfer, mirror, lock])
+def test_a_right_program_passes(scenario):
+    coverage = explore_quorum(scenario, budget=8, max_runs=45)
+    assert coverage.combinations == 8 and len(coverage.faults) >= 7 and coverage.unreached < 3, coverage
+    assert coverage.warnings.keys() <= {"left"}
+
+
+@pytest.mark.parametrize(
+    ("scenario", "mistake", "kind", "name"),
+    [
+        (transfer, "no-marker", "lost-answer", "end-state/a/txn-a"),
+        (transfer, "two-writes", "crash-after", "end-state/b/restart"),
+        (transfer, "no-retry", "lost-request", "end-state/a/txn-a"),
+        (transfer, "no-handler", "leader-change", "program/OutcomeUnknown/txn-a"),
+        (mirror, "no-relist", "compaction", "program/Compacted"),
+        (mirror, "gap", "pause", "end-state/b/lag"),
+        (lock, "unfenced", "pause", "end-state/count/lag"),
+    ],
+)
+def test_a_mistake_is_found_and_replayed(scenario, mistake, kind, name):
+    with pytest.raises(Violation) as caught:
+        explore_quorum(partial(scenario, mistake=mistake), faults=kind)
+    violation = caught.value
+    assert violation.name.startswith(name) and [each.kind for each in violation.faults] == [kind] and f"FAULT {kind}" in str(violation)
+    with pytest.raises(Violation) as again:
+        explore_quorum(partial(scenario, mistake=mistake), replay=violation.replay)
+    assert str(again.value) == str(violation)
+
+
+def test_an_invariant_sees_each_revision():
+    def conserved(keys):
+        return int(keys[b"a"]) + int(keys[b"b"]) == 10
+
+    explore_quorum(transfer, conserved, max_runs=3, budget=0)
+    with pytest.raises(Violation, match="fails without faults: conserved is false at revision 3"):
+        explore_quorum(partial(transfer, mistake="two-writes"), conserved)
+
+
+def test_a_real_client_is_explored_too():
+    def scenario(quorum):
+        def enqueue():
+            client = Gateway(quorum)
+            retry(lambda: client.put(f"jobs/{client.post('kv/range', key=encoded('x'))['header']['revision']}", ""))
+
+        quorum.serve("virtual").spawn(enqueue)
+
+    with pytest.raises(Violation, match=r"b'jobs/2': expected None(.|\n)*lost-answer at put 1 of jobs/N"):
+        explore_quorum(scenario)
+
+
+@pytest.mark.slow
+def test_workers_keep_going_and_accept_give_the_same_findings():
+    def findings(**options):
+        with pytest.raises(Violation) as caught:
+            faults = ["lost-answer:txn", "crash-after"]
+            explore_quorum(partial(transfer, mistake="no-marker"), keep_going=True, budget=2, faults=faults, **options)
+        return caught.value.coverage.failed
+
+    assert findings(workers=2) == findings() and {"end-state/a/txn-a", "end-state/a/restart"} <= findings().keys()
+    assert explore_quorum(partial(transfer, mistake="no-marker"), accept="end-state", budget=0, max_runs=3).accepted
+
+
+def test_the_verdict_says_what_was_left_and_not_compared():
+    def scenario(quorum):
+        def beat():
+            while True:
+                retry(lambda: quorum.client().put("beat", str(time.time())))
+                time.sleep(5)
+
+        quorum.spawn(beat)
+
+    coverage = explore_quorum(scenario, max_runs=2, budget=0)
+    assert coverage.runs == 2 and coverage.skipped and "do not come to rest" in str(coverage)
+    assert explore_quorum(scenario, time_limit="0s").runs == 0
+
+
+def test_what_could_only_pass_in_vain_is_refused():
+    def always_refused(quorum):
+        def write():
+            for _ in range(3):
+                with suppress(LeaseNotFound):
+                    quorum.client().put("a", "", lease=7)
+
+        quorum.spawn(write)
+
+    starts = []
+    with pytest.raises(Violation, match="every write of write fails"):
+        explore_quorum(always_refused)
+    with pytest.raises(Violation, match="not deterministic"):
+        explore_quorum(lambda quorum: quorum.spawn(lambda: quorum.client().put("a", str(starts.append(0) or starts))))
+    with pytest.raises(ValueError, match="no program has sent a request"):
+        explore_quorum(lambda quorum: quorum.client().put("a", ""))
+    for name, value, message in (("faults", "crash", "the kind"), ("faults", "*:put", "nothing to try"), ("settle_time", 5, "unit")):
+        with pytest.raises(ValueError, match=message):
+            explore_quorum(transfer, **{name: value})
