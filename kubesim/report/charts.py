@@ -12,7 +12,7 @@ from kubesim.report.style import MARKERS, TEMPLATE, line_style
 from kubesim.report.units import number, time_unit
 
 if TYPE_CHECKING:
-    from plotly.graph_objects import Figure
+    from plotly.graph_objects import Figure  # type: ignore[import-untyped]
 
 BUCKETS = 400  # time buckets per series
 VISIBLE_SECONDS_MIN = 0.01  # long runs hide values that last less than this, such as the gap between a Pod and its replacement

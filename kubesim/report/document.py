@@ -10,7 +10,7 @@ from kubesim.output import write_file
 from kubesim.report.charts import Chart
 
 if TYPE_CHECKING:
-    from plotly.graph_objects import Figure
+    from plotly.graph_objects import Figure  # type: ignore[import-untyped]
 
 FORMATS = ("html", "md")
 WIDTH = 100  # the line width of plain-text output
