@@ -14,10 +14,10 @@ from kubesim._core.autoscaler.records import ColumnsBase, NodeBase, PodBase, evi
 from kubesim._core.scheduler.placement import Demand
 from kubesim.api.conditions import is_down, is_true
 from kubesim.api.gpus import DEVICES_ANNOTATION
-from kubesim.api.meta import annotations_of, controller_of, with_annotations, without_field
+from kubesim.api.meta import annotations_of, controller_of, with_annotations
 from kubesim.api.node_template import MIRROR
 from kubesim.kernel.time import parse_time
-from kubesim.scheduler import PodInfo
+from kubesim.scheduler import PodInfo, without_node
 from kubesim.scheduler.state import PodFacts
 from kubesim.types import Object
 
@@ -101,7 +101,7 @@ class Pod(PodBase):
             obj = self.obj
             if DEVICES_ANNOTATION in annotations_of(obj):
                 obj = with_annotations(obj, {DEVICES_ANNOTATION: None})  # None removes the annotation
-            self._unbound = without_field(obj, ("spec", "nodeName"))
+            self._unbound = without_node(obj)
         return PodInfo(self._unbound, self.facts)
 
     def __repr__(self) -> str:

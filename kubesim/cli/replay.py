@@ -1,7 +1,7 @@
 """``kubesim replay``: replay a recorded or generated trace of Pods on a set of nodes, and print waiting times and resource allocation."""
 
 import time
-from dataclasses import replace
+from dataclasses import asdict, replace
 from textwrap import fill
 from typing import TYPE_CHECKING, Any
 
@@ -74,6 +74,7 @@ def replay(
         series = _downsample(results.series, JSON_SAMPLES)
         summary |= {"nodes": len(results.nodes), "metrics": results.metrics, "owners": list(results.owners)}
         summary["accounting"] = list(results.accounting)
+        summary["scheduler_routes"] = results.scheduler_routes and asdict(results.scheduler_routes)
         print_json({**summary, "warnings": results.warnings, "series": list(series)})
     else:
         _print_results(results, f"Replayed in {run.mode} mode in {time.perf_counter() - started:.1f} s: {run.mode_reason}.")

@@ -64,7 +64,7 @@ from kubesim.observe.recorder import Recorder
 from kubesim.observe.summary import summarize
 from kubesim.observe.timeline import Entry, Timeline
 from kubesim.observe.waits import Lister, Wait, waits
-from kubesim.scheduler import Explanation, Plugin, SchedulerConfig, SchedulerSource, Transport
+from kubesim.scheduler import Explanation, Plugin, Routes, SchedulerConfig, SchedulerSource, Transport
 from kubesim.snapshot.model import Snapshot
 from kubesim.types import Object
 from kubesim.workload.manifests import Manifest, Problem
@@ -516,6 +516,10 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         return lambda cluster: evaluate(state, cluster.apiserver.peek(resource.name, object_namespace, name))
 
     # -- inspection --
+
+    def scheduler_routes(self) -> Routes:
+        """Return how many scheduling attempts were compiled, and why the others were not. A restarted scheduler counts from 0."""
+        return self.parts.scheduler.engine.routes()
 
     def explain(self, name: str, namespace: str = "default") -> Object:
         """Filter and score every node for a Pod, in the current state. A bound Pod is treated as if it were scheduled again.

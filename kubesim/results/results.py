@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self
 
 import orjson
 
@@ -16,6 +16,9 @@ from kubesim.results import folder as folders
 from kubesim.results.gantt import jobs_on_nodes
 from kubesim.results.jobs import by_owner
 from kubesim.results.table import Table
+
+if TYPE_CHECKING:
+    from kubesim.scheduler import Routes
 
 RESULT_KIND = "run"  # the type of result, as recorded in a saved folder's manifest
 TABLES_FILE = "tables.zip"  # ``load`` reads this, because CSV files lose types and may be overwritten by a spreadsheet
@@ -35,6 +38,7 @@ class Results:
         warnings: What was assumed or ignored in the input.
         jobs: A row per job of a replayed trace; empty for any other run.
         mode: How a trace was replayed: "direct" (with the scheduler only) or "cluster" (in a full cluster). ``mode_reason`` says why.
+        scheduler_routes: For a replay, how many scheduling attempts were compiled, and why the others were not. It is not saved.
         services: A row per Service and workload: availability, downtime, replica-hours and unserved demand.
         replicas: A row per change of a workload's replicas or a Service's endpoints.
         demand: A row per change of a demand (a simulated load on a workload), or of the capacity that serves it.
@@ -54,6 +58,7 @@ class Results:
     replicas: Table = field(default_factory=lambda: Table({}))
     demand: Table = field(default_factory=lambda: Table({}))
     accounting: Table = field(default_factory=lambda: Table({}), compare=False)
+    scheduler_routes: "Routes | None" = field(default=None, compare=False)
 
     @cached_property
     def owners(self) -> Table:

@@ -39,6 +39,10 @@ class FilterQueries:
     def _framework(self, pod: PodInfo) -> Framework:
         return self._frameworks.get(pod.facts.scheduler_name, self._first)
 
+    def names(self, scheduler_name: str) -> list[str]:
+        """Return the names of a profile's filters, in the order in which they run."""
+        return [plugin.name for plugin in self._frameworks[scheduler_name].filter]
+
     def feasible_N(self, pod: PodInfo) -> Bools:
         """Return which rows pass all filters, with the nominated Pods counted."""
         try:

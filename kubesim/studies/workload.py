@@ -82,7 +82,8 @@ class Run(NamedTuple):
         source = self.player or self.cluster
         assert source is not None
         results = source.results()
-        run_warnings = [*warnings, *self._plugin_warnings()]
+        engine = self.player.engine if self.player else cast("Cluster", self.cluster).parts.scheduler.engine
+        run_warnings = [*warnings, *engine.plugin_warnings()]
         if self.player:
             run_warnings += self.player.warnings(self.until_ns)
         input_warnings = self.warnings
@@ -90,12 +91,7 @@ class Run(NamedTuple):
             input_warnings = drop_ignored_column_warnings(self.warnings, self.queues.columns.read)
             run_warnings += self.queues.queue.stalls.warnings() if self.queues.queue else ()
         all_warnings = [*input_warnings, *run_warnings, *results.warnings]
-        return replace(results, warnings=all_warnings, mode=self.mode, mode_reason=self.mode_reason)
-
-    def _plugin_warnings(self) -> list[str]:
-        """Return the distinct warnings about the behaviour of custom scheduler plugins."""
-        engine = self.player.engine if self.player else cast("Cluster", self.cluster).parts.scheduler.engine
-        return engine.plugin_warnings()
+        return replace(results, warnings=all_warnings, mode=self.mode, mode_reason=self.mode_reason, scheduler_routes=engine.routes())
 
     def _run(self, progress: Callable[[], object] | None) -> None:
         if self.player is not None:

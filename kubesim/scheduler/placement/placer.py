@@ -79,6 +79,8 @@ class Placer:
         filters_gpus = framework.gpu_devices is not None
         self.compiled = CompiledCycle(self._source, availability, self._planner.relations, filters_gpus)
         self.python_counts: Counter[str] = Counter()
+        self._has_custom_choice = any(each in framework.custom for each in framework.pre_filter + framework.filter + framework.score)
+        self._has_custom_post_filter = any(each in framework.custom for each in framework.post_filter)
 
     def _new_scan(self) -> None:
         self._layout = self._table.array_epoch  # the version of the table's array layout for which the scan is built
@@ -87,7 +89,7 @@ class Placer:
     def python_reason(self, pod: PodInfo, has_node: bool) -> str:
         """Return why the fast path could not decide the attempt that has just ended. ``has_node`` is whether that found a node."""
         features, nominator = pod.facts.features, self._nominations.nominator
-        if self._framework.custom:
+        if self._has_custom_choice or (self._has_custom_post_filter and not has_node):
             return routes.CUSTOM
         for feature, reason in ((DEVICES, routes.HAS_DEVICES), (STORAGE, routes.HAS_VOLUMES), (HOST_PORTS, routes.HAS_HOST_PORTS)):
             if features & feature:

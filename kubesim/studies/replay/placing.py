@@ -5,6 +5,7 @@ Trace replays use this to test whether a gang fits, and to let user code choose 
 """
 
 from collections.abc import Sequence
+from contextlib import ExitStack
 from typing import Self
 
 import numpy as np
@@ -27,11 +28,12 @@ class TrialPlacement:
 
     def __init__(self, engine: SchedulingEngine, infos: Sequence[PodInfo], limit_N: Ints | None) -> None:
         self._engine, self.infos = engine, infos
-        count = engine.table.row_count
+        count = engine.row_count
         # How many more Pods each node may take. ``limit_N`` is padded with zeros, or cut, to the current number of nodes.
         self._remaining_N = None if limit_N is None else np.append(limit_N, np.zeros(count, np.int64))[:count]
         self.rows: list[int] = []
-        self.trial = engine.trial().__enter__()  # the scheduler transaction
+        self._scope = ExitStack()  # a placement that is offered to user code outlives the call that began it
+        self.trial = self._scope.enter_context(engine.trial())  # the scheduler transaction
 
     def __enter__(self) -> Self:
         return self
@@ -41,7 +43,7 @@ class TrialPlacement:
 
     def close(self) -> None:
         """Undo the placements."""
-        self.trial.__exit__(None, None, None)
+        self._scope.close()
 
     @property
     def is_complete(self) -> bool:
@@ -66,7 +68,7 @@ class TrialPlacement:
         row = self._best_row() if row is None else row
         if row < 0:
             return False
-        rejection = self.trial.reserve(self.info, str(self._engine.table.names[row]))
+        rejection = self.trial.reserve(self.info, self._engine.node_name_at(row))
         if rejection is not None:
             return False
         self.rows.append(row)
@@ -86,7 +88,7 @@ class TrialPlacement:
         if allowed_rows is not None and len(allowed_rows) <= 1:
             return int(allowed_rows[0]) if len(allowed_rows) else -1
         node_name = self._engine.decide(self.info, brief=True).node_name  # ``brief`` omits why each node was rejected
-        row = self._engine.table.find(node_name) if node_name else -1
+        row = self._engine.row_of(node_name) if node_name else -1
         if allowed_rows is None or row in allowed_rows:
             return row
         plugin_scores = self._engine.state(self.info.obj).scores().values()

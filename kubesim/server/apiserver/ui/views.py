@@ -174,7 +174,7 @@ def pod_details(cluster: Cluster, pod: Object, steps: list[Step], node: str) -> 
         explanation = engine.explanation(pod)
     except ValueError as error:  # the Pod names another scheduler
         return details | {"error": str(error)}
-    filters = [plugin.name for plugin in engine.frameworks[pod["spec"]["schedulerName"]].filter]
+    filters = engine.filters.names(pod["spec"]["schedulerName"])
     return details | {"filters": filters, **_plugin_results(explanation, node)}
 
 
