@@ -167,7 +167,7 @@ def metrics_sections(table: Table, settings: Mapping[str, Setting], seed_count: 
         names = [settings[name].series if is_split else name for name in (baseline, *variants)]
         cells = [(describe(metric).label, *map(_cell, each)) for metric, each in rows.items()]
         text = f"Means of {format_count(seed_count, 'seed')}, with the difference from {names[0]} and its paired 95 % confidence interval."
-        text += f" {FIXED_NOTE}" if any(FIXED in cell.note for _, *each in cells for cell in each) else ""
+        text += f" {FIXED_NOTE}" if any(FIXED in _cell(row).note for each in rows.values() for row in each) else ""
         found.append(Section(f"Metrics at {settings[baseline].text}" if is_split else "Metrics", ("metric", *names[1:]), cells, text))
     return [_overview(shown, seed_count), *found] if shown and (len(settings) > VARIANT_COLUMNS_MAX or len(found) > 1) else found
 
@@ -175,7 +175,7 @@ def metrics_sections(table: Table, settings: Mapping[str, Setting], seed_count: 
 def _overview(shown: Mapping[str, Sequence[Row]], seed_count: int) -> Section:
     """Return a row per variant with the most important metrics."""
     metrics = list(shown)[:OVERVIEW_METRICS_MAX]
-    rows = [(each[0]["variant"], *map(_short_cell, each)) for each in zip(*map(shown.get, metrics))]  # type: ignore[arg-type]
+    rows = [(each[0]["variant"], *map(_short_cell, each)) for each in zip(*map(shown.get, metrics))]
     text = f"Means of {format_count(seed_count, 'seed')}, with the change from the baseline; ~ marks one that may be noise."
     is_fixed = all(row["varies"] is False for metric in metrics for row in shown[metric])
     text += " No seed varies these metrics; see --slice and --shuffle-nodes." if is_fixed else ""
