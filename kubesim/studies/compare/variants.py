@@ -70,7 +70,7 @@ def expand(variants: Mapping[str, Options] | None, vary: Vary | None) -> dict[st
             raise ValueError(f"variant {name}: {option} is varied too; expected it in one place")
     if not axes:
         return {str(name): (options, setting) for (name, options), setting in zip(variants.items(), _implied_settings(variants))}
-    expanded = {}
+    expanded: dict[str, tuple[Options, Setting]] = {}
     for combination, (series, options) in product(product(*(axis.items() for axis in axes.values())), variants.items()):
         setting = Setting(str(series), {option: label for option, (label, _) in zip(axes, combination)})
         values = {option: value for option, (_, value) in zip(axes, combination) if value is not None}
