@@ -1,11 +1,15 @@
 """The compiled reading of regular lines gives what the ``csv`` module and ``float`` give."""
 
+import re
+
 import numpy as np
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kubesim._core.support.columns import parse_decimals, split_columns
+from kubesim._core.support.columns import distinct_names, parse_decimals, split_columns
+from kubesim.workload.traces.csv_rows import EMPTY
 from kubesim.workload.traces.tables import grid
+from kubesim.workload.traces.tables.cells import Cells
 
 CELLS = st.sampled_from(["", "1", " 2.5", "a b ", "  ", "#", "total", "x", "é", '"p,\nq"', '"', ";"])
 ROWS = st.lists(st.one_of(*[st.lists(CELLS, min_size=3, max_size=3)] * 6, st.lists(CELLS, max_size=4)), max_size=8)
@@ -43,3 +47,25 @@ def test_decimals_have_the_bits_of_float(cells):
 
 def test_other_numbers_are_left_to_float():
     assert all(parse_decimals(f"1\0{cell}") is None for cell in ("-", ".", "1.2.3", "1e3", " 1", "+1", "1-", "\u0661", "9007199254740993"))
+
+
+CELLS = st.lists(st.text("ab1-", max_size=4) | st.text("a. \tA\x1c\xe9", max_size=2), min_size=1)
+
+
+@given(CELLS, st.data())
+def test_cells_are_taken_and_numbered_as_in_a_list(texts, data):
+    rows = data.draw(st.lists(st.integers(0, len(texts) - 1)))
+    stripped = [text.strip() for text in texts]
+    cells = Cells.of(texts)
+    assert list(cells.take(np.array(rows, int)).texts()) == [stripped[row] for row in rows]
+    codes, distinct = cells.factorized
+    assert [distinct[code] for code in codes] == ["" if text.lower() in EMPTY else text for text in stripped]
+    assert len(distinct) == len(set(stripped))
+
+
+@given(CELLS)
+def test_only_simple_and_distinct_names_take_the_fast_path(texts):
+    is_simple = len(set(texts)) == len(texts) and all(re.fullmatch("[a-z0-9]+(-[a-z0-9]+)*", text) for text in texts)
+    names = distinct_names("\0".join(texts))
+    assert (None if names is None else names.astype(str).tolist()) == (texts if is_simple else None)
+    assert distinct_names("a" * 64) is None

@@ -1,13 +1,14 @@
-"""A fast path for reading large CSV traces: it splits lines into columns, and converts decimal cells to floats.
+"""A fast path for reading large CSV traces: it splits lines into columns, and converts, selects and numbers their cells.
 
-It handles only simple input, which is nearly all of a large trace. ``split_columns`` and ``parse_decimals`` return None for anything else,
+It handles only simple input, which is nearly all of a large trace. The functions return None for anything else,
 and the caller falls back to the general parser. Results match those of the ``csv`` module and ``float``.
 """
 
 from cpython.mem cimport PyMem_Calloc, PyMem_Free
 from cpython.unicode cimport PyUnicode_1BYTE_DATA, PyUnicode_FindChar, PyUnicode_New
 from libc.math cimport NAN
-from libc.stdint cimport int64_t
+from libc.stdint cimport int64_t, uint64_t
+from libc.string cimport memcpy, memset, strcmp
 
 import numpy as np
 
@@ -15,6 +16,8 @@ cdef enum:
     # A decimal is computed as integer / power of ten. Up to this many digits both are exact doubles, so the result is rounded correctly.
     DIGITS_MAX = 15
     ASCII_MAX = 127
+    NAME_LENGTH_MAX = 63
+    RECENT_COUNT = 1021
 
 
 def skip_lines(str text not None, Py_ssize_t start, Py_ssize_t count):
@@ -121,3 +124,124 @@ cdef inline const char *read_decimal(const char *at, double *number) noexcept:
         at += 1
     number[0] = (-<double> digits if is_negative else <double> digits) / <double> scale
     return at + 1 if digit_count else NULL
+
+
+cpdef bint is_compact(str cells):
+    """Return whether NUL-separated cells are ASCII without blanks and control characters, so that none needs to be stripped."""
+    if not cells.isascii():
+        return False
+    cdef const unsigned char *text = PyUnicode_1BYTE_DATA(cells)
+    cdef unsigned char has_blank = False
+    cdef Py_ssize_t index
+    for index in range(len(cells)):
+        has_blank |= <unsigned char> (text[index] - 1) < <unsigned char> b" "
+    return not has_blank
+
+
+cdef inline object cell_starts(str cells):
+    """Return the offset of each cell of an ASCII string, and last that at which one more would start."""
+    array = np.empty(cells.count("\0") + 2, np.int64)
+    cdef int64_t[::1] starts = array
+    cdef const unsigned char *text = PyUnicode_1BYTE_DATA(cells)
+    cdef Py_ssize_t index, count = 1
+    starts[0] = 0
+    for index in range(len(cells) + 1):  # with the string's terminator
+        starts[count] = index + 1
+        count += not text[index]
+    return array
+
+
+def take_cells(str cells not None, const int64_t[::1] rows not None, Py_ssize_t chunk_rows):
+    """Return the cells with these indices, joined by NUL in chunks of ``chunk_rows``. Return None unless ``is_compact(cells)``."""
+    if not is_compact(cells):
+        return None
+    cdef int64_t[::1] starts = cell_starts(cells)
+    cdef const char *text = <const char *> PyUnicode_1BYTE_DATA(cells)
+    cdef char *output
+    cdef Py_ssize_t first = 0, end, index, row, size
+    chunks = []
+    while first < rows.shape[0]:
+        end, size = min(first + max(chunk_rows, 1), rows.shape[0]), 0
+        for index in range(first, end):
+            row = rows[index]
+            if not 0 <= row < starts.shape[0] - 1:
+                raise IndexError(f"there is no row {row}")
+            size += starts[row + 1] - starts[row]
+        chunk = PyUnicode_New(size - 1, ASCII_MAX)
+        output = <char *> PyUnicode_1BYTE_DATA(chunk)
+        if size > 1:  # the empty string is shared
+            for index in range(first, end):
+                row = rows[index]
+                memcpy(output, text + starts[row], starts[row + 1] - starts[row])
+                output += starts[row + 1] - starts[row]
+        chunks.append(chunk)
+        first = end
+    return chunks
+
+
+def number_cells(str cells not None):
+    """Number the distinct cells by their first appearance. Return (each cell's number, the texts), or None unless ``is_compact(cells)``."""
+    if not is_compact(cells):
+        return None
+    cdef int64_t[::1] starts = cell_starts(cells)
+    array = np.empty(starts.shape[0] - 1, np.int64)
+    cdef int64_t[::1] codes = array
+    cdef const char *text = <const char *> PyUnicode_1BYTE_DATA(cells)
+    cdef int64_t recent[RECENT_COUNT]  # by hash: the last row that had it
+    cdef Py_ssize_t row, other, slot
+    cdef dict numbers = {}
+    memset(recent, 0, sizeof(recent))
+    for row in range(codes.shape[0]):
+        slot = hash_of(text + starts[row]) % RECENT_COUNT
+        other, recent[slot] = recent[slot], row
+        if other < row and not strcmp(text + starts[row], text + starts[other]):
+            codes[row] = codes[other]
+        else:
+            codes[row] = numbers.setdefault(cells[starts[row] : starts[row + 1] - 1], len(numbers))
+    return array, list(numbers)
+
+
+def distinct_names(str cells not None):
+    """Return the cells as a NumPy array of bytes, or None if one may repeat or is not a simple name.
+
+    A simple name has up to 63 characters: groups of lower-case letters and digits, joined by single dashes.
+    """
+    if not cells.isascii():
+        return None
+    cdef int64_t[::1] starts = cell_starts(cells)
+    cdef const char *text = <const char *> PyUnicode_1BYTE_DATA(cells)
+    cdef Py_ssize_t row, count = starts.shape[0] - 1, width = 0
+    hashes = np.empty(count, np.uint64)
+    cdef uint64_t[::1] hash_view = hashes
+    for row in range(count):
+        if not is_simple_name(text + starts[row]):
+            return None
+        width = max(width, starts[row + 1] - starts[row] - 1)
+        hash_view[row] = hash_of(text + starts[row])
+    hashes.sort()
+    if width > NAME_LENGTH_MAX or (hashes[1:] == hashes[: count - 1]).any():
+        return None
+    names = np.zeros(count, f"S{width}")
+    cdef unsigned char[::1] output = names.view(np.uint8)
+    for row in range(count):
+        memcpy(&output[row * width], text + starts[row], starts[row + 1] - starts[row] - 1)
+    return names
+
+
+cdef inline bint is_simple_name(const char *at) noexcept:
+    cdef bint is_in_group = False
+    while at[0]:
+        if not (b"a" <= at[0] <= b"z" or b"0" <= at[0] <= b"9" or (at[0] == b"-" and is_in_group)):
+            return False
+        is_in_group = at[0] != b"-"
+        at += 1
+    return is_in_group
+
+
+cdef inline uint64_t hash_of(const char *at) noexcept:
+    """Return the FNV-1a hash of a NUL-terminated cell."""
+    cdef uint64_t value = 0xCBF29CE484222325ULL
+    while at[0]:
+        value = (value ^ <uint64_t> at[0]) * 0x100000001B3ULL
+        at += 1
+    return value

@@ -15,6 +15,7 @@ from typing import Any
 
 import numpy as np
 
+from kubesim._core.support.columns import distinct_names
 from kubesim.api.gpus import GPU, SHARE_LABEL, SHARE_RESOURCE, WHOLE
 from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.workload.traces import cells as trace_cells
@@ -25,6 +26,7 @@ from kubesim.workload.traces.dependencies import Edges, read_edges, selected_edg
 from kubesim.workload.traces.options import MACHINE_FRACTION, ReadContext
 from kubesim.workload.traces.selection import SPAN_NS_MAX, Selection, Times, select
 from kubesim.workload.traces.tables import values
+from kubesim.workload.traces.tables.cells import JOINER
 from kubesim.workload.traces.tables.frame import Frame, SkippedRows, combinations
 from kubesim.workload.traces.tables.values import MISSING, TIME_NS_MAX
 from kubesim.workload.traces.trace import NEVER, PODS_MAX, Template, Trace
@@ -229,6 +231,8 @@ def _names(frame: Frame, size_J: Any, namespaces: list[str], template_J: Any) ->
     """Return each job's name, or its row number if there are no names. Raises ValueError if names of jobs or of their Pods collide."""
     if "name" not in frame:
         return np.arange(1, len(frame) + 1)
+    if (simple_names := distinct_names(JOINER.join(frame.cells["name"].joined()))) is not None:
+        return simple_names
     names = values.names(frame, "name")
     may_equal_pod_name = size_J.max() > 1 and "." in "".join(names)
     has_duplicates = len(set(names)) < len(names)

@@ -1,6 +1,5 @@
 """``Cells``: compact storage for one unparsed column of a table, such as a CSV trace with millions of rows."""
 
-import re
 from bisect import bisect_right
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
@@ -9,13 +8,12 @@ from typing import Any, Self
 
 import numpy as np
 
-from kubesim._core.support.columns import parse_decimals
+from kubesim._core.support.columns import is_compact, number_cells, parse_decimals, take_cells
 from kubesim.workload.traces.csv_rows import EMPTY
 
 JOINER = "\0"  # separates the cells within a chunk
 CHUNK_ROWS = 512  # the cells per chunk; reading this few rows at a time allocates too little to trigger Python's garbage collector
 _NUMBER_BYTES = b"0123456789.eE+- \0"
-_BLANK = re.compile(r"\s")
 
 
 class Cells:
@@ -62,7 +60,7 @@ class Cells:
 
     def texts(self) -> Iterator[str]:
         """Yield each cell without surrounding blanks."""
-        parts = (map(str.strip, chunk.split(JOINER)) if _BLANK.search(chunk) else chunk.split(JOINER) for chunk in self.joined())
+        parts = (chunk.split(JOINER) if is_compact(chunk) else map(str.strip, chunk.split(JOINER)) for chunk in self.joined())
         return chain.from_iterable(parts)
 
     def has(self, text: str) -> bool:
@@ -86,6 +84,8 @@ class Cells:
         if self.array is not None:
             numbers, codes = np.unique(self.array, return_inverse=True)
             texts = list(map(_text, numbers.tolist()))
+        elif self.chunks and (numbered := number_cells(JOINER.join(self.chunks))):
+            codes, texts = numbered
         else:
             index = _AutoNumbering()
             codes, texts = np.fromiter(map(index.__getitem__, self.texts()), np.int64), list(index)
@@ -95,6 +95,8 @@ class Cells:
         """Return the cells with these indices."""
         if self.array is not None:
             return Cells(array=self.array[rows])
+        if (chunks := take_cells(JOINER.join(self.chunks), np.ascontiguousarray(rows, np.int64), CHUNK_ROWS)) is not None:
+            return Cells(chunks)
         texts = np.fromiter(self.texts(), object)[rows].tolist()
         return Cells([JOINER.join(texts[start : start + CHUNK_ROWS]) for start in range(0, len(texts), CHUNK_ROWS)])
 

@@ -18,12 +18,13 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from kubesim._core.support.columns import skip_lines, split_columns
+from kubesim._core.support.columns import is_compact, skip_lines, split_columns
 from kubesim.workload.traces.csv_rows import ROWS_MAX
 from kubesim.workload.traces.tables.cells import CHUNK_ROWS, JOINER, Cells
 
 BLOCK_CHARACTERS = 1 << 14
 _TOTALS_WORD = r"(?i:(grand |sub-?)?totals?|sum|summe|gesamt|average)"
+_TOTALS_STEMS = ("total", "sum", "gesamt", "average")  # each of those words contains one
 _TOTALS_CELL = re.compile(rf"{_TOTALS_WORD}(:.*| .*)?")  # the first cell of a spreadsheet's totals row, such as "Total: 12 jobs"
 
 
@@ -142,14 +143,13 @@ def from_chunks(chunks: Iterator[Chunk], source: str, separator: str, header: Se
     if header is None:
         header_line, header, chunks = _take_header(chunks, source)
     width, chunks = _column_count(header, chunks)
-    non_data_cell = _non_data_cell_pattern(header[0])
     columns: list[list[str]] = [[] for _ in range(width)]
     lines = []
     for line_numbers, rows in chunks:
         joined, longest = _as_columns(rows)
         # Checking row by row is slow, so do it only if the row lengths or the first column suggest that it is needed.
         has_wrong_width = len(joined) != width or longest != width
-        if has_wrong_width or non_data_cell.search(f"\0{joined[0]}\0"):
+        if has_wrong_width or _may_have_non_data(joined[0], header[0]):
             line_numbers, rows = _data_rows(line_numbers, _as_rows(rows), source, header, width)
             joined, _ = _as_columns(rows)
         for column, chunk in zip(columns, joined):
@@ -159,12 +159,15 @@ def from_chunks(chunks: Iterator[Chunk], source: str, separator: str, header: Se
     return checked(Grid(source, header[:width], header_line, list(map(Cells, columns)), all_lines, separator))
 
 
-def _non_data_cell_pattern(first_title: str) -> re.Pattern[str]:
-    """Return a pattern that searches a joined first column, enclosed in NULs, for a cell whose row may not be data."""
+def _may_have_non_data(first_column: str, first_title: str) -> bool:
+    """Return whether a joined first column has a cell whose row may not be data."""
+    text = f"\0{first_column}\0"
+    if is_compact(text) and not any(map(text.lower().__contains__, ("\0\0", "#", first_title.lower(), *_TOTALS_STEMS))):
+        return False  # several times faster than the pattern
     cell_start = r"\0\s*+"
     empty_or_comment = r"[\0#]"
     totals_or_header = rf"(?:{_TOTALS_WORD}|{re.escape(first_title)})[\0:\s]"
-    return re.compile(f"{cell_start}(?:{empty_or_comment}|{totals_or_header})")
+    return bool(re.search(f"{cell_start}(?:{empty_or_comment}|{totals_or_header})", text))
 
 
 def _named_width(header: Sequence[str]) -> int:
