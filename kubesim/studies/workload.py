@@ -12,6 +12,7 @@ cluster). Other inputs need cluster mode.
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache, partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from kubesim.api.meta import name_of
@@ -34,7 +35,7 @@ from kubesim.studies.replay.player import Player
 from kubesim.studies.replay.saturation import saturating_trace
 from kubesim.types import Object
 from kubesim.workload.node_pool import price_of
-from kubesim.workload.node_sources import make_nodes
+from kubesim.workload.node_sources import GeneratedNodes, make_nodes
 from kubesim.workload.traces.reading import Trace, read_trace
 from kubesim.workload.traces.tables.headers import drop_ignored_column_warnings
 
@@ -118,6 +119,7 @@ class Workload(ClusterContents):
     saturate: float | None = None  # if set, jobs are repeated until they request this percentage of the scarcest resource
     until_ns: int | None = None  # the length of a run; None runs to the end
     mode: str = AUTO
+    has_generated_nodes: bool = False  # whether the trace's nodes come from a table
 
     def __getstate__(self) -> dict[str, Any]:
         """Leave out what a worker process does not need.
@@ -166,7 +168,8 @@ class Workload(ClusterContents):
         if has_pools and uses_input_nodes and not nodes:  # the node pools define the initial nodes
             return {"nodes": 0}
         if self.trace and self.trace.nodes and uses_input_nodes:
-            return {"nodes": variant.node_subset(self.trace.nodes, nodes)}
+            subset = variant.node_subset(self.trace.nodes, nodes)
+            return {"nodes": GeneratedNodes(subset) if self.has_generated_nodes else subset}
         if self.trace and nodes is None:
             raise ValueError("the trace has no nodes; expected --nodes-file FILE or --nodes N (nodes= in Python)")
         if nodes is None:
@@ -290,6 +293,7 @@ def read_workload(
         workload.trace = read_trace(
             trace, warn=workload.warnings.append, limit=limit, target=target, needs_times=needs_times, **trace_options
         )
+        workload.has_generated_nodes = isinstance(trace, str | Path)
     else:
         _reject_trace_options(trace_options)
 

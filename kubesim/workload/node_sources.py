@@ -32,8 +32,14 @@ TABLE_HEADER = re.compile(r'"?\w[\w ]*"?[,;\t][^:\n]*\n')
 OBJECT_FIELDS = frozenset(("kind", "apiVersion", "metadata", "spec", "status", "template"))
 
 
+class GeneratedNodes(list[Object]):
+    """Nodes that a reader has generated from a table, and that no user has had since. They need no further checks."""
+
+
 def make_nodes(nodes: Any, warn: Warn = warnings.warn) -> list[Object]:
     """Return the Node objects that ``nodes`` describes. Raises ValueError with the location of the problem."""
+    if isinstance(nodes, GeneratedNodes):
+        return list(nodes)
     if not isinstance(nodes, int | list):
         from kubesim.workload.traces.reading import is_trace, read_node_csv
 

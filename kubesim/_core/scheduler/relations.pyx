@@ -70,9 +70,11 @@ cdef class RelationPlanner:
 
     cpdef Relations plan(self, PodInfo info):
         """Return a Pod's steps, which are valid for one scheduling cycle or for one run of identical Pods."""
+        self.index.sweep()
+        if info._obj is None and not self.index.counts_by_term and is_unrelated(self, info, NO_LABELS, None):
+            return UNRELATED  # a Pod of a trace has no owner, and its labels matter only to the terms of other Pods
         metadata = (info.template if info._obj is None else info)._obj["metadata"]
         labels, owners = metadata.get("labels") or NO_LABELS, metadata.get("ownerReferences")
-        self.index.sweep()
         if is_unrelated(self, info, labels, owners):
             return UNRELATED
         cdef int64_t version = current_version(self)

@@ -55,7 +55,7 @@ cdef EvictablePods new_evictable_pods(list pods, Py_ssize_t width):
         raise MemoryError()
     cdef int64_t *pod_fields = <int64_t *> memset(node_pods.pod_fields, 0, size)
     for pod in pods:
-        pod_fields[PRIORITY], pod_fields[START] = pod.facts.priority, pod.start_sort_key()
+        pod_fields[PRIORITY], pod_fields[START] = pod.facts.priority, start_of(pod)
         add_demand(pod_fields + REQUESTS, width, pod.facts.demand, 1)
         pod_fields += REQUESTS + width
     return node_pods
@@ -265,4 +265,9 @@ def importance(PodInfo pod not None):
 cdef inline bint is_more_important(PodInfo one, PodInfo other) except -1:
     if one.facts.priority != other.facts.priority:
         return one.facts.priority > other.facts.priority
-    return one.start_sort_key() < other.start_sort_key()
+    return start_of(one) < start_of(other)
+
+
+cdef inline int64_t start_of(PodInfo pod) except -1:
+    """Return ``pod.start_sort_key()``, without a call for a Pod of a trace."""
+    return pod.start_seconds if pod.start_seconds >= 0 else pod.start_sort_key()
