@@ -15,7 +15,7 @@ import click
 from bench import control_plane
 from bench.figures import ROOT, figure, markdown, peak_memory_bytes
 from bench.shapes import Object
-from bench.workloads import WORKLOADS, measure
+from bench.workloads import REAL, WORKLOADS, measure
 
 # The checkout goes last on the path, so that a baseline interpreter imports its own kubesim.
 CHILD = f"import sys; sys.path.append({str(ROOT)!r}); from bench.__main__ import main; main()"
@@ -80,12 +80,12 @@ def main(
 
 def _chosen(names: tuple[str, ...]) -> list[str]:
     wanted = {*names} or {name for name, workload in WORKLOADS.items() if not workload.is_slow}
-    if "real" in wanted and (missing := control_plane.missing_binaries()):
-        message = f"the workload real needs {', '.join(missing)} on PATH or in --binaries (bench/README.md)"
+    if (real := wanted & REAL) and (missing := control_plane.missing_binaries()):
+        message = f"the workload {min(real)} needs {', '.join(missing)} on PATH or in --binaries (bench/README.md)"
         if names:
             raise click.UsageError(message)
         click.echo(f"skipped: {message}", err=True)
-        wanted -= {"real", "simulated"}
+        wanted -= real | {WORKLOADS[name].reference for name in real}
     wanted |= {WORKLOADS[name].reference for name in wanted}
     return [name for name in WORKLOADS if name in wanted]
 

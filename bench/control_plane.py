@@ -1,7 +1,8 @@
 """Run Deployments on the real etcd, kube-apiserver, kube-controller-manager and kube-scheduler, on loopback.
 
-There are no kubelets: this process marks each bound Pod Running with one status write, and its own CPU time is not counted. The real
-side also does without node heartbeats, authorization, fsync and client rate limits, and its scheduler samples nodes as by default.
+There are no kubelets: this process starts each bound Pod with one status write and ends it with one delete, and its own CPU time is not
+counted. The real side also does without node heartbeats, proxies, authorization, fsync and client rate limits, and its scheduler samples
+nodes as by default.
 """
 
 import json
@@ -12,18 +13,22 @@ import ssl
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing, suppress
 from http.client import HTTPSConnection
+from ipaddress import IPv4Address
 from pathlib import Path
 
 from bench.figures import cpu_seconds, peak_memory_bytes
-from bench.shapes import Object
+from bench.shapes import Object, is_rolled_out, pod_count
 
 BINARIES = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")
 LOOPBACK, TIMEOUT_SECONDS = "127.0.0.1", 300
 PODS, DEPLOYMENTS = "/api/v1/namespaces/default/pods", "/apis/apps/v1/namespaces/default/deployments"
-RUNNING = {"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}}
+SLICES = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices"
+PATHS = {"Deployment": DEPLOYMENTS, "Service": "/api/v1/namespaces/default/services"}
+RUNNING = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
+FIRST_POD_IP = IPv4Address("10.244.0.1")  # only written into objects
 
 
 def missing_binaries() -> list[str]:
@@ -31,23 +36,28 @@ def missing_binaries() -> list[str]:
     return [name for name in BINARIES if not shutil.which(name)]
 
 
-def run(nodes: list[Object], deployments: list[Object]) -> Object:
-    """The CPU time of the four processes from the first Deployment's creation until all are available."""
+def run(nodes: list[Object], objects: list[Object], updates: Sequence[Object] = ()) -> Object:
+    """The CPU time of the four processes to make Deployments and Services available, and then to roll out ``updates`` of them all."""
     with ExitStack() as stack:
         plane = ControlPlane(stack)
         for node in nodes:
             plane.call("POST", "/api/v1/nodes", node)
         plane.start_clients()
-        pod_count = sum(each["spec"]["replicas"] for each in deployments)
+        count = pod_count(objects)
         before = [cpu_seconds(process.pid) for process in plane.processes]
-        for deployment in deployments:
-            plane.call("POST", DEPLOYMENTS, deployment)
-        plane.start_pods(pod_count)
-        plane.wait(lambda: sum(each["status"].get("availableReplicas", 0) for each in plane.call("GET", DEPLOYMENTS)["items"]) == pod_count)
+        for obj in objects:
+            plane.call("POST", PATHS[obj["kind"]], obj)
+        plane.play_kubelets(count, 0)
+        plane.wait(lambda: is_rolled_out(objects, plane.items(DEPLOYMENTS), plane.items(SLICES)))
+        if updates:
+            for deployment in updates:
+                plane.call("PUT", f"{DEPLOYMENTS}/{deployment['metadata']['name']}", deployment)
+            plane.play_kubelets(2 * count, count)
+            plane.wait(lambda: is_rolled_out(objects, plane.items(DEPLOYMENTS), plane.items(SLICES)))
         seconds = [cpu_seconds(process.pid) - start for process, start in zip(plane.processes, before, strict=True)]
         versions = [subprocess.check_output([name, "--version"], text=True).splitlines()[0] for name in BINARIES[:2]]
         return {
-            "pods": pod_count,
+            "pods": count,
             "seconds": sum(seconds),
             "seconds_by_process": dict(zip(BINARIES, seconds, strict=True)),
             "peak_memory_bytes": sum(peak_memory_bytes(process.pid) for process in plane.processes),
@@ -63,6 +73,8 @@ class ControlPlane:
         self._token = secrets.token_hex()
         self._headers = {"Authorization": f"Bearer {self._token}"}
         self._connection: HTTPSConnection | None = None
+        self._started: set[str] = set()  # names of Pods
+        self._ended: set[str] = set()
         self.processes: list[subprocess.Popen[bytes]] = []
         self._port, *ports = _free_ports(3)
         client, peer = (f"http://{LOOPBACK}:{port}" for port in ports)
@@ -115,20 +127,31 @@ class ControlPlane:
             raise OSError(f"{method} {path}: {response.read().decode()}")
         return json.load(response)
 
-    def start_pods(self, count: int) -> None:
-        """Mark Pods Running as they are bound, until there are ``count``. The apiserver may end a slow watch; then a new one begins."""
-        started: set[str] = set()
-        while len(started) < count:
+    def items(self, path: str) -> list[Object]:
+        """List objects."""
+        return self.call("GET", path)["items"]
+
+    def play_kubelets(self, start_count: int, end_count: int) -> None:
+        """Start bound Pods and end terminating ones, until so many have started and ended in all."""
+        while len(self._started) < start_count or len(self._ended) < end_count:  # the apiserver may end a slow watch
             watch = self._connect()
             watch.request("GET", f"{PODS}?watch=1&resourceVersion=0&fieldSelector=spec.nodeName!%3D", headers=self._headers)
             for event in map(json.loads, watch.getresponse()):
-                name = event["object"]["metadata"]["name"]
-                if name not in started:
-                    self.call("PATCH", f"{PODS}/{name}/status", RUNNING)
-                    started.add(name)
-                if len(started) == count:
+                if event["type"] in ("ADDED", "MODIFIED"):
+                    self._sync_pod(event["object"]["metadata"])
+                if len(self._started) >= start_count and len(self._ended) >= end_count:
                     break
             watch.close()
+
+    def _sync_pod(self, metadata: Object) -> None:
+        name = metadata["name"]
+        if name not in self._started:
+            address = str(FIRST_POD_IP + len(self._started))
+            self.call("PATCH", f"{PODS}/{name}/status", {"status": RUNNING | {"podIP": address, "podIPs": [{"ip": address}]}})
+            self._started.add(name)
+        if "deletionTimestamp" in metadata and name not in self._ended:
+            self.call("DELETE", f"{PODS}/{name}", {"gracePeriodSeconds": 0})
+            self._ended.add(name)
 
     def wait(self, holds: Callable[[], object]) -> None:
         """Poll once a second. Raises RuntimeError when a process ends or the time is up."""

@@ -1,13 +1,15 @@
 """Seeded inputs shaped like real clusters: nodes of mixed sizes, Pods that all differ, small applications, queued Jobs."""
 
 import json
-from collections.abc import Collection
+from collections import defaultdict
+from collections.abc import Collection, Iterable
 from random import Random
 from typing import Any
 
 Object = dict[str, Any]  # not imported: the baseline interpreter runs this file too
 ZONE, HOST, GPU = "topology.kubernetes.io/zone", "kubernetes.io/hostname", "nvidia.com/gpu"
 REQUIRED, PREFERRED = "requiredDuringSchedulingIgnoredDuringExecution", "preferredDuringSchedulingIgnoredDuringExecution"
+SERVICE_NAME = "kubernetes.io/service-name"
 PRIORITIES = {"low": 10, "normal": 100, "high": 1000}
 ON_SPOT = {"nodeSelector": {"pool": "spot"}, "tolerations": [{"key": "spot", "operator": "Exists"}]}
 
@@ -70,6 +72,39 @@ def deployment(of: Object, replicas: int) -> Object:
     labels = of["metadata"]["labels"]
     spec = {"replicas": replicas, "selector": {"matchLabels": labels}, "template": of}
     return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": labels["app"]}, "spec": spec}
+
+
+def service(of: Object) -> Object:
+    """A Service for the Pods of a Deployment."""
+    spec = {"selector": of["spec"]["selector"]["matchLabels"], "ports": [{"port": 80}]}
+    return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": of["metadata"]["name"]}, "spec": spec}
+
+
+def with_next_image(of: Object) -> Object:
+    """A copy of a Deployment with another image."""
+    changed = unshared(of)
+    changed["spec"]["template"]["spec"]["containers"][0]["image"] += ".1"
+    return changed
+
+
+def pod_count(objects: Iterable[Object]) -> int:
+    """The number of Pods that Deployments and bare Pods amount to."""
+    return sum(obj["spec"].get("replicas", 1) for obj in objects if obj["kind"] != "Service")
+
+
+def is_rolled_out(objects: list[Object], deployments: list[Object], slices: list[Object]) -> bool:
+    """Whether the stored Deployments have only new, available Pods, and each Service of ``objects`` has these as its endpoints."""
+    replicas = {each["metadata"]["name"]: each["spec"]["replicas"] for each in deployments}
+    for each in deployments:
+        status = each["status"]
+        counts = {status.get(field) for field in ("replicas", "updatedReplicas", "availableReplicas")}
+        if status.get("observedGeneration") != each["metadata"]["generation"] or counts != {each["spec"]["replicas"]}:
+            return False
+    ready = defaultdict(list)
+    for each in slices:
+        ready[each["metadata"]["labels"][SERVICE_NAME]] += [endpoint["conditions"]["ready"] for endpoint in each.get("endpoints") or ()]
+    services = (obj["metadata"]["name"] for obj in objects if obj["kind"] == "Service")
+    return all(ready[name] == [True] * replicas[name] for name in services)
 
 
 def priority_classes() -> list[Object]:

@@ -4,10 +4,10 @@ import pytest
 from click.testing import CliRunner
 
 from bench.__main__ import main, other_benchmarks
-from bench.workloads import WORKLOADS, measure
+from bench.workloads import REAL, WORKLOADS, measure
 
 
-@pytest.mark.parametrize("name", [name for name, workload in WORKLOADS.items() if name != "real" and not workload.is_slow])
+@pytest.mark.parametrize("name", [name for name, workload in WORKLOADS.items() if name not in REAL and not workload.is_slow])
 def test_a_workload_places_its_pods(name):
     assert measure(name, seed=1, scale=3 / WORKLOADS[name].count)["pods"] >= 3
 

@@ -2,7 +2,7 @@
 
 import time
 from collections import Counter
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from random import Random
 from typing import Any, NamedTuple
@@ -65,12 +65,15 @@ def on_engine(nodes: list[Object], pods: list[Object]) -> Object:
     return {"pods": placed, "seconds": seconds}
 
 
-def on_cluster(nodes: list[Object], objects: list[Object], **options: Any) -> Object:
-    """Apply Pods or Deployments to a ``Cluster``, and run until all Pods are Running."""
+def on_cluster(nodes: list[Object], objects: list[Object], updates: Sequence[Object] = (), **options: Any) -> Object:
+    """Apply Pods, Deployments or Services to a ``Cluster`` and run until all Pods are Running; then the same with ``updates``."""
     cluster = Cluster(nodes, **options)
     seconds = _converge(cluster, objects)
+    if updates:
+        seconds += _converge(cluster, list(updates))
+        assert shapes.is_rolled_out(objects, cluster.objects("deployments"), cluster.objects("endpointslices"))
     phases = Counter(pod["status"]["phase"] for pod in cluster.objects("pods"))
-    assert phases == {"Running": sum(obj["spec"].get("replicas", 1) for obj in objects)}, phases
+    assert phases == {"Running": shapes.pod_count(objects)}, phases
     return {"pods": phases["Running"], "seconds": seconds}
 
 
@@ -84,6 +87,16 @@ def _converge(cluster: Cluster, objects: list[Object]) -> float:
 def placing(on: Callable[..., Object], make: Callable[[int, Random], list[Object]]) -> Callable[[int, int, int], Object]:
     """The workload that hands ``make``'s objects to ``on``."""
     return lambda seed, count, nodes: on(*shapes.unshared([shapes.nodes(nodes, Random(seed)), make(count, Random(seed))]))
+
+
+def rolling_out(on: Callable[..., Object]) -> Callable[[int, int, int], Object]:
+    """The workload that hands applications with Services to ``on``, and a new image for each."""
+
+    def on_with_rollout(nodes: list[Object], deployments: list[Object]) -> Object:
+        services = shapes.unshared([shapes.service(each) for each in deployments])
+        return on(nodes, deployments + services, [shapes.with_next_image(each) for each in deployments])
+
+    return placing(on_with_rollout, applications)
 
 
 def queue(seed: int, count: int, node_count: int, features: Collection[str] = (), **options: Any) -> Object:
@@ -132,7 +145,10 @@ WORKLOADS = {
     "preemption-large": Alone("{:,} different Pods preempt at once", preemption, 2000, 2000, "preemption", is_slow=True),
     "simulated": Workload(APPS, placing(on_cluster, applications), 500, 500),
     "real": Alone("the same on the real control plane", placing(control_plane.run, applications), 500, 500, "simulated"),
+    "simulated-rollout": Workload("{:,} such applications with Services, started and then rolled out", rolling_out(on_cluster), 500, 500),
+    "real-rollout": Alone("the same on the real control plane", rolling_out(control_plane.run), 500, 500, "simulated-rollout"),
 }
+REAL = {"real", "real-rollout"}  # need the programs of a real control plane
 NODE_COUNT_MIN = 60  # when scaled down: eight replicas that keep apart still find spot nodes in every zone
 
 

@@ -130,7 +130,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         balancing: The apiserver load balancer's algorithm: ``"round-robin"``, ``"least-connections"`` or ``"source-hash"``.
         election: Leader election timing of the scheduler and the controller manager.
         shuffle_ties: Run simultaneous events in an order drawn from the seed, to expose races.
-        debug: Freeze stored objects, so that code that modifies one raises an error.
+        debug: Freeze stored objects, so that code that modifies one raises an error, and validate the built-in components' writes too.
         record: Collect the data for ``results``.
         timeline_entries_max: How many writes ``timeline`` keeps; 0 turns it off.
         snapshot: The initial objects; set by ``from_snapshot`` and ``load``.

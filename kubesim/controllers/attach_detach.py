@@ -87,10 +87,7 @@ def attachment_to_keys(view: View, old: Object | None, new: Object | None) -> It
     assert attachment is not None
     keys = [f"{NODE_PREFIX}{attachment['spec']['nodeName']}"]
     if new is None:
-        volume = view.get(VOLUMES, attachment["spec"]["source"].get("persistentVolumeName") or "")
-        claim = {} if volume is None else volume["spec"].get("claimRef") or {}
-        waiting = view.indexed("pods", "claim", f"{claim.get('namespace')}/{claim.get('name')}") if claim else ()
-        return [*keys, *(f"{POD_PREFIX}{key}" for key in waiting)]
+        return [*keys, *(f"{POD_PREFIX}{key}" for key in _pods_of_claim(attachment, view))]
     if old is None:
         keys.append(f"{ATTACHMENT_PREFIX}{new['metadata']['name']}")  # it may already be unused
     elif (new.get("status") or {}) != (old.get("status") or {}):
@@ -165,7 +162,7 @@ class AttachDetachController(ControllerBase):
 
     def _detach(self, name: str, view: View, now_ns: int) -> Result:
         attachment = view.get(ATTACHMENTS, name)
-        if attachment is None or attachment["metadata"].get("deletionTimestamp") or _pods_using(attachment, view):
+        if attachment is None or attachment["metadata"].get("deletionTimestamp") or _is_used(attachment, view):
             self._unused_since.pop(name, None)
             return DONE
         if not name.startswith("csi-"):  # not named by ``attachment_name``: another client manages it
@@ -184,8 +181,27 @@ class AttachDetachController(ControllerBase):
 def _pods_using(attachment: Object, view: View) -> list[Object]:
     """The Pods on its node that use the volume of an attachment."""
     name, node = attachment["metadata"]["name"], attachment["spec"]["nodeName"]
-    pods = view.indexed("pods", "volumes-on-node", node).values()
-    return [pod for pod in pods if any(attachment_name(volume, node) == name for _, volume in volumes_of(pod, view))]
+    return [pod for pod in view.indexed("pods", "volumes-on-node", node).values() if _uses(pod, name, node, view)]
+
+
+def _uses(pod: Object, attachment: str, node: str, view: View) -> bool:
+    return any(attachment_name(volume, node) == attachment for _, volume in volumes_of(pod, view))
+
+
+def _is_used(attachment: Object, view: View) -> bool:
+    """Whether a Pod on its node uses the volume of an attachment. O(1) if a Pod of the volume's claim does."""
+    name, node = attachment["metadata"]["name"], attachment["spec"]["nodeName"]
+    for pod in _pods_of_claim(attachment, view).values():
+        if node in node_needing_volumes(pod) and _uses(pod, name, node, view):
+            return True
+    return bool(_pods_using(attachment, view))
+
+
+def _pods_of_claim(attachment: Object, view: View) -> Mapping[str, Object]:
+    """The Pods, on any node, with the claim that an attachment's volume is bound to."""
+    volume = view.get(VOLUMES, attachment["spec"]["source"].get("persistentVolumeName") or "")
+    claim = None if volume is None else volume["spec"].get("claimRef")
+    return view.indexed("pods", "claim", f"{claim.get('namespace')}/{claim.get('name')}") if claim else {}
 
 
 def _volume_name(attachment: Object, view: View) -> str:
@@ -247,7 +263,8 @@ def _sync_node_status(name: str, view: View) -> Result:
     volumes_attached = [{"name": each, "devicePath": ""} for each in sorted(_volume_name(each, view) for each in attached)]
     if volumes_attached == ((node.get("status") or {}).get("volumesAttached") or []):
         return DONE
-    return Result([patch("nodes", "", name, {"status": {"volumesAttached": volumes_attached or None}}, "merge", subresource="status")])
+    body = {"status": {"volumesAttached": volumes_attached or None}}
+    return Result([patch("nodes", "", name, body, "merge", subresource="status").trusted()])
 
 
 def volumes_of(pod: Object, view: View) -> list[tuple[Object, CsiVolume]]:

@@ -53,7 +53,7 @@ class CsiAttacher(ControllerBase):
             if ((attachment.get("status") or {}).get("attachError") or {}).get("message") == message:
                 return DONE
             status = {"attached": False, "attachError": {"message": message, "time": format_time(now_ns)}}
-        return Result([update(ATTACHMENTS, {**attachment, "status": status}, "status")])
+        return Result([update(ATTACHMENTS, {**attachment, "status": status}, "status").trusted()])
 
 
 CONTROLLER = CsiAttacher

@@ -263,7 +263,7 @@ def _mark_unready_request(pod: Object, now_ns: int) -> Request | None:
         if condition["type"] == "Ready" and condition["status"] == "True":
             changed = {**condition, "status": "False", "lastTransitionTime": format_time(now_ns)}
             status = {**pod["status"], "conditions": [*conditions[:index], changed, *conditions[index + 1 :]]}
-            return update("pods", {**pod, "status": status}, "status")
+            return update("pods", {**pod, "status": status}, "status").trusted()
     return None
 
 

@@ -67,6 +67,7 @@ class Recorder(WriteObserver):
     """
 
     def __init__(self, start_ns: int, objects: Callable[[str], Iterable[Object]]) -> None:
+        self.resources = frozenset(("pods", "nodes"))  # other writes do not call ``on_write``
         self.start_ns = start_ns
         self.pods: dict[str, PodRecord] = {}
         self.nodes: dict[str, list[NodeState]] = {}
@@ -93,7 +94,7 @@ class Recorder(WriteObserver):
         if len(self._removed) == 2 * ARCHIVE_BATCH_SIZE:
             uids = list(self._removed)
             rows = [_values_of(self.pods.pop(each)) for each in uids[:ARCHIVE_BATCH_SIZE]]
-            self._archives.append(zlib.compress(json.dumps(rows).encode()))
+            self._archives.append(zlib.compress(json.dumps(rows).encode(), 1))
             self._removed = dict.fromkeys(uids[ARCHIVE_BATCH_SIZE:])
 
     def resync(self, now_ns: int) -> None:

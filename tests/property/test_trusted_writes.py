@@ -12,6 +12,7 @@ from kubesim.apiserver.trusted import TrustedWrites
 from kubesim.testing import builders
 
 KINDS = ("Pod", "Deployment", "ReplicaSet", "StatefulSet", "DaemonSet", "Job", "PodDisruptionBudget", "Endpoints", "EndpointSlice", "Event")
+KINDS += ("Node", "VolumeAttachment")
 
 
 def workload(kind, name, replicas, **spec):

@@ -407,10 +407,10 @@ class _Sync:
         max_unavailable = _resolve_int_or_percent(self.rolling.get("maxUnavailable", 1), desired)
         if not max_surge and not max_unavailable:
             max_unavailable = 1
-        forced, candidates = list(state.nodes_by_update_state[FORCED]), list(state.nodes_by_update_state[CANDIDATE])
+        forced, candidates = list(state.nodes_by_update_state[FORCED]), state.nodes_by_update_state[CANDIDATE]
         if not max_surge:  # delete old Pods; a later sync creates the new ones
             allowed_count = max(max_unavailable - len(state.nodes_by_update_state[UNAVAILABLE]) - len(forced), 0)
-            nodes = forced + candidates[:allowed_count]
+            nodes = [*forced, *islice(candidates, allowed_count)]
             return [], [state.node_states[node].old_pod for node in nodes][:BURST_REPLICAS]
         # With a surge, create the new Pods first, and delete only the old Pods that are no longer needed.
         allowed_count = max(max_surge - len(state.nodes_by_update_state[SURGED]), 0)
@@ -419,7 +419,7 @@ class _Sync:
         keys_to_delete = [
             state.node_states[node].old_pod for node in (*state.nodes_by_update_state[REPLACED], *misplaced[:excess_available])
         ]
-        return (forced + candidates[:allowed_count])[:BURST_REPLICAS], keys_to_delete
+        return [*forced, *islice(candidates, allowed_count)][:BURST_REPLICAS], keys_to_delete
 
     def is_updated(self, pod: Object) -> bool:
         """Whether a Pod has the current revision hash."""

@@ -61,7 +61,7 @@ class VolumesInUse:
         elif agent.alive and agent.connected:
             self._unreported.pop(node, None)
             body = {"status": {"volumesInUse": sorted(self._pods_by_volume.get(node, ())) or None}}
-            request = patch("nodes", namespace="", name=node, body=body, patch_type="merge", subresource="status")
+            request = patch("nodes", namespace="", name=node, body=body, patch_type="merge", subresource="status").trusted()
             request.user = agent.user
             self._factory.link.send(request, partial(self._on_reported, agent))
         else:

@@ -166,7 +166,7 @@ class BindingCycles:
         metadata = binding.info.obj["metadata"]
         if (binding.info.obj.get("status") or {}).get("nominatedNodeName") != binding.node_name:
             body: Object = {"metadata": {"uid": binding.info.uid}, "status": {"nominatedNodeName": binding.node_name}}
-            self._client.send(patch("pods", metadata["namespace"], metadata["name"], body, "strategic", "status"))
+            self._client.send(patch("pods", metadata["namespace"], metadata["name"], body, "strategic", "status").trusted())
 
     # ---- Bind ----------------------------------------------------------------------------------------------------------------
 

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Mapping
 
 from kubesim._core.replay.progress import Progress
 from kubesim._core.replay.steps import Steps
+from kubesim._core.support.tally import WriteObserver
 from kubesim.api.meta import labels_of
 from kubesim.apiserver.requests import Request, patch
 from kubesim.cluster.cluster import Cluster, NotConverged
@@ -29,6 +30,17 @@ from kubesim.types import Object
 from kubesim.workload.traces.reading import Trace
 
 
+class _WriteListener(WriteObserver):
+    """Passes on the writes that concern a player. A plain audit hook would have every Event built."""
+
+    def __init__(self, listener: Callable[[int, Request, Object, int], None]) -> None:
+        self.resources = frozenset(("pods", "nodes", "resourcequotas"))
+        self._listener = listener
+
+    def on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
+        self._listener(time_ns, request, obj, revision)
+
+
 class ClusterPlayer(Player):
     """Replays a trace through the apiserver of a simulated cluster."""
 
@@ -41,7 +53,7 @@ class ClusterPlayer(Player):
         self._recorder = cluster.recorder  # keeps the history of every Pod and node
         self._store = ClusterPodStore(cluster, self, trace, self.pods)
         self._containers = ClusterContainers(cluster.parts.kubelets, progress, self._store.existing)
-        cluster.apiserver.audit.append(self._on_write)
+        cluster.apiserver.audit.append(_WriteListener(self._on_write))
         super().__init__(trace, progress, self._store, cluster.config.watch_latency_ns)
         if self.faults is not None:
             self.faults.on_begin.append(self._on_fault)
