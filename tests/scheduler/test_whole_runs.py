@@ -79,12 +79,16 @@ def test_a_preemptor_is_retried_after_its_eviction_failed():
     assert status(cluster.run_for("10s"), "preemptor") == "Running"
 
 
-def test_a_victim_that_waits_in_permit_is_requeued_and_not_deleted():
+def test_victims_that_wait_in_permit_are_requeued_and_not_deleted():
     class Holds(Plugin):
-        name, extends = "Holds", frozenset({"permit"})
+        name, extends = "Holds", frozenset({"reserve", "permit"})
 
         def permit(self, pod, row):
-            return Wait(10 * MINUTE) if pod.name == "held" else None
+            return Wait(10 * MINUTE) if pod.name.startswith("held") else None
 
-    cluster = cluster_with(pod("held", "8"), pod("preemptor", "8", 1), scheduler_plugins=[Holds]).run_for("10s")
-    assert (status(cluster, "preemptor"), status(cluster, "held")) == ("Running", "Pending")
+        def unreserve(self, pod, row):  # as a coscheduling plugin does
+            for other in list(self.handle.waiting):
+                self.handle.waiting.reject(other.info.uid, self.name, "its group was rejected")
+
+    cluster = cluster_with(pod("held-1", "4"), pod("held-2", "4"), pod("preemptor", "8", 1), scheduler_plugins=[Holds]).run_for("10s")
+    assert [status(cluster, name) for name in ("preemptor", "held-1", "held-2")] == ["Running", "Pending", "Pending"]

@@ -141,8 +141,13 @@ cdef class Outcomes:
                 nominator.remove(other.uid)
                 self.publisher.clear_nomination(other)
         nominator.add(info, node_name)
+        # Find the victims in Permit or PreBind first, because requeueing one may make a plugin reject the others.
+        cdef dict assumed = self.assumptions.cache.assumed
+        cdef list unbound = [other for other in running if other.uid in assumed and self.bindings.is_waiting(other.uid)]
         for other in running:
-            if not (other.uid in self.assumptions.cache.assumed and self.bindings.preempt(other.uid)):
+            if other in unbound:
+                self.bindings.preempt(other.uid)
+            else:
                 self.publisher.evict(info, other, node_name)
         return 0
 

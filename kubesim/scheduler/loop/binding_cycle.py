@@ -199,15 +199,17 @@ class BindingCycles:
             self._stop_waiting(binding)
             binding.framework.run_unreserve(binding.info, binding.row)
 
-    def preempt(self, uid: str) -> bool:
-        """Send a victim that waits in Permit or PreBind back to the queue, which spares its deletion. Return False for any other Pod."""
+    def is_waiting(self, uid: str) -> bool:
+        """Return whether a Pod is in Permit or PreBind."""
+        return uid in self._bindings_by_uid
+
+    def preempt(self, uid: str) -> None:
+        """Send a victim that is in Permit or PreBind back to the queue, which spares its deletion. Any other Pod is ignored."""
         binding = self._bindings_by_uid.pop(uid, None)
-        if binding is None:
-            return False
-        self._engine.waiting.remove(uid)
-        self._stop_waiting(binding)
-        self._undo(binding, point="", plugin="", rejection=Rejection(ERROR, ("preempted by DefaultPreemption",)))
-        return True
+        if binding is not None:
+            self._engine.waiting.remove(uid)
+            self._stop_waiting(binding)
+            self._undo(binding, point="", plugin="", rejection=Rejection(ERROR, ("preempted by DefaultPreemption",)))
 
     def _undo(self, binding: Binding, point: str, plugin: str, rejection: Rejection) -> None:
         """Unreserve and forget the Pod, and report why."""
