@@ -11,6 +11,7 @@ revision 0.
 """
 
 from collections import namedtuple
+from collections.abc import Callable
 from inspect import get_annotations
 from typing import Any, ClassVar, dataclass_transform
 
@@ -36,7 +37,7 @@ class Request(tuple[Any, ...]):
         names = list(get_annotations(cls))
         defaults = [vars(cls)[name] for name in names if name in vars(cls)]
         layout: Any = namedtuple(cls.__name__, ["kind", *names], defaults=defaults)  # type: ignore[misc]
-        build = layout.__new__
+        build: Callable[..., Request] = layout.__new__
         attributes = {name: getattr(layout, name) for name in names}
         attributes |= {"kind": kind, "__new__": staticmethod(lambda cls, *values, **fields: build(cls, kind, *values, **fields))}
         for name, value in attributes.items():

@@ -135,7 +135,9 @@ def describe_request(request: Request) -> tuple[str, bytes]:
 def describe_txn(txn: TxnRequest) -> tuple[str, bytes]:
     """Return the verb and the key of a transaction."""
     read_keys = [compare.key for compare in txn.compares]
-    for operation in filter(None, txn.success + txn.failure):
+    for operation in txn.success + txn.failure:
+        if operation is None:
+            continue
         verb, key = describe_txn(operation) if isinstance(operation, TxnRequest) else ("", operation.key)
         if verb == "txn" or isinstance(operation, PutRequest | DeleteRequest):
             return "txn", key

@@ -16,6 +16,7 @@ from kubesim.kernel.durations import Duration
 from kubesim.kernel.time import SECOND, read_duration
 from kubesim.quorum import Broken, Quorum, aimed_faults
 from kubesim.quorum.recovery import default_settle_time, recover
+from kubesim.quorum.traffic import WRITE_VERBS
 from kubesim.testing.generate.quorum_faults import KINDS, message_faults, process_faults, quorum_faults
 from kubesim.testing.lengths import HealingMachine
 from kubesim.types import Object
@@ -104,19 +105,27 @@ class QuorumMachine(HealingMachine):
         """Pause, kill, isolate or slow down a spawned function for a while."""
         self.inject(fault)
 
+    # Hypothesis tries, and shrinks to, the first rule by name. That should stay ``disturb``, whose faults are the simplest.
     @precondition(lambda self: not self._message_faults().is_empty)
     @rule(fault=st.runner().flatmap(lambda self: self._message_faults()))
-    def aim(self, fault: Object) -> None:
+    def hit_message(self, fault: Object) -> None:
         """Let a fault hit a request or watch event of a spawned function while it is in flight."""
         aimed = self.quorum.aim(**fault)
         self.quorum._environment.driver.run_until(lambda: aimed.has_hit, AIM_TIMEOUT_NS)
 
-    def _message_faults(self) -> st.SearchStrategy[Object]:
-        """Return the faults for the verbs that each function has used so far."""
+    @precondition(lambda self: not self._message_faults(("lost-answer",), WRITE_VERBS).is_empty)
+    @rule(fault=st.runner().flatmap(lambda self: self._message_faults(("lost-answer",), WRITE_VERBS)))
+    def lose_answer(self, fault: Object) -> None:
+        """Lose the response to a write. Programs mishandle this most often, so it has a rule of its own."""
+        self.hit_message(fault)
+
+    def _message_faults(self, kinds: Collection[str] = aimed_faults.KINDS, verbs: Collection[str] = ()) -> st.SearchStrategy[Object]:
+        """Return the allowed faults of these kinds, for the verbs that each function has used so far, or for those among ``verbs``."""
         programs = {process.name for process in self.quorum.processes}
         default_kinds = [kind for kind in aimed_faults.KINDS if kind != "compaction" or self.compacts]
-        places = sorted((host, verb) for host, verb in self._seen_verbs if host in programs)
-        return message_faults(tuple(places), tuple(default_kinds if self.fault_kinds is None else self.fault_kinds))
+        places = sorted((host, verb) for host, verb in self._seen_verbs if host in programs and (not verbs or verb in verbs))
+        allowed = default_kinds if self.fault_kinds is None else self.fault_kinds
+        return message_faults(tuple(places), tuple(kind for kind in kinds if kind in allowed))
 
     def _now_ns(self) -> int:
         return self.quorum._environment.kernel.now_ns

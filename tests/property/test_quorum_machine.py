@@ -10,6 +10,7 @@ from hypothesis.stateful import run_state_machine_as_test
 
 from kubesim import Quorum
 from kubesim.etcd import Compacted, Delete, Key, LeaseNotFound, Put, Range, Unavailable
+from kubesim.etcd.clientv3 import Clientv3
 from kubesim.quorum import Broken
 from kubesim.testing import QuorumMachine
 from kubesim.testing.strategies import process_faults, quorum_faults
@@ -70,6 +71,30 @@ TestEverything.settings = settings(TestEverything.settings, max_examples=setting
 def test_a_planted_bug_fails_the_machine():
     with next(bug for bug in BUGS if bug.name == "snapshots-without-leases").switched_on(), pytest.raises(Broken):
         run_state_machine_as_test(Everything, settings=NO_SHRINKING)
+
+
+def test_a_write_that_is_retried_blindly_is_found_and_functions_get_clientv3():
+    class Blind(QuorumMachine):
+        def setup(self):
+            self.quorum.spawn(self.put_each_once)
+
+        def put_each_once(self):
+            client = self.quorum.client()
+            assert isinstance(client._connection, Clientv3)
+            while True:
+                self.put(client, str(time.time()))
+                time.sleep(2)
+
+        def put(self, client, key):
+            while True:
+                with suppress(Unavailable):
+                    return client.put(key, "")
+
+        def check_converged(self):
+            assert all(each.version == 1 for each in self.quorum.client().range()), "applied twice"
+
+    with pytest.raises(AssertionError, match="applied twice"):
+        run_state_machine_as_test(Blind, settings=settings(NO_SHRINKING, max_examples=20, derandomize=True))
 
 
 def test_an_error_of_a_function_is_not_taken_for_a_failed_rule():

@@ -49,7 +49,8 @@ def _needed_results(history: Calls, verdict: Verdict) -> list[int]:
 
 def _last_changes(history: Calls, order: tuple[int, ...], needed: list[int]) -> list[int]:
     """Return the operations of a valid order that changed the state, from the last but one before the first needed result on."""
-    state, changes, first = 0, [], None
+    state, first = 0, None
+    changes: list[int] = []
     for index in order:
         if index in needed and first is None:
             first = len(changes)
