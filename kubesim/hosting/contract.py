@@ -31,7 +31,7 @@ class Capability(Flag):
     VIRTUAL_CLOCK = auto()  # its timers follow the simulation's clock
     LEVEL_TRIGGERED = auto()  # it acts on the current state, so it is expected to catch up after missing several changes
     CALLED_DIRECTLY = auto()  # kubesim calls it for each object, so silence does not mean that it hangs
-    OS_PROCESS = auto()  # it may hold ports and files, so only one copy can run at a time
+    OS_PROCESS = auto()  # it is a process of the operating system, whose requests vary from run to run
 
 
 class Simulation:
@@ -92,6 +92,7 @@ class Program:
         self.start_count = 0
         self.disruption_count = 0  # faults of its process that may make it exit, such as pauses
         self._problems: dict[Problem, None] = {}
+        self._ports: set[int] = set()
         self._pause_count = 0
         self._timer = 0
 
@@ -137,6 +138,11 @@ class Program:
         return Capability.DETERMINISTIC in self.capabilities
 
     @property
+    def is_exclusive(self) -> bool:
+        """Whether it may hold ports or files, so that it must be killed before another copy of it starts."""
+        return Capability.OS_PROCESS in self.capabilities or bool(self._ports)
+
+    @property
     def copy_obstacle(self) -> str:
         """Why the simulation cannot be copied with this program in it now; empty if it can."""
         return ""
@@ -172,8 +178,8 @@ class Program:
         """Wait in real time, so that a program on the real clock can finish pending work."""
 
     def listening_ports(self) -> frozenset[int]:
-        """Return the TCP ports on which an operating system process listens, or listened before it crashed."""
-        return frozenset()
+        """Return the TCP ports on which it listens, or listened before it crashed."""
+        return frozenset(self._ports)
 
     def warn(self, code: str, message: str, label: str = "") -> None:
         """Record something that could not be checked or simulated."""

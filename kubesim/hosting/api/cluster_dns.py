@@ -9,7 +9,7 @@ from contextlib import AbstractContextManager
 from functools import partial
 from typing import Any
 
-from kubesim.hosting.process.patches.redirect import Function, Replacement, SharedPatches, redirected
+from kubesim.hosting.process.patches.redirect import Function, Redirects, Replacement, SharedPatches
 from kubesim.hosting.process.thread import ProcessThread
 from kubesim.hosting.process.variables import LOOPBACK
 
@@ -46,7 +46,7 @@ REPLACEMENTS: list[Replacement] = [
     (socket, "gethostbyname_ex", _host_entry),
     (socket, "gethostbyaddr", _host_entry),  # socket.getfqdn calls this too
 ]
-_shared = SharedPatches(partial(redirected, REPLACEMENTS))
+_shared = SharedPatches(partial(Redirects, REPLACEMENTS))
 
 
 def patched() -> AbstractContextManager[None]:

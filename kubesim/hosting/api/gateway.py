@@ -85,7 +85,7 @@ class Gateway:
         self._state = ServerState()
         lifespan_state: dict[str, Any] = {}  # uvicorn's protocol requires it; unused here
         protocol = partial(_Connection, config, self._state, lifespan_state, loop)
-        self._server = loop.create_task(loop.create_server(protocol, sock=endpoint.socket.dup(), ssl=endpoint.tls))
+        self._server = loop.create_task(loop.create_server(protocol, sock=loop.links.listener(endpoint.socket), ssl=endpoint.tls))
         loop.run_until_idle()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -110,11 +110,11 @@ class Gateway:
 
     def release(self) -> None:
         """Serve the waiting requests, in the order of their path, method, query and body."""
-        self.loop.run_until_idle()
+        self.loop.run_until_delivered()
         waiting, self.waiting = self.waiting, []
         for _, released in sorted(waiting, key=lambda each: each[0]):
             self.loop.call_soon_threadsafe(released.set)
-        self.loop.run_until_idle()
+        self.loop.run_until_delivered()
 
     @property
     def connection_count(self) -> int:

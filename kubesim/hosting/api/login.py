@@ -67,8 +67,9 @@ class Login:
                 (config_module, "KUBE_CONFIG_DEFAULT_LOCATION", kubeconfig),  # they read KUBECONFIG when they are imported
                 (config_module.kube_config, "KUBE_CONFIG_DEFAULT_LOCATION", kubeconfig),
                 (config_module.incluster_config.InClusterConfigLoader, "load_and_set", staticmethod(configure)),
-                (configuration_class, "_default", self._default_of(configuration_class)),
             ]
+            self._undo.callback(setattr, configuration_class, "_default", configuration_class._default)
+            configuration_class._default = self._default_of(configuration_class)
         self._undo.enter_context(patched_attributes(values))
         self._undo.callback(self._save_defaults)
 

@@ -45,7 +45,6 @@ class ExternalProgram(MonitoredProgram):
         self.child: ChildProcess | None = None
         self.clock: Clock = RealClock(self)
         self._clock_socket = ClockSocket(timeout)
-        self._ports: frozenset[int] = frozenset()  # the ports on which the program has been seen to listen
         self._last_lines: deque[str] = deque(maxlen=OUTPUT_LINES_MAX)  # unlike ``last_error``, these include debug lines
 
     @property
@@ -217,4 +216,4 @@ class ExternalProgram(MonitoredProgram):
     def listening_ports(self) -> frozenset[int]:
         if self.child is not None:
             self._ports |= self.child.tree.listening_ports()
-        return self._ports
+        return super().listening_ports()

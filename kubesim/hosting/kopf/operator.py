@@ -81,7 +81,7 @@ class KopfOperator(MonitoredProgram):
         environment = Environment(self._code, self.gateway.endpoint, self.kernel.rng(f"operator/{self.name}").u64())
         runtime = KopfRuntime(self.kernel, self.name, clock, self.wakeup.set, environment, self._settings())
         runtime.is_suspended = self.is_paused
-        runtime.on_output = self._on_output
+        runtime.on_output, runtime.fixed_ports = self._on_output, self._ports
         runtime.servers.append(self.gateway.loop)
         # The runtime adds the client ports of its event loop to this shared set, so that the gateway knows which requests to collect.
         runtime.async_ports = self.gateway.ordered_ports
@@ -164,6 +164,7 @@ class KopfOperator(MonitoredProgram):
         self.set_timer(None)
         if self.runtime is not None:
             self.runtime.is_dead = True
+            self.runtime.release_ports()
 
     def pause(self) -> Callable[[], object]:
         if self.runtime is not None:

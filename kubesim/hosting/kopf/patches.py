@@ -19,7 +19,7 @@ from typing import Any
 from kubesim.hosting.api import cluster_dns
 from kubesim.hosting.kopf.output import captured_log
 from kubesim.hosting.kopf.runtime import KopfRuntime
-from kubesim.hosting.process.patches.redirect import Function, Replacement, SharedPatches, redirected
+from kubesim.hosting.process.patches.redirect import Function, Redirects, Replacement, SharedPatches
 from kubesim.hosting.process.process_loop import ProcessLoop
 from kubesim.hosting.process.thread import ProcessThread
 from kubesim.hosting.process.variables import IN_CLUSTER_VARIABLES
@@ -42,7 +42,7 @@ def _installed() -> Iterator[None]:
     # Hide the environment variables that would make a client connect to a real cluster that this interpreter runs in.
     hidden_variables = {name: os.environ.pop(name) for name in IN_CLUSTER_VARIABLES if name in os.environ}
     try:
-        with captured_log(), cluster_dns.patched(), redirected(replacements, KopfRuntime):
+        with captured_log(), cluster_dns.patched(), Redirects(replacements, KopfRuntime):
             yield
     finally:
         os.environ.update(hidden_variables)

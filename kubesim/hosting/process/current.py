@@ -23,6 +23,7 @@ class ProcessError(Error, RuntimeError):
 
 class _Current(threading.local):
     thread: Any = None  # a ProcessThread, or None outside of all processes
+    owner: Any = None  # in a thread that a process has started on the real clock, that process's ``Runtime``
 
 
 current = _Current()

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from typing import Any
 
 from kubesim.hosting.process.clock import real_seconds
+from kubesim.hosting.process.links import Links
 
 RESOLUTION_SECONDS = 1e-6
 SELECT_DESCRIPTORS_MAX = 1024  # FD_SETSIZE: select() accepts only file descriptors below this
@@ -38,6 +39,7 @@ class SteppedLoop(asyncio.SelectorEventLoop):
     Attributes:
         ports: The loopback ports on which this loop listens. A simulated process that blocks on a socket connected to one of them waits
             in virtual time instead of real time.
+        links: The connections to those ports.
         has_open_requests: Returns whether a client of this loop is waiting for a response.
     """
 
@@ -47,6 +49,7 @@ class SteppedLoop(asyncio.SelectorEventLoop):
         self.clock = clock
         self.on_work = on_work
         self.ports: set[int] = set()
+        self.links = Links()
         self.has_open_requests: Callable[[], bool] = _return_false
         self.wait_seconds = self.deadline = 0.0  # see ``run_until_idle``
         self._time_floor = 0.0  # ``time()`` returns at least this
@@ -111,6 +114,10 @@ class SteppedLoop(asyncio.SelectorEventLoop):
             asyncio._set_running_loop(outer)
             if task:
                 asyncio._enter_task(task.get_loop(), task)
+
+    def run_until_delivered(self) -> None:
+        """Run until idle, with no bytes in flight between this loop and the simulated processes."""
+        self.links.deliver(self.run_until_idle)
 
     def wait_for_traffic(self, seconds: float) -> bool:
         """Sleep until a socket is ready, at most for ``seconds``, and return whether one is. The selector cannot wait for under 1 ms."""

@@ -85,7 +85,7 @@ class Process(Program):
         self.start_count += 1
         clock = Clock(lambda: kernel.now_ns, kernel.start_ns)
         runtime = self.runtime = Runtime(kernel, self.name, clock, kernel.rng(f"process/{self.name}").u64(), self.wake)
-        runtime.servers = self.servers
+        runtime.servers, runtime.fixed_ports = self.servers, self._ports
         runtime.on_logged_error = self._on_logged_error
         self._prepare(runtime)
         runtime.start_thread(partial(self._main, runtime))

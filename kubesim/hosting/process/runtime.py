@@ -12,16 +12,18 @@ servers run concurrently with it.
 
 import os
 import random
+import socket
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from queue import Empty, SimpleQueue  # imported now, before ``patched`` replaces it with a virtual-time version
 from typing import Any
+from weakref import WeakSet
 
 from kubesim.hosting.process.clock import Clock, real_seconds
 from kubesim.hosting.process.current import ProcessError, current, open_runtimes, outside_process
 from kubesim.hosting.process.loop import SteppedLoop
-from kubesim.hosting.process.patches import patched
+from kubesim.hosting.process.patches import for_round, patched
 from kubesim.hosting.process.thread import ProcessThread, interrupt, runs_socketserver
 from kubesim.kernel.loop import Kernel
 
@@ -65,10 +67,12 @@ class Runtime:
         self.servers: list[SteppedLoop] = []  # the event loops of the simulated servers
         self.async_ports: set[int] = set()  # the local ports of the connections that the process's event loops have made
         self.listeners: dict[int, tuple[Any, Any]] = {}  # the process's asyncio servers: port -> (protocol factory, TLS context)
+        self.bound_sockets: WeakSet[socket.socket] = WeakSet()
+        self.fixed_ports: set[int] = set()  # the ports that it has bound by their number
 
         # Seeded randomness.
         self.entropy = random.Random(seed)  # for ``uuid4`` and ``secrets``
-        self._random_state = random.Random(seed + 1).getstate()  # the process's own state of the ``random`` module
+        self.random = random.Random(seed + 1)  # behind the functions of the ``random`` module
 
         # Scheduling state.
         self.error: BaseException | None = None  # the first exception that has ended one of the threads
@@ -83,6 +87,7 @@ class Runtime:
         self.cleanups = ExitStack()  # ends the process's subprocesses, servers and connections
         self.after_close = ExitStack()  # runs once the threads have ended
         self.after_close.enter_context(patched())  # patches the standard library to use virtual time, until the process is closed
+        self.after_close.callback(lambda: [sock.close() for sock in [*self.bound_sockets]])
         open_runtimes.append(self)
         self.after_close.callback(open_runtimes.remove, self)
 
@@ -147,20 +152,14 @@ class Runtime:
 
     @contextmanager
     def _round(self) -> Iterator[None]:
-        """Swap in the process's own state of the ``random`` module for one round.
-
-        Also clear ``current.thread``: the caller may be a thread of another process, and the scheduler needs the unpatched functions.
-        """
+        """Clear ``current.thread``: the caller may be a thread of another process, and the scheduler needs the unpatched functions."""
         caller, current.thread = current.thread, None
-        outer_state = random.getstate()
-        random.setstate(self._random_state)
         self.is_in_round = True
         try:
-            yield
+            with for_round():
+                yield
         finally:
             self.is_in_round = False
-            self._random_state = random.getstate()
-            random.setstate(outer_state)
             current.thread = caller
 
     def _run_until_blocked(self, deadline: float) -> None:
@@ -197,7 +196,7 @@ class Runtime:
     def _run_servers(self) -> None:
         for server in self.servers:
             if not server.is_running():
-                server.run_until_idle()
+                server.run_until_delivered()
 
     def _wait_for_yield(self, thread: ProcessThread, deadline: float) -> None:
         """Wait until the thread blocks or finishes, or ``should_stop_waiting`` is true. Raises Hang at ``deadline``."""
@@ -246,6 +245,14 @@ class Runtime:
 
     # -- termination
 
+    def release_ports(self) -> None:
+        """Free the ports of a dead process. Each socket keeps a valid descriptor, since its owner has yet to close it."""
+        for sock in [*self.bound_sockets]:
+            with suppress(OSError):
+                sock.shutdown(socket.SHUT_RDWR)  # wakes a thread in ``accept``
+            with suppress(OSError), socket.socket(sock.family, sock.type) as unbound:
+                os.dup2(unbound.fileno(), sock.fileno(), inheritable=False)
+
     def close(self) -> None:
         """Kill the process and wait for its threads to unwind. In the middle of a round, that happens at the round's end."""
         self.is_dead = self._must_close = True
@@ -255,6 +262,7 @@ class Runtime:
         with self.after_close, self._round():
             if self.pid != os.getpid():
                 return
+            self.release_ports()
             self.cleanups.close()  # a thread may be waiting for its subprocess
             while self.threads:
                 self._unwind(self.threads[-1])

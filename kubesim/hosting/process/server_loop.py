@@ -36,8 +36,9 @@ class ServerLoop(SteppedLoop):
     def listen(self, factory: Callable[[], asyncio.BaseProtocol]) -> asyncio.Server:
         """Serve a protocol on a free loopback port."""
         # asyncio sets TCP_NODELAY only on sockets that were created with IPPROTO_TCP.
-        listener = socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP)
-        listener.bind((LOOPBACK, 0))
+        with socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP) as plain:
+            plain.bind((LOOPBACK, 0))
+            listener = self.links.listener(plain)
         self.ports.add(listener.getsockname()[1])
         task = self.create_task(self.create_server(factory, sock=listener))
         self.run_until_idle()
@@ -49,7 +50,7 @@ class ServerLoop(SteppedLoop):
         self._wakeup.set()
 
     def _on_wakeup(self) -> None:
-        self.run_until_idle()
+        self.run_until_delivered()
         self._wake_clients()
 
     def run_until_idle(self, *arguments: Any, **options: Any) -> None:

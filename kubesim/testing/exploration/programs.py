@@ -31,7 +31,7 @@ def caveats(run: Run) -> dict[str, str]:
 
 def ports(run: Run) -> set[int]:
     """The ports on which the programs of a run have listened."""
-    return {port for program in run.programs for port in program.listening_ports()}
+    return {port for program in run.cluster.supervisor.controllers.values() for port in program.listening_ports()}
 
 
 def has_virtual_clock(controllers: Iterable[Program]) -> bool:

@@ -12,7 +12,6 @@ from dataclasses import replace
 from functools import cached_property
 
 from kubesim.api import meta
-from kubesim.hosting.contract import Capability
 from kubesim.testing.exploration.difference import Difference
 from kubesim.testing.exploration.generated import GeneratedValues
 from kubesim.testing.exploration.run import Run, Setup
@@ -37,7 +36,7 @@ class Reference:
 
         For an external program it makes the additional reference runs now, so that two copies of the program never run at once.
         """
-        if any(Capability.OS_PROCESS in each.capabilities for each in self.controllers.values()):
+        if any(each.is_exclusive for each in self.controllers.values()):
             self._generated_values  # noqa: B018 (evaluates the cached property)
 
     def is_comparable(self, run: Run) -> bool:
@@ -80,8 +79,9 @@ class Reference:
             return []
         run.run_extra_hour()
         state = run.state()
-        for program in run.programs:  # only one copy at a time
-            program.kill()
+        for program in run.cluster.supervisor.controllers.values():
+            if program.is_exclusive:  # only one copy at a time
+                program.kill()
         if not self._unexplained_differences(run, self.state, state):
             return []
         return self._unexplained_differences(run, self._state_an_hour_later, state)

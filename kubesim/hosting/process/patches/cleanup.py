@@ -11,13 +11,13 @@ import signal
 import socket
 import socketserver
 import subprocess
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from typing import Any
 
 import prometheus_client
 
-from kubesim.hosting.process.current import outside_process
-from kubesim.hosting.process.patches.redirect import Function, Replacement
+from kubesim.hosting.process.current import current, outside_process
+from kubesim.hosting.process.patches.redirect import Function, Replacement, patched_attributes
 from kubesim.hosting.process.thread import ProcessThread
 
 _metric_owners: dict[int, Any] = {}  # the id of a collector -> the runtime that has registered it
@@ -108,11 +108,23 @@ def _start_server(thread: ProcessThread, real: Function, server: socketserver.TC
 
 
 def _stop_server(server: socketserver.TCPServer) -> None:
-    """Free the port of a metrics or health server for the next start. ``shutdown`` would wait for a loop that may never have run."""
+    """End a metrics or health server. ``shutdown`` would wait for a loop that may never have run."""
     vars(server)["_BaseServer__shutdown_request"] = True
-    with suppress(OSError):
-        server.socket.shutdown(socket.SHUT_RDWR)
     server.socket.close()
+
+
+def ports_recorded() -> AbstractContextManager[None]:
+    """Return a context in which a process records the ports that it binds, also in its threads on the real clock."""
+    real = socket.socket.bind
+
+    def bind(sock: socket.socket, address: Any) -> None:
+        real(sock, address)
+        runtime = current.thread.runtime if current.thread else current.owner
+        if runtime is not None and not runtime.is_dead and sock.family in (socket.AF_INET, socket.AF_INET6):
+            runtime.bound_sockets.add(sock)
+            runtime.fixed_ports |= {address[1]} - {0}
+
+    return patched_attributes([(socket.socket, "bind", bind)])
 
 
 REPLACEMENTS: list[Replacement] = [

@@ -1,53 +1,82 @@
-"""Patches that give a simulated process virtual time and seeded randomness.
+"""Patches that give a simulated process virtual time, whatever the rest of the interpreter does to its own clocks.
 
 ``time.sleep`` and the monotonic clock are patched separately, by the compiled module ``clock_hooks``. Their hooks receive only the call's
 arguments, and return ``NotImplemented`` to fall back to the original.
 """
 
 import asyncio
-import os
-import random
 import time
-import uuid
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
-from types import SimpleNamespace
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from functools import partial
+from importlib.util import module_from_spec
+from types import BuiltinFunctionType
 from typing import Any
 
 import time_machine
 
 from kubesim._core.kernel import clock_hooks
 from kubesim.hosting.process.current import current
-from kubesim.hosting.process.patches.redirect import Function, Replacement, patched_attributes, redirected
+from kubesim.hosting.process.patches.redirect import Function, Redirects, Replacement, patched_attributes
 from kubesim.hosting.process.process_loop import ProcessLoop
 from kubesim.hosting.process.thread import ProcessThread
 
-# A copy of the module ``os`` for ``uuid`` to use. Only this copy's ``urandom`` is seeded, so that other libraries' keys stay random.
-_os_of_uuid = SimpleNamespace(**vars(os))
+# Another copy of the module ``time``, which no test has mocked. Its functions share their C code, and so the hooks, with the original.
+_UNMOCKED = vars(module_from_spec(time.__spec__))  # type: ignore[arg-type]
+_CLOCK_FUNCTIONS = ("time", "time_ns", "monotonic", "monotonic_ns", "perf_counter", "perf_counter_ns", "sleep")
 
 
 @contextmanager
 def installed() -> Iterator[None]:
-    """Redirect the clocks, ``time.sleep``, new event loops and the system's randomness."""
-    with ExitStack() as stack:
-        _redirect_wall_clock(stack)
+    """Redirect the clocks and ``time.sleep``."""
+    with _wall_clock_redirected():
         clock_hooks.install(_sleep, _monotonic, _monotonic_ns)
-        stack.callback(clock_hooks.uninstall)
-        stack.enter_context(patched_attributes([(uuid, "os", _os_of_uuid)]))
-        stack.enter_context(redirected(REPLACEMENTS))
-        yield
+        try:
+            yield
+        finally:
+            clock_hooks.uninstall()
 
 
-def _redirect_wall_clock(stack: ExitStack) -> None:
+def without_mocks() -> AbstractContextManager[None]:
+    """Return a context in which processes do not see the test's mocks of ``time.sleep`` and the clocks."""
+    mocked = [name for name in _CLOCK_FUNCTIONS if type(getattr(time, name)) is not BuiltinFunctionType]
+    return Redirects([(time, name, partial(_call_unmocked, name)) for name in mocked]) if mocked else nullcontext()
+
+
+def _call_unmocked(name: str, thread: ProcessThread, mock: Function, *arguments: Any) -> Any:
+    return _UNMOCKED[name](*arguments)
+
+
+@contextmanager
+def _wall_clock_redirected() -> Iterator[None]:
     """Make the wall clock virtual for the threads of processes.
 
-    The time-machine library routes every reader of the wall clock, however it was imported, to the ``time_ns`` method of its current
-    traveller. Replace that method with one that checks the calling thread.
+    While its stack of travellers is not empty, the time-machine library routes every reader of the wall clock, however it was imported, to
+    the top one's ``time_ns``. Ours goes to the bottom, so that the test's travels can begin and end in any order.
     """
-    is_travelling = time_machine.escape_hatch.is_travelling()
-    outer_time_ns = time_machine.traveller_stack[-1].time_ns if is_travelling else time_machine.escape_hatch.time.time_ns
-    traveller = stack.enter_context(time_machine.travel(0, tick=False))  # the destination is irrelevant; it is overridden below
-    vars(traveller)["time_ns"] = lambda: outer_time_ns() if current.thread is None else current.thread.runtime.clock.read_ns()
+    stack, travel = time_machine.traveller_stack, time_machine.travel(0, tick=False)
+    ours = travel.start()
+    stack.insert(0, stack.pop())
+    original_time_ns, original_init = time_machine.Traveller.time_ns, time_machine.Traveller.__init__
+
+    def init(traveller: Any, *arguments: Any, **options: Any) -> None:
+        original_init(traveller, *arguments, **options)
+        traveller.runtime = current.thread and current.thread.runtime
+
+    def time_ns(top: object) -> int:
+        runtime = current.thread and current.thread.runtime
+        for traveller in reversed(stack):
+            if traveller is not ours and getattr(traveller, "runtime", None) is runtime:  # a travel concerns only the side that began it
+                return original_time_ns(traveller)
+        return int(time_machine.escape_hatch.time.time_ns() if runtime is None else runtime.clock.read_ns())
+
+    try:
+        with patched_attributes([(time_machine.Traveller, "time_ns", time_ns), (time_machine.Traveller, "__init__", init)]):
+            yield
+    finally:
+        stack.remove(ours)
+        stack.append(ours)
+        travel.stop()
 
 
 def _sleep(seconds: float) -> Any:
@@ -82,10 +111,6 @@ def _new_event_loop(thread: ProcessThread, real: Function) -> Any:
     return ProcessLoop(thread.runtime) if thread.runtime.adopts_threads else real()
 
 
-def _random_bytes(thread: ProcessThread, real: Function, count: int) -> bytes:
-    return thread.runtime.entropy.randbytes(count)
-
-
 def _format_time(thread: ProcessThread, real: Function, seconds: float | None = None) -> Any:
     return real(time.time() if seconds is None else seconds)
 
@@ -100,6 +125,4 @@ REPLACEMENTS: list[Replacement] = [
     (time, "asctime", _format_local_time),
     (asyncio, "new_event_loop", _new_event_loop),
     (asyncio.events, "new_event_loop", _new_event_loop),  # asyncio.run
-    (_os_of_uuid, "urandom", _random_bytes),
-    (random, "_urandom", _random_bytes),  # SystemRandom and secrets
 ]

@@ -16,13 +16,13 @@ import sys
 import threading
 import traceback
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
 from kubesim.hosting.process.clock import real_seconds
 from kubesim.hosting.process.current import Killed, current, open_runtimes, outside_process
-from kubesim.hosting.process.patches.redirect import Function, Replacement, patched_attributes, redirected
+from kubesim.hosting.process.patches.redirect import Function, Replacement, patched_attributes
 from kubesim.hosting.process.thread import ProcessThread, runs_socketserver
 
 WAIT_SLICE_SECONDS = 0.1
@@ -149,16 +149,20 @@ def _start_thread(thread: ProcessThread, original: Function, new_thread: threadi
     elif runtime.adopts_threads and not runs_socketserver(new_thread) and new_thread.name != KR8S_THREAD:
         runtime.adopt(new_thread, original)
     else:  # run it in real time; a socketserver, for example, must respond even while the virtual clock is paused
-        vars(new_thread)["run"] = partial(_run_until_killed, new_thread.run)
+        vars(new_thread)["run"] = partial(_run_until_killed, runtime, new_thread.run)
         runtime.unmanaged_threads.append(new_thread)
         runtime.has_real_time_helpers = True  # the process now depends on code that runs outside virtual time
         with outside_process():
             original(new_thread)
 
 
-def _run_until_killed(run: Function) -> None:
-    with suppress(Killed):
+def _run_until_killed(runtime: Any, run: Function) -> None:
+    current.owner = runtime
+    try:
         run()
+    except (Killed, Exception):
+        if not runtime.is_dead:  # otherwise the cause is the end of the process, which has closed its ports
+            raise
 
 
 def _join_thread(thread: ProcessThread, original: Function, other: threading.Thread, timeout: float | None = None) -> None:
@@ -184,6 +188,6 @@ REPLACEMENTS: list[Replacement] = [  # (module or class, attribute name, replace
 
 @contextmanager
 def installed() -> Iterator[None]:
-    """Apply the patches of this module for the duration of a ``with`` block."""
-    with patched_attributes([(threading, "Lock", Lock), (queue, "SimpleQueue", SimpleQueue)]), redirected(REPLACEMENTS):
+    """Replace the classes for the duration of a ``with`` block."""
+    with patched_attributes([(threading, "Lock", Lock), (queue, "SimpleQueue", SimpleQueue)]):
         yield

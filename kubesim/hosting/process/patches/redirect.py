@@ -6,7 +6,7 @@ The replacement is installed globally, but checks the calling thread and calls t
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from functools import wraps
-from types import BuiltinFunctionType
+from types import FunctionType
 from typing import Any
 
 from kubesim.hosting.process.current import current
@@ -47,39 +47,70 @@ class SharedPatches:
 def patched_attributes(values: Iterable[tuple[Any, str, object]]) -> Iterator[None]:
     """Set each (owner, attribute name, value) for the duration of the block.
 
-    ``unittest.mock.patch`` does the same, but is so slow that it would dominate the time to start a process.
+    ``unittest.mock.patch`` is so slow that it would dominate the time to start a process. Unlike it, this leaves an attribute alone that
+    has been set again meanwhile, as by the start or the end of a test's mock.
     """
     originals = []
     try:
         for owner, name, value in values:
-            originals.append((owner, name, vars(owner).get(name, _INHERITED)))
+            originals.append((owner, name, value, vars(owner).get(name, _INHERITED)))
             setattr(owner, name, value)
         yield
     finally:
-        for owner, name, value in reversed(originals):
-            if value is _INHERITED:
-                delattr(owner, name)
-            else:
-                setattr(owner, name, value)
+        for owner, name, value, original in reversed(originals):
+            if vars(owner).get(name) is value:
+                _restore(owner, name, original)
 
 
-def redirected(replacements: Iterable[Replacement], runtime_type: type = object) -> AbstractContextManager[None]:
-    """Return a context manager that installs the replacements.
+def _restore(owner: Any, name: str, original: object) -> None:
+    if original is _INHERITED:
+        delattr(owner, name)
+    else:
+        setattr(owner, name, original)
+
+
+class Redirects:
+    """A context manager that installs replacements. A test's mocks of the same functions may begin and end at any time.
 
     They apply only to the threads whose ``runtime``, the object that schedules a simulated process, is an instance of ``runtime_type``.
     """
-    return patched_attributes(
-        (owner, name, _dispatcher(getattr(owner, name), function, runtime_type)) for owner, name, function in replacements
-    )
+
+    def __init__(self, replacements: Iterable[Replacement], runtime_type: type = object) -> None:
+        self._replacements = [*replacements]
+        self._runtime_type = runtime_type
+
+    def __enter__(self) -> None:
+        self.renew()
+
+    def renew(self) -> None:
+        """Install each replacement that is not in place, over whatever is."""
+        for owner, name, function in self._replacements:
+            if _patch_of(owner, name)[0] is not function:
+                setattr(owner, name, _dispatcher(owner, name, function, self._runtime_type))
+
+    def __exit__(self, *_: object) -> None:
+        for owner, name, function in reversed(self._replacements):
+            while (patch := _patch_of(owner, name))[0] is function:
+                _restore(owner, name, patch[1])
 
 
-def _dispatcher(real: Function, replacement: Function, runtime_type: type) -> Function:
-    @wraps(real)
+def _patch_of(owner: Any, name: str) -> tuple[object, object]:
+    """Return the replacement that is installed as an attribute and what it has replaced, or a pair of None."""
+    value = getattr(owner, name)
+    value = getattr(value, "__func__", value) if type(value) is staticmethod else value
+    return vars(value).get("kubesim_patch", (None, None)) if type(value) is FunctionType else (None, None)
+
+
+def _dispatcher(owner: Any, name: str, replacement: Function, runtime_type: type) -> object:
+    real = getattr(owner, name)
+
+    @wraps(real, updated=())
     def dispatch(*arguments: Any, **options: Any) -> Any:
         thread = current.thread  # None outside of simulated processes
         if thread is None or not isinstance(thread.runtime, runtime_type):
             return real(*arguments, **options)
         return replacement(thread, real, *arguments, **options)
 
-    # A class attribute such as `kill = os.kill` must not become a method.
-    return staticmethod(dispatch) if isinstance(real, BuiltinFunctionType) else dispatch
+    vars(dispatch)["kubesim_patch"] = replacement, vars(owner).get(name, _INHERITED)
+    # What was no method must not become one, such as a mock, or a class attribute like `kill = os.kill`.
+    return dispatch if hasattr(type(real), "__get__") else staticmethod(dispatch)

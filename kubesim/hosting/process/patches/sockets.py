@@ -1,9 +1,8 @@
 """Patches for blocking sockets in a simulated process.
 
 A socket that is connected to a simulated server on loopback waits in virtual time: the thread yields to the simulation until the socket is
-ready. Any other socket blocks as usual, without yielding. Each function in ``REPLACEMENTS`` receives the calling ``ProcessThread`` and the
-original function, followed by the call's arguments. ``thread.check_alive()`` raises ``Killed`` if the process has been killed, so that a
-dead process cannot connect or send.
+ready, and its bytes are counted (``links.py``). Any other socket blocks as usual, without yielding.
+A killed process cannot connect or send.
 """
 
 import select
@@ -13,26 +12,29 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
 from typing import Any
-from weakref import WeakSet
+from weakref import WeakKeyDictionary, WeakSet
 
+from kubesim.hosting.process.current import outside_process
+from kubesim.hosting.process.links import End
+from kubesim.hosting.process.loop import SteppedLoop
 from kubesim.hosting.process.patches.redirect import Function, Replacement
 from kubesim.hosting.process.thread import ProcessThread
 from kubesim.hosting.process.variables import LOOPBACK
 
 _real_poll = select.poll
-# The sockets to simulated servers, by the ``runtime`` (the state of a simulated process) that opened them.
-_connections: dict[object, WeakSet[socket.socket]] = {}
+_ends: WeakKeyDictionary[socket.socket, End] = WeakKeyDictionary()  # the sockets that processes have connected to simulated servers
+_connections: dict[object, WeakSet[socket.socket]] = {}  # the same by the ``runtime`` that opened them
 
 
 def _is_simulated(thread: ProcessThread, sock: socket.socket) -> bool:
     try:
-        return _is_simulated_address(thread, sock.getpeername())
+        return _server_at(thread, sock.getpeername()) is not None
     except OSError:
         return False
 
 
-def _is_simulated_address(thread: ProcessThread, address: Any) -> bool:
-    return _is_loopback(address) and any(address[1] in server.ports for server in thread.runtime.servers)
+def _server_at(thread: ProcessThread, address: Any) -> SteppedLoop | None:
+    return next((each for each in thread.runtime.servers if address[1] in each.ports), None) if _is_loopback(address) else None
 
 
 def _is_loopback(address: Any) -> bool:
@@ -77,36 +79,50 @@ def _connect(thread: ProcessThread, real: Function, sock: socket.socket, address
     except BaseException:
         sock.close()  # callers close the socket only after an OSError, so it would leak
         raise
-    if _is_simulated_address(thread, address):
+    server = _server_at(thread, address)
+    if server is not None and sock.type == socket.SOCK_STREAM and sock.family == socket.AF_INET and sock not in _ends:
         if runtime not in _connections:
             _connections[runtime] = WeakSet()
             runtime.cleanups.callback(_disconnect, runtime)
         _connections[runtime].add(sock)
-        if sock.type == socket.SOCK_STREAM:
-            # Nagle's algorithm holds a second write back for 40 real ms, in which the virtual clock would run to the client's timeout.
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # Nagle's algorithm would hold a second write back for 40 real ms
+        if not sock.getsockname()[1]:
+            with outside_process():
+                sock.bind((LOOPBACK, 0))  # the link must be known before the server accepts it
+        _ends[sock] = server.links.open(sock.getsockname()[1], address[1]).client.attach(sock)
     return real(sock, address)
 
 
 def _disconnect(runtime: object) -> None:
     """Shut down the connections of a process that has ended. Its connection pool may live on, and would keep them open."""
     for sock in _connections.pop(runtime):
+        _ends[sock].is_shut_down = True
         with suppress(OSError):
             sock.shutdown(socket.SHUT_RDWR)
 
 
-def _receive(thread: ProcessThread, real: Function, sock: socket.socket, *arguments: Any, **options: Any) -> Any:
+def _shut_down(thread: ProcessThread, real: Function, sock: socket.socket, how: int) -> None:
+    real(sock, how)
+    if how != socket.SHUT_RD and sock in _ends:
+        _ends[sock].is_shut_down = True
+
+
+def _receive(flags_index: int, thread: ProcessThread, real: Function, sock: socket.socket, *arguments: Any, **options: Any) -> Any:
     if sock.gettimeout() != 0 and _is_simulated(thread, sock):
         _wait_for_socket(thread, sock, select.POLLIN)
-    return real(sock, *arguments, **options)
+    result = real(sock, *arguments, **options)
+    flags = arguments[flags_index] if len(arguments) > flags_index else options.get("flags", 0)
+    if (end := _ends.get(sock)) and not flags & socket.MSG_PEEK:
+        end.read += result if isinstance(result, int) else len(result)
+    return result
 
 
 def _send(thread: ProcessThread, real: Function, sock: socket.socket, data: Any, flags: int = 0) -> Any:
     thread.check_alive()
-    if sock.gettimeout() == 0 or not _is_simulated(thread, sock):
-        return real(sock, data, flags)
-    _wait_for_socket(thread, sock, select.POLLOUT)
-    return real(sock, data, flags | socket.MSG_DONTWAIT)
+    if sock.gettimeout() != 0 and _is_simulated(thread, sock):
+        _wait_for_socket(thread, sock, select.POLLOUT)
+        flags |= socket.MSG_DONTWAIT
+    return _send_message(thread, real, sock, data, flags)
 
 
 def _send_all(thread: ProcessThread, real: Function, sock: socket.socket, data: Any, flags: int = 0) -> None:
@@ -119,9 +135,12 @@ def _send_all(thread: ProcessThread, real: Function, sock: socket.socket, data: 
         rest = rest[sock.send(rest, flags) :]
 
 
-def _send_message(thread: ProcessThread, real: Function, *arguments: Any) -> Any:
+def _send_message(thread: ProcessThread, real: Function, sock: socket.socket, *arguments: Any) -> Any:
     thread.check_alive()
-    return real(*arguments)
+    count = real(sock, *arguments)
+    if end := _ends.get(sock):
+        end.sent += count
+    return count
 
 
 def _select(thread: ProcessThread, real: Function, readers: Any, writers: Any, errors: Any, timeout: float | None = None) -> Any:
@@ -158,8 +177,9 @@ class _Poll:
 REPLACEMENTS: list[Replacement] = [
     (socket.socket, "connect", _connect),
     (socket.socket, "connect_ex", _connect),
-    (socket.socket, "recv", _receive),
-    (socket.socket, "recv_into", _receive),
+    (socket.socket, "recv", partial(_receive, 1)),
+    (socket.socket, "recv_into", partial(_receive, 2)),
+    (socket.socket, "shutdown", _shut_down),
     (socket.socket, "send", _send),
     (socket.socket, "sendall", _send_all),
     (socket.socket, "sendmsg", _send_message),
