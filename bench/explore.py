@@ -126,7 +126,7 @@ def kopf(runs: int) -> dict[str, float]:
 
 
 def go(runs: int) -> dict[str, float]:
-    """The wall time of a run with faults of the Go example, on the virtual clock if this kubesim has one.
+    """The wall and CPU time of a run with faults of the Go example, on the virtual clock if this kubesim has one.
 
     Its webhook, health port and leader election are off, because 8ded9d8 cannot explore a program with them. There the Site looks months
     old to the program, so the same writes are made without the hour's timer. The faults are those that both versions place alike: at each
@@ -142,17 +142,21 @@ def go(runs: int) -> dict[str, float]:
         assert cluster.run_for("70m").get("Site", "blog")["status"]["phase"] == "BackedUp"
         cluster.delete("Site", "blog")
 
+    def clocks() -> tuple[float, float, float]:
+        return time.perf_counter(), time.process_time(), sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+
     faults = [f"{kind}:{verb}" for kind in ("internal-error", "lost-answer", "crash-before") for verb in ("create", "update")]
     has_clock, ends = "go" in COMMANDS, []
     with tempfile.TemporaryDirectory() as folder:
         manager, builder = f"{folder}/manager", [sys.executable, "-P", "-m", "kubesim"] if has_clock else []
         subprocess.run([*builder, "go", "build", "-o", manager, "./cmd"], cwd=GO_EXAMPLE, check=True)
-        covered = explore(go_scenario, faults=faults, max_runs=runs, budget=0, progress=lambda *_: ends.append(time.perf_counter()))
+        covered = explore(go_scenario, faults=faults, max_runs=runs, budget=0, progress=lambda *_: ends.append(clocks()))
     assert covered.writes >= 4  # the page, the backup, and a status for each
     assert covered.runs == min(3 * covered.writes, runs)
     assert not has_clock or not (covered.unreached or covered.inconclusive)  # on the real clock, a fault may miss its request
-    runs_ms = [(end - start) * 1000 for start, end in pairwise(ends)]
-    return {"runs": len(runs_ms), "wall_ms": statistics.mean(runs_ms), "median_wall_ms": statistics.median(runs_ms)}
+    runs_ms, own_ms, program_ms = ([(end - start) * 1000 for start, end in pairwise(each)] for each in zip(*ends))
+    cpu = {"cpu_ms": statistics.mean(own_ms) + statistics.mean(program_ms), "kubesim_cpu_ms": statistics.mean(own_ms)}
+    return {"runs": len(runs_ms), "wall_ms": statistics.mean(runs_ms), "median_wall_ms": statistics.median(runs_ms), **cpu}
 
 
 BENCHMARKS = {"memory": (memory, 5000), "overhead": (overhead, 300), "workers": (workers, 1000), "kopf": (kopf, 20), "go": (go, 15)}

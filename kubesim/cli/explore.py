@@ -55,9 +55,9 @@ def explore(scenario: str, command: tuple[str, ...], timeout: float, patience: f
     from kubesim import testing
     from kubesim.testing.exploration.scenario_file import read_scenario_file
 
-    start_operator = methodcaller("add_operator", command, timeout=timeout, patience=patience)
     try:
         file = read_scenario_file(scenario)
+        start_operator = methodcaller("add_operator", command, timeout=timeout, patience=patience, **file.operator_options)
         options |= {name: [*getattr(file, name), *options[name]] for name in ("ignore", "accept", "skip_faults")}
         options["faults"] = options["faults"] or file.faults
         with _interrupted_by(signal.SIGTERM, signal.SIGHUP), _progress_reporter() as progress:

@@ -1,14 +1,22 @@
-"""``kubesim go build``: build a Go operator that follows the cluster's clock."""
+"""``kubesim go``: build and test a Go operator on the virtual clock. Run as a module, this hosts one test binary."""
+
+import shlex
+import sys
+from typing import TYPE_CHECKING
 
 import click
 
+from kubesim.cli.envtest import garbage_collection_option, nodes_option, serve_arguments, write_stand_ins
 from kubesim.cli.errors import BadInput
 from kubesim.cli.reporting import print_error
+
+if TYPE_CHECKING:
+    from kubesim.server.apiserver.flags import Flags
 
 
 @click.group()
 def go() -> None:
-    """Build a Go operator that runs on the virtual clock.
+    """Build or test a Go operator on the virtual clock.
 
     \b
     Example:
@@ -35,3 +43,49 @@ def build(arguments: tuple[str, ...]) -> int:
         return run_build(arguments, lambda text: print_error(f"warning: {text}"))
     except FileNotFoundError as error:
         raise BadInput(f"{error.filename} was not found; kubesim go build needs Go on the PATH") from None
+
+
+@go.command(context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False, "help_option_names": ["--help"]})
+@garbage_collection_option
+@nodes_option
+@click.argument("arguments", nargs=-1, type=click.UNPROCESSED)
+def test(garbage_collection: bool, nodes: int | None, arguments: tuple[str, ...]) -> int:
+    """Run go test with ARGUMENTS, with the tests and envtest's apiserver on one virtual clock.
+
+    Sleeps, polls and RequeueAfter take no real time. The source is not changed. The options, which come first, are those of kubesim
+    envtest. For JSON, pass go's own -json. Where the clock cannot be added, the tests run in real time, with a warning.
+
+    \b
+    Example:
+      kubesim go test ./internal/controller -v
+    """
+    from kubesim.hosting.external.go.testing import run_tests
+
+    def assets(is_relayed: bool) -> str:
+        return str(write_stand_ins(garbage_collection, nodes, is_relayed=is_relayed))
+
+    host = shlex.join([sys.executable, "-P", "-m", __name__])
+    try:
+        return run_tests(arguments, host, assets, lambda text: print_error(f"warning: {text}"))
+    except FileNotFoundError as error:
+        raise BadInput(f"{error.filename} was not found; kubesim go test needs Go on the PATH") from None
+    except ValueError as error:
+        raise BadInput(str(error)) from None
+
+
+def _flags_of(arguments: list[str]) -> "Flags":
+    from kubesim.cli.serve import serve
+    from kubesim.server.apiserver.flags import Flags
+
+    values = serve.make_context("serve", serve_arguments(arguments)).params
+    return Flags(**{name: value for name, value in values.items() if name not in ("manifests", "nodes_file", "as_json")})
+
+
+if __name__ == "__main__":
+    from kubesim.hosting.api.suite import Suite
+
+    suite = Suite(sys.argv[1:], _flags_of)
+    status = suite.run()
+    for problem in suite.problems():
+        print_error(f"warning: {problem.message}")
+    sys.exit(status)

@@ -14,6 +14,8 @@ from kubesim.hosting.contract import OperatorError, Program
 from kubesim.hosting.process.process import TIMEOUT_SECONDS, Process, bind, default_name
 from kubesim.kernel.time import HOUR
 from kubesim.kubelet.exec_rules import ExecResult, ExecRule, Respond, command_prefix, responder
+from kubesim.types import Object
+from kubesim.workload.sources import load, missing_namespaces
 
 
 class UserCodeMixin:
@@ -27,6 +29,8 @@ class UserCodeMixin:
     _closed: bool
     warnings: list[Problem]
     run_until: Callable[..., Any]
+    apply: Callable[..., Any]
+    objects: Callable[..., Any]
 
     def spawn(self, function: Callable[..., Any], *arguments: Any, name: str | None = None, timeout: float = TIMEOUT_SECONDS) -> Process:
         """Run a plain or ``async`` function on the cluster's clock, until it returns or the cluster's ``with`` block ends.
@@ -98,6 +102,9 @@ class UserCodeMixin:
         name: str | None = None,
         timeout: float = 30,
         patience: float = 5,
+        service_account: str | None = None,
+        role: Any = None,
+        services: Mapping[str, str | int] | None = None,
     ) -> Program:
         """Run an unchanged operator against this cluster until the end of its ``with`` block. Needs the ``server`` extra.
 
@@ -111,22 +118,31 @@ class UserCodeMixin:
             timeout: An operator that has not started, or is still busy, after this many real seconds counts as hanging.
             patience: A command's timers run on the real clock. To let them fire, the simulation runs at real speed for this many seconds
                 after each change. A Go program from ``kubesim go build`` follows the cluster's clock instead.
+            service_account: ``"NAMESPACE/NAME"``. The operator finds that ServiceAccount's files where a Pod has them. If a binding
+                names it, the operator has only its permissions.
+            role: Manifests with Roles and ClusterRoles, as for ``apply``. They are applied, and bound to the ServiceAccount.
+            services: The mocks that stand in for Services, as in ``{"zookeeper.default:2181": "127.0.0.1:40123"}``.
 
         Raises:
             OperatorError: The operator does not start. The ``run_*`` methods raise this too, if it later exits or hangs.
         """
         controller: Program
         try:
+            from kubesim.hosting.api.surroundings import Surroundings
+
+            surroundings = Surroundings(service_account or (None if role is None else name or "operator"), services)
+            if role is not None:
+                self._grant(role, surroundings.subject)
             if isinstance(operator, str | Path) or callable(operator):
                 from kubesim.hosting.kopf.operator import Code, KopfOperator
 
-                controller = KopfOperator(self.supervisor, name, Code([operator, *more], namespaces, env), timeout)
+                controller = KopfOperator(self.supervisor, name, Code([operator, *more], namespaces, env), timeout, surroundings)
             elif more or namespaces:
                 raise ValueError("further files and namespaces apply to kopf operators; give a command its own arguments")
             else:
                 from kubesim.hosting.api.command import CommandOperator
 
-                controller = CommandOperator(self.supervisor, name, operator, timeout, patience, env or {})
+                controller = CommandOperator(self.supervisor, name, operator, timeout, patience, env or {}, surroundings)
         except ModuleNotFoundError as error:
             raise OperatorError(f"an operator needs {error.name}; {advice('server,clients')}") from None
         self.supervisor.add(controller)
@@ -134,6 +150,25 @@ class UserCodeMixin:
             message = "it runs on the real clock, but the cluster has another date; pass start_time=datetime.now(UTC)"
             self.warnings.append(Problem(controller.name, message, code="date"))
         return controller
+
+    def _grant(self, sources: Any, subject: Object) -> None:
+        """Apply manifests, and bind their roles to ``subject``. A Role without a namespace goes to the subject's."""
+        from kubesim.drive.render import render
+
+        objects = [item.object for item in load(*(sources if isinstance(sources, list | tuple) else [sources]), render=render).items]
+        roles = [each for each in objects if each["kind"] in ("Role", "ClusterRole")]
+        if not roles:
+            raise ValueError("role has no Role or ClusterRole; expected manifests with at least one")
+        granted = [each for each in objects if each not in roles]
+        for role in roles:
+            kind, name = role["kind"], role["metadata"]["name"]
+            place = {"namespace": role["metadata"].get("namespace") or subject["namespace"]} if kind == "Role" else {}
+            metadata = {"name": f"{name}:{subject['namespace']}:{subject['name']}", **place}
+            reference = {"apiGroup": "rbac.authorization.k8s.io", "kind": kind, "name": name}
+            binding = {"apiVersion": role["apiVersion"], "kind": f"{kind}Binding", "metadata": metadata, "roleRef": reference}
+            granted += [{**role, "metadata": {**role["metadata"], **place}}, {**binding, "subjects": [subject]}]
+        manifest = load(*granted, render=render)
+        self.apply(*missing_namespaces(manifest, self.objects("namespaces")), manifest)
 
     @recorded
     def on_exec(

@@ -7,7 +7,7 @@ Network faults of the host affect all its clients. Faults that kill or pause its
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubesim.etcd.client import EtcdClient
 from kubesim.etcd.clientv3 import Clientv3
@@ -16,6 +16,9 @@ from kubesim.etcd.raft import NONE
 from kubesim.faults.hosts import Hosts, Process
 from kubesim.hosting import process
 from kubesim.quorum.traffic import ClientTap, Traffic
+
+if TYPE_CHECKING:
+    from kubesim.hosting.external.host import HostProgram
 
 PROCESS = "client"  # the name of the host's only process, as faults refer to it
 MISSED_PROGRESS_MAX = 3  # a watch that misses this many progress notifications moves to another member
@@ -36,7 +39,7 @@ class ClientHost:
     def __init__(self, name: str, etcd: EtcdCluster, hosts: Hosts, traffic: Traffic) -> None:
         self.name = name
         self.address = f"{name}/{PROCESS}"
-        self.program: process.Process | None = None
+        self.program: process.Process | HostProgram | None = None
         self.on_kill: dict[Callable[[], object], None] = {}
         self._etcd = etcd
         self._clients: list[EtcdClient] = []

@@ -5,9 +5,9 @@ simulation). A spawned function is user code that ``Quorum.spawn`` runs on a sim
 ``@exclusive`` methods take a lock, because another thread runs the simulation while real clients are served.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from numbers import Integral
-from typing import Any, Self
+from typing import Any, Self, cast
 
 from kubesim._core.kernel.event_queue import TIME_NS_MAX
 from kubesim.callables import check_sync_function
@@ -166,18 +166,27 @@ class Quorum(ServingMethods, FaultMethods, Branching):
         return f"client-{number}"
 
     @exclusive
-    def spawn(self, function: Callable[..., Any], *arguments: Any, name: str | None = None, timeout: float = TIMEOUT_SECONDS) -> Process:
+    def spawn(
+        self, function: Callable[..., Any] | Sequence[object], *arguments: Any, name: str | None = None, timeout: float = TIMEOUT_SECONDS,
+        env: Mapping[str, str] | None = None,
+    ) -> Process:  # fmt: skip
         """Run ``function(*arguments)``, plain or ``async``, on the virtual clock and on a host of its own.
 
         It starts when time next passes. Sleeps, clocks, threads and clients work in it. Its exception is raised by the call that
         lets time pass. ``kill``, ``pause`` and the faults of the network take the process or its name.
 
         Args:
-            function: The function to run. It is called again when it is restarted.
+            function: The function to run. It is called again when it is restarted. Or a command as a list, such as a Go program from
+                ``kubesim go build``: it finds the members in ``$ETCD_ENDPOINTS``, and in place of ``{endpoints}`` in an argument.
             *arguments: Its arguments.
             name: The name of the process and its host. The default is the function's name, with a number if that is taken.
             timeout: The function counts as hung if it runs for this many real seconds without waiting for the simulation.
+            env: Environment variables for a command.
         """
+        if isinstance(function, list | tuple):
+            return cast(Process, self._spawn_command([*function, *arguments], name, timeout, env or {}))  # it has the same methods
+        if env is not None:
+            raise ValueError("env applies to a command; a spawned function shares this process's environment")
         process = self._environment.spawn(function, *arguments, name=name, timeout=timeout)
         try:
             self._environment.client_host(process.name).program = process
@@ -189,7 +198,7 @@ class Quorum(ServingMethods, FaultMethods, Branching):
     @property
     def processes(self) -> list[Process]:
         """The spawned functions, oldest first, including those that have ended."""
-        return [host.program for host in list(self._environment.client_hosts.values()) if host.program is not None]
+        return [cast(Process, host.program) for host in list(self._environment.client_hosts.values()) if host.program is not None]
 
     # -- time
 

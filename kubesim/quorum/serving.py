@@ -3,7 +3,8 @@
 The servers themselves are in ``kubesim.server.etcd.simulated``.
 """
 
-from typing import Literal, NamedTuple, Protocol, Self
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Literal, NamedTuple, Protocol, Self
 
 from kubesim.quorum.environment import Environment, exclusive
 from kubesim.quorum.failing import HostLike, name_of
@@ -33,6 +34,11 @@ class Servers(Protocol):
 
     def endpoint(self, member: str, client: str) -> Endpoint:
         """Return the address at which a client on the simulated host ``client`` reaches a member."""
+
+    def spawn(
+        self, command: Sequence[object], name: str | None, timeout: float, env: Mapping[str, str], members: Callable[[], list[str]]
+    ) -> Any:
+        """Start a command on a client host of its own."""
 
 
 class ServingMethods(MembershipMethods):
@@ -72,6 +78,12 @@ class ServingMethods(MembershipMethods):
             servers.follow_real_time()
         return self
 
+    def _spawn_command(self, command: Sequence[object], name: str | None, timeout: float, env: Mapping[str, str]) -> Any:
+        if self._servers is None:
+            self.serve("virtual")
+        assert self._servers is not None
+        return self._servers.spawn(command, name, timeout, env, lambda: self.members)
+
     @property
     def endpoints(self) -> list[Endpoint]:
         """The address of each member, in the order of ``members``; see ``endpoint``."""
@@ -93,5 +105,8 @@ class ServingMethods(MembershipMethods):
 
 
 class _ClosedServers:
+    def spawn(self, *arguments: object) -> Any:
+        raise RuntimeError("the quorum is closed, and no longer served")
+
     def endpoint(self, member: str, client: str) -> Endpoint:
         raise RuntimeError("the quorum is closed, and no longer served")

@@ -59,6 +59,20 @@ def test_the_envtest_suite_passes_unchanged(manager, tmp_path):
     assert result.returncode == 0 and result.stdout.count("--- PASS") == 3, result.stdout + result.stderr
 
 
+@pytest.mark.slow
+def test_go_test_runs_the_suite_and_its_server_on_one_virtual_clock(manager, tmp_path, monkeypatch, capfd):
+    """With the backup after an hour in place of a second, and a second environment whose certificates are dated that much later."""
+    suite = EXAMPLE / "internal/controller/suite_test.go"
+    text = suite.read_text().replace('"shop", time.Second)', '"shop", time.Hour)\ntime.Sleep(59*time.Minute + 30*time.Second)')
+    text += "func TestLater(t *testing.T) { e := &envtest.Environment{}; _, err := e.Start(); must(t, err); t.Fatal(\"left running\") }\n"
+    (tmp_path / "suite_test.go").write_text(text)
+    (tmp_path / "overlay.json").write_text(json.dumps({"Replace": {str(suite): str(tmp_path / "suite_test.go")}}))
+    monkeypatch.setenv("USE_EXISTING_CLUSTER", "")
+    status = main(["go", "test", "-C", str(EXAMPLE), "-overlay", str(tmp_path / "overlay.json"), "./...", "-v"])
+    output = "".join(capfd.readouterr())
+    assert (status, output.count("--- PASS")) == (1, 3) and "delay (3600." in output and "left running" in output, output
+
+
 def start(cluster, manager):
     return cluster.add_operator([manager, "--leader-elect", "--webhook-port=0", "--health-probe-bind-address=0"], timeout=120)
 

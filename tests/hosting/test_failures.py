@@ -1,5 +1,6 @@
 """Every kind of program reports the work that keeps failing, and its commands in Pods can be observed and can get faults."""
 
+import gc
 import logging
 import time
 
@@ -60,6 +61,7 @@ def test_a_reconcile_function_and_a_spawned_function_report_alike(recovers):
 
 
 @pytest.mark.slow
+@pytest.mark.filterwarnings("ignore::ResourceWarning")  # websocket-client leaks the socket of a refused upgrade
 @pytest.mark.parametrize(
     ("kind", "runs", "starts"),
     [("", 1, 1), ("internal-error", 1, 1), ("lost-request", 1, 1), ("lost-answer", 2, 1), ("crash-before", 1, 2), ("crash-after", 2, 2)],
@@ -74,10 +76,9 @@ def test_an_exec_is_observed_and_gets_the_faults_that_name_its_verb(kind, runs, 
         for _ in range(3):
             try:
                 command = ["sh", "-c", "mqctl status; echo done"]
-                if stream(execute, "mq-0", "default", command=command, stdout=True).strip() == "done":
+                if "done" in stream(execute, "mq-0", "default", command=command, stdout=True):
                     return
-            except Exception as error:
-                print(repr(error))
+            except Exception:
                 time.sleep(1)
 
     with Cluster(nodes=1) as cluster:
@@ -89,6 +90,7 @@ def test_an_exec_is_observed_and_gets_the_faults_that_name_its_verb(kind, runs, 
         if kind:
             cluster.inject(kind, verb="exec", times=1)
         process.join()
+    gc.collect()
     assert [(each.user, each.call.command[0], each.missing) for each in executed] == [("enable", "sh", ("mqctl",))] * runs
     assert (process.start_count, len(cluster.supervisor.faults.log)) == (starts, bool(kind))
     assert list(process.caveats()) == ["unknown-command/mqctl"]

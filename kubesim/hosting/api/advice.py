@@ -3,20 +3,20 @@
 import re
 
 NO_POD_ADVICE = (
-    "It does not run in a Pod, so it has no cluster DNS and no ServiceAccount files. Let it read the apiserver's address and its "
-    "credentials from the file that KUBECONFIG names. If it takes that file only as a flag, start it through a shell: "
+    "It expects to run in a Pod. For the ServiceAccount's files and in-cluster configuration, give it service_account= (serviceAccount in "
+    "a scenario file). Or let it read the file that KUBECONFIG names; if it takes that file only as a flag, start it through a shell: "
     "sh -c 'exec ./manager -kubeconfig \"$KUBECONFIG\"'"
 )
 ADVICE = {  # a regular expression for the operator's output -> what to do
     r"unable to find leader election namespace": (
-        "It does not run in a Pod, so set LeaderElectionNamespace, with its flag or configuration file, or in main.go if it has "
-        "neither. Or turn leader election off."
+        "Give it service_account= (serviceAccount in a scenario file), set LeaderElectionNamespace, or turn leader election off."
     ),
     r"(?:tls|server)\.(?:crt|key): no such file": (
         "It finds no serving certificate. Put its webhook configurations into the scenario's setup, and if it has a fixed folder for "
         "certificates, point that to $KUBESIM_CERT_DIR."
     ),
     r"kubernetes\.default|in-cluster config|KUBERNETES_SERVICE_HOST|Service host/port is not set|secrets/kubernetes\.io/": NO_POD_ADVICE,
+    r"lookup \S+\.svc\b": "It looks up a Service. Lead that name to a mock with services= (services in a scenario file).",
 }
 
 

@@ -23,10 +23,13 @@ def _is_api_service(host: object) -> bool:
     return isinstance(name, str) and name.lower() in NAMES
 
 
-def _getaddrinfo(thread: ProcessThread, real: Function, host: Any, *arguments: Any, **options: Any) -> Any:
+def _getaddrinfo(thread: ProcessThread, real: Function, host: Any, port: Any, *arguments: Any, **options: Any) -> Any:
+    name = (host.decode("ascii", "replace") if isinstance(host, bytes) else str(host)).lower().removesuffix(".")
+    if str(port).isdecimal() and (mock := thread.runtime.mock_addresses.get((name, int(port)))):
+        return real(*mock, *arguments, **options)
     if not _is_api_service(host):
-        return real(host, *arguments, **options)
-    entries = real(LOOPBACK, *arguments, **options)
+        return real(host, port, *arguments, **options)
+    entries = real(LOOPBACK, port, *arguments, **options)
     # An entry's canonical name is empty unless the caller has asked for it. Replace only a name that is not empty.
     return [(family, kind, protocol, canonical and FULL_NAME, address) for family, kind, protocol, canonical, address in entries]
 

@@ -1,6 +1,5 @@
 """Runs a command as an operator of a simulated cluster. It gets a kubeconfig for a loopback server, the ``Gateway``."""
 
-import time
 from collections.abc import Callable, Mapping, Sequence
 
 from kubesim.api import meta
@@ -13,10 +12,13 @@ from kubesim.hosting.api.endpoint import Endpoint
 from kubesim.hosting.api.gateway import Gateway, application
 from kubesim.hosting.api.leases import LEASES, HeldLeases
 from kubesim.hosting.api.requests import RequestMiddleware
+from kubesim.hosting.api.sandbox import Sandbox
+from kubesim.hosting.api.surroundings import Surroundings
 from kubesim.hosting.api.webhooks import ProgramWebhooks
 from kubesim.hosting.cluster.supervisor import Supervisor
 from kubesim.hosting.contract import OperatorError
 from kubesim.hosting.external.program import ExternalProgram
+from kubesim.hosting.process.clock import real_seconds
 from kubesim.hosting.process.loop import SteppedLoop
 from kubesim.kernel.time import MILLISECOND
 from kubesim.types import Object
@@ -33,11 +35,15 @@ class CommandOperator(ExternalProgram):
     traffic: RequestMiddleware
 
     def __init__(
-        self, supervisor: Supervisor, name: str | None, command: Sequence[object], timeout: float, patience: float, env: Mapping[str, str]
-    ) -> None:
+        self, supervisor: Supervisor, name: str | None, command: Sequence[object], timeout: float, patience: float, env: Mapping[str, str],
+        surroundings: Surroundings,
+    ) -> None:  # fmt: skip
         super().__init__(supervisor, supervisor.unused_name(name, "operator"), command, timeout, patience)
         self.supervisor = supervisor
-        self.gateway = Gateway(application(supervisor), Endpoint(uses_tls=True), self.name, SteppedLoop(time.monotonic, self.wakeup.set))
+        app = application(supervisor, surroundings.authorizer(supervisor.plane.apiserver, self))
+        endpoint = Endpoint(uses_tls=True, namespace=surroundings.namespace)
+        self.gateway = Gateway(app, endpoint, self.name, SteppedLoop(real_seconds, self.wakeup.set))
+        self._sandbox = Sandbox(surroundings, endpoint, self)
         self.traffic = RequestMiddleware(self.gateway, supervisor.progress)
         self.webhooks = ProgramWebhooks(self.gateway, self)
         self._env = env
@@ -50,10 +56,10 @@ class CommandOperator(ExternalProgram):
         super().kill()
         self.gateway.release()  # rejects the pending requests of the previous process
         self._leases.release()
-        deadline, endpoint = time.monotonic() + self.timeout, self.gateway.endpoint
-        env = {**self.webhooks.certificate_environment(), **self._env, "KUBECONFIG": str(endpoint.kubeconfig)}
+        deadline, endpoint = real_seconds() + self.timeout, self.gateway.endpoint
+        env = {**self.webhooks.certificate_environment(), **self._sandbox.variables, **self._env, "KUBECONFIG": str(endpoint.kubeconfig)}
         self.gateway.is_open = True
-        self.launch(self.command, env, endpoint.home / "output")
+        self.launch([*self._sandbox.prefix, *self.command], env, endpoint.home / "output")
         if self.is_alive and self.start_count == 1 and not self.kernel.is_running:
             self._run_until_started(deadline)
 
@@ -67,7 +73,7 @@ class CommandOperator(ExternalProgram):
             has_begun = self.traffic.first_count > 0
             if has_begun and silence > STARTUP_SILENCE_SECONDS and (silence > self.patience_seconds or self.webhooks.is_ready()):
                 return
-            if time.monotonic() > deadline:
+            if real_seconds() > deadline:
                 if has_begun:
                     return
                 raise self.startup_timeout_error()
@@ -79,7 +85,8 @@ class CommandOperator(ExternalProgram):
     def failure(self, what: str) -> Error:
         """Kill the program, and return the error to raise, with a hint if its last output shows a known cause."""
         error = super().failure(what)
-        advice = advice_for(self.last_error)
+        unavailable = [each.message for each in self._problems if each.code in ("no-mounts", "service-port", "forbidden")]
+        advice = "\n".join(unavailable) or advice_for(self.last_error)
         return OperatorError(f"{error}\nhint: {advice}") if advice else error
 
     def kill(self) -> None:
@@ -90,6 +97,7 @@ class CommandOperator(ExternalProgram):
 
     def close(self) -> None:
         super().kill()
+        self._sandbox.close()
         self.webhooks.close()
         self.gateway.close()
         self.gateway.endpoint.close()

@@ -23,7 +23,7 @@ class Endpoint:
     Go programs need ``uses_tls``, because client-go sends a token only over TLS. Python's clients also send it over plain HTTP.
     """
 
-    def __init__(self, uses_tls: bool) -> None:
+    def __init__(self, uses_tls: bool, namespace: str = "default") -> None:
         # asyncio sets TCP_NODELAY only if the protocol is given explicitly.
         self.socket = socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP)
         self.socket.bind((LOOPBACK, 0))
@@ -34,9 +34,10 @@ class Endpoint:
         self.url = f"{'https' if uses_tls else 'http'}://{LOOPBACK}:{self.port}"
         self.token = os.urandom(32).hex()  # not from `secrets`, which is made deterministic for simulated processes
         self.tls: ssl.SSLContext | None = None
+        self.authority_pem = ""
         self.kubeconfig = self.home / "kubeconfig"
         tls_fields = {"certificate-authority-data": self._set_up_tls()} if uses_tls else {}
-        self.kubeconfig.write_bytes(orjson.dumps(self._build_kubeconfig(tls_fields)))
+        self.kubeconfig.write_bytes(orjson.dumps(self._build_kubeconfig(tls_fields, namespace)))
 
     def _set_up_tls(self) -> str:
         """Create the server's certificate and TLS context. Return the CA certificate in base64."""
@@ -47,16 +48,17 @@ class Endpoint:
         certificates.write_private(self.home / "server.pem", server.certificate + server.key)
         self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.tls.load_cert_chain(self.home / "server.pem")
+        self.authority_pem = authority.certificate.decode()
         return b64encode(authority.certificate).decode()
 
-    def _build_kubeconfig(self, tls_fields: Object) -> Object:
+    def _build_kubeconfig(self, tls_fields: Object, namespace: str) -> Object:
         return {
             "apiVersion": "v1",
             "kind": "Config",
             "current-context": "kubesim",
             "clusters": [{"name": "kubesim", "cluster": {"server": self.url, **tls_fields}}],
             "users": [{"name": "operator", "user": {"token": self.token}}],
-            "contexts": [{"name": "kubesim", "context": {"cluster": "kubesim", "user": "operator", "namespace": "default"}}],
+            "contexts": [{"name": "kubesim", "context": {"cluster": "kubesim", "user": "operator", "namespace": namespace}}],
         }
 
 

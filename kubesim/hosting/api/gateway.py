@@ -14,6 +14,7 @@ from uvicorn.server import ServerState
 from kubesim.api.limits import BODY_BYTES_MAX
 from kubesim.apiserver.server import ApiServer
 from kubesim.hosting.api.endpoint import Endpoint
+from kubesim.hosting.api.surroundings import AccountRbac
 from kubesim.hosting.cluster.supervisor import Supervisor
 from kubesim.hosting.process.loop import SteppedLoop
 from kubesim.server.apiserver.app import App, Receive, Scope, Send
@@ -37,8 +38,8 @@ def _do_nothing() -> None:
     """Stand in for a callback that is not needed."""
 
 
-def application(supervisor: Supervisor) -> App:
-    """Build the HTTP API, without RBAC, of a cluster that is not served yet. Raises ValueError for a multi-host control plane."""
+def application(supervisor: Supervisor, rbac: AccountRbac | None = None) -> App:
+    """Build the HTTP API of a cluster that is not served yet. Raises ValueError for a multi-host control plane."""
     server = supervisor.plane.apiserver  # the supervisor runs the user's controllers; ``plane`` is the control plane
     if not isinstance(server, ApiServer):
         raise ValueError("add_operator needs a control plane in one process; expected a Cluster without control_planes or etcd_members")
@@ -46,7 +47,9 @@ def application(supervisor: Supervisor) -> App:
     # These two objects attach themselves, and then keep ``routes`` up to date with the custom resources and the API groups.
     CustomRoutes(routes, server.custom_resources)
     Groups(routes, server)
-    app = App(server, wake=_do_nothing, routes=routes, authenticator=Authenticator({}, anonymous=False), authorizer=AlwaysAllow())
+    app = App(server, wake=_do_nothing, routes=routes, authenticator=Authenticator({}, anonymous=False), authorizer=rbac or AlwaysAllow())
+    if rbac is not None:
+        app.on_forbidden = rbac.on_forbidden
     app.faults, app.on_response = supervisor.faults, supervisor.on_response
     app.streaming = StreamingSubresources(Containers(server, supervisor.plane.kubelets), wake=_do_nothing, is_stopping=lambda: False)
     app.streaming.on_exec = supervisor.on_exec

@@ -1,15 +1,16 @@
 """The Unix socket over which kubesim sets the clock of a Go program that was built with ``kubesim go build``.
 
-The program responds to each new time with its pending timers. go/kubesim_clock.go is the other end, and describes the protocol.
+The program responds to each new time with its pending timers. go/clock/clock.go is the other end, and describes the protocol.
 """
 
 import math
 import os
 import socket
 import sys
+from collections.abc import Iterable
 from typing import NamedTuple
 
-ADDRESS_VARIABLE = "KUBESIM_CLOCK"
+ADDRESS_VARIABLE, START_VARIABLE = "KUBESIM_CLOCK", "KUBESIM_CLOCK_START"
 
 
 class ClockReport(NamedTuple):
@@ -18,6 +19,7 @@ class ClockReport(NamedTuple):
     call_age_seconds: float  # the real age of its latest unanswered request to another server; infinite if there is none
     renewal_ns: int  # when it next renews a leader election Lease; centuries ahead if it holds none
     timers_ns: list[int]  # when its other timers are due, earliest first, without the housekeeping of its libraries
+    byte_counts: list[int]  # for each connection to a simulated server: its port, the server's, the bytes written and those arrived
 
 
 class ClockSocket:
@@ -46,7 +48,7 @@ class ClockSocket:
         self._listener.bind(f"\0{name}")
         self._listener.listen()
         self._listener.setblocking(False)
-        return {ADDRESS_VARIABLE: f"@{name}"}
+        return {ADDRESS_VARIABLE: f"@{name}", START_VARIABLE: str(now_ns)}
 
     def accept(self, now_ns: int) -> bool:
         """Accept a waiting process and send it the time. Return whether one has connected and now uses the cluster's clock."""
@@ -63,13 +65,14 @@ class ClockSocket:
 
     def set(self, now_ns: int, ports: set[int]) -> ClockReport | None:
         """Move the program's clock forward. Return its report, or None if it does not respond. ``ports`` are the simulation's."""
-        response = self._exchange(now_ns, min(ports))
+        response = self._exchange(now_ns, ports)
         if not response:
             return None
         if (other := self._next_connection()) is not None:  # a second process stays on the real clock
             other.close()
-        call_ms, renewal_ns, *timers_ns = map(int, response.split())
-        return ClockReport(call_ms / 1000 if call_ms >= 0 else math.inf, renewal_ns, timers_ns)
+        times, _, counts = response.partition(";")
+        call_ms, renewal_ns, *timers_ns = map(int, times.split())
+        return ClockReport(call_ms / 1000 if call_ms >= 0 else math.inf, renewal_ns, timers_ns, [*map(int, counts.split())])
 
     def _next_connection(self) -> socket.socket | None:
         try:
@@ -77,12 +80,12 @@ class ClockSocket:
         except BlockingIOError:
             return None
 
-    def _exchange(self, now_ns: int, port: int = 0) -> str:
+    def _exchange(self, now_ns: int, ports: Iterable[int] = ()) -> str:
         if self._connection is None:
             return ""
         try:
-            self._connection.sendall(b"%d %d\n" % (now_ns, port))
-            return self._connection.recv(4096).decode().strip()  # the program writes each line with one call
+            self._connection.sendall(f"{now_ns} {' '.join(map(str, ports))}\n".encode())
+            return self._connection.recv(1 << 17).decode().strip()  # the program writes each line with one call
         except OSError as error:
             self.has_timed_out = isinstance(error, TimeoutError)
             return ""

@@ -15,6 +15,7 @@ from kubesim.hosting.external.contract import Clock, Traffic
 from kubesim.hosting.external.real_clock import RealClock
 from kubesim.hosting.external.virtual_clock import VirtualClock
 from kubesim.hosting.monitored import OUTPUT_LINES_MAX, MonitoredProgram
+from kubesim.hosting.process.clock import real_seconds
 from kubesim.kernel.time import MINUTE, SECOND
 
 POLL_SECONDS_MIN, POLL_SECONDS_MAX = 0.0001, 0.004
@@ -34,6 +35,7 @@ class ExternalProgram(MonitoredProgram):
     capabilities = Capability.OS_PROCESS | Capability.LEVEL_TRIGGERED
     combinations = 2
     first_request = "sent no request"  # what a program that did not start has failed to do
+    logs_start_up = False  # whether ``log`` has the output before its first request
     traffic: Traffic
 
     def __init__(self, simulation: Simulation, name: str, command: Sequence[object], timeout: float, patience: float) -> None:
@@ -61,7 +63,7 @@ class ExternalProgram(MonitoredProgram):
     def launch(self, command: Sequence[str], env: Mapping[str, str], log: Path | None) -> None:
         """Start a process, and choose its clock. Its output goes to the file ``log``, or else to that of this process."""
         self.start_count += 1
-        start_seconds = time.monotonic()
+        start_seconds = real_seconds()
         clock_variables = self._clock_socket.listen(self.kernel.now_ns)
         try:
             self.child = ChildProcess(command, {**clock_variables, **env}, log)
@@ -76,7 +78,7 @@ class ExternalProgram(MonitoredProgram):
 
         ``start_seconds`` is the monotonic time of the program's first start, and None after a restart.
         """
-        deadline = time.monotonic() + self.timeout
+        deadline = real_seconds() + self.timeout
         first_count = self.traffic.first_count
         while not self._clock_socket.accept(self.kernel.now_ns):
             self.serve_for(POLL_SECONDS_MAX / 2)
@@ -86,7 +88,7 @@ class ExternalProgram(MonitoredProgram):
                 self._clock_socket.close()
                 self._use_clock(RealClock(self, start_seconds, self._clock_socket.fallback_reason), is_virtual=False)
                 return
-            if time.monotonic() > deadline:
+            if real_seconds() > deadline:
                 raise self.startup_timeout_error()
         if self.child is not None:
             self.child.tree.find_pids()
@@ -151,8 +153,8 @@ class ExternalProgram(MonitoredProgram):
 
     def serve_for(self, seconds: float) -> None:
         """Serve requests for ``seconds`` of real time, or until the simulation changes."""
-        end, change_count = time.monotonic() + seconds, self.simulation.change_count
-        while self._serve_pending() and change_count == self.simulation.change_count and (remaining_seconds := end - time.monotonic()) > 0:
+        end, change_count = real_seconds() + seconds, self.simulation.change_count
+        while self._serve_pending() and change_count == self.simulation.change_count and (remaining_seconds := end - real_seconds()) > 0:
             self.traffic.loop.wait_for_traffic(remaining_seconds)
 
     def serve_until_idle(self) -> bool:
@@ -161,11 +163,12 @@ class ExternalProgram(MonitoredProgram):
             while self._serve_until_asleep():
                 if not self.traffic.send_next_events():
                     return True
+            self.traffic.send_next_events()
         return False
 
     def _serve_until_asleep(self) -> bool:
         traffic = self.traffic
-        deadline, request_limit = time.monotonic() + self.timeout, traffic.count + TURN_REQUESTS_MAX
+        deadline, request_limit = real_seconds() + self.timeout, traffic.count + TURN_REQUESTS_MAX
         pause_seconds = POLL_SECONDS_MIN
         while self.child is not None and traffic.count < request_limit:
             tree, previous_request_count = self.child.tree, traffic.count
@@ -176,8 +179,8 @@ class ExternalProgram(MonitoredProgram):
                 self.read_output()
                 return True
             if previous_request_count != traffic.count:
-                deadline, pause_seconds = time.monotonic() + self.timeout, POLL_SECONDS_MIN
-            elif time.monotonic() > deadline:
+                deadline, pause_seconds = real_seconds() + self.timeout, POLL_SECONDS_MIN
+            elif real_seconds() > deadline:
                 raise self.timeout_failure(" without a new request")
             has_traffic = traffic.loop.wait_for_traffic(pause_seconds if procfs.IS_AVAILABLE else IDLE_WITHOUT_PROCFS_SECONDS)
             if not procfs.IS_AVAILABLE and not has_traffic:
@@ -193,13 +196,13 @@ class ExternalProgram(MonitoredProgram):
         return self.is_alive
 
     def read_output(self) -> None:
-        """Record what the program has printed since the last call. Output before its first request is left out of ``log``."""
+        """Record what the program has printed since the last call."""
         if self.child is not None and (text := self.child.new_output()):
             text = output.shorten_stack_traces(text)
             self._last_lines.extend(text.splitlines())
             text = output.without_debug(text)
             self.record(text)
-            for line in text.splitlines() if self.traffic.first_count else ():
+            for line in text.splitlines() if self.traffic.first_count or self.logs_start_up else ():
                 self.log.append((self.kernel.now_ns, line))
                 self.failures.read_line(line)
 

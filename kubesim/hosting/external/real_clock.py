@@ -5,10 +5,11 @@ for the *patience*, a number of real seconds that the user sets. Then the simula
 real, and times in ns are the simulation's.
 """
 
-import time
+import math
 from typing import TYPE_CHECKING
 
 from kubesim.hosting.external.contract import Clock
+from kubesim.hosting.process.clock import real_seconds
 from kubesim.kernel.time import MILLISECOND, SECOND
 
 if TYPE_CHECKING:
@@ -31,15 +32,15 @@ class RealClock(Clock):
 
     Args:
         program: The program.
-        start_seconds: The ``time.monotonic()`` that corresponds to the simulation's current time; by default, now.
+        start_seconds: The ``real_seconds()`` that corresponds to the simulation's current time; by default, now.
         fallback_reason: Why the program's virtual clock is off; empty if the program was built without one.
     """
 
     def __init__(self, program: "ExternalProgram", start_seconds: float | None = None, fallback_reason: str = "") -> None:
         self._program = program
         self._kernel = program.kernel
-        self._anchor = self._kernel.now_ns, start_seconds or time.monotonic()  # a moment in the cluster's time and in real time
-        self._last_change_seconds = self._last_external_change_seconds = self._last_served_seconds = time.monotonic()
+        self._anchor = self._kernel.now_ns, start_seconds or real_seconds()  # a moment in the cluster's time and in real time
+        self._last_change_seconds = self._last_external_change_seconds = self._last_served_seconds = real_seconds()
         self._next_tick_ns = 0  # 0 while the cluster's clock may jump
         self._last_distinct_count = -1  # ``program.traffic.distinct_count`` at the last turn
         self._inspected_change_seconds = 0.0  # the time of the change after which the program's threads were last inspected
@@ -51,11 +52,11 @@ class RealClock(Clock):
             program.warn("real-clock", f"{program.name} runs on the real clock, so {limit}. {jump} {remedy}")
 
     def seconds(self) -> float:
-        return time.monotonic()
+        return real_seconds()
 
     def on_change(self, is_external: bool) -> None:
         """Start the patience anew. ``is_external`` is true if the user's test or a fault has made the change."""
-        self._last_change_seconds = time.monotonic()
+        self._last_change_seconds = real_seconds()
         if is_external:
             self._last_external_change_seconds = self._last_change_seconds
         if not self._next_tick_ns:
@@ -64,14 +65,14 @@ class RealClock(Clock):
 
     def before_run(self, until_ns: int) -> None:
         """Prepare for a run of the cluster. The real time that the user's test has spent since the last run does not count."""
-        if time.monotonic() - self._last_served_seconds > SERVING_GAP_SECONDS_MAX:
-            self._anchor = self._kernel.now_ns, time.monotonic()
+        if real_seconds() - self._last_served_seconds > SERVING_GAP_SECONDS_MAX:
+            self._anchor = self._kernel.now_ns, real_seconds()
             self._program.wakeup.set()
 
     def turn(self) -> None:
         """Serve the program until it is idle. A new request counts as a change, and so do watch events that a fault may be delaying."""
         self._program.serve_until_idle()
-        self._last_served_seconds = time.monotonic()
+        self._last_served_seconds = real_seconds()
         if self._program.simulation.is_delaying_events or self._last_distinct_count != self._program.traffic.distinct_count:
             self._last_distinct_count = self._program.traffic.distinct_count
             self.on_change(is_external=False)
@@ -80,15 +81,15 @@ class RealClock(Clock):
         """Do nothing, since the real clock cannot be set."""
 
     def wait(self, until_seconds: float) -> None:
-        self._program.serve_for(min(until_seconds - time.monotonic(), TICK_NS / SECOND))
+        self._program.serve_for(min(until_seconds - real_seconds(), TICK_NS / SECOND))
 
     def _tick(self) -> None:
         """Serve the program for one tick of real time, and schedule the next tick unless the cluster's clock may jump again."""
         program = self._program
         anchor_ns, anchor_seconds = self._anchor
         due_seconds = anchor_seconds + (self._kernel.now_ns + TICK_NS - anchor_ns) / SECOND
-        program.serve_for(TICK_NS / SECOND if self._is_fast_forwarding else due_seconds - time.monotonic())
-        self._last_served_seconds = time.monotonic()
+        program.serve_for(TICK_NS / SECOND if self._is_fast_forwarding else due_seconds - real_seconds())
+        self._last_served_seconds = real_seconds()
         if program.is_alive and (self._is_patience_over or self._last_distinct_count != program.traffic.distinct_count):
             self.turn()
         if not program.is_alive or ((self._is_patience_over or self._has_no_timer()) and not program.traffic.webhook_count):
@@ -99,7 +100,7 @@ class RealClock(Clock):
     def _has_no_timer(self) -> bool:
         """Return whether the program has no timer, so that further waiting is useless. This is checked once after each change."""
         program = self._program
-        if self._inspected_change_seconds == self._last_change_seconds or time.monotonic() - self._last_change_seconds < MARGIN_SECONDS:
+        if self._inspected_change_seconds == self._last_change_seconds or real_seconds() - self._last_change_seconds < MARGIN_SECONDS:
             return False
         self._inspected_change_seconds = self._last_change_seconds
         self.turn()
@@ -111,7 +112,7 @@ class RealClock(Clock):
             share = f"{self._program.name} got only {FAST_FORWARD_PATIENCE_SECONDS:g} s per change"
             self._program.warn("hurried", f"the cluster kept changing for over a minute, after which {share}")
             self._next_tick_ns += FAST_FORWARD_SKIP_NS
-            self._anchor = self._next_tick_ns, time.monotonic()
+            self._anchor = self._next_tick_ns, real_seconds()
         self._program.set_timer(self._next_tick_ns, self._tick)
 
     @property
@@ -125,7 +126,8 @@ class RealClock(Clock):
         """Whether the patience has passed since the last change. A program that a fault has paused is not waited for."""
         program = self._program
         patience = min(program.patience_seconds, FAST_FORWARD_PATIENCE_SECONDS) if self._is_fast_forwarding else program.patience_seconds
-        return program.is_paused or time.monotonic() - self._last_change_seconds > patience + MARGIN_SECONDS
+        is_paused = program.is_paused and patience < math.inf
+        return is_paused or real_seconds() - self._last_change_seconds > patience + MARGIN_SECONDS
 
     def busy_until_ns(self) -> int:
         """Return a future time while the cluster is paced by real time, and otherwise 0."""

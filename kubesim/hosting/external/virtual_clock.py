@@ -4,19 +4,20 @@
 """
 
 import math
-import time
 from typing import TYPE_CHECKING
 
 from kubesim.hosting.contract import AWAITED_TIMER_NS_MAX
 from kubesim.hosting.external.clock_link import ClockSocket
 from kubesim.hosting.external.contract import Clock
 from kubesim.hosting.external.timers import PendingTimers
+from kubesim.hosting.process.clock import real_seconds
+from kubesim.hosting.process.links import FLIGHT_SECONDS_MAX
 from kubesim.kernel.time import HOUR, MILLISECOND, SECOND
 
 if TYPE_CHECKING:
     from kubesim.hosting.external.program import ExternalProgram
 
-CALL_POLL_SECONDS = 0.005
+CALL_POLL_SECONDS, FLIGHT_POLL_SECONDS = 0.005, 0.0005
 HORIZON_NS = 100 * 365 * 24 * HOUR  # a later timer is never scheduled
 
 
@@ -37,6 +38,7 @@ class VirtualClock(Clock):
         self._run_end_ns = 0  # where the current ``run_*`` call of the cluster ends
         self._last_distinct_count = -1  # the program's number of requests at the last turn, not counting repeats on an unchanged cluster
         self._call_age_seconds = math.inf  # the real age of the program's latest unanswered call to another server
+        self._in_flight: list[tuple[int, int]] = []  # the connections whose bytes had not all arrived at the last report
         self._known_processes = program.process_ids  # present from the start, such as a wrapper script; these are not waited for
         self._gave_up_at_seconds = 0.0  # when a wait last timed out, in real time; older calls are not waited for again
         program.wakeup.set()  # schedules the first turn
@@ -83,15 +85,26 @@ class VirtualClock(Clock):
 
     def _serve_until_settled(self) -> None:
         """Serve until the program is idle. Wait up to ``patience_seconds`` seconds for its subprocesses and its calls to other servers."""
-        program, start = self._program, time.monotonic()
+        program, start = self._program, real_seconds()
+        was_in_flight, flight_start = False, 0.0
         while program.serve_until_idle():
             self._send_time(self._now_ns)
-            is_waiting_externally = self._call_age_seconds < time.monotonic() - self._gave_up_at_seconds
+            if self._in_flight and self._is_active_clock:
+                flight_start = flight_start or real_seconds()
+                for ports in self._in_flight if real_seconds() - flight_start > FLIGHT_SECONDS_MAX else ():
+                    del program.traffic.loop.links.by_ports[ports]  # one side does not read
+                program.traffic.loop.wait_for_traffic(FLIGHT_POLL_SECONDS)
+                was_in_flight = True
+                continue
+            if was_in_flight:  # the program has yet to act on them
+                was_in_flight, flight_start = False, 0.0
+                continue
+            is_waiting_externally = self._call_age_seconds < real_seconds() - self._gave_up_at_seconds
             is_waiting_externally |= not program.process_ids <= self._known_processes
             if not is_waiting_externally or not self._is_active_clock:
                 return
-            if time.monotonic() - start > program.patience_seconds:
-                self._gave_up_at_seconds, self._known_processes = time.monotonic(), program.process_ids
+            if real_seconds() - start > program.patience_seconds:
+                self._gave_up_at_seconds, self._known_processes = real_seconds(), program.process_ids
                 wait = f"waited more than {program.patience_seconds:g} s (--patience) for another server or a subprocess"
                 program.warn("slow-call", f"{program.name} {wait}, and its clock moved on meanwhile")
                 return
@@ -107,6 +120,7 @@ class VirtualClock(Clock):
         if report is None:
             self._program.on_clock_lost()
         else:
+            self._in_flight = self._program.traffic.loop.links.lagging(report.byte_counts)
             self._call_age_seconds = report.call_age_seconds
             self._timers.update(self._now_ns, report.renewal_ns, report.timers_ns)
 

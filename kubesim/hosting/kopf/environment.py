@@ -8,6 +8,7 @@ swap it out. ``Login`` itself handles the environment variables and the configur
 import os
 import random
 import sys
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -30,8 +31,8 @@ class Environment(Login):
         seed: Seeds the random numbers that the operator draws.
     """
 
-    def __init__(self, code: Code, endpoint: Endpoint, seed: int) -> None:
-        super().__init__(endpoint, code.env)
+    def __init__(self, code: Code, endpoint: Endpoint, seed: int, variables: Mapping[str, str]) -> None:
+        super().__init__(endpoint, {**variables, **code.env})
         self.code = code
         self.packages = set(code.packages)  # the top-level packages of the operator's own code
         self.seed = seed

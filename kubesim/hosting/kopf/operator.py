@@ -15,6 +15,7 @@ import kopf
 from kubesim.errors import Error
 from kubesim.hosting.api.endpoint import reused_endpoint
 from kubesim.hosting.api.gateway import Gateway, application
+from kubesim.hosting.api.surroundings import Surroundings
 from kubesim.hosting.cluster.progress import AwaitedTimers
 from kubesim.hosting.cluster.supervisor import Supervisor
 from kubesim.hosting.contract import AWAITED_TIMER_NS_MAX, Capability
@@ -48,11 +49,14 @@ class KopfOperator(MonitoredProgram):
     combinations = 10
     is_in_lockstep = True  # its requests are served inside ``turn``, so the cluster's clock waits for it
 
-    def __init__(self, supervisor: Supervisor, name: str | None, code: Code, timeout: float, app: App | None = None) -> None:
+    def __init__(
+        self, supervisor: Supervisor, name: str | None, code: Code, timeout: float, surroundings: Surroundings, app: App | None = None
+    ) -> None:
         super().__init__(supervisor, supervisor.unused_name(name, "operator"), timeout)
         self.supervisor = supervisor
         check_kopf()
-        app = app or application(supervisor)
+        app = app or application(supervisor, surroundings.authorizer(supervisor.plane.apiserver, self))
+        self._surroundings = surroundings
         self.runtime: KopfRuntime | None = None
         self._code = code
         self._epoch_ns = self.kernel.now_ns // SECOND * SECOND  # the cluster's time at which the event loops' clocks read 0
@@ -78,10 +82,14 @@ class KopfOperator(MonitoredProgram):
 
     def _new_runtime(self) -> KopfRuntime:
         clock = Clock(lambda: self.kernel.now_ns + self._clock_lead_ns, self._epoch_ns)
-        environment = Environment(self._code, self.gateway.endpoint, self.kernel.rng(f"operator/{self.name}").u64())
+        secrets = self._surroundings.write_files(self.gateway.endpoint) if self._surroundings.account else None
+        variables = {} if secrets is None else self._surroundings.variables(secrets)
+        environment = Environment(self._code, self.gateway.endpoint, self.kernel.rng(f"operator/{self.name}").u64(), variables)
         runtime = KopfRuntime(self.kernel, self.name, clock, self.wakeup.set, environment, self._settings())
         runtime.is_suspended = self.is_paused
         runtime.on_output, runtime.fixed_ports = self._on_output, self._ports
+        runtime.mock_addresses = {(name, mock.port): mock.address for mock in self._surroundings.mocks for name in mock.names}
+        runtime.secrets = secrets
         runtime.servers.append(self.gateway.loop)
         # The runtime adds the client ports of its event loop to this shared set, so that the gateway knows which requests to collect.
         runtime.async_ports = self.gateway.ordered_ports

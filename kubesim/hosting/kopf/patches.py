@@ -7,6 +7,7 @@ arguments.
 import asyncio
 import builtins
 import inspect
+import io
 import logging
 import os
 import sys
@@ -17,6 +18,7 @@ from importlib.util import find_spec
 from typing import Any
 
 from kubesim.hosting.api import cluster_dns
+from kubesim.hosting.api.surroundings import SECRETS
 from kubesim.hosting.kopf.output import captured_log
 from kubesim.hosting.kopf.runtime import KopfRuntime
 from kubesim.hosting.process.patches.redirect import Function, Redirects, Replacement, SharedPatches
@@ -32,6 +34,9 @@ _discovery_cache: dict[tuple[str, str], Any] = {}  # by API group and version
 def _installed() -> Iterator[None]:
     replacements: list[Replacement] = [
         (builtins, "print", _print),
+        (builtins, "open", _with_secrets),
+        (io, "open", _with_secrets),
+        (os, "stat", _with_secrets),
         (logging.Logger, "isEnabledFor", _is_enabled_for),
         (import_module("kopf._cogs.aiokits.aioenums").SyncFlagWaiter, "wait", _wait_until_stopped),
         (import_module("kopf._cogs.aiokits.aiotasks").Scheduler, "spawn", _spawn),
@@ -76,6 +81,16 @@ async def _discover(thread: ProcessThread, real: Function, **options: Any) -> An
     if key not in _discovery_cache:
         _discovery_cache[key] = await real(**options)
     return _discovery_cache[key]
+
+
+def _with_secrets(thread: ProcessThread, real: Function, *arguments: Any, **options: Any) -> Any:
+    """Call a function whose first argument is a path, with the operator's own folder in place of /var/run/secrets."""
+    if thread.runtime.secrets is not None and arguments and isinstance(arguments[0], str | os.PathLike):
+        path = str(arguments[0])
+        for folder in (SECRETS, SECRETS.removeprefix("/var")):
+            if f"{path}/".startswith(f"{folder}/"):
+                return real(f"{thread.runtime.secrets}{path.removeprefix(folder)}", *arguments[1:], **options)
+    return real(*arguments, **options)
 
 
 def _print(thread: ProcessThread, real: Function, *values: object, **options: Any) -> None:

@@ -6,6 +6,7 @@ import threading
 from collections.abc import Callable
 from functools import partial
 from importlib import import_module
+from pathlib import Path
 from typing import Any
 
 import aiohttp
@@ -60,6 +61,7 @@ class KopfRuntime(Runtime):
 
     # Threads that the operator starts run on the real clock, since a library may keep using them after this operator has ended.
     adopts_threads = False
+    secrets: Path | None = None  # the folder that the operator sees as /var/run/secrets
 
     def __init__(
         self,

@@ -16,6 +16,7 @@ from typing import Any
 import kopf
 
 from kubesim.drive.stepped import SteppedDriver
+from kubesim.hosting.api.surroundings import Surroundings
 from kubesim.hosting.contract import OperatorError
 from kubesim.hosting.kopf.code import Code
 from kubesim.hosting.kopf.operator import KopfOperator
@@ -52,7 +53,7 @@ class ServedKopf(KopfOperator):
 
     def __init__(self, process: Process, user: str, code: Code) -> None:
         supervisor = process.supervisor
-        super().__init__(supervisor, supervisor.unused_name(None, user), code, READY_SECONDS_MAX, process.app)
+        super().__init__(supervisor, supervisor.unused_name(None, user), code, READY_SECONDS_MAX, Surroundings(), process.app)
         self._driver = process.driver  # runs the cluster's clock; a ``SteppedDriver`` advances it only on request
         self._server_loop = asyncio.get_running_loop()
         self.is_in_lockstep = isinstance(process.driver, SteppedDriver) and not process.flags.data_dir

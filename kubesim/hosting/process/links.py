@@ -10,7 +10,7 @@ import socket
 import struct
 import termios
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from kubesim.hosting.process.clock import real_seconds
@@ -102,6 +102,16 @@ class Links:
                 return
             was_in_flight = in_flight
             serve()
+
+    def lagging(self, counts: Sequence[int]) -> list[tuple[int, int]]:
+        """Return the connections with bytes in flight. ``counts`` are a client's: its port, the server's, bytes written, bytes arrived."""
+        lagging = []
+        for index in range(0, len(counts), 4):
+            ports, (written, arrived) = (counts[index], counts[index + 1]), counts[index + 2 : index + 4]
+            link = self.by_ports.get(ports)
+            if link is not None and link.server.descriptor >= 0 and (link.server.read < written or arrived < link.server.sent):
+                lagging.append(ports)
+        return lagging
 
     def _in_flight(self) -> list[tuple[int, int]]:
         in_flight = []

@@ -43,6 +43,8 @@ class SteppedLoop(asyncio.SelectorEventLoop):
         has_open_requests: Returns whether a client of this loop is waiting for a response.
     """
 
+    orders_events_by_kernel = True  # whether the kernel, and not the server, decides when watch events are sent
+
     def __init__(self, clock: Callable[[], float], on_work: Callable[[], object] = _return_false) -> None:
         selector = _Selector()
         selector.loop = self

@@ -9,7 +9,7 @@ from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from kubesim.hosting.contract import Program, Simulation, numbered_name
+from kubesim.hosting.contract import Capability, Program, Simulation, numbered_name
 from kubesim.hosting.process.clock import Clock
 from kubesim.hosting.process.current import Killed, ProcessError, current
 from kubesim.hosting.process.waiting import wait
@@ -228,11 +228,11 @@ class Processes(Simulation):
 
     def __init__(self, kernel: Kernel) -> None:
         super().__init__(kernel)
-        self._by_name: dict[str, Process] = {}
+        self._by_name: dict[str, Program] = {}
         self._servers: list[Any] = []  # shared with every process; contains ``server_loop`` once that has been created
 
     @property
-    def alive(self) -> list[Process]:
+    def alive(self) -> list[Program]:
         """The processes that have not ended, oldest first."""
         return [each for each in self._by_name.values() if each.is_alive]
 
@@ -246,8 +246,9 @@ class Processes(Simulation):
         return self._servers[0]
 
     def _wake_all(self) -> None:
-        for process in self._by_name.values():
-            process.wake()
+        for process in self.alive:
+            if Capability.OS_PROCESS not in process.capabilities:  # that one is woken by its own traffic
+                process.wakeup.set()
 
     def spawn(self, function: Callable[..., Any], *arguments: Any, name: str | None = None, timeout: float = TIMEOUT_SECONDS) -> Process:
         """Call ``function(*arguments)`` as a process, once the kernel runs.
@@ -263,14 +264,21 @@ class Processes(Simulation):
             ValueError: A live process has that name.
         """
         call = bind(function, arguments)
-        if name is None:
-            name = numbered_name(default_name(function), self._by_name)
-        elif name in self._by_name and self._by_name[name].is_alive:
-            raise ValueError(f"name is {name!r}; expected a name that no live process has")
-        process = self._by_name[name] = Process(self, call, name, timeout)
+        process = Process(self, call, self.unused_name(name, default_name(function)), timeout)
         process.servers = self._servers
-        process.restart()
+        self.add(process)
         return process
+
+    def unused_name(self, wanted: str | None, default: str) -> str:
+        """Return a name for a new process. Raises ValueError if a live one has the name ``wanted``."""
+        if wanted in self._by_name and self._by_name[wanted].is_alive:
+            raise ValueError(f"name is {wanted!r}; expected a name that no live process has")
+        return numbered_name(default, self._by_name) if wanted is None else wanted
+
+    def add(self, program: Program) -> None:
+        """Start a program, and end it at ``close``."""
+        self._by_name[program.name] = program
+        program.start()
 
     def close(self) -> None:
         """Kill all processes, and close the server loop."""

@@ -18,7 +18,6 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from queue import Empty, SimpleQueue  # imported now, before ``patched`` replaces it with a virtual-time version
 from typing import Any
-from weakref import WeakSet
 
 from kubesim.hosting.process.clock import Clock, real_seconds
 from kubesim.hosting.process.current import ProcessError, current, open_runtimes, outside_process
@@ -67,7 +66,8 @@ class Runtime:
         self.servers: list[SteppedLoop] = []  # the event loops of the simulated servers
         self.async_ports: set[int] = set()  # the local ports of the connections that the process's event loops have made
         self.listeners: dict[int, tuple[Any, Any]] = {}  # the process's asyncio servers: port -> (protocol factory, TLS context)
-        self.bound_sockets: WeakSet[socket.socket] = WeakSet()
+        self.mock_addresses: dict[tuple[str, int], tuple[str, int]] = {}  # where a host name and a port lead
+        self.bound_sockets: set[socket.socket] = set()
         self.fixed_ports: set[int] = set()  # the ports that it has bound by their number
 
         # Seeded randomness.

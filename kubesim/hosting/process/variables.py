@@ -10,4 +10,4 @@ IN_CLUSTER_VARIABLES = ("KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT")  #
 def own_variables(env: Mapping[str, str]) -> dict[str, str | None]:
     """Return ``env`` with what makes a program reach loopback without in-cluster settings or an HTTP proxy. None unsets a variable."""
     no_proxy = {name: f"{LOOPBACK},{env.get(name, os.environ.get(name, ''))}".rstrip(",") for name in ("no_proxy", "NO_PROXY")}
-    return {**env, **dict.fromkeys(IN_CLUSTER_VARIABLES), **no_proxy}
+    return {**dict.fromkeys(IN_CLUSTER_VARIABLES), **env, **no_proxy}

@@ -99,6 +99,7 @@ class App:
         self.faults: Faults | None = None  # the injected API faults
         # Called with the outcome of each resource request that was handled, but only while ``faults.has_faults_or_observers``.
         self.on_response: Callable[[RequestInfo, ApiError | None], object] = lambda request_info, error: None
+        self.on_forbidden: Callable[[Attributes], object] = lambda attributes: None
         self.control: Control | None = None  # handles the test endpoints under /kubesim/
         self.audit: Audit | None = None  # the audit log, if enabled; ``call.audit`` is one request's record in it
         self.startup_warnings: list[str] = []  # sent with the first resource request
@@ -162,7 +163,7 @@ class App:
 
         Operators read from their informers' caches right after a write. If the response comes first, they miss their own write more often.
         """
-        if isinstance(asyncio.get_running_loop(), SteppedLoop):  # in virtual time, the kernel decides when events arrive
+        if getattr(asyncio.get_running_loop(), "orders_events_by_kernel", False):
             return
         self.server.watch_cache.drain()
         if self.has_pending_watch_events:
@@ -407,6 +408,7 @@ class App:
         decision = self.authorizer.decide(call.user, attributes)
         call.decision = decision.allowed, decision.reason
         if not decision.allowed:
+            self.on_forbidden(attributes)
             raise self._forbidden(call, attributes, decision.reason)
 
     def _forbidden(self, call: Call, attributes: Attributes, reason: str) -> ApiError:

@@ -44,6 +44,7 @@ class Listener(uvicorn.Server):
         config.load()
         config.ssl = context
         super().__init__(config)
+        self.tick_seconds = TICK_SECONDS
         self._app = app
         self._handles_signals = handles_signals
         self._stop_requested = asyncio.Event()
@@ -76,7 +77,7 @@ class Listener(uvicorn.Server):
         while not await self.on_tick(counter):
             counter = (counter + 1) % 864_000  # as in uvicorn: the number of ticks in a day
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(TICK_SECONDS):
+                async with asyncio.timeout(self.tick_seconds):
                     await self._stop_requested.wait()
 
     @contextlib.contextmanager

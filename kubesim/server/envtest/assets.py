@@ -23,17 +23,20 @@ exec {command} "$@"
 """
 
 
-def write_assets(serve_arguments: Sequence[str], folder: Path | None = None) -> Path:
+def write_assets(serve_arguments: Sequence[str], folder: Path | None = None, is_relayed: bool = False) -> Path:
     """Write the scripts and return their folder, by default one in the user's cache for this Python and these arguments.
+
+    With ``is_relayed``, they are for ``kubesim go test``, which runs the server itself.
 
     Raises:
         OSError: The folder cannot be written.
         ValueError: It holds real programs of these names.
     """
     # Python's -I and -P keep the script's or the working directory out of ``sys.path``. -S skips site-packages, for a faster start.
+    server = ["-I", "-S", str(Path(__file__).with_name("relay.py"))] if is_relayed else ["-P", "-m", "kubesim.cli.envtest"]
     commands = {
         "etcd": [sys.executable, "-I", "-S", str(Path(__file__).with_name("etcd.py"))],
-        "kube-apiserver": [sys.executable, "-P", "-m", "kubesim.cli.envtest", *serve_arguments, "--"],
+        "kube-apiserver": [sys.executable, *server, *serve_arguments, "--"],
     }
     folder = (folder or _cache_folder(repr(commands))).absolute()
     for name in commands:

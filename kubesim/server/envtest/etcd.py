@@ -3,6 +3,7 @@
 This file runs as a script without site-packages, so that it starts at once.
 """
 
+import os
 import socket
 import sys
 from contextlib import suppress
@@ -16,17 +17,20 @@ HEALTHY_RESPONSE = b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nConten
 )
 NOT_FOUND_RESPONSE = b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
 REQUEST_TIMEOUT_SECONDS = 5
+PARENT_POLL_SECONDS = 0.5
 
 
 def main(arguments: list[str]) -> None:
-    """Serve the health page until the process is killed."""
+    """Serve the health page until the process is killed, or the test that started it has ended."""
+    parent = os.getppid()
     urls = [each.removeprefix(LISTEN_FLAG) for each in arguments if each.startswith(LISTEN_FLAG)]
     url = urlsplit(urls[-1].split(",")[0] if urls else "")
     if url.scheme != "http" or not url.hostname or not url.port:
         sys.exit(f"kubesim's stand-in for etcd expected {LISTEN_FLAG}http://HOST:PORT")
     family = socket.AF_INET6 if ":" in url.hostname else socket.AF_INET
     with socket.create_server((url.hostname, url.port), family=family) as listener:
-        while True:
+        listener.settimeout(PARENT_POLL_SECONDS)
+        while os.getppid() == parent:
             with suppress(OSError), listener.accept()[0] as connection:
                 connection.settimeout(REQUEST_TIMEOUT_SECONDS)
                 is_health_check = connection.recv(8192).startswith(b"GET /health")

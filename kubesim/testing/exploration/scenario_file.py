@@ -15,6 +15,7 @@ from kubesim.cluster.conditions import parse_condition
 from kubesim.faults.scenario import API_VERSION
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import read_duration
+from kubesim.kubelet.exec_rules import ExecResult, command_prefix
 from kubesim.testing.exploration import scenario_actions
 from kubesim.testing.exploration.scenario_actions import Action
 from kubesim.workload import manifests
@@ -25,6 +26,10 @@ KIND = "Exploration"
 DELETE_SCHEMA = Record({"apiVersion": str, "kind": str, "name": str, "namespace": str}, ("kind", "name"))
 PATCH_SCHEMA = Record({**DELETE_SCHEMA.fields, "body": satisfying(bool, "a merge patch or a JSON patch")}, ("kind", "name", "body"))
 LIST_ARGUMENTS = {"ignore": "ignore", "accept": "accept", "faults": "faults", "skipFaults": "skip_faults"}  # field -> argument of explore
+EXEC_SCHEMA = Record(
+    {"command": command_prefix, "stdout": str, "stderr": str, "exitCode": int, "pod": str, "container": str, "namespace": str}, ("command",)
+)
+OPERATOR_ARGUMENTS = {"serviceAccount": "service_account", "role": "role", "services": "services"}  # field -> argument of add_operator
 WAIT_STEPS = ("runFor", "waitFor")
 SETUP_KINDS = ("CustomResourceDefinition", "Namespace")
 CONVERGE = methodcaller("run_until_converged")
@@ -41,6 +46,7 @@ class ScenarioFile:
     accept: list[str] = field(default_factory=list)  # the names of known findings, which are counted but not raised
     faults: list[str] = field(default_factory=list)  # if given, only these faults are tried
     skip_faults: list[str] = field(default_factory=list)
+    operator_options: dict[str, Any] = field(default_factory=dict)
 
     def play(self, start_operator: Action, cluster: Cluster) -> None:
         """Run the scenario."""
@@ -76,6 +82,7 @@ def _from_exploration(path: str, document: Document) -> ScenarioFile:
     resolve = partial(_resolve_sources, Path(path).parent)
     step_fields = {"apply": resolve, "patch": PATCH_SCHEMA, "delete": DELETE_SCHEMA, "runFor": read_duration, "waitFor": _check_condition}
     fields: dict[str, Any] = {"apiVersion": (API_VERSION,), "kind": (KIND,), "metadata": dict, "setup": resolve}
+    fields |= {"serviceAccount": str, "role": resolve, "services": dict, "exec": list_of(EXEC_SCHEMA)}
     fields |= dict.fromkeys(LIST_ARGUMENTS, _as_list)
     fields |= {"nodes": lambda nodes: resolve(nodes)[0] if isinstance(nodes, str) else nodes, "steps": satisfying(bool, "a list of steps")}
     exploration = check(document.value, Record(fields, ("apiVersion", "kind", "steps")), path, document)
@@ -89,6 +96,8 @@ def _from_exploration(path: str, document: Document) -> ScenarioFile:
         nodes=exploration.get("nodes", ScenarioFile.nodes), **{name: exploration.get(key, []) for key, name in LIST_ARGUMENTS.items()}
     )
     scenario.setup = [partial(scenario_actions.set_up, exploration["setup"])] if exploration.get("setup") else []
+    scenario.setup += map(_exec_rule, exploration.get("exec", ()))
+    scenario.operator_options = {name: exploration[key] for key, name in OPERATOR_ARGUMENTS.items() if key in exploration}
     for index, each in enumerate(steps):
         if index and not any(wait in each or wait in steps[index - 1] for wait in WAIT_STEPS):
             scenario.steps.append(CONVERGE)  # between two changes that have no explicit wait between them
@@ -105,6 +114,11 @@ def _action(verb: str, argument: Any) -> Action:
     if verb == "runFor":
         return methodcaller("run_for", Nanoseconds(argument))
     return partial(scenario_actions.wait_for, str(argument))
+
+
+def _exec_rule(rule: dict[str, Any]) -> Action:
+    result = ExecResult(rule.get("stdout", ""), rule.get("stderr", ""), rule.get("exitCode", 0))
+    return methodcaller("on_exec", rule["command"], result, **{key: rule[key] for key in ("pod", "container", "namespace") if key in rule})
 
 
 def _check_condition(value: Any) -> Any:

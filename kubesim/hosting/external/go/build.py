@@ -1,6 +1,6 @@
-"""Runs ``go build`` for ``kubesim go build``, and links in the virtual clock: Go files that let kubesim control the program's time.
+"""Runs ``go build`` and ``go test`` with the virtual clock: two Go packages that let kubesim control the program's time.
 
-The files are added to each main package through Go's ``-overlay`` flag, so the user's source tree stays unchanged.
+They are added to the user's module through Go's ``-overlay`` flag, with a file that imports them, so the source tree stays unchanged.
 """
 
 import json
@@ -14,7 +14,8 @@ from pathlib import Path
 
 from kubesim.types import Object
 
-CLOCK_SOURCES = ("kubesim_calls.go", "kubesim_clock.go", "kubesim_clock_amd64.s", "kubesim_timers.go")
+SOURCE_MODULE = "kubesim.dev/overlay"  # as in go.mod
+CLOCK_FOLDER = "kubesimclock"
 PLATFORM = "linux/amd64"
 LINKNAME_CHECK_VERSION = (1, 23)  # from this version on, the linker needs a flag to let a package name the runtime's symbols
 
@@ -27,7 +28,7 @@ def build(arguments: Sequence[str], warn: Callable[[str], object]) -> int:
     """Run ``go build`` and return its exit status. If the clock cannot be added, build without it and warn. Raises OSError."""
     with tempfile.TemporaryDirectory(prefix="kubesim-") as folder:
         try:
-            command = ["go", "build", *_arguments_with_clock([*arguments], Path(folder))]
+            command = ["go", "build", *arguments_with_clock([*arguments], Path(folder))]
             result = subprocess.run(command, stderr=subprocess.PIPE, text=True, check=False)
             if result.returncode:
                 raise Unsupported(f"it does not compile with this Go version or package: {result.stderr.strip()}")
@@ -40,8 +41,11 @@ def build(arguments: Sequence[str], warn: Callable[[str], object]) -> int:
     return 0
 
 
-def _arguments_with_clock(arguments: list[str], folder: Path) -> list[str]:
-    """Return the arguments of ``go build`` that add the clock, and write their overlay file to ``folder``. Raises Unsupported."""
+def arguments_with_clock(arguments: list[str], folder: Path, tested: Sequence[str] | None = None) -> list[str]:
+    """Return the arguments of ``go build`` that add the clock, and write their overlay to ``folder``. Raises Unsupported.
+
+    For ``go test``, ``tested`` are those of the arguments that select the packages.
+    """
     directory = _pop_flag(arguments, "C")
     chdir_flag = ["-C", directory] if directory else []  # go wants this flag before all others
     settings = json.loads(_run_go("env", *chdir_flag, "-json", "GOOS", "GOARCH", "GOVERSION", "GOFLAGS"))
@@ -49,12 +53,18 @@ def _arguments_with_clock(arguments: list[str], folder: Path) -> list[str]:
         raise Unsupported(f"it exists for {PLATFORM} only, and the target is {platform}")
     default_flags = shlex.split(settings["GOFLAGS"])
     output = _pop_flag(arguments, "o")
-    packages = _main_packages([*chdir_flag, *arguments])
     overlay = _user_overlay(_pop_flag(arguments, "overlay") or _pop_flag(default_flags, "overlay"), directory)
-    overlay |= {str(Path(each["Dir"], name)): str(Path(__file__).with_name(name)) for each in packages for name in CLOCK_SOURCES}
-    if packages[0]["ImportPath"] == "command-line-arguments":  # the user named .go files instead of a package
-        output = output or Path(next(each for each in arguments if each.endswith(".go"))).stem
-        arguments = _replace_files_with_package(arguments, packages[0], overlay)
+    packages = _list_packages(chdir_flag, arguments if tested is None else tested)
+    packages = [each for each in packages if (each["Name"] == "main" if tested is None else _test_package(each))]
+    if not packages:
+        raise Unsupported("no main package is named" if tested is None else "no package with tests is named")
+    for package in packages:
+        importer = "kubesim_clock.go" if tested is None else "kubesim_clock_test.go"
+        source = f'package {"main" if tested is None else _test_package(package)}\n\nimport _ "{_add_clock(package, overlay, folder)}"\n'
+        _add_file(overlay, Path(package["Dir"], importer), source, folder)
+        if package["ImportPath"] == "command-line-arguments":  # the user named .go files instead of a package
+            last = max(index for index, each in enumerate(arguments) if each.endswith(".go"))
+            arguments.insert(last + 1, str(Path(arguments[last]).with_name(importer)))
     (folder / "overlay.json").write_text(json.dumps({"Replace": overlay}))
     linker_flags = _pop_flag(arguments, "ldflags") or _pop_flag(default_flags, "ldflags")
     if _version(settings["GOVERSION"]) >= LINKNAME_CHECK_VERSION:
@@ -62,25 +72,36 @@ def _arguments_with_clock(arguments: list[str], folder: Path) -> list[str]:
     return [*chdir_flag, *(["-o", output] if output else []), f"-overlay={folder / 'overlay.json'}", f"-ldflags={linker_flags}", *arguments]
 
 
-def _main_packages(arguments: Sequence[str]) -> list[Object]:
-    """Return what ``go list`` reports about the main packages that the arguments name. Raises Unsupported."""
-    chdir_length = 2 if arguments[:1] == ["-C"] else 0
-    text = _run_go("list", *arguments[:chdir_length], "-json=Name,Dir,ImportPath,GoFiles,CgoFiles", *arguments[chdir_length:])
-    listed: list[Object] = json.loads("[" + text.replace("}\n{", "},{") + "]")  # go prints JSON objects one after another, not an array
-    packages = [each for each in listed if each["Name"] == "main"]
-    if not packages:
-        raise Unsupported("no main package is named")
-    if any(each.get("CgoFiles") for each in packages):
-        raise Unsupported("the main package uses cgo, which rules out Go assembly; move that code to another package")
-    return packages
+def _list_packages(chdir_flag: Sequence[str], arguments: Sequence[str]) -> list[Object]:
+    """Return what ``go list`` reports about the packages that the arguments name. Raises Unsupported."""
+    text = _run_go("list", *chdir_flag, "-json=Name,Dir,ImportPath,Module,TestGoFiles,XTestGoFiles", *arguments)
+    return list(json.loads("[" + text.replace("}\n{", "},{") + "]"))  # go prints JSON objects one after another, not an array
 
 
-def _replace_files_with_package(arguments: list[str], package: Object, overlay: dict[str, str]) -> list[str]:
-    """A list of files cannot include assembly. Name their directory instead, and hide its other files in ``overlay``."""
-    for path in Path(package["Dir"]).glob("*.go"):
-        if path.name not in package["GoFiles"]:
-            overlay[str(path)] = ""
-    return [*(each for each in arguments if not each.endswith(".go")), package["Dir"]]
+def _test_package(package: Object) -> str:
+    """Return the name of the Go package that has the tests, or "" if there are none."""
+    if package.get("TestGoFiles"):
+        return str(package["Name"])
+    return f"{package['Name']}_test" if package.get("XTestGoFiles") else ""
+
+
+def _add_clock(package: Object, overlay: dict[str, str], folder: Path) -> str:
+    """Add the clock's packages to the module of ``package``, and return the path to import. Raises Unsupported."""
+    module = package.get("Module") or json.loads(_run_go("list", "-C", package["Dir"], "-e", "-json=Module", ".")).get("Module")
+    if not module or not module.get("Dir"):
+        raise Unsupported("it is in no module; run go mod init")
+    here, path = Path(__file__).parent, f"{module['Path']}/{CLOCK_FOLDER}"
+    for source in here.glob("*/*.go"):
+        _add_file(
+            overlay, Path(module["Dir"], CLOCK_FOLDER, source.relative_to(here)), source.read_text().replace(SOURCE_MODULE, path), folder
+        )
+    return f"{path}/clock"
+
+
+def _add_file(overlay: dict[str, str], path: Path, text: str, folder: Path) -> None:
+    if str(path) not in overlay:
+        overlay[str(path)] = str(folder / f"{len(overlay)}.go")
+        Path(overlay[str(path)]).write_text(text)
 
 
 def _user_overlay(path: str, directory: str) -> dict[str, str]:

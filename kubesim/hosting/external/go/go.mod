@@ -1,4 +1,4 @@
-// Only for `go vet`. The files are compiled as part of the user's main package.
-module kubesim.dev/clock
+// Only for `go vet`. The packages are compiled as part of the user's module, under its path.
+module kubesim.dev/overlay
 
 go 1.19

@@ -121,7 +121,7 @@ def ports_recorded() -> AbstractContextManager[None]:
         real(sock, address)
         runtime = current.thread.runtime if current.thread else current.owner
         if runtime is not None and not runtime.is_dead and sock.family in (socket.AF_INET, socket.AF_INET6):
-            runtime.bound_sockets.add(sock)
+            runtime.bound_sockets = {each for each in (*runtime.bound_sockets, sock) if each.fileno() >= 0}
             runtime.fixed_ports |= {address[1]} - {0}
 
     return patched_attributes([(socket.socket, "bind", bind)])

@@ -45,6 +45,8 @@ class HttpOutboundClient:
         pod_functions: Python functions that respond in place of simulated Pods, which cannot be dialled. None if Pods are not simulated.
     """
 
+    checks_time = True  # whether the validity period of a server's certificate counts
+
     def __init__(
         self,
         server: ApiServer,
@@ -108,7 +110,8 @@ class HttpOutboundClient:
             address = address_of(outbound.url)
         else:
             address = service_address(self._server, *outbound.service, simulates_pods=self._pod_functions is not None)
-        return prepare(outbound, address, self.dialer, headers, None if outbound.user is None else self._client_certificate)
+        certificate = None if outbound.user is None else self._client_certificate
+        return prepare(outbound, address, self.dialer, headers, certificate, checks_time=self.checks_time)
 
 
 async def post(outbound: OutboundRequest, request: Callable[[], HttpRequest]) -> Reply:

@@ -7,10 +7,11 @@ The client opens a real TCP socket. Its bytes then travel over the simulated net
 
 import asyncio
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, cast
 
+from kubesim.hosting.external.host import HeldTraffic
 from kubesim.hosting.process.server_loop import ServerLoop
 from kubesim.kernel.loop import PRIORITY_BACKGROUND
 from kubesim.kernel.network import Network
@@ -63,10 +64,14 @@ class Connection(asyncio.Protocol):
         api: The member's API server. ``api.front`` is its listener, which creates the protocol object for each connection.
         client: The name of the client's simulated host.
         address: That host's network address.
+        held: By client host, the traffic of a command that reads only in its turns.
     """
 
-    def __init__(self, loop: ServerLoop, network: Network, api: MemberApi, client: str, address: str) -> None:
+    def __init__(
+        self, loop: ServerLoop, network: Network, api: MemberApi, client: str, address: str, held: Mapping[str, HeldTraffic]
+    ) -> None:
         self._loop = loop
+        self._held = held
         self._api = api
         self._client = client
         self._to_member = Pipe(network, address, api.member.name)
@@ -83,6 +88,8 @@ class Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Send bytes to the member. If the member is paused, it reads them when it resumes."""
+        if self._client in self._held:
+            self._held[self._client].on_sent()
         self._to_member.send(partial(self._api.member.call_in_process, self._read, data))
 
     def connection_lost(self, error: Exception | None) -> None:
@@ -90,6 +97,12 @@ class Connection(asyncio.Protocol):
         self._to_member.send(partial(self._api.member.call_in_process, self.close))
 
     def _deliver(self, data: bytes | None) -> None:
+        if self._client in self._held:
+            self._held[self._client].hold(partial(self._write_to_socket, data))
+        else:
+            self._write_to_socket(data)
+
+    def _write_to_socket(self, data: bytes | None) -> None:
         """Write ``data`` to the real socket, or close the socket if ``data`` is None."""
         if not self._socket.is_closing():
             if data is None:

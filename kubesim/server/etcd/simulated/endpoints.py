@@ -7,9 +7,12 @@ A *machine* is a member's host: it has the Raft ``member``, and the ``service`` 
 """
 
 import asyncio
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
+from pathlib import Path
 
 from kubesim.etcd.membership import cluster_id_of
+from kubesim.hosting.external.host import HeldTraffic, HostProgram
 from kubesim.hosting.process import Processes
 from kubesim.hosting.process.current import outside_process
 from kubesim.quorum.environment import Driver, Environment, member_name
@@ -30,7 +33,9 @@ class Endpoints:
 
     def __init__(self, environment: Environment, processes: Processes) -> None:
         self._environment = environment
+        self._processes = processes
         self._loop = processes.server_loop
+        self._held: dict[str, HeldTraffic] = {}  # by client host
         self._cluster_id = cluster_id_of([machine.member.member_id for machine in environment.etcd.machines.values()])
         self._apis: dict[str, MemberApi] = {}  # by member
         self._servers: dict[tuple[str, str], asyncio.Server] = {}  # by member and client host
@@ -69,9 +74,26 @@ class Endpoints:
                 self._listen(each, client)
         return self._address(member, client)
 
+    def spawn(
+        self, command: Sequence[object], name: str | None, timeout: float, env: Mapping[str, str], members: Callable[[], list[str]]
+    ) -> HostProgram:
+        """Start a command on a client host of its own. It gets the addresses of the ``members()`` at each start."""
+        environment = self._environment
+        name = self._processes.unused_name(name, Path(str(command[0])).name if command else "command")
+        host = environment.client_host(name)
+
+        def endpoints() -> str:
+            return ",".join(str(self.endpoint(member, name)) for member in members())
+
+        program = HostProgram(self._processes, name, command, timeout, env, endpoints, environment.driver.run_until)
+        self._held[name], host.program = program.traffic, program
+        self._processes.add(program)
+        return program
+
     def _listen(self, member: str, client: str) -> None:
         simulated_address = self._environment.client_host(client).address
-        protocol_factory = partial(Connection, self._loop, self._environment.etcd.network, self._apis[member], client, simulated_address)
+        network = self._environment.etcd.network
+        protocol_factory = partial(Connection, self._loop, network, self._apis[member], client, simulated_address, self._held)
         with outside_process():  # use real sockets, even if the caller is a simulated process
             self._servers[member, client] = self._loop.listen(protocol_factory)
         self._urls[client][self._address(member, EXTERNAL).url] = self._address(member, client).url

@@ -8,7 +8,7 @@
 // The runtime has no API for this, so the types below mirror the first fields of its structs, as of Go 1.26. kubesimFindTimers tests them
 // at start-up. If they do not match, or if there is more than one processor, only the time of the next timer is reported.
 
-package main
+package clock
 
 import (
 	"math"
@@ -18,6 +18,8 @@ import (
 	"strings"
 	"time"
 	"unsafe"
+
+	"kubesim.dev/overlay/early"
 )
 
 // While a goroutine is pinned to the only processor, nothing else can change the timers or move a stack.
@@ -109,7 +111,7 @@ func kubesimFindTimers() {
 	}
 	for attempt := 0; attempt < 100; attempt++ {
 		runtime.Gosched()
-		if callers := kubesimWaitingFunctions(timer); len(callers) > 0 && callers[0] == "main.kubesimAwaitTick" {
+		if callers := kubesimWaitingFunctions(timer); len(callers) > 0 && strings.HasSuffix(callers[0], ".kubesimAwaitTick") {
 			for _, entry := range timer.heap.entries {
 				if entry.timer == timer {
 					kubesimTimers = timer.heap
@@ -133,7 +135,7 @@ func kubesimAwaitTick(ticker *time.Ticker, done chan struct{}) {
 func kubesimPendingTimers() (renewal int64, others []int64) {
 	renewal = math.MaxInt64
 	if kubesimTimers == nil || runtime.GOMAXPROCS(0) != 1 {
-		return renewal, []int64{kubesimNextTimer()}
+		return renewal, []int64{early.NextTimer()}
 	}
 	kubesimPin()
 	for _, entry := range kubesimTimers.entries {

@@ -1,0 +1,149 @@
+//go:build linux && amd64
+
+// Package clock lets a program that kubesim has started follow the simulation's clock. `kubesim go` imports it into main packages and tests.
+//
+// The protocol on the Unix socket $KUBESIM_CLOCK is one line in each direction. kubesim sends the time, in nanoseconds since 1970, and
+// the ports of its simulated servers. The first response is "ok", or the reason for staying on the real clock. Every later one has the age
+// that kubesimInspectSockets returns, the times that kubesimPendingTimers returns, a semicolon, and the former's byte counts.
+package clock
+
+import (
+	"bufio"
+	"fmt"
+	"math"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"kubesim.dev/overlay/early"
+)
+
+func init() {
+	atomic.StoreInt32(&early.IsFollowed, 1)
+	path := os.Getenv("KUBESIM_CLOCK")
+	os.Unsetenv("KUBESIM_CLOCK") // subprocesses stay on the real clock
+	os.Unsetenv("KUBESIM_CLOCK_START")
+	if path == "" || !kubesimJoin(path) {
+		early.Uninstall()
+	}
+}
+
+// kubesimJoin asks kubesim for the time, tests the clock, and reports whether the program follows it from now on.
+func kubesimJoin(path string) bool {
+	link, err := kubesimConnect(path)
+	if err != nil {
+		return false // another process of this operator has the clock
+	}
+	lines := bufio.NewReader(link)
+	numbers := kubesimRead(lines)
+	if numbers == nil {
+		return false
+	}
+	kubesimAdvance(numbers[0])
+	reason := early.Failure
+	if reason == "" {
+		reason = kubesimSelfTest(early.Nanotime() + early.Clock.Epoch)
+	}
+	if reason != "" {
+		fmt.Fprintf(link, "%s with %s\n", reason, runtime.Version())
+		return false
+	}
+	kubesimTune()
+	kubesimFindTimers()
+	fmt.Fprintln(link, "ok")
+	go kubesimFollow(link, lines)
+	return true
+}
+
+// kubesimRead returns the numbers of the next line, or nil at the end.
+func kubesimRead(lines *bufio.Reader) (numbers []int64) {
+	line, _ := lines.ReadString('\n')
+	for _, field := range strings.Fields(line) {
+		number, _ := strconv.ParseInt(field, 10, 64)
+		numbers = append(numbers, number)
+	}
+	return numbers
+}
+
+func kubesimAdvance(now int64) {
+	if lag := now - early.Clock.Epoch - early.Nanotime(); lag > 0 {
+		atomic.AddInt64(&early.Clock.Offset, lag)
+	}
+}
+
+// kubesimTune changes two defaults of the runtime, unless the user has set them.
+func kubesimTune() {
+	if os.Getenv("GOMAXPROCS") == "" {
+		runtime.GOMAXPROCS(1) // fewer wake-ups, and runs that repeat more closely
+	}
+	if os.Getenv("GOGC") == "" && os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetGCPercent(-1) // otherwise each jump of two minutes forces a collection
+		debug.SetMemoryLimit(1 << 30)
+	}
+}
+
+// kubesimConnect does without the package net, which would bring cgo into a program that has none.
+func kubesimConnect(path string) (*os.File, error) {
+	fd, err := syscall.Socket(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC|syscall.SOCK_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
+	if err := syscall.Connect(fd, &syscall.SockaddrUnix{Name: path}); err != nil {
+		syscall.Close(fd)
+		return nil, err
+	}
+	return os.NewFile(uintptr(fd), path), nil
+}
+
+func kubesimSelfTest(now int64) string {
+	const delay = int64(time.Millisecond)
+	if lead := time.Now().UnixNano() - now; lead < 0 || lead > int64(time.Second) {
+		return "time.Now does not follow the replaced clock"
+	}
+	var fired int32
+	time.AfterFunc(time.Duration(delay), func() { atomic.StoreInt32(&fired, 1) })
+	if next := early.NextTimer(); atomic.LoadInt32(&fired) == 0 && (next <= 0 || next > early.Nanotime()+delay) {
+		return "the runtime does not report its next timer"
+	}
+	atomic.AddInt64(&early.Clock.Offset, delay)
+	for round := 0; round < 10000; round++ {
+		if atomic.LoadInt32(&fired) != 0 {
+			return ""
+		}
+		runtime.Gosched()
+		_ = syscall.Nanosleep(&syscall.Timespec{Nsec: 50000}, nil)
+	}
+	return "a timer does not fire after a jump of the clock"
+}
+
+// kubesimFollow moves the clock forward. Each read wakes the Go scheduler, which then runs the timers that are due.
+func kubesimFollow(link *os.File, lines *bufio.Reader) {
+	for {
+		numbers := kubesimRead(lines)
+		if numbers == nil {
+			fmt.Fprintln(os.Stderr, "kubesim has ended, and with it this program's clock")
+			os.Exit(1)
+		}
+		kubesimAdvance(numbers[0])
+		renewal, others := kubesimPendingTimers()
+		callAge, counts := kubesimInspectSockets(numbers[1:])
+		response := []interface{}{callAge, kubesimWallTime(renewal)}
+		for _, when := range others {
+			response = append(response, kubesimWallTime(when))
+		}
+		fmt.Fprintln(link, append(append(response, ";"), counts...)...)
+	}
+}
+
+// kubesimWallTime converts a monotonic time to nanoseconds since 1970, without overflow.
+func kubesimWallTime(monotonic int64) int64 {
+	if early.Clock.Epoch > 0 && monotonic > math.MaxInt64-early.Clock.Epoch {
+		return math.MaxInt64
+	}
+	return monotonic + early.Clock.Epoch
+}

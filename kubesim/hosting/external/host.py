@@ -1,0 +1,135 @@
+"""Runs a command as a host of a simulated network, such as a Go program that uses clientv3 on a ``Quorum``."""
+
+import math
+import os
+import signal
+import tempfile
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+
+from kubesim.errors import Error
+from kubesim.hosting.external.contract import Clock, Traffic
+from kubesim.hosting.external.program import ExternalProgram
+from kubesim.hosting.process.current import ProcessError, outside_process
+from kubesim.hosting.process.process import Processes
+from kubesim.kernel.durations import Duration, duration_ns
+from kubesim.kernel.time import format_duration
+
+PATIENCE_SECONDS = 5  # for calls to other servers
+PLACEHOLDER = "{endpoints}"
+
+
+class HeldTraffic(Traffic):
+    """Holds what arrives for a program until its turn, so that it reads it with its clock set."""
+
+    def __init__(self, program: "HostProgram", processes: Processes) -> None:
+        super().__init__(processes.server_loop)
+        self._program = program
+        self._writes: list[Callable[[], object]] = []
+
+    def on_sent(self) -> None:
+        """Note that the program has sent bytes."""
+        self.count = self.distinct_count = self.count + 1
+        self.first_count += 1
+
+    def hold(self, write: Callable[[], object]) -> None:
+        """Call ``write`` in the program's next turn."""
+        self._writes.append(write)
+        self._program.wakeup.set()
+
+    def send_next_events(self) -> bool:
+        if self._program.is_paused:
+            return False
+        writes, self._writes = self._writes, []
+        for write in writes:
+            write()
+        return bool(writes)
+
+    def disconnect(self) -> None:
+        self._writes.clear()
+        self.loop.on_work()  # the server has to notice that the connections have ended
+
+
+class HostProgram(ExternalProgram):
+    """A command with the methods of ``Process``. ``Quorum.spawn`` returns one.
+
+    Attributes:
+        result: 0 once it has exited successfully.
+        error: The error that was raised for its exit with another status.
+    """
+
+    error_type = ProcessError
+    logs_start_up = True
+    traffic: HeldTraffic
+
+    def __init__(
+        self, processes: Processes, name: str, command: Sequence[object], timeout: float, env: Mapping[str, str],
+        endpoints: Callable[[], str], run_until: Callable[[Callable[[], bool], int], object],
+    ) -> None:  # fmt: skip
+        super().__init__(processes, name, command, timeout, PATIENCE_SECONDS)
+        self.traffic = HeldTraffic(self, processes)
+        self.result: int | None = None
+        self.error: BaseException | None = None
+        self._env, self._endpoints, self._run_until = env, endpoints, run_until
+
+    def start(self) -> None:
+        self.kill()
+        self.result = self.error = None
+        self.patience_seconds, endpoints = PATIENCE_SECONDS, self._endpoints()
+        self._folder = tempfile.TemporaryDirectory(prefix="kubesim-")
+        command = [each.replace(PLACEHOLDER, endpoints) for each in self.command]
+        env = {"ETCD_ENDPOINTS": endpoints} | {name: str(value).replace(PLACEHOLDER, endpoints) for name, value in self._env.items()}
+        with outside_process():  # a spawned function may be the caller
+            self.launch(command, env, Path(self._folder.name, "output"))
+
+    def restart(self) -> None:
+        """Kill the process if it is alive, and start the command again."""
+        self.start()
+
+    def _use_clock(self, clock: Clock, is_virtual: bool) -> None:
+        super()._use_clock(clock, is_virtual)
+        if not is_virtual:  # a jump would end its leases, so the simulation keeps to real time for as long as it lives
+            self.patience_seconds = math.inf
+            self._problems.clear()
+            self.warn("real-clock", f"{self.name} runs on the real clock, and so does the simulation; for Go, use `kubesim go build`")
+
+    def kill(self) -> None:
+        super().kill()
+        self._pause_count = 0
+        if folder := vars(self).pop("_folder", None):
+            folder.cleanup()
+
+    def pause(self) -> Callable[[], object]:
+        self._signal(signal.SIGSTOP)
+        return super().pause()
+
+    def resume(self) -> None:
+        super().resume()
+        if not self.is_paused:
+            self._signal(signal.SIGCONT)
+            self.on_change(is_external=True)
+
+    def _signal(self, number: int) -> None:
+        if self.child is not None and self.wall_clock_ns is not None:  # on the virtual clock, it stands still without its turns
+            os.killpg(self.child.tree.pids[0], number)
+
+    def on_process_exit(self, status: int) -> None:
+        if status:
+            super().on_process_exit(status)
+        self.result = 0
+        self.kill()
+
+    def failure(self, what: str) -> Error:
+        """Kill the process, and return the error to raise."""
+        self.error = error = super().failure(what)
+        return error
+
+    def join(self, timeout: Duration = "1h") -> int | None:
+        """Let virtual time pass until the process has ended. Return 0, or None if it was killed. Raises TimeoutError, ProcessError."""
+        timeout_ns = duration_ns("timeout", timeout)
+        self._run_until(lambda: not self.is_alive, timeout_ns)
+        if self.is_alive:
+            raise TimeoutError(f"{self.name} has not ended within {format_duration(timeout_ns)} of virtual time")
+        if self.error is not None:
+            raise self.error
+        return self.result

@@ -1,0 +1,68 @@
+"""A Go program that uses clientv3 is a host of a quorum."""
+
+import sys
+from pathlib import Path
+
+import pytest
+from hypothesis import settings
+
+from kubesim import ProcessError, Quorum
+from kubesim.testing import QuorumMachine
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(scope="module")
+def elect(go_build):
+    program, result = go_build(Path(__file__).parents[2] / "examples/go-election")
+    assert result.returncode == 0 and "warning" not in result.stderr, result.stderr
+    return program
+
+
+def leader(client):
+    return min(client.range(prefix="election/").kvs, key=lambda each: each.create_revision).value.decode()
+
+
+@pytest.mark.parametrize(("fault", "flags"), [("kill", []), ("isolate", []), ("pause", []), ("pause", ["--bug"])])
+def test_a_successor_leads_after_a_fault_and_only_the_bug_loses_its_work(elect, fault, flags):
+    with Quorum(seed=1) as quorum:
+        candidates = {name: quorum.spawn([elect, *flags, name], name=name, timeout=120) for name in "ab"}
+        client = quorum.run_for("5s").client()
+        first = leader(client)
+        getattr(quorum, fault)(candidates[first], "30s")
+        assert leader(quorum.run_for("6s").client()) == first  # its lease has not ended
+        assert leader(quorum.run_for("23s").client()) != first
+        counted = int(client.get("counter").value)
+        quorum.run_for("1100ms")
+        assert counted > 8 and (int(client.get("counter").value) < counted) == bool(flags)
+        assert len(quorum.run_for("20s").client().range(prefix="election/").kvs) == 2
+        assert [each.start_count for each in candidates.values()].count(2) == (fault == "kill") and not candidates[first].problems()
+        quorum.check()
+
+
+def test_the_state_machine_disturbs_commands(elect):
+    class Election(QuorumMachine):
+        settle_time = "25s"
+
+        def setup(self):
+            for name in "ab":
+                self.quorum.spawn([elect, name], name=name, timeout=120)
+
+        def check_converged(self):
+            client = self.quorum.client()
+            before = client.get("counter").mod_revision
+            assert self.quorum.run_for("10s").client().get("counter").mod_revision > before
+
+    Election.TestCase.settings = settings(max_examples=3, stateful_step_count=8, deadline=None, derandomize=True)
+    Election.TestCase().runTest()
+
+
+def test_any_other_command_runs_on_the_real_clock_and_its_failure_is_raised():
+    put = "import http.client, sys; c = http.client.HTTPConnection(sys.argv[1].split(',')[0])\n"
+    put += """c.request('POST', '/v3/kv/put', '{"key": "YQ==", "value": "MQ=="}'); print(c.getresponse().status)"""
+    with Quorum() as quorum:
+        process = quorum.spawn([sys.executable, "-S", "-c", put, "{endpoints}"])
+        assert (process.join("1m"), quorum.client().get("a").value, process.log[-1][1]) == (0, b"1", "200")
+        assert list(process.caveats()) == ["real-clock"]
+        with pytest.raises(ProcessError, match="status 3; its output:\nbroken"):
+            quorum.spawn(["sh", "-c", "echo broken; exit 3"]).join()

@@ -1,0 +1,28 @@
+"""envtest's stand-ins end when the test that started them does."""
+
+import socket
+import subprocess
+import sys
+
+import pytest
+
+from kubesim.server.envtest.assets import write_assets
+
+TEST = """
+import socket, subprocess, sys, time
+subprocess.Popen(sys.argv[2:], start_new_session=True)
+while socket.socket().connect_ex(("127.0.0.1", int(sys.argv[1]))):
+    time.sleep(0.05)
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("name", "flag"), [("etcd", "--listen-client-urls=http://127.0.0.1:"), ("kube-apiserver", "--secure-port=")])
+def test_a_stand_in_ends_with_its_parent(tmp_path, name, flag):
+    pytest.importorskip("uvicorn")
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    command = [sys.executable, "-c", TEST, str(port), write_assets(["--components=apiserver"], tmp_path) / name, f"{flag}{port}"]
+    subprocess.run(command, stdout=subprocess.PIPE, timeout=120, check=True)  # returns when the stand-in has closed the pipe too
+    with pytest.raises(ConnectionRefusedError):
+        socket.create_connection(("127.0.0.1", port))
