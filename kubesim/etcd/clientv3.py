@@ -6,22 +6,14 @@ of the requests and keeps its watches.
 Upstream: etcd ``client/v3/retry_interceptor.go``, ``watch.go``; gRPC's ``round_robin`` balancer.
 """
 
-from collections.abc import Callable, Sequence
 
 from kubesim.etcd.client import EtcdClient, Watch
 from kubesim.etcd.requests import Request
 from kubesim.etcd.unavailable import NotSupportedForLearner
-from kubesim.kernel.loop import Kernel
 
 
 class Clientv3(EtcdClient):
-    """An ``EtcdClient`` that draws no conclusion from silence. It begins at a random member."""
-
-    def __init__(
-        self, kernel: Kernel, host: str, endpoints: Sequence[str], send: Callable[[str, tuple[object, ...]], object], timeout_ns: int
-    ) -> None:
-        super().__init__(kernel, host, endpoints, send, timeout_ns)
-        self._round_robin_index = kernel.rng(f"{host}/balancer").below(len(endpoints))
+    """An ``EtcdClient`` that draws no conclusion from silence."""
 
     def is_retryable(self, request: Request, error: Exception) -> bool:
         """Also retry what a learner has refused."""

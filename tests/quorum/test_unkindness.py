@@ -92,12 +92,13 @@ def test_clientv3_skips_a_member_only_if_it_refuses_connections(clientv3, fault,
 @pytest.mark.parametrize("fault", ["partition", "isolate", "pause"])
 def test_a_clientv3_watch_hangs_with_its_member_and_then_misses_nothing(fault):
     quorum = Quorum()
-    watches = [quorum.client(clientv3=clientv3).watch("a") for clientv3 in (False, *[True] * 9)]
+    clients = quorum.client(), quorum.client(clientv3=True)
+    watches = [client.watch("a") for client in clients for _ in quorum.members]  # each client has one at each member
     getattr(quorum.run_for("1s"), fault)(followers(quorum)[0])
     quorum.client().put("a", "1")
     quorum.run_for("5m")
     hanging = [watch for watch in watches if not watch.poll()]
-    assert 0 < len(hanging) < 9 and watches[0] not in hanging
+    assert len(hanging) == 1 and hanging[0] in watches[3:]
     quorum.heal()
     assert all([event.value for event in watch.wait("40s")] == [b"1"] for watch in hanging)
     quorum.check()
