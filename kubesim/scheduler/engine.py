@@ -248,7 +248,8 @@ class SchedulingEngine(EngineState):
         for info in infos:
             if self.open_trials:
                 self.recorder.save_pod(info)
-            self.gangs.add_member(info)
+            if info.facts.group:
+                self.gangs.add_member(info)
 
     def _schedule(self, info: PodInfo, node_name: str = "") -> ScheduleResult:
         framework = self.frameworks.get(info.facts.scheduler_name)
@@ -263,7 +264,7 @@ class SchedulingEngine(EngineState):
             if decision.result == UNSCHEDULABLE and not decision.has_diagnosis:
                 decision.diagnosis = self.placers[info.facts.scheduler_name].later_diagnosis(info)
             return decision
-        refusal = self.reserve(info, decision.node_name)
+        refusal = self.assumptions.assume(info, decision.node_name)
         if refusal is not None:
             return refusal_result(info, *refusal)
         outcome = self.permit(info, now_ns=0) if framework.permit else None  # the engine has no clock
@@ -301,13 +302,14 @@ class SchedulingEngine(EngineState):
         infos = [self.parse(pod) for pod in pods]
         self._register_pending(infos)
         decisions: list[ScheduleResult] = []
-        while len(decisions) < len(infos):
-            start = len(decisions)  # the first Pod without a decision
-            next_has_same_template = start + 1 < len(infos) and infos[start].facts is infos[start + 1].facts
+        start, count = 0, len(infos)  # ``start`` is the first Pod without a decision
+        while start < count:
+            next_has_same_template = start + 1 < count and infos[start].facts is infos[start + 1].facts
             if next_has_same_template:
                 decisions += self._schedule_run(self.run_of(infos, start))
             else:
                 decisions.append(self._schedule(infos[start]))
+            start = len(decisions)
         if self.open_trials:
             for decision in decisions:
                 if decision.node_name:

@@ -141,7 +141,7 @@ cdef bint is_valid_for(RelationPlanner planner, Relations relations, namespace, 
     if namespace != relations.namespace or not is_equal(labels, relations.labels) or not is_equal(owners, relations.owners):
         return False
     if relations.term_epoch != planner.index.term_epoch:
-        if len(existing_terms(planner, relations)) != relations.term_count:
+        if candidate_count(planner, relations) != relations.term_count:
             return False
         relations.term_epoch = planner.index.term_epoch
     return True
@@ -151,11 +151,9 @@ cdef inline bint is_equal(one, other) except -1:
     return one is other or one == other
 
 
-cdef list existing_terms(RelationPlanner planner, Relations relations):
-    """Return the counts of the known terms that select the Pod."""
-    if not planner.index.term_counts_by_selector.candidates(relations.namespace, relations.labels):
-        return []
-    return planner.index.terms_selecting(relations.namespace, relations.labels, planner.objects.namespace_labels(relations.namespace))
+cdef inline Py_ssize_t candidate_count(RelationPlanner planner, Relations relations) except -1:
+    """Return how many known terms may select the Pod."""
+    return len(planner.index.term_counts_by_selector.candidates(relations.namespace, relations.labels))
 
 
 cdef int add_steps(RelationPlanner planner, Relations relations, PodInfo info) except -1:
@@ -297,9 +295,11 @@ cdef int add_required_affinity(RelationPlanner planner, Relations relations, lis
 cdef int add_existing_terms(RelationPlanner planner, Relations relations, list scored) except -1:
     """Add the filters of other Pods' terms, and append their (counts, topology, weight) to the Pod's own in ``scored``."""
     cdef bint scores = planner.affinity_weight and (len(scored) or not planner.ignores_existing_preferences)
-    cdef list existing = existing_terms(planner, relations)
-    relations.term_count, relations.term_epoch = len(existing), planner.index.term_epoch
-    for counts in existing:
+    relations.term_count, relations.term_epoch = candidate_count(planner, relations), planner.index.term_epoch
+    if not relations.term_count:
+        return 0
+    namespace_labels = planner.objects.namespace_labels(relations.namespace)
+    for counts in planner.index.terms_selecting(relations.namespace, relations.labels, namespace_labels):
         term = counts.term
         if term[KIND] == REQUIRED_ANTI_AFFINITY:
             if planner.filters_affinity:

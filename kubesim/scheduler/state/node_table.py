@@ -156,7 +156,7 @@ class NodeTable:
 
     def demand(self, facts: PodFacts) -> Demand:
         """Return the requests of a parsed Pod spec by column: cpu, memory, ephemeral storage, then others by name. Cached in ``facts``."""
-        return facts.demand or demand_of(facts, self.column)
+        return demand_of(facts, self.column)
 
     def column(self, resource: str) -> int:
         """Return the column of a resource, and add one if it has none."""
