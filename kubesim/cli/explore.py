@@ -1,6 +1,7 @@
 """``kubesim explore``: inject faults into an operator that runs as a process."""
 
 import signal
+import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -37,7 +38,8 @@ def seconds(value: object) -> float:
 @click.option("--skip-fault", "skip_faults", metavar="KIND[:VERB[:RESOURCE]]", multiple=True, help="Do not try these faults: crash*.")
 @click.option("--workers", type=click.IntRange(1, 1024), default=1, metavar="N", help="Local processes, each with an operator of its own.")
 @click.option("--budget", type=NON_NEGATIVE_INT, help="Combinations of faults to try after the systematic runs.  [default: 2]")
-@click.option("--max-runs", type=NON_NEGATIVE_INT, default=2000, help="Run a sample of this size if there are more systematic runs.")
+@click.option("--max-runs", type=NON_NEGATIVE_INT, default=2000, help="Make at most this many systematic runs, the likeliest first.")
+@click.option("--time-limit", metavar="DURATION", help="Real time after which no further run is started, such as 10m.")
 @click.option("--timeout", type=seconds, default=30, help="Real time after which the operator counts as hanging.")
 @click.option("--patience", type=seconds, default=5, help="Real time to wait after each change, for a program on the real clock.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
@@ -61,7 +63,8 @@ def explore(scenario: str, command: tuple[str, ...], timeout: float, patience: f
         options |= {name: [*getattr(file, name), *options[name]] for name in ("ignore", "accept", "skip_faults")}
         options["faults"] = options["faults"] or file.faults
         with _interrupted_by(signal.SIGTERM, signal.SIGHUP), _progress_reporter() as progress:
-            coverage = testing.explore(partial(file.play, start_operator), nodes=file.nodes, progress=progress, **options)
+            play = partial(file.play, start_operator)
+            coverage = testing.explore(play, nodes=file.nodes, progress=progress, on_finding=_announce, **options)
     except (ValueError, testing.OperatorError) as error:
         raise BadInput(str(error)) from None
     except testing.Violation as violation:
@@ -79,6 +82,11 @@ def explore(scenario: str, command: tuple[str, ...], timeout: float, patience: f
     else:
         print_text(str(coverage))
     return 0
+
+
+def _announce(violation: Any) -> None:
+    """Tell a finding at once, since the full report comes only when the search has ended."""
+    print(f"kubesim: found {violation.name} (--replay {violation.replay})", file=sys.stderr)
 
 
 def describe_error(error: BaseException | None) -> str:

@@ -34,6 +34,8 @@ class _ProcessState:
 
     def __init__(self, to_parent: Connection | None = None) -> None:
         self.to_parent = to_parent
+        self.module_count = len(sys.modules)
+        self.is_detour = False
         # This lock is held while the write end of a new child's pipe is open in this process. If another thread forked meanwhile,
         # its child would inherit that end, and the pipe would not report EOF when the first child dies.
         self.fork_lock = threading.Lock()
@@ -89,6 +91,33 @@ def in_children(
     return [results[index] for index in range(len(results))]
 
 
+class Detour:
+    """Forks this process. Unlike in ``in_child``, the child goes on with the caller's own stack, until it calls ``finish_detour``."""
+
+    def __init__(self) -> None:
+        self._child = _Child(0, None, "the detour")
+
+    def result(self) -> object:
+        """In the parent, wait for the child and return its result, or None if it has died."""
+        try:
+            while (message := self._child.receive())[0] not in (RESULT, ERROR):
+                if message[0] == IMPORTED:
+                    _preload(message[1])
+            return message[1] if message[0] == RESULT else None
+        finally:
+            self._child.end()
+
+
+def is_in_detour() -> bool:
+    """Whether this process is the child of a ``Detour``."""
+    return _process_states[-1].is_detour
+
+
+def finish_detour(result: object) -> NoReturn:
+    """Send the result of a ``Detour`` to its parent, and exit."""
+    _finish(lambda: result)
+
+
 def report(text: str) -> None:
     """In a child, send a line of progress to the parent."""
     if (to_parent := _process_states[-1].to_parent) is not None:
@@ -112,9 +141,9 @@ def end_with_parent(parent: int) -> None:
 
 
 class _Child:
-    """A forked process that calls one function."""
+    """A forked process that calls one function. Without a function, the constructor returns in the child too."""
 
-    def __init__(self, index: int, function: Callable[[], object], name: str) -> None:
+    def __init__(self, index: int, function: Callable[[], object] | None, name: str) -> None:
         self.index = index
         self._name = name
         parent = os.getpid()
@@ -130,7 +159,16 @@ class _Child:
                 return
         self.connection.close()
         random.setstate(random_state)  # Python reseeds it from the operating system in a child
-        _child_main(function, writer, parent)
+        _process_states.append(_ProcessState(writer))
+        _process_states[-1].is_detour = function is None
+        try:
+            gc.freeze()  # collecting the parent's objects would copy every page, and run their finalizers
+            gc.set_threshold(*GC_THRESHOLDS)
+            end_with_parent(parent)
+        except BaseException:
+            os._exit(1)
+        if function is not None:
+            _finish(function)
 
     def receive(self) -> tuple[int, Any]:
         """Wait for the next message, and return its kind and value."""
@@ -169,14 +207,11 @@ class _Child:
         self._reap()
 
 
-def _child_main(function: Callable[[], object], writer: Connection, parent: int) -> NoReturn:
+def _finish(function: Callable[[], object]) -> NoReturn:
     """Call ``function`` in the child, send its result or exception to the parent, and exit."""
     try:
-        _process_states.append(_ProcessState(writer))
-        gc.freeze()  # collecting the parent's objects would copy every page, and run their finalizers
-        gc.set_threshold(*GC_THRESHOLDS)
-        end_with_parent(parent)
-        module_count = len(sys.modules)
+        writer, module_count = _process_states[-1].to_parent, _process_states[-1].module_count
+        assert writer is not None
         try:
             message = _pickle_result(function())
         except BaseException as error:

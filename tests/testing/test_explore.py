@@ -17,7 +17,7 @@ from tests.testing.controllers.kit import CASES, SAMPLE, ensure, for_site, make,
 @pytest.mark.parametrize("name", CASES)
 def test_a_bug_is_found_shrunk_and_replayed(name):
     build, oracle, faults, options = CASES[name]
-    found = violation(build(False), **options)
+    found = violation(build(False), faults=faults, **options)
     assert (found.oracle, [each.kind for each in found.faults]) == (oracle, faults)
     assert ("fails without faults" in str(found)) == (not faults)
     again = violation(build(False), replay=found.replay, **options)
@@ -38,7 +38,7 @@ def test_a_poll_is_awaited_after_a_held_cache_catches_up():
 
 
 def test_a_report_has_faults_differences_timeline_and_exception():
-    found = pickle.loads(pickle.dumps(violation(classic.duplicate_from_a_stale_cache(False))))
+    found = pickle.loads(pickle.dumps(violation(classic.duplicate_from_a_stale_cache(False), faults=["lost-answer", "delay-*"])))
     for text in ("lost-answer at create 1 of jobs", "Job default/build-*: expected 1, found 2", "FAULT", "in reconcile", found.replay):
         assert text in str(found)
     assert [len(each.found) for each in found.differences] == [2]

@@ -1,12 +1,4 @@
-"""Lists the fault plans that ``explore`` tries, given the trace of an earlier run. Each plan describes faults that a real cluster can have.
-
-A plan is the tuple of faults for one run. The scenario is the user's test function, and a step is one of its ``run_*`` calls. A fault point
-is a request or a watch event of a controller in the trace. Its ``number`` is its position among all of these, its ``after`` counts the
-earlier points with the same user, verb and resource, and its ``events`` the earlier watch events with the same user and resource.
-
-A fault is an ``Injection``. It begins ``after`` a number of matching requests or events or, if it has no verb, after a number of steps. It
-lasts for ``seconds``, or ``through`` the given step. ``lag`` is how many revisions the apiserver is behind when the controller restarts.
-"""
+"""Lists the fault plans that ``explore`` tries, given the trace of an earlier run. Each has faults that a real cluster can have."""
 
 from collections.abc import Iterator, Mapping
 from itertools import pairwise
@@ -22,12 +14,13 @@ LONG_FAULT_SECONDS = 60  # outlasts the start of a Pod, a short Job and the defa
 
 
 def candidates(trace: Trace, controllers: Mapping[str, Program]) -> list[Plan]:
-    """Return the fault plans for the part of a run after its last fault, the simplest first."""
+    """Return the fault plans for the part of a run after its last fault."""
     write_points = [point for point in trace.points if point.request.verb in api.WRITES]
     writes_by_step: dict[int, list[Write]] = {}
     for write in trace.scenario_writes:
         writes_by_step.setdefault(write.step, []).append(write)
-    plans = [plan for point in write_points for plan in _plans_at_write(trace, point)]
+    exec_points = [point for point in trace.points if point.request.verb == api.EXEC]
+    plans = [plan for point in write_points + exec_points for plan in _plans_at_write(trace, point)]
     plans += [(_injection_at(point, api.INTERNAL),) for point in trace.points if point.request.verb in api.READS]
     plans += [plan for point in trace.points if point.request.verb == "event" for plan in _plans_at_event(point)]
     plans += [plan for point in write_points for plan in _plans_with_stale_own_write(trace, point)]
@@ -37,11 +30,7 @@ def candidates(trace: Trace, controllers: Mapping[str, Program]) -> list[Plan]:
         later_steps = [step for step in writes_by_step if step > trace.last_fault_step and step >= trace.first_steps.get(name, trace.step)]
         plans += [(Injection("crash", name, after=step, seconds=LONG_FAULT_SECONDS),) for step in later_steps]
         if name in trace.stale_readers:  # it lists or watches with resourceVersion=0, and so accepts stale data
-            plans += [
-                plan
-                for step in later_steps
-                for plan in _plans_with_stale_restart(trace, controller_points, step, Capability.OS_PROCESS in controller.capabilities)
-            ]
+            plans += [plan for step in later_steps for plan in _plans_with_stale_restart(trace, controller_points, step)]
         if Capability.LEVEL_TRIGGERED in controller.capabilities and not trace.fault_count:
             plans += _plans_across_steps(name, controller_points, {step: writes_by_step[step] for step in later_steps})
             plans += _plans_with_unseen_edit(trace, name, writes_by_step)
@@ -81,7 +70,7 @@ def _plans_with_stale_own_write(trace: Trace, point: FaultPoint) -> Iterator[Pla
         yield (_injection_at(point, api.CRASH_AFTER)._replace(lag=1),)
 
 
-def _plans_with_stale_restart(trace: Trace, writes: list[FaultPoint], step: int, is_external: bool) -> Iterator[Plan]:
+def _plans_with_stale_restart(trace: Trace, writes: list[FaultPoint], step: int) -> Iterator[Plan]:
     """Yield plans that restart the controller after a step on a stale apiserver, one for each earlier state in which it wrote.
 
     States before a finalized deletion are skipped: any controller would then provision again for the deleted object.
@@ -93,12 +82,8 @@ def _plans_with_stale_restart(trace: Trace, writes: list[FaultPoint], step: int,
         if deletion.revision <= min(each.revision, trace.step_revisions[step])
     ]
     for point in writes:
-        if max(finalized_deletion_revisions, default=0) <= point.revision < trace.step_revisions[step]:
-            unseen_revisions = range(point.revision + 1, trace.step_revisions[step] + 1)
-            # For an external process, count only ``trace.revisions``. They leave out Leases and Events, whose number varies between runs.
-            lag = sum(revision in unseen_revisions for revision in trace.revisions) if is_external else len(unseen_revisions)
-            if lag:
-                yield (Injection("stale-restart", point.request.user, after=step, lag=lag),)
+        if point.revision >= max(finalized_deletion_revisions, default=0) and (lag := trace.lag(point, step)) > 0:
+            yield (Injection("stale-restart", point.request.user, after=step, lag=lag),)
 
 
 def _plans_across_steps(name: str, writes: list[FaultPoint], writes_by_step: dict[int, list[Write]]) -> Iterator[Plan]:

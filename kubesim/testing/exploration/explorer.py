@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING, Any, Unpack
 
 from kubesim.cluster.config import Nodes, configure
 from kubesim.cluster.options import ClusterSettings
+from kubesim.drive.deadline import deadline_after
+from kubesim.kernel.durations import Duration
 from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.plan import decode
 from kubesim.testing.exploration.report import Coverage, Violation
@@ -37,11 +39,14 @@ def explore(
     faults: Iterable[str] = (),
     skip_faults: Iterable[str] = (),
     workers: ExecutorSpec = 1,
+    branch: bool = True,
     budget: int | None = None,
     max_runs: int = 2_000,
+    time_limit: Duration | None = None,
     max_writes: int = 1_000,
     nodes: Nodes = 3,
     progress: Callable[[int, int], object] | None = None,
+    on_finding: Callable[[Violation], object] | None = None,
     **options: Unpack[ClusterSettings],
 ) -> Coverage:
     """Run a scenario without faults, then with a fault at each request and watch event of its controllers, then with combinations.
@@ -60,11 +65,15 @@ def explore(
         skip_faults: Do not try these.
         workers: A number of processes, or any other ``executor`` of ``sweep``. The result does not depend on it. The scenario is
             serialized and sent to the workers, as in ``sweep``, so any files that it reads must exist on their machines.
+        branch: With one worker and only reconcile functions, start a run from a forked copy if the steps before its first fault are
+            long. What such a run changes in your program's memory is lost.
         budget: The number of combinations. By default 50 for a reconcile function, 10 for kopf and 2 for a process.
-        max_runs: The limit on the systematic runs, which precede the combinations. If there are more, a seeded sample is run.
+        max_runs: The limit on the systematic runs, which precede the combinations. The likeliest to find a bug are run.
+        time_limit: Real time, such as ``"5m"``, after which no further run is started. The result then says what is left to try.
         max_writes: This many controller writes without a pause of one second count as a hot loop.
         nodes: As for ``Cluster``.
         progress: Called after each run with the numbers of finished and of planned runs.
+        on_finding: With ``keep_going``, called with each new finding as soon as it is confirmed.
         **options: Further arguments of ``Cluster``.
 
     Returns:
@@ -78,6 +87,7 @@ def explore(
     __tracebackhide__ = True  # for pytest
     checks = (invariants,) if callable(invariants) else tuple(invariants)
     _check_arguments((scenario, *checks), budget=budget or 0, max_runs=max_runs, max_writes=max_writes)
+    deadline = deadline_after("time_limit", time_limit)
     seed, plan = (seed, ()) if replay is None else decode(replay)
     config = configure(nodes, seed, **options)
     if config.is_spread:  # a highly available control plane on several hosts
@@ -88,8 +98,8 @@ def explore(
         raise ValueError(f"workers is {workers}; expected 1 or more")
     try:
         checker = RunChecker(Setup(scenario, checks, config, ignored, max_writes, selection))
-        search = Search(checker, accepted, keep_going, progress)
-        with open_runner(checker, search.usable_workers(workers) if replay is None else 1) as runner:
+        search = Search(checker, accepted, keep_going, progress, on_finding, deadline)
+        with open_runner(checker, search.usable_workers(workers) if replay is None else 1, branch) as runner:
             if replay is None:
                 search.try_all_plans(runner, max_runs, budget)
             else:

@@ -62,6 +62,10 @@ class Ignore:
         """Whether the whole object is ignored."""
         return "" in self._paths(obj)
 
+    def ignores_command(self, command: str) -> bool:
+        """Whether a pattern such as ``Exec/pg_isready*`` matches a command that a controller runs in a Pod."""
+        return "" in self._paths_for("Exec", command)
+
     def fields(self, obj: Object) -> list[tuple[str, Any]]:
         """The fields of an object that are not ignored. Text that the API stores in base64 is decoded."""
         paths = self._paths(obj)

@@ -15,7 +15,7 @@ from kubesim.testing.exploration.state import Mask, NamePattern, State
 ObjectField = tuple[str, str]  # the name of an object, as in a Difference, and a path
 COPY_CHARS_MIN = 6  # shorter values, such as revisions and ports, are often equal by chance
 # Matches a Unix time, a date such as 2024-01-31, or a time of day.
-_TIME_LIKE = re.compile(r"(?<!\d)1[6-9]\d{8}|20\d\d[-/]?[01]\d[-/]?[0-3]\d|\d\d:\d\d:\d\d")
+TIME_LIKE = re.compile(r"(?<!\d)1[6-9]\d{8}|20\d\d[-/]?[01]\d[-/]?[0-3]\d|\d\d:\d\d:\d\d")
 
 
 class GeneratedValues:
@@ -66,7 +66,7 @@ def _find_copied_fields(fields: list[ObjectField], states: list[State]) -> list[
     sources = {
         field
         for field, seen in values.items()
-        if all(len(each) >= COPY_CHARS_MIN and each not in nodes for each in seen) and not all(map(_TIME_LIKE.search, seen))
+        if all(len(each) >= COPY_CHARS_MIN and each not in nodes for each in seen) and not all(map(TIME_LIKE.search, seen))
     }
     pairs = permutations(fields, 2)
     return [(source, copy) for source, copy in pairs if source in sources and all(map(_is_copied, samples[source], samples[copy]))]

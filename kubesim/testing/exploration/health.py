@@ -3,6 +3,7 @@
 A controller that always fails, or does nothing, reaches the same state with and without faults, and would pass for the wrong reason.
 """
 
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -63,13 +64,24 @@ class HealthCheck:
             summary = f"{request.user} keeps failing: the apiserver refused {description} {streak.count} time(s), with {streak.message}"
             is_serious = streak.count >= FAILURES_MAX or request.user not in self._writers
             yield Finding("failing", summary, symptom=f"{request.verb}-{request.resource.partition('.')[0]}"), is_serious
+        yield from self._failed_commands()
         for controller in self._cluster.supervisor.controllers.values():
             for problem in controller.failures.problems():
                 yield Finding("failing", problem.message, symptom=problem.label), problem.code == FAILING
 
+    def _failed_commands(self) -> Iterator[tuple[Finding, bool]]:
+        """A status other than 0 may be a proper answer. But retrying a program that the container lacks never gets further."""
+        commands = [each for each in self._trace.commands if each.text]
+        has_succeeded = {each.text for each in commands if not each.exit_code}
+        counts = Counter(each.text for each in commands if each.text not in has_succeeded)
+        for text, last in {each.text: each for each in commands if counts[each.text] >= FAILURES_MAX}.items():
+            remedy = "; set its result with on_exec, or with exec in a scenario file" if last.is_unknown else ""
+            summary = f"{last.user} keeps failing: `{text}` exited {counts[text]} times, at last with {last.exit_code}{remedy}"
+            yield Finding("failing", summary, symptom=f"exec-{text.split()[0].rpartition('/')[2]}"), last.is_unknown
+
     def idle_findings(self) -> Iterator[Finding]:
         """Yield a finding if the controllers' only writes, if any, are *bookkeeping*: kopf's own annotations and finalizer."""
-        if all(each.is_bookkeeping for each in self._trace.controller_writes):
+        if not self._trace.commands and all(each.is_bookkeeping for each in self._trace.controller_writes):
             names = ", ".join(self._cluster.supervisor.controllers)
             hint = 'If it only acts outside the cluster, accept "idle".'
             yield Finding("idle", f"{names} does nothing: it changes no object, so faults would test nothing.\n{hint}")

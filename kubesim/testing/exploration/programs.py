@@ -45,11 +45,7 @@ def is_fault_misplaced(run: Run, reference: Trace) -> bool:
     fault = run.plan[0] if run.plan else None
     if fault is None or not fault.verb:  # only a fault that targets a request or a watch event has a verb
         return False
-    traced_verb = "event" if fault.verb == "watch" else fault.verb  # a trace records watch events under the verb "event"
-    # ``after`` is the number of matching requests that precede the targeted one.
-    target = fault.user, traced_verb, fault.resource, fault.after
-    points = reference.points  # the requests and watch events of the run without faults
-    planned = next((each for each in points if (each.request.user, each.request.verb, each.request.resource, each.after) == target), None)
+    planned = reference.point_of(fault)
     if planned is None or run.trace.first_request_fault is None:
         return planned is not None
     step, time_ns = run.trace.first_request_fault

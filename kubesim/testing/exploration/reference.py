@@ -1,7 +1,7 @@
 """Compares the end state of a run with faults against that of the reference, which is the run without faults.
 
 A difference counts only if no run without faults shows it too. Such runs, with other seeds, other orders of reconciliation or an extra
-hour, are made when they are first needed. A step is one ``run_*`` call of the user's scenario.
+hour, are made when they are first needed.
 
 A *variation* repeats the reference with another seed, start time and revision numbers. Names and values that differ between variations are
 *generated* (random, or read from the clock), and are ignored. A ``Difference`` has the objects of one name: ``expected`` from the
@@ -12,9 +12,13 @@ from dataclasses import replace
 from functools import cached_property
 
 from kubesim.api import meta
+from kubesim.hosting.contract import Capability
+from kubesim.testing.exploration.commands import ExpectedCommands
 from kubesim.testing.exploration.difference import Difference
 from kubesim.testing.exploration.generated import GeneratedValues
+from kubesim.testing.exploration.report import Finding
 from kubesim.testing.exploration.run import Run, Setup
+from kubesim.testing.exploration.stable_values import StableValues
 from kubesim.testing.exploration.state import State
 from kubesim.testing.exploration.trace import Trace
 
@@ -30,6 +34,7 @@ class Reference:
         self.state = run.state()
         self.controllers = dict(run.cluster.supervisor.controllers)
         self.is_deterministic = all(each.is_deterministic for each in self.controllers.values())
+        self.can_be_copied = all(Capability.CALLED_DIRECTLY in each.capabilities for each in self.controllers.values())
 
     def prepare(self) -> None:
         """Call this after closing the run's cluster.
@@ -79,9 +84,7 @@ class Reference:
             return []
         run.run_extra_hour()
         state = run.state()
-        for program in run.cluster.supervisor.controllers.values():
-            if program.is_exclusive:  # only one copy at a time
-                program.kill()
+        _kill_exclusive_programs(run)
         if not self._unexplained_differences(run, self.state, state):
             return []
         return self._unexplained_differences(run, self._state_an_hour_later, state)
@@ -90,10 +93,42 @@ class Reference:
         differences = self._generated_values.differences(reference, state)
         return [each for each in differences if not (run.scenario_ran_ahead and _is_missing_due_to_skipped_step(run, reference, each))]
 
+    def find_replaced_value(self, run: Run) -> Finding | None:
+        """Find a generated value that the run has replaced. Call it last, since it may make runs and so kills the run's programs."""
+        _kill_exclusive_programs(run)
+        return self._stable_values.find_replaced(run.state())
+
+    def find_lost_command(self, run: Run) -> Finding | None:
+        """Find a command that does not run even within another hour. Doubtful and extra commands become warnings of ``run``."""
+        if not self.state.trace.commands and not run.trace.commands:
+            return None
+        if any(self._commands.lost(run.state(), run.missed_steps)):
+            run.run_extra_hour()
+        state = run.state()
+        run.warnings += self._commands.extra(state)
+        for finding, is_after_last_change in self._commands.lost(state, run.missed_steps):
+            if is_after_last_change or not run.scenario_ran_ahead:
+                return finding
+            summary = f"{finding.summary}. It cannot be checked, because the scenario went on while the controller was recovering."
+            run.uncompared.append(Finding("not-compared", summary, symptom=f"exec-{finding.symptom}"))
+        return run.finding
+
+    @cached_property
+    def _variations(self) -> list[State]:
+        numbers = range(1, 1 + (SEED_VARIATION_COUNT if self.is_deterministic else 1))
+        return [*filter(None, (end_state(replace(self.setup, variation=number)) for number in numbers))]
+
     @cached_property
     def _generated_values(self) -> GeneratedValues:
-        numbers = range(1, 1 + (SEED_VARIATION_COUNT if self.is_deterministic else 1))
-        return GeneratedValues(self.state, [*filter(None, (end_state(replace(self.setup, variation=number)) for number in numbers))])
+        return GeneratedValues(self.state, self._variations)
+
+    @cached_property
+    def _stable_values(self) -> StableValues:
+        return StableValues(self.state, lambda: self._variations, lambda: self._state_an_hour_later)
+
+    @cached_property
+    def _commands(self) -> ExpectedCommands:
+        return ExpectedCommands(self.state, self._variations)
 
     @cached_property
     def _reordered_states(self) -> list[State]:
@@ -118,6 +153,13 @@ def end_state(setup: Setup, runs_extra_hour: bool = False) -> State | None:
         if runs_extra_hour and run.finding is None:
             run.run_extra_hour()
         return run.state() if run.finding is None else None
+
+
+def _kill_exclusive_programs(run: Run) -> None:
+    """Make way for a further run: only one copy of such a program can run at a time."""
+    for program in run.cluster.supervisor.controllers.values():
+        if program.is_exclusive:
+            program.kill()
 
 
 def _paths(difference: Difference) -> set[str]:

@@ -1,8 +1,4 @@
-"""The results of ``explore``: ``Coverage`` if all runs pass, and ``Violation`` if one fails.
-
-``explore`` tests an operator by running a user's scenario once without faults, and then many times with injected faults. An *oracle* is one
-of the checks that are applied to each run. With the option ``keep_going``, the exploration continues after the first violation.
-"""
+"""The results of ``explore``: ``Coverage`` if all runs pass, and ``Violation`` if one fails."""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -20,7 +16,7 @@ from kubesim.types import Object
 DIFFERENCES_SHOWN_MAX = 8
 WIDTH = 100
 # The oracles that a correct operator can fail if it runs as an external process (a program) and is merely slow.
-TIMING_SENSITIVE_ORACLES = ("end-state", "terminating", "leak", "scenario", "convergence", "idle")
+TIMING_SENSITIVE_ORACLES = ("end-state", "lost-command", "terminating", "leak", "scenario", "convergence", "idle")
 
 
 class Finding(NamedTuple):
@@ -47,8 +43,8 @@ class Violation(PicklableError, AssertionError):
     """A run that failed a check.
 
     Attributes:
-        oracle: ``end-state``, ``convergence``, ``hot-loop``, ``terminating``, ``leak``, ``data-loss``, ``recreated``, ``invariant``,
-            ``scenario``, ``operator``, ``failing``, ``idle`` or ``determinism``.
+        oracle: ``end-state``, ``convergence``, ``hot-loop``, ``terminating``, ``leak``, ``data-loss``, ``recreated``, ``replaced``,
+            ``lost-command``, ``invariant``, ``scenario``, ``operator``, ``failing``, ``idle`` or ``determinism``.
         name: The oracle, the symptom and the trigger, as ``end-state/Secret-missing/create-secrets``. Findings are grouped and
             accepted by it.
         summary: What is wrong.
@@ -118,12 +114,12 @@ class Coverage:
     Attributes:
         writes: The controllers' write requests in the run without faults.
         events: Their watch events in that run.
-        runs: The runs with faults. The systematic runs, which try each request and event in order, come first.
+        runs: The runs with faults. The systematic runs, which try each request and event, come first.
         combinations: How many of the runs were seeded random combinations of faults.
         faults: How many faults of each kind were placed.
         inconclusive: Runs without a verdict, because a fault made the scenario itself take another course, or a finding did not recur.
         unreached: Runs that never came to the request at which a fault was placed.
-        skipped: Systematic runs left out because of ``max_runs``.
+        skipped: Systematic runs left out because of ``max_runs`` or ``time_limit``.
         reads: The controllers' get and list requests in the run without faults, except those that fill a cache.
         excluded: Systematic runs left out because of ``faults`` and ``skip_faults``.
         failed: With ``keep_going``, how many runs had each finding.
@@ -131,6 +127,10 @@ class Coverage:
         warnings: Messages by name, about known bugs of kopf, isolated errors in the run without faults, and what could not be checked
             in an external operator.
         uncompared: Runs whose state after a step differed in a way that could not be checked; see the warnings ``not-compared/...``.
+        execs: The commands that the controllers ran in Pods in the run without faults.
+        repeats: Systematic runs left out because they could only repeat another.
+        left: How many of the skipped runs would have tried each kind of fault, and how many combinations the time did not allow.
+        unchecked: By name, what no run of this scenario can find.
     """
 
     writes: int = 0
@@ -147,15 +147,22 @@ class Coverage:
     accepted: Counter[str] = field(default_factory=Counter)
     warnings: dict[str, str] = field(default_factory=dict)
     uncompared: int = 0
+    execs: int = 0
+    repeats: int = 0
+    left: Counter[str] = field(default_factory=Counter)
+    unchecked: dict[str, str] = field(default_factory=dict)
 
     def __str__(self) -> str:
         verdict = f"{len(self.failed)} finding(s)" if self.failed else "no new violation" if self.accepted else "no violation"
-        places = f"{self.writes} writes{f', {self.reads} reads' if self.reads else ''} and {self.events} events"
+        others = "".join(f", {count} {name}" for name, count in (("reads", self.reads), ("execs", self.execs)) if count)
+        places = f"{self.writes} writes{others} and {self.events} events"
         gap_names = ("inconclusive", "uncompared", "unreached", "skipped", "excluded")
         gaps = (f"; {getattr(self, name)} {name}" for name in gap_names if getattr(self, name))
         lines = [fill(f"{verdict} in {self.runs} runs ({self.combinations} combinations) over {places}{''.join(gaps)}", WIDTH)]
-        for heading, counts in (("findings", self.failed), ("accepted", self.accepted), ("faults", dict(sorted(self.faults.items())))):
+        faults = dict(sorted(self.faults.items()))
+        for heading, counts in (("findings", self.failed), ("accepted", self.accepted), ("faults", faults), ("left to try", self.left)):
             lines += [f"{heading}:", *(f"  {count:5} {name}" for name, count in counts.items())] if counts else []
-        for name, text in self.warnings.items():
-            lines.append(fill(f"warning {name}: {text}", WIDTH, subsequent_indent="  ", break_long_words=False, break_on_hyphens=False))
+        notes = [f"warning {name}: {text}" for name, text in self.warnings.items()]
+        notes += [f"not checked: {text}" for text in self.unchecked.values()]
+        lines += [fill(note, WIDTH, subsequent_indent="  ", break_long_words=False, break_on_hyphens=False) for note in notes]
         return "\n".join(lines)

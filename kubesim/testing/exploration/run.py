@@ -1,27 +1,23 @@
 """Runs a test scenario once on a new cluster, injects the planned faults, and records the first failure.
 
-A scenario is the user's test function, and a step is one of its ``run_*`` calls. A plan lists the faults to inject (``plan.py``).
-A program is a controller under test that runs as an external process. A variation is a repeated run with another seed, start time and
-revision numbers, which reveals the values that a controller generates.
-
-A planned fault (``Injection``) hits the controller ``user``. If it has a ``verb``, it is injected once ``after`` such requests or watch
-events have passed; otherwise, at the step numbered ``after``. A fault with ``through`` ends once the scenario has finished that many steps
-in total. A fault with ``lag`` restarts the controller against an apiserver that is that many revisions behind.
-
 Calls of the form ``Cluster.run_for(cluster, ...)`` bypass the overrides of ``ExploredCluster``, so they do not count as steps.
 """
 
+import re
 import traceback
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
-from typing import Any, Self
+from functools import partial
+from typing import Any, Self, TypeVar
 
 from kubesim.api.errors import ApiError
+from kubesim.api.problems import ManifestError
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
 from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.cluster.config import ClusterConfig, Duration, duration_ns
+from kubesim.drive.child_process import finish_detour, is_in_detour
 from kubesim.faults.api import Fault
 from kubesim.faults.contract import Undo
 from kubesim.faults.interceptor import CATCH_UP_NS, RequestInfo
@@ -31,6 +27,7 @@ from kubesim.hosting.process import in_process
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import EPOCH_NS, HOUR, MINUTE, SECOND
 from kubesim.testing.exploration import timeline
+from kubesim.testing.exploration.causes import likely_cause
 from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.plan import Injection, Plan
 from kubesim.testing.exploration.report import Finding, ReportData, Violation
@@ -38,11 +35,15 @@ from kubesim.testing.exploration.selection import Selection
 from kubesim.testing.exploration.state import State
 from kubesim.testing.exploration.trace import Trace, display_name
 from kubesim.types import Object
+from kubesim.workload.manifests import Manifest
 
 Scenario = Callable[[Cluster], object]
 Invariant = Callable[[Cluster], object]
 VARIATION_NS = 17 * SECOND  # each variation starts this much later than the previous one
 RECOVERY_NS = 20 * MINUTE  # added to the scenario's timeouts in a run with faults: more than the longest back-off
+WEBHOOK_RETRY_DELAYS = ("3s", "10s", "30s", "1m")  # together, they outlast a crash and the restarts that may follow it
+WEBHOOK_DOWN = re.compile("failed calling webhook|conversion webhook for .* failed")  # the apiserver's messages
+Result = TypeVar("Result")
 STEADY_NS = 10 * SECOND  # a state that has lasted this long is more than a passing phase of a reconcile
 
 
@@ -110,14 +111,34 @@ class ExploredCluster(Cluster):
                     return super().run_for("1s")  # the cluster cannot converge while a fault stalls the watch
             return super().run_until_converged(self._with_recovery_time(timeout), progress)
 
+    def _apply(self, manifest: Manifest) -> list[Object]:
+        return self._retrying(partial(super()._apply, manifest))
+
+    def _call(self, verb: str, kind: str, namespace: str, name: str = "", **request_fields: Any) -> Any:
+        return self._retrying(partial(super()._call, verb, kind, namespace, name, **request_fields))
+
+    def _retrying(self, send: Callable[[], Result]) -> Result:
+        """Send a request of the scenario again, as a user would, while a fault keeps the operator from serving its webhook."""
+        for delay in WEBHOOK_RETRY_DELAYS:
+            try:
+                return send()
+            except (ApiError, ManifestError) as error:
+                if not self._exploration_run.may_recover or self.kernel.is_running or not WEBHOOK_DOWN.search(str(error)):
+                    raise
+            Cluster.run_for(self, delay)
+        return send()
+
     def _with_recovery_time(self, timeout: Duration) -> int:
-        return Nanoseconds(duration_ns("timeout", timeout) + (RECOVERY_NS if self._exploration_run.plan else 0))
+        return Nanoseconds(duration_ns("timeout", timeout) + (RECOVERY_NS if self._exploration_run.expects_faults else 0))
 
 
 class Run:
     """One execution of a scenario on a new cluster. Use ``with run.cluster:`` to close the cluster.
 
+    ``before_step`` is called at the start of each step, and may give a run without faults a plan with ``adopt``.
+
     Attributes:
+        revisions_at_copyable_steps: By step, the revision at its start, if a branch could copy the cluster then.
         finding: The first failure, or None.
         scenario_ran_ahead: Whether the scenario went on while the controller was still recovering from a fault.
         is_interrupted: Whether the scenario raised after ``scenario_ran_ahead`` was set. The controller is not blamed for this.
@@ -126,12 +147,18 @@ class Run:
         step_states: The state at the end of each step; in a run with faults, from the first fault on.
         step_ends_ns: The time at which each step ended.
         steady_steps: In a run without faults, the steps at whose end the cluster had converged, or was unchanged for ``STEADY_NS``.
+        warnings: Other warnings about the run, added by the caller.
         uncompared: Warnings, added by the caller, for steps whose state differs from the run without faults and might still recover.
     """
 
-    def __init__(self, setup: Setup, plan: Plan = ()) -> None:
+    def __init__(self, setup: Setup, plan: Plan = (), before_step: Callable[["Run"], object] | None = None) -> None:
+        if is_in_detour():  # what a branch computed would be lost with its process, so it leaves the work to its parent
+            finish_detour(None)
         self.setup = setup
         self.plan = plan
+        self.expects_faults = bool(plan or before_step)
+        self._before_step = before_step
+        self.revisions_at_copyable_steps: dict[int, int] = {}
         self.finding: Finding | None = None
         self.scenario_ran_ahead = self.is_interrupted = self.is_watch_stalled = False
         self.missed_steps = range(0)
@@ -139,6 +166,7 @@ class Run:
         self.step_ends_ns: list[int] = []
         self.steady_steps: set[int] = set()
         self.uncompared: list[Finding] = []
+        self.warnings: list[Finding] = []
         # By index, the invariants that have never found their object, with the last 404 that each has raised.
         self.unevaluated_invariants: dict[int, Exception | None] = dict.fromkeys(range(len(setup.invariants)))
         cluster = self.cluster = ExploredCluster(config=_config_of(setup))
@@ -148,21 +176,33 @@ class Run:
         self._supervisor.restarts_spawned_functions = True  # restart a function from ``Cluster.spawn`` if a fault makes it raise
         self._supervisor.progress.relevant = setup.ignore.fields  # changes of ignored fields do not delay convergence
         self._end_suspension: Undo | None = None
-        self._prepare()
-        self.trace = Trace(cluster, {each.kind for each in plan})
+        self._shift_variation()
+        self.trace = Trace(cluster)
+        self.adopt(plan)
         cluster.apiserver.audit.append(self._on_write)
         self._supervisor.faults.observers += [self.trace.on_request, self._on_request]
+        self._supervisor.response_observers.append(self.trace.on_response)
+        self._supervisor.exec_observers.append(self.trace.on_exec)
 
-    def _prepare(self) -> None:
-        """Shift the revisions and the time of a variation, and register the faults that are planned at requests and events."""
+    def _shift_variation(self) -> None:
+        """Shift the revisions and the time of a variation."""
         for _ in range(self.setup.variation):  # the writes to kube-public serve only to use up revisions
             self._supervisor.simulate_concurrent_write(RequestInfo("patch", "namespaces", namespace="", name="kube-public", user=""))
             Cluster.run_for(self.cluster, Nanoseconds(VARIATION_NS))
         self._reseed_uids(self.setup.config.seed, "start")
+
+    def can_adopt(self, plan: Plan) -> bool:
+        """Whether no fault of a plan is due before now."""
+        return all(each.after >= (self.trace.count_of(each) if each.verb else self.trace.step) for each in plan)
+
+    def adopt(self, plan: Plan) -> None:
+        """Go on as the run of ``plan``, and register its faults at requests and events."""
+        self.plan = plan
+        self.trace.planned_kinds = {each.kind for each in plan}
         self._supervisor.faults.add(  # add the later fault first, so that it also counts the request that the earlier one fails
             Fault(
                 each.kind, verbs=(each.verb,), resources=(each.resource,), users=(each.user,), after=each.after, times=1,
-                delay_ns=each.seconds * SECOND, lag=each.lag,
+                delay_ns=each.seconds * SECOND, lag=each.lag, seen=self.trace.count_of(each),
             )
             for each in reversed(self.plan)
             if each.verb
@@ -176,6 +216,11 @@ class Run:
     def programs(self) -> list[Program]:
         """The controllers that run as processes."""
         return [each for each in self._supervisor.controllers.values() if Capability.OS_PROCESS in each.capabilities]
+
+    @property
+    def may_recover(self) -> bool:
+        """Whether a fault has hit, and does not keep the controller down until a later step."""
+        return bool(self.trace.fault_count) and self._end_suspension is None
 
     def play(self) -> None:
         """Run the scenario, and then until the cluster has converged."""
@@ -205,7 +250,8 @@ class Run:
         plan = self.plan
         if plan and self.programs and not self.trace.fault_count:
             summary = f"the scenario is not deterministic without faults: in a run that no fault reached, {finding.summary}"
-            plan, finding = (), Finding("determinism", summary, finding.differences)
+            cause, advice = likely_cause(finding.differences, is_deterministic=False, is_reordered=False)
+            plan, finding = (), Finding("determinism", f"{summary}\nlikely cause: {advice}", finding.differences, symptom=cause)
         trace, start_ns, controllers = self.trace, self.cluster.start_ns, self._supervisor.controllers
         logs = {name: timeline.log(list(each.log), trace.log_lengths.get(name), start_ns) for name, each in controllers.items()}
         # The longest retry delay, in seconds, that was allowed for a controller on the real clock.
@@ -254,6 +300,10 @@ class Run:
             yield
             return
         trace, controllers = self.trace, self._supervisor.controllers
+        if not self.cluster.copy_obstacle:
+            self.revisions_at_copyable_steps[trace.step] = self.cluster.parts.store.revision
+        if self._before_step is not None:
+            self._before_step(self)
         # For each controller that was added since the previous step, record that it first runs in this step.
         trace.first_steps = dict.fromkeys(controllers, trace.step) | trace.first_steps
         step_faults = [each for each in self.plan if not each.verb and each.after == trace.step and each.user in controllers]
@@ -281,9 +331,9 @@ class Run:
 
     def _record_end_of_step(self) -> None:
         trace, now_ns = self.trace, self.cluster.kernel.now_ns
-        if trace.fault_count or not self.plan:
+        if trace.fault_count or not self.expects_faults:
             self.step_states[trace.step] = self.state()
-        if not self.plan and (now_ns - self._supervisor.progress.time_ns >= STEADY_NS or self.cluster.converged):
+        if not self.expects_faults and (now_ns - self._supervisor.progress.time_ns >= STEADY_NS or self.cluster.converged):
             self.steady_steps.add(trace.step)
         self.step_ends_ns.append(now_ns)
         trace.step_revisions.append(self.cluster.parts.store.revision)

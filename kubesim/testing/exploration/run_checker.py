@@ -1,11 +1,7 @@
 """Decides whether a run of the user's scenario has passed.
 
 The run without faults is checked first and becomes the reference. Each run with faults has to reach the same objects as the reference, at
-its end and after each step, which is one ``run_*`` call of the scenario. A program is a controller under test that runs as an external
-process.
-
-An *oracle* is a named check, such as "convergence", and a ``Finding`` is its failure. A ``Violation`` is the exception that reports a
-finding. A run's ``missed_steps`` are those during which the controller was crashed or paused.
+its end and after each step.
 """
 
 from dataclasses import replace
@@ -15,6 +11,7 @@ from itertools import zip_longest
 from kubesim.hosting.contract import AWAITED_TIMER_NS_MAX, Capability, OperatorError
 from kubesim.kernel.time import HOUR
 from kubesim.testing.exploration import oracles, programs
+from kubesim.testing.exploration.causes import likely_cause
 from kubesim.testing.exploration.difference import Difference
 from kubesim.testing.exploration.generated import name_patterns
 from kubesim.testing.exploration.health import HealthCheck
@@ -60,6 +57,7 @@ class RunChecker:
         self.reference.prepare()
         self.setup, self.trace = run.setup, run.trace
         self._step_states = {step: run.step_states[step] for step in _steps_to_compare(run)}
+        self.revisions_at_copyable_steps = run.revisions_at_copyable_steps if self.reference.can_be_copied else {}
         self._steady_steps = run.steady_steps  # the steps at whose end the cluster had converged, or had long been unchanged
         # ``trace.step`` is the number of steps, including a final one that ``Run.play`` adds to let the cluster converge.
         last_scenario_step = run.trace.step - 2
@@ -98,7 +96,7 @@ class RunChecker:
         if not supervisor.controllers:
             return []
         is_called = any(Capability.CALLED_DIRECTLY in each.capabilities for each in supervisor.controllers.values())
-        if not run.trace.controller_writes and not is_called:
+        if not run.trace.controller_writes and not run.trace.commands and not is_called:
             patience = max(each.patience for each in supervisor.controllers.values())
             sleeps = f"it sleeps for longer than --patience (patience=), which is {patience:g} s, " if patience else ""
             raise OperatorError(f"the operator wrote nothing: {sleeps}it hangs, or the scenario gives it no work{supervisor.errors()}")
@@ -114,7 +112,7 @@ class RunChecker:
             run.play()
             self.fixed_ports &= programs.ports(run)
             differences = self._strict_differences(run) if reference.is_deterministic else reference.differences(run)
-            writes = ([f"{each.verb} {each.resource}" for each in trace.writes] for trace in (self.trace, run.trace))
+            writes = [[f"{each.verb} {each.resource}" for each in trace.writes] for trace in (self.trace, run.trace)]
             first_mismatch = next((pair for pair in zip_longest(*writes, fillvalue="nothing") if pair[0] != pair[1]), None)
             if run.finding is not None:
                 reason = f"only a later run failed: {run.finding.summary}"
@@ -124,8 +122,10 @@ class RunChecker:
                 reason = f"one run did {first_mismatch[0]} where another did {first_mismatch[1]}"
             else:
                 return
-            hint = "Look for random values (ignore their fields), the wall clock, or state that outlives a run."
-            raise run.violation(Finding("determinism", f"the scenario is not deterministic without faults: {reason}\n{hint}", differences))
+            is_reordered = first_mismatch is not None and sorted(writes[0]) == sorted(writes[1])
+            cause, advice = likely_cause(differences, reference.is_deterministic, is_reordered)
+            summary = f"the scenario is not deterministic without faults: {reason}\nlikely cause: {advice}"
+            raise run.violation(Finding("determinism", summary, differences, symptom=cause))
 
     def _strict_differences(self, run: Run) -> list[Difference]:
         """Return the differences from the reference, except in random names, on which the replay of a fault does not depend."""
@@ -136,14 +136,18 @@ class RunChecker:
     def run_plan(self, plan: Plan) -> tuple[Run, Violation | None]:
         """Run the scenario with the faults of ``plan``. Return the run, and its violation or None."""
         run = Run(self.setup, plan)
+        return run, self.check(run)
+
+    def check(self, run: Run) -> Violation | None:
+        """Play a new run, and return its violation or None."""
         with run.cluster:
             run.play()
-            finding = run.finding or self._check_end_state(self.reference, run)
+            finding = run.finding or self._check_end_state(self.reference, run) or self._check_history(run)
             violation = finding and run.violation(finding)
         # ``is_interrupted`` means that the scenario raised an exception, perhaps only because it ran ahead of the recovering controller.
         if violation is None and run.is_interrupted and not run.missed_steps and self._passes_with_convergence:
-            violation = self._run_with_convergence(plan)
-        return run, violation or self._check_step_states(run)
+            violation = self._run_with_convergence(run.plan)
+        return violation or self._check_step_states(run)
 
     def _check_end_state(self, reference: Reference, run: Run) -> Finding | None:
         if not reference.is_comparable(run):
@@ -157,6 +161,12 @@ class RunChecker:
         finding = Finding("end-state", f"{state} differs from that of the run without faults", symptom=symptom)
         stuck = None if oracles.find_stuck(reference.state) else oracles.find_stuck(run.state())
         return (stuck or finding)._replace(differences=differences)
+
+    def _check_history(self, run: Run) -> Finding | None:
+        """Check what no state shows: commands, and the earlier values of generated fields."""
+        if not self.reference.is_comparable(run):
+            return None
+        return self.reference.find_lost_command(run) or self.reference.find_replaced_value(run)
 
     def _check_step_states(self, run: Run) -> Violation | None:
         """Compare the state after each step, since a later step or a timer may hide a difference."""

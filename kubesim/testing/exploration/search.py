@@ -1,6 +1,6 @@
 """Chooses which runs ``explore`` makes, and collects their violations.
 
-A plan is the tuple of faults for one run. The systematic plans, which ``candidates.py`` derives from the run without faults, come first.
+The systematic plans, which ``candidates.py`` derives from the run without faults and ``priorities.py`` orders, come first.
 Each run that passes offers *extensions*: its plan with one more fault. The *combinations*, which are tried next, are drawn at random from
 these extensions.
 """
@@ -10,11 +10,14 @@ from collections.abc import Callable, Sequence
 from functools import cache
 from typing import TYPE_CHECKING
 
+from kubesim.drive.deadline import Deadline
 from kubesim.faults.api import READS, WRITES
 from kubesim.kernel.rng import Stream
 from kubesim.testing.exploration import frameworks, programs
+from kubesim.testing.exploration.blind_spots import blind_spots
 from kubesim.testing.exploration.candidates import candidates
 from kubesim.testing.exploration.plan import Plan, encode
+from kubesim.testing.exploration.priorities import likeliest_first, without_repeats
 from kubesim.testing.exploration.report import Coverage, Violation
 from kubesim.testing.exploration.run_checker import RunChecker
 from kubesim.testing.exploration.selection import matches_finding
@@ -38,15 +41,25 @@ class Search:
         accepted: Patterns for the names of known findings, which are only counted.
         keep_going: Whether to collect the findings and raise them from ``result``, instead of raising the first one at once.
         progress: Called after each run with the numbers of finished and of planned runs.
+        on_finding: With ``keep_going``, called with the first violation of each name.
+        deadline: No further run is started once it has passed.
     """
 
     def __init__(
-        self, checker: RunChecker, accepted: Sequence[str], keep_going: bool, progress: Callable[[int, int], object] | None
+        self,
+        checker: RunChecker,
+        accepted: Sequence[str],
+        keep_going: bool,
+        progress: Callable[[int, int], object] | None,
+        on_finding: Callable[[Violation], object] | None,
+        deadline: Deadline,
     ) -> None:
         self._checker = checker
         self._accepted = accepted
         self._keep_going = keep_going
         self._progress = progress
+        self._on_finding = on_finding
+        self._deadline = deadline
         self._random = Stream(checker.setup.config.seed, "explore")
         self._extensions: list[Plan] = []  # those that have not been drawn yet
         self._retry_extensions: list[Plan] = []  # like ``_extensions``, but the added fault hits the retry of a failed request
@@ -56,6 +69,8 @@ class Search:
         verbs = Counter(point.request.verb for point in checker.trace.points)
         writes, reads = (sum(verbs[verb] for verb in group) for group in (WRITES, READS))
         self._coverage = Coverage(writes=writes, events=verbs["event"], reads=reads, warnings=dict(checker.warnings))
+        self._coverage.execs = len(checker.trace.commands)
+        self._coverage.unchecked = dict(blind_spots(checker.reference.state))
         for violation in checker.violations:
             self._report(violation)
         checker.check_determinism()
@@ -80,15 +95,17 @@ class Search:
         if budget is None:
             budget = min(each.combinations for each in self._checker.reference.controllers.values())
         self._planned_run_count = len(plans) + budget
-        self._try_plans(runner, plans)
-        while plans := self._draw_combinations(min(budget - coverage.combinations, BATCH_SIZE)):
-            coverage.combinations += len(plans)
-            self._try_plans(runner, plans)
-        if programs.has_virtual_clock(self._checker.reference.controllers.values()):
+        self._skip(plans[self._try_plans(runner, plans) :])
+        while not self._deadline.has_passed and (plans := self._draw_combinations(min(budget - coverage.combinations, BATCH_SIZE))):
+            coverage.combinations += self._try_plans(runner, plans)
+        if self._deadline.has_passed:
+            coverage.left += Counter(combinations=budget - coverage.combinations)
+            coverage.warnings["time-limit"] = f"the time was up after {coverage.runs} of {self._planned_run_count} runs"
+        elif programs.has_virtual_clock(self._checker.reference.controllers.values()):
             coverage.warnings.update(programs.late_timer_warnings(self._checker.setup, self._checker.trace))
         if self._checker.trace.split_patches.spans:  # the operator framework kopf has patched an object and its status separately
             coverage.warnings[frameworks.SPLIT_STATUS] = frameworks.EXPLANATIONS[frameworks.SPLIT_STATUS]
-        for pattern in self._accepted if not coverage.skipped and not coverage.excluded else ():
+        for pattern in self._accepted if not coverage.left and not coverage.excluded else ():
             if not any(matches_finding(pattern, name) for name in coverage.accepted):
                 coverage.warnings[f"not-found/{pattern}"] = "no run has this accepted finding; if it is fixed, stop accepting it"
 
@@ -105,10 +122,14 @@ class Search:
             places = sorted({":".join(filter(None, (each.kind, each.verb, each.resource))) for plan in possible for each in plan})
             raise ValueError(f"faults and skip_faults leave nothing to try; this scenario has {', '.join(places)}")
         self._coverage.excluded = len(possible) - len(plans)
-        if len(plans) > max_runs:
-            self._coverage.skipped = len(plans) - max_runs
-            self._random.shuffle(plans)
-        return plans[:max_runs]
+        distinct = likeliest_first(without_repeats(plans, self._checker.trace), self._checker.trace)
+        self._coverage.repeats = len(plans) - len(distinct)
+        self._skip(distinct[max_runs:])
+        return distinct[:max_runs]
+
+    def _skip(self, plans: Sequence[Plan]) -> None:
+        self._coverage.skipped += len(plans)
+        self._coverage.left.update("+".join(each.kind for each in plan) for plan in plans)
 
     def _draw_combinations(self, count: int) -> list[Plan]:
         """Draw combinations. Up to a third also fail the retry of a failed request, since retry code is rarely tested."""
@@ -118,7 +139,9 @@ class Search:
     def _pop_random(self, plans: list[Plan]) -> Plan:
         return plans.pop(self._random.below(len(plans)))
 
-    def _try_plans(self, runner: Runner, plans: Sequence[Plan]) -> None:
+    def _try_plans(self, runner: Runner, plans: Sequence[Plan]) -> int:
+        """Try plans in order until the time is up, and return how many were tried."""
+        runs_before = self._coverage.runs
         for outcome in runner(plans):
             self._add_to_coverage(outcome)
             if outcome.violation is not None or outcome.no_verdict_reason == "unrepeated":
@@ -131,6 +154,9 @@ class Search:
                 self._pop_random(self._extensions)
             if self._progress is not None:
                 self._progress(self._coverage.runs, self._planned_run_count)
+            if self._deadline.has_passed:
+                break
+        return self._coverage.runs - runs_before
 
     def _add_to_coverage(self, outcome: Outcome) -> None:
         """Count a run. If it neither passed nor failed, ``no_verdict_reason`` says why.
@@ -163,5 +189,7 @@ class Search:
         elif not self._keep_going:
             raise violation
         else:
+            if name not in self._findings and self._on_finding is not None:
+                self._on_finding(violation)
             self._coverage.failed[name] += 1
             self._findings[name] = min(self._findings.get(name, violation), violation, key=lambda each: len(each.faults))

@@ -1,8 +1,7 @@
 """A snapshot of a cluster's objects that ``explore`` can compare with the snapshot of another run.
 
 Values that a cluster generates differ between correct runs: random names, uids, times, addresses and the node of a Pod. They are replaced
-with placeholders (normalized) before a comparison. The run's ``Trace`` lists the writes of the controllers and of the scenario, which is
-the user's test function. A *step* is one of the scenario's ``run_*`` calls.
+with placeholders (normalized) before a comparison.
 """
 
 import re
@@ -73,6 +72,7 @@ class State:
         self.ignore = ignore
         self._patterns = patterns
         self._normalized_by_resource: dict[str, dict[str, list[tuple[Fields, Object]]]] = {}
+        self._normalized_texts: dict[str, str] = {}
         self._states_by_patterns: dict[tuple[NamePattern, ...], State] = {}
 
     def with_name_patterns(self, patterns: tuple[NamePattern, ...]) -> "State":
@@ -104,7 +104,7 @@ class State:
         names = defaultdict(list)
         for write in self.trace.controller_writes:
             name = meta.name_of(write.obj)
-            if self.trace.creations.get(write.uid) is write and self._normalize(name) == _GENERATED.sub(self._placeholder, name):
+            if self.trace.creations.get(write.uid) is write and self.normalize(name) == _GENERATED.sub(self._placeholder, name):
                 names[write.resource].append(name)
         return names
 
@@ -121,8 +121,12 @@ class State:
         return addresses | {obj["spec"].get("clusterIP") for obj in self.objects["services"]}
 
     @cached_property
-    def _name_placeholders(self) -> list[tuple[str, str]]:
-        return sorted(dict(self._generated_names()).items(), key=lambda pair: -len(pair[0]))
+    def _name_placeholders(self) -> dict[str, list[tuple[str, str]]]:
+        """The generated names with their placeholders, by their last characters, so that no text is searched for all of them."""
+        by_ending = defaultdict(list)
+        for name, placeholder in dict(self._generated_names()).items():
+            by_ending[name[-RANDOM_CHARS_MIN:] if len(name) >= RANDOM_CHARS_MIN else ""].append((name, placeholder))
+        return dict(by_ending)
 
     def _generated_names(self) -> Iterator[tuple[str, str]]:
         """Yield each generated name, or random part of a name, with the placeholder that replaces it."""
@@ -138,10 +142,17 @@ class State:
             if creation.resource in ("replicasets.apps", "controllerrevisions.apps") and creation.user in TEMPLATE_HASHING_CONTROLLERS:
                 yield name.rpartition("-")[2], "*"  # the hash of a template, which may hold generated values
 
-    def _normalize(self, text: str) -> str:
-        if _has_generated(text):
-            text = _GENERATED.sub(self._placeholder, text)
-        for name, placeholder in self._name_placeholders:
+    def normalize(self, text: str) -> str:
+        """Replace the generated values in a string with placeholders."""
+        if text not in self._normalized_texts:
+            result = _GENERATED.sub(self._placeholder, text) if _has_generated(text) else text
+            self._normalized_texts[text] = self._replace_names(result) if self._name_placeholders else result
+        return self._normalized_texts[text]
+
+    def _replace_names(self, text: str) -> str:
+        endings = self._name_placeholders.keys() & {"", *(text[start : start + RANDOM_CHARS_MIN] for start in range(len(text)))}
+        pairs = (pair for ending in endings for pair in self._name_placeholders[ending])
+        for name, placeholder in sorted(pairs, key=lambda pair: (-len(pair[0]), pair[0])):
             text = text.replace(name, placeholder)
         return text
 
@@ -161,7 +172,7 @@ class State:
             return "<current>" if value == meta.generation_of(obj) else "<outdated>"
         if path == "spec.nodeName" and meta.uid_of(obj) in self.trace.scheduled:
             return "<node>"
-        return repr(self._normalize(_sorted_if_json(value)) if isinstance(value, str) else value)
+        return repr(self.normalize(_sorted_if_json(value)) if isinstance(value, str) else value)
 
     def _objects_by_name(self, resource: str) -> dict[str, list[tuple[Fields, Object]]]:
         """Return the objects of a resource with their normalized fields, grouped by normalized name."""
@@ -169,10 +180,10 @@ class State:
             group = self._normalized_by_resource[resource] = {}
             for obj in self.objects.get(resource, ()):
                 fields = tuple(
-                    sorted((self._normalize(path), self._normalize_field(obj, path, value)) for path, value in self.ignore.fields(obj))
+                    sorted((self.normalize(path), self._normalize_field(obj, path, value)) for path, value in self.ignore.fields(obj))
                 )
                 if fields:
-                    group.setdefault(self._normalize(display_name(obj)), []).append((fields, obj))
+                    group.setdefault(self.normalize(display_name(obj)), []).append((fields, obj))
         return self._normalized_by_resource[resource]
 
     def values(self, name: str, path: str) -> list[tuple[Object, str]]:

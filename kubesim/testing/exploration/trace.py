@@ -1,22 +1,23 @@
 """Records one run of ``explore``: the controllers' requests and watch events, all writes, and the faults that were injected.
 
-``explore`` runs a user's test function, the *scenario*, many times with different faults. A *step* is one of the scenario's ``run_*``
-calls. The trace is used to choose the faults of later runs, to check the result, and to write the report.
-
-kopf is a Python framework for operators. It makes requests of its own on behalf of a controller, and these are treated specially.
+The trace is used to choose the faults of later runs, to check the result, and to write the report.
 """
 
+from bisect import bisect
 from collections import Counter
 from typing import NamedTuple
 
 from kubesim.api import meta
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.cluster import USER, Cluster
-from kubesim.faults.api import LOST_ANSWER, READS, WRITES
+from kubesim.faults.api import EXEC, LOST_ANSWER, READS, WRITES
 from kubesim.faults.interceptor import RequestInfo
 from kubesim.hosting.cluster.progress import NOISY_RESOURCES
+from kubesim.hosting.contract import Capability
 from kubesim.kernel.time import SECOND
+from kubesim.kubelet.exec_rules import Executed
 from kubesim.testing.exploration import frameworks
+from kubesim.testing.exploration.plan import Injection
 from kubesim.types import Object
 
 
@@ -55,13 +56,28 @@ class Write(NamedTuple):
         return self.resource, meta.key_of(self.obj)
 
 
+class Command(NamedTuple):
+    """A command that a controller has run in a container."""
+
+    user: str
+    target: str  # namespace/pod/container
+    text: str
+    exit_code: int
+    is_unknown: bool  # the container lacks a program that it needs
+    step: int
+    change_count: int  # the scenario's writes before it
+
+
 class Trace:
-    """The record of a run. ``planned`` has the kinds of fault that ``explore`` injects in this run.
+    """The record of a run.
 
     Attributes:
+        planned_kinds: The kinds of fault that ``explore`` injects in this run. Any other was injected by the scenario itself.
         points: The requests and events after the last injected fault, at which a further fault can be injected. A request that is repeated
             while the cluster is unchanged is listed once.
         writes: The writes of the scenario and of the controllers under test.
+        commands: What the controllers ran in containers.
+        effects: By the ``number`` of a point, what its request stored or ran. Requests that do the same have equal strings.
         creations: The write that created each object, by uid.
         deletions: The first delete of each object, by uid.
         revisions: The revisions of all writes, except for those of Leases and Events.
@@ -73,11 +89,15 @@ class Trace:
         known_kopf_failure: The name of a known failure of kopf that this run has triggered.
     """
 
-    def __init__(self, cluster: Cluster, planned: set[str]) -> None:
-        self._planned_fault_kinds = planned  # a fault of any other kind was injected by the scenario itself
+    def __init__(self, cluster: Cluster) -> None:
+        self.planned_kinds: set[str] = set()
         self.deletions: dict[str, Write] = {}
         self.points: list[FaultPoint] = []
         self.writes: list[Write] = []
+        self.commands: list[Command] = []
+        self.effects: dict[int, str] = {}
+        self._open_requests: dict[tuple[str, str], list[int]] = {}  # by user and resource, the numbers of the unanswered writes
+        self._points_by_target: dict[tuple[str, str, str, int], FaultPoint] = {}
         self.creations: dict[str, Write] = {}
         self.scheduled: set[str] = set()  # uids of the Pods that the scheduler has bound
         self.revisions: list[int] = []
@@ -93,6 +113,7 @@ class Trace:
         self._kopf_patch_faults: dict[str, str] = {}  # user -> the fault of its last write request, if kopf itself sent the request
         self._latest_objects: dict[str, Object] = {}  # by uid
         self.first_request_fault: tuple[int, int] | None = None
+        self._processes: set[str] = set()  # the controllers that run as external processes
         self.fault_count = 0  # how many faults have been injected
         self.last_fault_step = -1  # the step of the last one
         self._cluster = cluster
@@ -122,11 +143,31 @@ class Trace:
         """The writes of the controllers."""
         return [write for write in self.writes if write.user != USER]
 
+    def point_of(self, fault: Injection) -> FaultPoint | None:
+        """Return the request or event at which a fault is planned, if this run had it."""
+        return self._points_by_target.get((*_target(fault), fault.after))
+
+    def count_of(self, fault: Injection) -> int:
+        """Return how many of the requests or events that a fault counts have passed."""
+        return self.counts[_target(fault)]
+
+    def lag(self, point: FaultPoint, step: int) -> int:
+        """Return by how many revisions the state at ``point`` is behind that at the end of ``step``.
+
+        For an external process, Leases and Events are not counted, since their number varies between runs.
+        """
+        if point.request.user in self._processes:
+            return bisect(self.revisions, self.step_revisions[step]) - bisect(self.revisions, point.revision)
+        return self.step_revisions[step] - point.revision
+
     def on_request(self, request: RequestInfo, fault: str) -> None:
         """Record a request or an event of a controller. ``fault`` is the kind of the fault that was injected into it, or empty."""
         verb, resource, name, user = request.verb, request.resource, request.name, request.user
         if request.version == "0" and verb in ("list", "watch"):  # resourceVersion=0 accepts data of any age
             self.stale_readers.add(user)
+        controller = self._cluster.supervisor.controllers.get(user)
+        if controller is not None and Capability.OS_PROCESS in controller.capabilities:
+            self._processes.add(user)
         if verb in WRITES:
             now_ns = self._cluster.kernel.now_ns
             if now_ns - self.last_write_request_ns >= SECOND:
@@ -137,7 +178,7 @@ class Trace:
         if verb == "patch" and frameworks.is_kopf(request):
             self.split_patches.on_patch(request, self.counts.total(), bool(fault))
             self._kopf_patch_faults[user] = fault
-        if fault in self._planned_fault_kinds:
+        if fault in self.planned_kinds:
             self.first_request_fault = self.first_request_fault or (self.step, self._elapsed_ns)
             self.on_fault(f"{fault} at {verb} {resource} {name}".rstrip())
         elif _accepts_fault(request):
@@ -150,9 +191,12 @@ class Trace:
                 number=self.counts.total(),
                 time_ns=self._elapsed_ns,
             )
+            self._points_by_target[user, verb, resource, point.after] = point
+            if verb in (*WRITES, EXEC):
+                self._open_requests.setdefault((user, resource), []).append(point.number)
             if self._is_new(request):
                 self.points.append(point)
-            elif verb in WRITES:
+            elif verb in (*WRITES, EXEC):
                 self._omitted_writes[user, resource] = point
         self.counts[user, verb, resource] += 1
 
@@ -173,6 +217,28 @@ class Trace:
         self._omitted_writes.clear()
         self.lines.append((self._cluster.kernel.now_ns, f"FAULT {text}"))
 
+    def on_response(self, request: RequestInfo, error: object) -> None:
+        """Record that the apiserver has answered a request. A write that has stored nothing by now has no effect."""
+        if request.verb in WRITES and (numbers := self._open_requests.get((request.user, request.resource))):
+            del numbers[0]
+
+    def on_exec(self, executed: Executed) -> None:
+        """Record a command that has run."""
+        user, call, text = executed.user, executed.call, " ".join(executed.call.command)
+        target = f"{meta.key_of(call.pod)}/{call.container}"
+        command = Command(user, target, text, executed.exit_code, bool(executed.missing), self.step, len(self.scenario_writes))
+        is_repeat = command in self.commands
+        self.commands.append(command)
+        self._note_effect(user, "pods", f"{text} in {target}")
+        if (repeat := self._omitted_writes.pop((user, "pods"), None)) and not is_repeat:
+            self.points.append(repeat)  # a request does not show its command, so two different ones compare equal
+        if not is_repeat:
+            self.lines.append((self._cluster.kernel.now_ns, f"{user}: exec `{text}` in Pod {target}, exit status {executed.exit_code}"))
+
+    def _note_effect(self, user: str, resource: str, effect: str) -> None:
+        """Attribute an effect to the requests that may have caused it: there are several if a controller has parallel workers."""
+        self.effects |= dict.fromkeys(self._open_requests.pop((user, resource), ()), effect)
+
     def on_write(self, request: Request, obj: Object, revision: int) -> None:
         """Record a committed write."""
         self.revisions.append(revision)
@@ -183,6 +249,8 @@ class Trace:
         write = Write(request.user, verb, request.resource, obj, self.step, revision, now_ns, self._is_bookkeeping(request.user, obj))
         is_by_controller = request.user in self._cluster.supervisor.controllers
         self.burst_count += is_by_controller
+        if is_by_controller:
+            self._note_effect(request.user, request.resource, f"{verb} {display_name(obj)}")
         if (repeat := self._omitted_writes.pop((request.user, request.resource), None)) and is_change:
             self.points.append(repeat)  # a create's path has no name, so two different creates compare equal
         if verb == "create" or (request.options.get("patchType") == "apply" and write.uid not in self.creations):
@@ -205,10 +273,14 @@ class Trace:
         return True
 
 
+def _target(fault: Injection) -> tuple[str, str, str]:
+    return fault.user, "event" if fault.verb == "watch" else fault.verb, fault.resource
+
+
 def _accepts_fault(request: RequestInfo) -> bool:
     """Whether to inject faults at this request. Lists that fill a cache are skipped: the framework retries them itself."""
     is_own_read = request.verb in READS and request.version != "0" and not frameworks.is_kopf(request)
-    return request.resource not in NOISY_RESOURCES and (is_own_read or request.verb in (*WRITES, "event"))
+    return request.resource not in NOISY_RESOURCES and (is_own_read or request.verb in (*WRITES, EXEC, "event"))
 
 
 def display_name(obj: Object) -> str:

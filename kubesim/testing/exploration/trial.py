@@ -73,6 +73,11 @@ class Trials:
                     plan, no_verdict_reason="unrepeated", warning_findings=(Finding("unrepeated", summary, symptom=violation.name),)
                 )
             return Outcome(plan, self._shrink(violation))
+        return self.outcome_of_pass(run)
+
+    def outcome_of_pass(self, run: Run) -> Outcome:
+        """Return the outcome of a run that has no violation."""
+        plan = run.plan
         if run.trace.fault_count < len(plan) or self._is_misplaced(run):
             return Outcome(plan, no_verdict_reason="unreached")
         if not self._checker.reference.is_comparable(run):
@@ -80,7 +85,7 @@ class Trials:
         has_lasting_fault = any(each.through for each in plan)  # ``through`` is the scenario step until which a fault lasts, or 0
         outcome = self._with_extensions(run) if 0 < len(plan) < FAULTS_MAX and not has_lasting_fault else Outcome(plan)
         # ``find_surplus`` warns if a controller created and deleted more objects than in the run without faults.
-        warnings = (*run.uncompared, *oracles.find_surplus(self._checker.trace, run.trace, run.setup.ignore))
+        warnings = (*run.uncompared, *run.warnings, *oracles.find_surplus(self._checker.trace, run.trace, run.setup.ignore))
         return outcome._replace(no_verdict_reason="uncompared" if run.uncompared else "", warning_findings=warnings)
 
     def _is_misplaced(self, run: Run) -> bool:

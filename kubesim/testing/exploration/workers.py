@@ -5,6 +5,7 @@ reference. ``Trials`` is a callable that runs one plan and returns its checked `
 plans.
 """
 
+import os
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import BrokenExecutor, Executor, Future, wait
@@ -13,6 +14,7 @@ from functools import lru_cache, partial
 from typing import TYPE_CHECKING
 
 from kubesim.hosting.contract import OperatorError
+from kubesim.testing.exploration.branches import BranchingRunner
 from kubesim.testing.exploration.plan import Plan
 from kubesim.testing.exploration.run_checker import RunChecker
 from kubesim.testing.exploration.trial import Outcome, Trials
@@ -28,10 +30,10 @@ Runner = Callable[[Sequence[Plan]], Iterator[Outcome]]
 
 
 @contextmanager
-def open_runner(checker: RunChecker, workers: "ExecutorSpec") -> Iterator[Runner]:
+def open_runner(checker: RunChecker, workers: "ExecutorSpec", branch: bool) -> Iterator[Runner]:
     """Yield a function from plans to their outcomes. Raises ValueError if the scenario cannot be sent to a worker."""
     if workers in (1, "serial"):
-        yield partial(map, Trials(checker))
+        yield BranchingRunner(checker) if branch and hasattr(os, "fork") else partial(map, Trials(checker))
         return
     from kubesim.studies.sweep.executors import open_executor
     from kubesim.studies.sweep.packing import pack
@@ -44,8 +46,14 @@ def open_runner(checker: RunChecker, workers: "ExecutorSpec") -> Iterator[Runner
         except BrokenExecutor as error:
             raise OperatorError(f"{error}, or the controller has ended it; try workers=1") from None
         except Exception:
-            wait([each for each in running if not each.cancel()])  # so that they stop their operators and remove their files
+            _finish(running)
             raise
+        _finish(running)
+
+
+def _finish(running: deque[Future[list[Outcome]]]) -> None:
+    """Cancel the tasks that have not started. Wait for the others, so that they stop their operators and remove their files."""
+    wait([each for each in running if not each.cancel()])
 
 
 def _outcomes(executor: Executor, packed_setup: bytes, running: deque[Future[list[Outcome]]], plans: Sequence[Plan]) -> Iterator[Outcome]:

@@ -1,0 +1,77 @@
+"""Starts runs from a branch: a forked copy of a run without faults, made at the start of the step in which their first fault hits.
+
+The steps before it then cost nothing, which pays if they build a large cluster. A branch returns only a pass. A run that fails, or whose
+check needs further runs, is made again in this process, so that reports, tracebacks and cached references are those of an ordinary run.
+"""
+
+from collections.abc import Iterator, Sequence
+from functools import partial
+
+from kubesim.drive.child_process import Detour, finish_detour, is_in_detour
+from kubesim.testing.exploration.plan import Plan
+from kubesim.testing.exploration.run import Run
+from kubesim.testing.exploration.run_checker import RunChecker
+from kubesim.testing.exploration.trace import Trace
+from kubesim.testing.exploration.trial import Outcome, Trials
+
+REVISIONS_MIN = 1_000  # a shorter history is repeated faster than a process is forked
+BATCH_MIN, BATCH_MAX = 8, 64  # plans for each run without faults; a small first batch keeps a first finding early
+
+
+class BranchingRunner:
+    """Tries plans from branches where that pays, and the others from the start."""
+
+    def __init__(self, checker: RunChecker) -> None:
+        self._checker = checker
+        self._trials = Trials(checker)
+        self._steps = {step for step, revision in checker.revisions_at_copyable_steps.items() if revision >= REVISIONS_MIN}
+
+    def __call__(self, plans: Sequence[Plan]) -> Iterator[Outcome]:
+        """Yield the outcome of each plan."""
+        start, size = 0, BATCH_MIN
+        while batch := plans[start : start + size]:
+            passed = self._try_in_branches(batch)
+            yield from (passed.get(plan) or self._trials(plan) for plan in batch)
+            start, size = start + size, min(2 * size, BATCH_MAX)
+
+    def _first_step(self, plan: Plan) -> int:
+        """Return the last step from which a plan can branch, or -1."""
+        if not plan or any(each.verb == "watch" and each.through for each in plan):  # such a fault changes how earlier steps wait
+            return -1
+        point = self._checker.trace.point_of(plan[0])
+        first = point.step if point else -1 if plan[0].verb else plan[0].after
+        return max((step for step in self._steps if step <= first), default=-1)
+
+    def _try_in_branches(self, plans: Sequence[Plan]) -> dict[Plan, Outcome]:
+        steps = {plan: step for plan in plans if (step := self._first_step(plan)) >= 0}
+        if len(steps) < 2:
+            return {}
+        passed: dict[Plan, Outcome] = {}
+        trunk = Run(self._checker.setup, before_step=partial(_branch, steps, passed))
+        outcome = None
+        try:
+            violation = self._checker.check(trunk)
+            if violation is None and is_in_detour():
+                outcome = self._trials.outcome_of_pass(trunk)
+        finally:
+            if is_in_detour():
+                finish_detour(outcome)
+        if violation is not None or _requests(trunk.trace) != _requests(self._checker.trace):
+            self._steps = set()  # the branches have changed something that they share, such as a file, so their results are void
+            return {}
+        return passed
+
+
+def _branch(steps: dict[Plan, int], passed: dict[Plan, Outcome], run: Run) -> None:
+    """Fork for each plan that begins in this step. In the child, return with the plan adopted."""
+    for plan, step in steps.items():
+        if step == run.trace.step and not is_in_detour() and run.can_adopt(plan):
+            detour = Detour()
+            if is_in_detour():
+                run.adopt(plan)
+            elif isinstance(outcome := detour.result(), Outcome):
+                passed[plan] = outcome
+
+
+def _requests(trace: Trace) -> list[tuple[str, str]]:
+    return [(each.request.verb, each.request.resource) for each in trace.points]

@@ -1,0 +1,43 @@
+"""Names the likely reason why two runs without faults differ."""
+
+import re
+from collections.abc import Sequence
+
+from kubesim.testing.exploration.difference import Difference
+from kubesim.testing.exploration.generated import TIME_LIKE
+
+ORDER = "order", "the same parts come in another order, as from a Go map, a set or a cached list; sort them"
+CLOCK = "clock", "a value comes from the wall clock; use the cluster's time, or ignore the field"
+LEFTOVER = "leftover", "state outlives a run, such as a counter, a global variable or a file; reset it in the scenario"
+RANDOM = "random", "a value is random; ignore its field"
+RACE = "race", "the program's threads race, or it keeps state between runs, such as a file"
+
+
+def likely_cause(differences: Sequence[Difference], is_deterministic: bool, is_reordered: bool) -> tuple[str, str]:
+    """Return a short name of the cause, and its description with a remedy.
+
+    Args:
+        differences: How the end states differ, if they do.
+        is_deterministic: Whether kubesim schedules all the code, which rules out a race.
+        is_reordered: Whether the runs made the same writes in another order.
+    """
+    fields = [(old or "", new or "") for each in differences for _, old, new in each.fields]
+    if not fields:
+        return ORDER if is_reordered and not differences else LEFTOVER if is_deterministic else RACE
+    if sorted(word for old, _ in fields for word in _words(old)) == sorted(word for _, new in fields for word in _words(new)):
+        return ORDER
+    if any(TIME_LIKE.search(old) and TIME_LIKE.search(new) for old, new in fields):
+        return CLOCK
+    if not is_deterministic:  # the comparison has left out its random values
+        return RACE
+    return LEFTOVER if all(_is_count(old, new) for old, new in fields) else RANDOM
+
+
+def _words(value: str) -> list[str]:
+    return re.findall(r"[^\W_]+", value.replace("\\n", " "))
+
+
+def _is_count(old: str, new: str) -> bool:
+    """Whether a value differs only in short numbers that have grown, or is set in one run only."""
+    pairs = [(one, two) for one, two in zip(_words(old), _words(new)) if one != two]
+    return all(one.isdecimal() and two.isdecimal() and len(one) < 6 and int(one) < int(two) for one, two in pairs)

@@ -1,0 +1,84 @@
+"""Compares the commands that controllers run in Pods. Their effects are in no object, so a lost command would not show in the state.
+
+A command that succeeds without faults has to succeed under faults too, after the same change by the scenario or a later one. It may run
+more often: no controller can rule that out if it crashes right after the command.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from kubesim.testing.exploration.report import Finding
+from kubesim.testing.exploration.state import State
+
+ANY_WORD = "*"
+
+
+class _Command(NamedTuple):
+    """A command that has succeeded, with generated names and values normalized."""
+
+    target: str
+    words: tuple[str, ...]
+    change_count: int  # the scenario's writes before it
+    step: int
+
+    def __str__(self) -> str:
+        return f"`{' '.join(self.words)}` in Pod {self.target}"
+
+    def matches(self, other: "_Command") -> bool:
+        same_shape = (self.target, len(self.words)) == (other.target, len(other.words))
+        return same_shape and all(word in (ANY_WORD, each) for word, each in zip(self.words, other.words))
+
+    def finding(self, oracle: str, summary: str) -> Finding:
+        return Finding(oracle, summary, symptom=self.words[0].rpartition("/")[2])
+
+
+class ExpectedCommands:
+    """The commands of ``reference`` that all of ``variations`` have too. A word that differs between these runs, such as a password, may
+    be anything.
+    """
+
+    def __init__(self, reference: State, variations: Sequence[State]) -> None:
+        self._commands = _succeeded(reference)
+        for variation in variations:
+            others = _succeeded(variation)
+            self._commands = [*filter(None, (_generalized(each, self._commands, others) for each in self._commands))]
+
+    def lost(self, state: State, missed_steps: range) -> Iterator[tuple[Finding, bool]]:
+        """Yield each command that ``state`` lacks, with whether it is due to the scenario's last change.
+
+        Otherwise a controller that was still recovering may have been overtaken by a later change, which made the command needless.
+        """
+        found = _succeeded(state)
+        for each in self._commands:
+            if each.step not in missed_steps and not any(each.matches(ran) and ran.change_count >= each.change_count for ran in found):
+                summary = f"{each} does not succeed in or after step {each.step + 1}, as it does in the run without faults"
+                yield each.finding("lost-command", summary), each.change_count == len(state.trace.scenario_writes)
+
+    def extra(self, state: State) -> Iterator[Finding]:
+        """Yield a warning for each command that runs only under faults. It may be proper recovery, which kubesim cannot tell."""
+        for ran in _succeeded(state):
+            if not any(each.matches(ran) for each in self._commands):
+                yield ran.finding("extra-command", f"{ran} runs only under a fault; check that it does no harm")
+
+
+def _succeeded(state: State) -> list[_Command]:
+    commands = (
+        _Command(state.normalize(each.target), tuple(state.normalize(each.text).split()), each.change_count, each.step)
+        for each in state.trace.commands
+        if not each.exit_code and each.text and not state.ignore.ignores_command(each.text)
+    )
+    return list(dict.fromkeys(commands))
+
+
+def _generalized(command: _Command, own: Sequence[_Command], others: Sequence[_Command]) -> _Command | None:
+    """Return what ``command``, one of ``own``, shares with the most similar of another run's commands, or None if that has none."""
+    place = command.target, command.change_count, command.words[0]
+    peers = [each for each in others if (each.target, each.change_count, each.words[0]) == place]
+    if any(map(command.matches, peers)):
+        return command
+    merged = [
+        tuple(word if word == other else ANY_WORD for word, other in zip(command.words, each.words))
+        for each in peers
+        if len(each.words) == len(command.words) and each not in own
+    ]
+    return command._replace(words=min(merged, key=lambda words: words.count(ANY_WORD))) if merged else None

@@ -1,0 +1,82 @@
+"""Orders the systematic plans of ``explore`` by how often their kind finds a bug, and leaves out those that can only repeat another.
+
+A search of a real operator plans hundreds of runs of seconds each, so its user sees only the first ones. Those are, in turn, a crash after
+each distinct write, a restart on a stale apiserver, and a step that the controller misses: the three patterns behind most published
+bugs of operators. Other faults at those writes follow, and then the rest.
+"""
+
+from collections import Counter
+from collections.abc import Sequence
+
+from kubesim.faults import api
+from kubesim.testing.exploration.plan import Injection, Plan
+from kubesim.testing.exploration.trace import FaultPoint, Trace
+
+LIKELY, PLAUSIBLE, UNLIKELY = range(3)
+CRASHES_PER_TURN = 2  # there are more distinct writes than stale states or steps to miss
+
+
+def without_repeats(plans: Sequence[Plan], trace: Trace) -> list[Plan]:
+    """Leave out each crash after a write that stores nothing, if the crash before that write is tried."""
+    planned = set(plans)
+
+    def is_repeat(fault: Injection) -> bool:
+        point = trace.point_of(fault)
+        stores_nothing = point is not None and point.number not in trace.effects
+        return fault.kind == api.CRASH_AFTER and stores_nothing and (fault._replace(kind=api.CRASH_BEFORE),) in planned
+
+    return [plan for plan in plans if len(plan) > 1 or not is_repeat(plan[0])]
+
+
+def likeliest_first(plans: Sequence[Plan], trace: Trace) -> list[Plan]:
+    """Return the plans by tier. Within a tier their families take turns, so that no long family delays the others."""
+    first_effects = _first_effects(trace)
+    turns: Counter[tuple[int, str]] = Counter()
+    ranks = {}
+    for plan in sorted(plans, key=lambda each: _rank_in_family(each[0], trace)):
+        tier, family = _classify(plan, trace, first_effects)
+        ranks[plan] = tier, turns[tier, family] // (CRASHES_PER_TURN if family == api.CRASH_AFTER else 1)
+        turns[tier, family] += 1
+    return sorted(ranks, key=ranks.__getitem__)
+
+
+def _first_effects(trace: Trace) -> set[int]:
+    """Return the numbers of the points at which a controller makes a write or runs a command for the first time in a step."""
+    first: dict[tuple[int, str, str], int] = {}
+    for point in trace.points:
+        if effect := trace.effects.get(point.number):
+            first.setdefault((point.step, point.request.user, effect), point.number)
+    return set(first.values())
+
+
+def _classify(plan: Plan, trace: Trace, first_effects: set[int]) -> tuple[int, str]:
+    """Return the tier and the family of a plan."""
+    fault, point = plan[0], trace.point_of(plan[0])
+    family = "+".join(each.kind for each in plan)
+    if fault.kind == "stale-restart":
+        is_distinct = any(each.number in first_effects for each in _points_of_stale_state(fault, trace))
+        return LIKELY if is_distinct else PLAUSIBLE, family
+    if point is None or fault.through:
+        return LIKELY if fault.kind in ("pause", "crash") else PLAUSIBLE, "missed-step"
+    if fault.lag:
+        return PLAUSIBLE if point.number in first_effects else UNLIKELY, "stale-own-write"
+    if point.number in first_effects and fault.kind != api.CRASH_BEFORE:  # that is nearly a crash after the previous write
+        return LIKELY if fault.kind == api.CRASH_AFTER else PLAUSIBLE, family
+    return PLAUSIBLE if fault.kind == api.COALESCE else UNLIKELY, family
+
+
+def _rank_in_family(fault: Injection, trace: Trace) -> tuple[int, int]:
+    """Deletions come first, since they cannot be undone. Then edits, whose code is tested less than that of the first creation."""
+    points = _points_of_stale_state(fault, trace) if fault.kind == "stale-restart" else filter(None, [trace.point_of(fault)])
+    return min(map(_rank_of_point, points), default=(0, 0))
+
+
+def _rank_of_point(point: FaultPoint) -> tuple[int, int]:
+    request = point.request
+    return 0 if request.verb.startswith("delete") else 2 if request.subresource == "status" else 1, -point.step
+
+
+def _points_of_stale_state(fault: Injection, trace: Trace) -> list[FaultPoint]:
+    """Return the writes that the controller made when the cluster was in the state to which a stale restart takes it back."""
+    writes = (each for each in trace.points if each.request.user == fault.user and each.request.verb in api.WRITES)
+    return [each for each in writes if trace.lag(each, fault.after) == fault.lag]

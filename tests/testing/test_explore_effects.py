@@ -1,0 +1,129 @@
+"""What no end state shows: generated values that are replaced, commands in Pods, and the reasons why two runs differ."""
+
+import gc
+import itertools
+import random
+import secrets
+import time
+
+import pytest
+
+from kubesim.testing import explore
+from tests.testing.controllers.kit import delete, ensure, for_site, make, set_status, site, story, violation
+
+LETTERS = str.maketrans("0123456789", "ghijklmnop")  # so that no random string looks like a time
+# The official client leaves the socket of an exec to the garbage collector.
+pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning", "ignore::ResourceWarning")
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _collect_sockets():
+    yield
+    gc.collect()
+
+
+def passwords(is_replaced):
+    class Reconciler:
+        has_written = False
+
+        def reconcile(self, client, namespace, name):
+            if obj := client.get("Site", name):
+                data = {"password": f"{random.Random(client.now).getrandbits(64):016x}".translate(LETTERS)}
+                if is_replaced and not self.has_written and client.get("Secret", "blog"):
+                    client.patch("Secret", "blog", {"stringData": data})
+                ensure(client, make("Secret", "blog", obj, stringData=data))
+                self.has_written = True
+
+    return Reconciler
+
+
+@pytest.mark.parametrize("steps", [[site()], [site(), delete]], ids=["kept", "deleted-in-the-end"])
+def test_a_password_may_differ_between_runs_but_not_change_within_one(steps):
+    found = violation(story(passwords(True), *steps), faults="crash-after")
+    assert found.name == "replaced/Secret.data.password/restart"
+    assert explore(story(passwords(False), *steps), faults="crash-after", budget=0).runs
+    assert explore(story(passwords(True), *steps), faults="crash-after", budget=0, ignore="Secret:data").runs
+
+
+def differs(value):
+    return violation(story(for_site(lambda client, obj: "status" not in obj and set_status(client, obj, value=value())))).name
+
+
+def test_a_difference_without_faults_names_its_likely_cause():
+    orders, numbers = itertools.permutations(["mq-0", "mq-1", "mq-2"]), itertools.count()
+    assert differs(lambda: ",".join(next(orders))) == "determinism/order"
+    assert differs(lambda: next(numbers)) == "determinism/leftover"
+    assert differs(lambda: str(time.time_ns())) == "determinism/clock"
+    assert differs(lambda: secrets.token_hex(16).translate(LETTERS)) == "determinism/random"
+
+
+def with_commands(work):
+    """A scenario whose spawned function calls ``work(run, created)`` once for each start."""
+    client = pytest.importorskip("kubernetes.client")
+    from kubernetes import config, stream
+
+    def main():
+        config.load_kube_config()
+
+        def run(command):
+            with client.ApiClient() as api:
+                execute = client.CoreV1Api(api).connect_get_namespaced_pod_exec
+                session = stream.stream(execute, "mq-0", "default", command=command.split(), stdout=True, _preload_content=False)
+                session.run_forever()
+                return session.returncode
+
+        def created():
+            try:
+                return client.CoreV1Api().create_namespaced_config_map("default", {"metadata": {"name": "mq-conf"}})
+            except client.ApiException as error:
+                if error.status != 409:
+                    raise
+
+        work(run, created)
+
+    def scenario(cluster):
+        cluster.apply(make("Pod", "mq-0", spec={"containers": [{"name": "main", "image": "mq:1"}]}))
+        cluster.run_until("Pod mq-0 Running")
+        cluster.on_exec("mqctl", "")
+        cluster.spawn(main)
+        cluster.run_until_converged()
+
+    return scenario
+
+
+@pytest.mark.slow
+def test_a_command_that_a_crash_loses_is_a_violation():
+    scenario = with_commands(lambda run, created: created() and run("mqctl enable-flags"))
+    found = violation(scenario)
+    assert found.name == "lost-command/mqctl/restart" and "`mqctl enable-flags` in Pod default/mq-0/main" in found.summary
+    assert explore(scenario, ignore="Exec/mqctl *", budget=0).runs
+
+
+@pytest.mark.slow
+def test_commands_get_faults_and_may_run_twice_with_other_random_words():
+    def work(run, created):
+        if not created():
+            run("mqctl recover")
+        assert run(f"mqctl add-user bob {random.getrandbits(64):x}") == 0
+
+    covered = explore(with_commands(work), budget=0)
+    assert (covered.execs, covered.unreached) == (1, 0) and list(covered.warnings) == ["extra-command/mqctl"]
+    assert explore(with_commands(work), faults="*:exec", budget=0).runs == 4
+
+
+@pytest.mark.slow
+def test_a_command_that_is_not_retried_is_a_violation():
+    def work(run, created):
+        created()
+        try:
+            run("mqctl enable-flags")
+        except Exception:
+            return
+
+    assert violation(with_commands(work)).name == "lost-command/mqctl/exec-pods"
+
+
+@pytest.mark.slow
+def test_retrying_a_program_that_the_container_lacks_is_refused():
+    found = violation(with_commands(lambda run, created: created() and all(run("pgctl init") for _ in range(3))))
+    assert (found.name, found.faults) == ("failing/exec-pgctl", ()) and "on_exec" in found.summary
