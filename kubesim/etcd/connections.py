@@ -19,6 +19,7 @@ class Connections:
         self._machines = machines
         self._sampled_ns = network.kernel.now_ns - HEALTHY_AFTER_NS
         self._since_ns: dict[frozenset[str], int] = {}  # by the two hosts
+        self._fully_connected: list[str] | None = None  # the members at the last sample, if no link was cut then
         self._sample()
         network.fault_listeners.append(self._sample)
 
@@ -30,8 +31,10 @@ class Connections:
 
     def _sample(self) -> None:
         """Record the state of the links. It has held since the last sample, because every change is announced before it is made."""
-        reaches = self._network.reaches
+        network = self._network
         awake = [host for host, machine in self._machines.items() if machine.member.is_running and not machine.member.is_paused]
-        pairs = [frozenset((one, other)) for one, other in combinations(awake, 2) if reaches(one, other) and reaches(other, one)]
-        self._since_ns = {pair: self._since_ns.get(pair, self._sampled_ns) for pair in pairs}
-        self._sampled_ns = self._network.kernel.now_ns
+        fully_connected = [host for host in awake if network.is_up(host)] if network.is_connected else None
+        if fully_connected is None or fully_connected != self._fully_connected:
+            pairs = [frozenset(pair) for pair in combinations(awake, 2) if network.reaches(*pair) and network.reaches(*reversed(pair))]
+            self._since_ns = {pair: self._since_ns.get(pair, self._sampled_ns) for pair in pairs}
+        self._fully_connected, self._sampled_ns = fully_connected, network.kernel.now_ns
