@@ -28,7 +28,7 @@ def test_the_first_runs_crash_go_back_and_miss_a_step():
 
 @pytest.mark.parametrize("build", [classic.delete_by_name_after_time_travel, classic.second_write_guarded_by_the_first])
 def test_a_classic_bug_is_found_in_the_first_runs(build):
-    assert violation(build(False), max_runs=8, budget=0).faults
+    assert 1 <= violation(build(False)).run_number <= 8
 
 
 def test_a_crash_after_a_refused_write_only_repeats_the_crash_before_it():

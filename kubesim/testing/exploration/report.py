@@ -54,6 +54,7 @@ class Violation(PicklableError, AssertionError):
         last_error: The controllers' last exceptions, as text.
         log: The operators' own log around the first fault.
         replay: A string with which ``explore(scenario, replay=...)`` repeats the run.
+        run_number: Which of the runs with faults has found it, counted from 1; 0 for the run without faults.
         coverage: With ``keep_going``, what was covered; otherwise None.
     """
 
@@ -65,6 +66,7 @@ class Violation(PicklableError, AssertionError):
         self.last_error = evidence.last_error.strip()
         self.log = [line for lines in evidence.logs.values() for line in lines]
         self.replay = encode(seed, faults)
+        self.run_number = 0
         self.coverage: Coverage | None = None
         self._findings: list[Violation] = []
         self.__cause__ = finding.cause
@@ -104,6 +106,7 @@ class Violation(PicklableError, AssertionError):
     def as_dict(self) -> Object:
         """The attributes as JSON."""
         plain = {name: getattr(self, name) for name in ("oracle", "name", "summary", "timeline", "last_error", "log", "replay")}
+        plain["run_number"] = self.run_number
         return {**plain, **{name: [each._asdict() for each in getattr(self, name)] for name in ("faults", "differences")}}
 
 

@@ -181,7 +181,7 @@ class Search:
             self._checker.check_determinism()
 
     def _report(self, violation: Violation) -> None:
-        name = violation.name
+        name, violation.run_number = violation.name, self._coverage.runs
         if name in frameworks.EXPLANATIONS:
             self._coverage.warnings.setdefault(name, f"{frameworks.EXPLANATIONS[name]} (replay: {violation.replay})")
         elif any(matches_finding(pattern, name) for pattern in self._accepted):
