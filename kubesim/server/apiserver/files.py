@@ -10,6 +10,7 @@ from kubesim.api.files import read_text
 from kubesim.server.apiserver.auth import certificates, kubeconfig
 from kubesim.server.apiserver.auth.token_keys import TokenKeys, read_private_key, read_public_keys
 from kubesim.server.apiserver.flags import Flags
+from kubesim.server.apiserver.http2_protocol import ALPN_PROTOCOLS
 from kubesim.server.apiserver.storage.journal import BadJournal, Journal
 
 
@@ -43,7 +44,7 @@ class ServerFiles:
             self.journal = cleanup.enter_context(contextlib.closing(Journal(data_dir / "log"))) if flags.data_dir else None
         self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.context.verify_mode = ssl.CERT_OPTIONAL
-        self.context.set_alpn_protocols(["http/1.1"])
+        self.context.set_alpn_protocols(ALPN_PROTOCOLS)
         self.client_ca_pem = ""  # the CA certificates that verify clients
         directory = Path(flags.cert_dir or data_dir / "pki").expanduser()
         with file_errors(f"the certificates in {directory}"):

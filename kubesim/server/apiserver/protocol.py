@@ -17,6 +17,7 @@ from uvicorn.protocols.websockets.wsproto_impl import WSProtocol
 
 from kubesim.server.apiserver.auth.users import certificate_of
 from kubesim.server.apiserver.exec.spdy_session import UPGRADE, SpdySession
+from kubesim.server.apiserver.http2_protocol import Http2Protocol
 
 STANDARD_METHODS = frozenset((
     b"GET", b"HEAD", b"POST", b"PUT", b"PATCH", b"DELETE", b"OPTIONS", b"TRACE", b"CONNECT",
@@ -86,10 +87,14 @@ class Protocol(HttpToolsProtocol):
     _head_bytes = 0  # bytes received since the parser last completed a request's headers or delivered body bytes
 
     def connection_made(self, transport: Any) -> None:
-        """Record the verified client certificate."""
+        """Record the verified client certificate, and hand the connection over if the client has chosen HTTP/2."""
         super().connection_made(transport)
-        self._certificate = certificate_of(transport.get_extra_info("ssl_object"))
-        self._coalescing_transport = CoalescingTransport(transport, self.loop)
+        tls = transport.get_extra_info("ssl_object")
+        self._certificate = certificate_of(tls)
+        self.coalescing_transport = CoalescingTransport(transport, self.loop)
+        if tls is not None and tls.selected_alpn_protocol() == "h2":
+            scope = {"type": "http", "http_version": "2", "scheme": self.scheme, "server": self.server, "client": self.client}
+            Http2Protocol(self, {**scope, "kubesim.certificate": self._certificate})
 
     def on_headers_complete(self) -> None:
         """Start the request. Its task runs in a later loop iteration, and so sees the values set here."""
@@ -101,7 +106,7 @@ class Protocol(HttpToolsProtocol):
         if query is not None:
             self.scope["query_string"] = query
         if self.cycle is not None:
-            self.cycle.transport = self._coalescing_transport  # type: ignore[assignment]
+            self.cycle.transport = self.coalescing_transport  # type: ignore[assignment]
 
     def data_received(self, data: bytes) -> None:
         """Parse input, rewriting an unknown method and dropping an HTTP/2 upgrade offer."""

@@ -81,6 +81,13 @@ def huffman_decode(data: bytes) -> bytes:
     return bytes(out)
 
 
+class Headers(dict[str, str]):
+    """The first value of each header. ``repeated`` has the further ones, as (name, value)."""
+
+    def __init__(self) -> None:
+        self.repeated: list[tuple[str, str]] = []
+
+
 class Decoder:
     """The decoder for one direction of a connection. Decoded blocks are cached until the dynamic table changes."""
 
@@ -90,9 +97,9 @@ class Decoder:
         self._table: list[tuple[str, str]] = []  # the dynamic table, with the newest entry last
         self._size_bytes = 0
         self._table_bytes_max = TABLE_BYTES_MAX
-        self._block_cache: dict[bytes, dict[str, str]] = {}
+        self._block_cache: dict[bytes, Headers] = {}
 
-    def decode(self, block: bytes) -> dict[str, str]:
+    def decode(self, block: bytes) -> Headers:
         """Decode a block. The first of repeated headers wins, and pseudo-headers keep their colon. Raises HpackError."""
         cached = self._block_cache.get(block)
         if cached is not None:
@@ -107,9 +114,9 @@ class Decoder:
             self._block_cache[block] = headers
         return headers
 
-    def _decode(self, block: bytes) -> tuple[dict[str, str], bool]:
+    def _decode(self, block: bytes) -> tuple[Headers, bool]:
         """Return the headers of a block, and whether it changed the dynamic table."""
-        headers: dict[str, str] = {}
+        headers = Headers()
         offset, size_bytes, has_changed = 0, 0, False
         while offset < len(block):
             byte = block[offset]
@@ -137,7 +144,10 @@ class Decoder:
             size_bytes += len(name) + len(value) + ENTRY_BYTES
             if size_bytes > HEADER_BYTES_MAX:
                 raise HpackError("the headers are too large")
-            headers.setdefault(name, value)
+            if name in headers:
+                headers.repeated.append((name, value))
+            else:
+                headers[name] = value
         return headers, has_changed
 
     def _entry(self, index: int) -> tuple[str, str]:

@@ -1,4 +1,4 @@
-"""The server side of an HTTP/2 connection (RFC 9113), on which kubesim's etcd serves gRPC. It does no I/O itself.
+"""The server side of an HTTP/2 connection (RFC 9113), for etcd's gRPC and for the API server. It does no I/O itself.
 
 ``Connection.receive`` parses input and calls the handler of each stream. Output goes to a ``write`` callback.
 
@@ -11,7 +11,7 @@ from collections.abc import Callable
 from struct import Struct
 from typing import Protocol
 
-from kubesim.server.http.hpack import HEADER_BYTES_MAX, Decoder, HpackError
+from kubesim.server.http.hpack import HEADER_BYTES_MAX, Decoder, Headers, HpackError
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
@@ -111,7 +111,7 @@ class Stream:
         "window",
     )
 
-    def __init__(self, connection: "Connection", number: int, headers: dict[str, str], window: int) -> None:
+    def __init__(self, connection: "Connection", number: int, headers: Headers, window: int) -> None:
         self._connection = connection
         self._queue: deque[tuple[bytes | memoryview, bool]] = deque()  # unsent output, as (bytes, is_trailers)
         self._was_full = False  # the handler has seen ``is_full``, and waits for ``writable``
@@ -153,7 +153,7 @@ class Stream:
             self._connection.write(frame(HEADERS, END_HEADERS, self.number, block))
 
     def end(self, block: bytes) -> None:
-        """Send the trailers (or headers and trailers in one) and close the stream."""
+        """Send the trailers (or headers and trailers in one), if ``block`` has any, and close the stream."""
         if self.is_closed:
             return
         if self._queue:
@@ -163,7 +163,7 @@ class Stream:
 
     def _finish(self, block: bytes) -> None:
         connection = self._connection
-        connection.write(frame(HEADERS, END_HEADERS | END_STREAM, self.number, block))
+        connection.write(frame(HEADERS, END_HEADERS | END_STREAM, self.number, block) if block else frame(DATA, END_STREAM, self.number))
         if not self.is_remote_closed:
             connection.write(frame(RST_STREAM, NO_FLAGS, self.number, _U32.pack(NO_ERROR)))
         self.close()
@@ -388,7 +388,7 @@ class Connection:
         if flags & END_HEADERS:
             self._end_headers()
 
-    def _decode_header_block(self) -> tuple[int, int, dict[str, str]]:
+    def _decode_header_block(self) -> tuple[int, int, Headers]:
         """Decode the header block that has just been completed. Return its stream id, flags and headers."""
         assert self._partial_block is not None
         number, flags, block = self._partial_block
@@ -414,7 +414,7 @@ class Connection:
         self._last_number = number
         self._begin_stream(number, headers, bool(flags & END_STREAM))
 
-    def _begin_stream(self, number: int, headers: dict[str, str], has_ended: bool) -> None:
+    def _begin_stream(self, number: int, headers: Headers, has_ended: bool) -> None:
         stream = Stream(self, number, headers, self._stream_window)
         handler = self._open_stream(stream) if len(self.streams) < STREAMS_MAX else None
         if handler is None:

@@ -7,6 +7,7 @@ block of headers.
 
 from collections.abc import Callable
 
+from kubesim.server.http.hpack import Headers
 from kubesim.server.http.http2 import (
     DATA,
     END_HEADERS,
@@ -35,7 +36,7 @@ class ClientStream(Stream):
     _connection: "ClientConnection"
 
     def __init__(self, connection: "ClientConnection", number: int, block: bytes) -> None:
-        super().__init__(connection, number, headers={}, window=0)  # without a window, data stays queued until the stream starts
+        super().__init__(connection, number, Headers(), window=0)  # without a window, data stays queued until the stream starts
         self.unsent_headers: bytes | None = block
         self.was_refused = False  # the server has not processed it, so any request may be sent again
 
@@ -156,7 +157,7 @@ class ClientConnection(Connection):
         stream = self.streams.get(number)
         if stream is None:
             return  # we have closed it
-        stream.headers = {**stream.headers, **headers}
+        stream.headers.update(headers)
         if flags & END_STREAM and not stream.is_remote_closed:
             stream.is_remote_closed = True
             stream.handler.end_of_request()  # named for the server side; here it marks the end of the response

@@ -1,0 +1,95 @@
+"""The served API over HTTP/2, which client-go chooses."""
+
+import json
+import socket
+from urllib.parse import urlsplit
+
+import pytest
+
+from kubesim.server.http import hpack, http2
+from kubesim.server.http.http2_client import ClientConnection
+from tests.server.live import CORE, Live
+
+pytestmark = pytest.mark.slow
+CONFIG_MAPS = f"{CORE}/configmaps"
+
+
+class Answer:
+    def __init__(self):
+        self.body, self.has_ended, self.was_reset = b"", False, False
+
+    def data(self, data):
+        self.body += data
+
+    def end_of_request(self):
+        self.has_ended = True
+
+    def reset(self):
+        self.was_reset = True
+
+    def writable(self):
+        pass
+
+
+class Client:
+    def __init__(self, live):
+        url = urlsplit(live.url)
+        live.context.set_alpn_protocols(["h2"])
+        self.socket = live.context.wrap_socket(socket.create_connection((url.hostname, url.port), 60), server_hostname=url.hostname)
+        live.context.set_alpn_protocols(["http/1.1"])
+        self.connection = ClientConnection(self.socket.sendall)
+        self.connection.begin()
+
+    def open(self, method, path, body=None, headers=()):
+        """Send a request without a Content-Length."""
+        answer = Answer()
+        pairs = [(":method", method), (":scheme", "https"), (":authority", "kubesim"), (":path", path)]
+        answer.stream = self.connection.open(hpack.encode([*pairs, ("content-type", "application/json"), *headers]), answer)
+        answer.stream.send(b"" if body is None else json.dumps(body).encode())
+        answer.stream.finish()
+        return answer
+
+    def read_until(self, condition):
+        while not condition():
+            data = self.socket.recv(1 << 16)
+            assert data, "the server has closed the connection"
+            self.connection.receive(data)
+
+    def ask(self, *request, **options):
+        answer = self.open(*request, **options)
+        self.read_until(lambda: answer.has_ended or answer.was_reset)
+        return answer
+
+
+@pytest.fixture(scope="module")
+def live():
+    with Live() as served:
+        yield served
+
+
+@pytest.fixture
+def client(live):
+    opened = Client(live)
+    with opened.socket:
+        yield opened
+
+
+def test_one_connection_carries_a_watch_and_many_writes_at_once(client):
+    watch = client.open("GET", f"{CONFIG_MAPS}?watch=true&labelSelector=burst")
+    writes = [client.open("POST", CONFIG_MAPS, {"metadata": {"name": f"m{n}", "labels": {"burst": "1"}}}) for n in range(200)]
+    client.read_until(lambda: all(each.has_ended for each in writes) and watch.body.count(b"\n") == 200)
+    assert {each.stream.headers[":status"] for each in writes} == {"201"}
+    watch.stream.reset(http2.CANCEL)
+    assert client.ask("GET", "/healthz").body == b"ok"
+
+
+def test_a_body_of_many_frames_arrives_whole_in_both_directions(client):
+    data = {"text": "x" * 900_000}
+    assert json.loads(client.ask("POST", CONFIG_MAPS, {"metadata": {"name": "large"}, "data": data}).body)["data"] == data
+    assert client.ask("POST", CONFIG_MAPS, {"data": {"text": "x" * 4_000_000}}).stream.headers[":status"] == "413"
+
+
+def test_repeated_headers_all_count(client):
+    headers = [("impersonate-user", "ana"), ("impersonate-group", "a"), ("impersonate-group", "b")]
+    answer = client.ask("POST", "/apis/authentication.k8s.io/v1/selfsubjectreviews", {}, headers=headers)
+    assert json.loads(answer.body)["status"]["userInfo"]["groups"][:2] == ["a", "b"]
