@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from kubesim.studies.replay.batch.state import QueueState as QueueState
     from kubesim.studies.replay.decisions import Decision as Decision
     from kubesim.studies.replay.decisions import JobDecision as JobDecision
+    from kubesim.studies.replay.external.options import ExternalScheduler as ExternalScheduler
     from kubesim.studies.replay.run import replay as replay
     from kubesim.studies.replay.speeds import Placement as Placement
     from kubesim.studies.replay.stepping import SteppedReplay as SteppedReplay
@@ -85,6 +86,7 @@ _MODULE_BY_NAME = {
     "Table": "kubesim.results",
     "BatchQueue": "kubesim.studies.replay.batch.options",
     "Decision": "kubesim.studies.replay.decisions",
+    "ExternalScheduler": "kubesim.studies.replay.external.options",
     "Job": "kubesim.studies.replay.batch.jobs",
     "JobDecision": "kubesim.studies.replay.decisions",
     "Placement": "kubesim.studies.replay.speeds",
@@ -110,6 +112,7 @@ __all__ = [
     "Comparison",
     "Decision",
     "Error",
+    "ExternalScheduler",
     "ForkError",
     "Handle",
     "Job",

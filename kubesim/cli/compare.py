@@ -19,6 +19,7 @@ DEFAULT = "default"
 # The options of ``kubesim replay`` that are no input of a run, or that have an axis of their own.
 NOT_VARIED = (
     "--generate", "--seed", "--json", "--output", "--format", "--report", "--scheduler-config", "--plugin", "--autoscaler-option",
+    "--external-scheduler",
 )  # fmt: skip
 Choices = list[tuple[str, dict[str, Any]]]  # the choices of one axis, each as (display name, keyword arguments of Cluster)
 
@@ -31,6 +32,7 @@ Choices = list[tuple[str, dict[str, Any]]]  # the choices of one axis, each as (
 @click.option("--pods", type=click.IntRange(0), default=0, metavar="N", help="Generate Deployments with N Pods in all.")
 @click.option("--scheduler-config", "configs", multiple=True, metavar="FILE", help='A KubeSchedulerConfiguration or "default"; repeatable.')
 @click.option("--plugin", "plugins", multiple=True, metavar="FILE.py:CLASS", help=shared.PLUGIN_HELP)
+@click.option("--external-scheduler", "externals", multiple=True, metavar="COMMAND", help=f"{shared.EXTERNAL_HELP} Repeatable.")
 @click.option("--nodes", "counts", type=int, multiple=True, metavar="N", help="A number of nodes, as in replay; repeatable.")
 @click.option("--nodes-file", "--pools", "node_files", multiple=True, metavar="FILE", help="A file of nodes or node pools; repeatable.")
 @click.option("--autoscaler", "autoscalers", multiple=True, type=click.Choice(shared.AUTOSCALERS), help="A node autoscaler; repeatable.")
@@ -52,6 +54,7 @@ def compare(
     workload: tuple[str, ...],
     configs: tuple[str, ...],
     plugins: tuple[str, ...],
+    externals: tuple[str, ...],
     counts: tuple[int, ...],
     node_files: tuple[str, ...],
     autoscalers: tuple[str, ...],
@@ -92,7 +95,8 @@ def compare(
         with shared.bad_input():
             node_sets = _with_autoscalers(_node_choices(counts, node_files), autoscalers, shared.flag_values(flags))
             vary = _varied_values(varied)
-            variants = _variants([_scheduler_choices(configs, plugins), _queue_choices(queues), node_sets], needs_baseline=not vary)
+            schedulers = _with_external_schedulers(_scheduler_choices(configs, plugins), externals)
+            variants = _variants([schedulers, _queue_choices(queues), node_sets], needs_baseline=not vary)
             inputs = {**_split_trace_and_manifests(workload), **shared.cluster_arguments(), **options}
             comparison = run_comparison(variants, vary=vary, executor=workers or dask, **inputs)
     except KeyboardInterrupt:
@@ -142,6 +146,18 @@ def _scheduler_choices(configs: Sequence[str], plugins: Sequence[str]) -> Choice
         choices.append((name, shared.scheduler_arguments(config, enabled)))
     used = {plugin for _, arguments in choices for plugin in arguments.get("scheduler_plugins", ())}
     return choices + [(plugin.name, {"scheduler_plugins": [plugin]}) for plugin in classes if plugin not in used]
+
+
+def _with_external_schedulers(own: Choices, specs: Sequence[str]) -> Choices:
+    """Return kubesim's own schedulers, or else its default one, followed by the external ones. Each is named after its program."""
+    from kubesim.studies.plugins import load_external_scheduler
+
+    if not specs:
+        return own
+    sources = list(map(load_external_scheduler, specs))
+    names = [Path(spec.strip().partition(" ")[0]).name if each is spec else spec.rpartition(":")[2] for spec, each in zip(specs, sources)]
+    unique_names = [name if names.count(name) == 1 else spec for name, spec in zip(names, specs)]
+    return [*(own or [(DEFAULT, {})]), *((name, {"external_scheduler": each}) for name, each in zip(unique_names, sources))]
 
 
 def _node_choices(counts: Sequence[int], files: Sequence[str]) -> Choices:

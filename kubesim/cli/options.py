@@ -67,6 +67,7 @@ def node_count(text: str) -> int:
 PLUGIN_HELP = "A custom scheduler plugin; repeatable."
 NODES_HELP = "N nodes of 8 CPUs and 32 GiB, or N of a trace's own.  [default: those of the trace or dump; 10 for manifests]"
 QUEUE_HELP = "A batch queue: kubernetes (none, the default), fifo, sjf, backfill, conservative, srtf, las, or FILE.py:NAME."
+EXTERNAL_HELP = "Run a real scheduler in place of kubesim's: its command, or FILE.py:NAME of an ExternalScheduler."
 NODES_FILE_HELP = "Nodes from a YAML, JSON or CSV file: Node objects, groups, rows or node pools."
 json_option = click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 recursive_option = click.option("-R", "--recursive", is_flag=True, help="Also read the subfolders of a folder of manifests.")
@@ -157,7 +158,7 @@ trace_options = option_group(
 
 def cluster_arguments() -> dict[str, Any]:
     """Return the arguments of ``Cluster`` that this command line gives. Raises ValueError."""
-    from kubesim.studies.plugins import load_plugin, load_queue, load_speed
+    from kubesim.studies.plugins import load_external_scheduler, load_plugin, load_queue, load_speed
 
     given = dict(click.get_current_context().meta.get("cluster", {}))
     if given.get("nodes", 0) < 0:
@@ -168,6 +169,8 @@ def cluster_arguments() -> dict[str, Any]:
         given["nodes"] = given.pop("nodes_file")
     if "queue" in given:
         given["queue"] = load_queue(given["queue"])
+    if "external_scheduler" in given:
+        given["external_scheduler"] = load_external_scheduler(given["external_scheduler"])
     if "speed" in given:
         given["speed"] = load_speed(given["speed"])
     if "autoscaler" not in given and given.pop("autoscaler_options", None):

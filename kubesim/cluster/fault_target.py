@@ -78,13 +78,13 @@ class ClusterTarget:
 
     def crash(self, component: str, host: str) -> Undo:
         """Kill a component; return the function that restarts it."""
-        if component in CONTROL_PLANE:
+        if component in CONTROL_PLANE and component not in self._supervisor.controllers:
             return self._control_plane.crash(component, host)
         return self._supervisor.crash(component)
 
     def pause(self, component: str, host: str) -> Undo:
         """Freeze a component; return the function that resumes it."""
-        if component in CONTROL_PLANE:
+        if component in CONTROL_PLANE and component not in self._supervisor.controllers:
             return self._control_plane.pause(component, host)
         return self._supervisor.controllers[component].pause()
 

@@ -73,6 +73,7 @@ class Scheduler(SchedulingLoop):
         publisher = ApiPublisher(kernel, link, self._on_eviction_failed)
         super().__init__(kernel, link, publisher, config, plugins=plugins, transport=extender_transport or door, name=name)
         self.link: Link = link
+        self.ceded_name: str | None = None  # a profile whose Pods another scheduler places
         self._factory = InformerFactory(link)
         self._watched = dict(WATCHED)
         for plugin, resources in WATCHED_BY_PLUGIN.items():
@@ -199,7 +200,7 @@ class Scheduler(SchedulingLoop):
             self.on_pending_pod_removed(self.engine.memo.info(old))
             return
         info = self.engine.memo.info(new)
-        if info.facts.scheduler_name not in self.engine.frameworks:
+        if info.facts.scheduler_name not in self.engine.frameworks or info.facts.scheduler_name == self.ceded_name:
             return
         self.outcomes.adopt_nomination(info)  # take over its ``status.nominatedNodeName``
         if (queued := self.queue.get(info.uid)) is not None:

@@ -52,6 +52,17 @@ def load_speed(spec: str) -> Any:
     return found
 
 
+def load_external_scheduler(spec: str) -> Any:
+    """Return the ``ExternalScheduler`` that ``"file.py:name"`` names. Any other ``spec`` is a command. Raises ValueError on failure."""
+    file, _, name = spec.rpartition(":")
+    if not file.endswith(".py") or not name.isidentifier():
+        return spec
+    found = getattr(_import_file(Path(file).expanduser()), name, None)
+    if found is None:
+        raise ValueError(f"{file} has no {name}; expected an ExternalScheduler")
+    return found
+
+
 def _import_file(path: Path) -> ModuleType:
     if not path.is_file():
         raise ValueError(f"{path}: there is no such file; expected the Python file of a plugin")

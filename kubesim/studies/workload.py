@@ -30,6 +30,7 @@ from kubesim.studies.replay.batch.assembly import NodeInterference
 from kubesim.studies.replay.decisions import DecisionLoop, Policy
 from kubesim.studies.replay.direct.player import DirectPlayer
 from kubesim.studies.replay.dispatch import Queues, ReplayConfig
+from kubesim.studies.replay.external.options import ExternalScheduler
 from kubesim.studies.replay.modes import AUTO, CLUSTER, DIRECT, choose_mode, cluster_requirements
 from kubesim.studies.replay.player import Player
 from kubesim.studies.replay.saturation import saturating_trace
@@ -74,9 +75,16 @@ class Run(NamedTuple):
             self._run(progress)
         except NotConverged as error:
             warnings.append(f"{str(error).splitlines()[0]}; set the length of the run with --until")
+        finally:
+            self.close()
         if "faults" in vars(self.cluster):  # ``cluster.faults`` is created on first use
             warnings += map(str, self.cluster.faults.no_effect_warnings())
         return self.results(warnings)
+
+    def close(self) -> None:
+        """Stop the process of an external scheduler, if there is one."""
+        if self.cluster is not None and self.cluster.supervisor.replaceable:
+            self.cluster.supervisor.close()
 
     def results(self, warnings: Sequence[str] = ()) -> Results:
         """Return the results of the run so far."""
@@ -192,7 +200,7 @@ class Workload(ClusterContents):
         """Return the first feature of this workload or of ``config`` that requires cluster mode, or "" if none does."""
         if self.trace is None:
             return "a workload that is no trace"
-        other_inputs = {"manifests": self.manifest, "generated Deployments": self.pods}
+        other_inputs = {"manifests": self.manifest, "generated Deployments": self.pods, "an external scheduler": _external(config)}
         for description, given in other_inputs.items():
             if given:
                 return description
@@ -237,9 +245,17 @@ class Workload(ClusterContents):
         cluster = Cluster(config=config)
         if self.reschedule:
             rescheduling.release(cluster)  # removes the scheduling gates that ``rescheduling.with_pods_pending`` added
+        if trace is not None and (external := _external(config)) is not None:
+            from kubesim.studies.replay.external.player import start_replay
+
+            player = start_replay(cluster, trace, external, partial(self.apply, cluster, nodes))
+            return Run(cluster, self.until_ns, player, self.warnings, CLUSTER, reason)
         self.apply(cluster, nodes)  # creates the manifests' objects and the generated Deployments, and schedules the faults
-        player = None if trace is None else ClusterPlayer(cluster, trace)
-        return Run(cluster, self.until_ns, player, self.warnings, CLUSTER, reason)
+        return Run(cluster, self.until_ns, None if trace is None else ClusterPlayer(cluster, trace), self.warnings, CLUSTER, reason)
+
+
+def _external(config: ClusterConfig) -> ExternalScheduler | None:
+    return config.external_scheduler if isinstance(config, ReplayConfig) else None
 
 
 def read_workload(

@@ -44,6 +44,7 @@ class Supervisor(Simulation):
         self.faults = faults or Faults(kernel.rng, _CurrentStoreProxy(plane), lambda: kernel.now_ns)
         self.faults.effects = self  # injected faults call ``restart`` and ``simulate_concurrent_write`` on this object
         self.controllers: dict[str, Program] = {}
+        self.replaceable: set[str] = set()  # the components of the control plane whose name a program may take
         self.progress = Progress(self.controllers, kernel.now_ns)
         self.blocking: deque[Callable[[], object]] = deque()
         self.response_observers: list[Callable[[RequestInfo, ApiError | None], object]] = []
@@ -72,7 +73,7 @@ class Supervisor(Simulation):
 
     def unused_name(self, wanted: str | None, default: str) -> str:
         """Return an unused name for a new controller. Raises ValueError if ``wanted`` is taken or invalid."""
-        taken = {*self.controllers, *CONTROL_PLANE, *self.plane.controller_names, "kubelet", "kubectl"}
+        taken = {*self.controllers, *CONTROL_PLANE, *self.plane.controller_names, "kubelet", "kubectl"} - self.replaceable
         if wanted is not None and (wanted in taken or not wanted or "+" in wanted or "," in wanted):
             raise ValueError(f"name is {wanted!r}; expected a name without + and , that no other component has")
         return wanted or numbered_name(default, taken)

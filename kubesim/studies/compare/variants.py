@@ -125,7 +125,7 @@ def prepare(expanded: Mapping[str, tuple[Options, Setting]], shared: Options, dr
             reference_nodes = next((each.reference_nodes for each in variants.values()), config.all_nodes)
             variants[name] = Variant(workload, config, reference_nodes, options.get("load", 1), draws, setting)
             draws.share(workload, variants[name].load)
-            variants[name].start(seed)
+            variants[name].start(seed).close()
         except ValueError as error:
             raise ValueError(f"variant {name}: {error}") from error
     return _with_equal_sampling(variants, [name for name, options in merged.items() if options.get("scheduler_config")])

@@ -53,13 +53,17 @@ class ClusterPodStore(PodStore):
             group = pods.group(job)
             self.send(create("podgroups.scheduling.k8s.io", group["metadata"]["namespace"], group))
         for pod in _sample_pods(trace):
-            self._send_pod(pods.submitted_object(pod), dryRun=True)
+            self._send_pod(self._new_pod(pod), dryRun=True)
         cluster.recorder.on_pod_end.append(lambda outcome: cluster.kernel.after(0, self._on_pod_end, outcome))
 
     def send(self, request: Request) -> None:
         """Make a request as the user that submits the trace."""
         request.user = USER
         self._cluster.apiserver.call(request)
+
+    def _new_pod(self, pod: int) -> Object:
+        """Return the object to create for a Pod's latest attempt."""
+        return self._pods.submitted_object(pod)
 
     def _send_pod(self, pod: Object, **options: Any) -> bool:
         """Create a Pod. Return False if a ResourceQuota rejects it, and raise ValueError for any other rejection."""
@@ -73,7 +77,7 @@ class ClusterPodStore(PodStore):
 
     def create(self, pod: int) -> int:
         """Create a Pod, or queue it for a retry if a ResourceQuota rejects it."""
-        obj = self._pods.submitted_object(pod)
+        obj = self._new_pod(pod)
         if self._send_pod(obj):
             self.existing[key_of(obj)] = self.submitted[key_of(obj)] = pod
         else:

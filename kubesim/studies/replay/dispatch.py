@@ -17,12 +17,13 @@ from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.studies.replay.batch.options import KUBERNETES, BatchQueue, read_queue
 from kubesim.studies.replay.batch.quotas import Quotas, compile_quotas, read_quotas
 from kubesim.studies.replay.decisions import Policy
+from kubesim.studies.replay.external.options import ExternalScheduler, read_external_scheduler
 from kubesim.studies.replay.player import Player
 from kubesim.studies.replay.speeds import Speed, Speeds
 from kubesim.workload.traces.reading import SPAN_NS_MAX
 
 # The names of the options that only a replay has. ``overcommit`` changes the nodes, so it is no field of ``ReplayConfig``.
-OPTIONS = ("queue", "quotas", "borrowing", "policy", "overcommit", "speed", "checkpoint", "checkpoint_cost")
+OPTIONS = ("queue", "quotas", "borrowing", "policy", "overcommit", "speed", "checkpoint", "checkpoint_cost", "external_scheduler")
 
 
 class Queues(NamedTuple):
@@ -44,6 +45,7 @@ class ReplayConfig(ClusterConfig):
     speed: Speed | None = None
     checkpoint_ns: int = 0  # the work between two checkpoints; 0 for none
     checkpoint_cost_ns: int = 0
+    external_scheduler: ExternalScheduler | None = None
 
     @classmethod
     def of(cls, config: ClusterConfig, options: Mapping[str, Any]) -> Self:
@@ -66,7 +68,7 @@ class ReplayConfig(ClusterConfig):
         queue = read_queue(options.get("queue", KUBERNETES))  # None for the default, "kubernetes", which has no batch queue
         if queue is not None and "watch_latency" not in options:
             values["watch_latency_ns"] = 0
-        values |= _progress_options(options)
+        values |= _progress_options(options) | {"external_scheduler": read_external_scheduler(options)}
         return cls(**values, queue=queue, quotas=None if quotas is None else read_quotas(quotas), borrowing=borrowing, policy=policy)
 
     def attach_progress(self, player: Player) -> None:

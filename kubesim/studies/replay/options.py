@@ -12,6 +12,7 @@ from kubesim.studies.fault_source import FaultSource
 from kubesim.studies.replay.batch.options import QueueSource
 from kubesim.studies.replay.batch.quotas import QuotaSource
 from kubesim.studies.replay.decisions import Policy
+from kubesim.studies.replay.external.options import SchedulerCommand
 from kubesim.studies.replay.speeds import Speed
 from kubesim.workload.node_sources import Nodes
 from kubesim.workload.traces.options import Pairs
@@ -52,6 +53,7 @@ class VariantOptions(QueueSettings, total=False):
 
     nodes: Nodes | None
     policy: Policy | None
+    external_scheduler: SchedulerCommand | None
 
 
 class SteppingOptions(WorkloadOptions, QueueSettings, total=False):

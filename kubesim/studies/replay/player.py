@@ -75,6 +75,11 @@ class Player(TraceFeed):
         """The scheduler's engine."""
         return self.scheduler.engine
 
+    @property
+    def cycle_ns(self) -> int:
+        """How long a batch queue allows the scheduler for each Pod."""
+        return self.scheduler.config.cycle_ns
+
     @cached_property
     def on_nodes_change(self) -> list[Callable[[], object]]:
         """Callbacks for any addition, removal or change of a node, or of a Pod that is not part of the trace."""

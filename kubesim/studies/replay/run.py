@@ -12,6 +12,7 @@ from kubesim.studies.fault_source import FaultSource
 from kubesim.studies.replay.batch.options import QueueSource
 from kubesim.studies.replay.batch.quotas import QuotaSource
 from kubesim.studies.replay.decisions import Policy
+from kubesim.studies.replay.external.options import SchedulerCommand
 from kubesim.studies.replay.options import Overcommit
 from kubesim.studies.replay.speeds import Speed
 from kubesim.studies.workload import read_workload
@@ -50,6 +51,7 @@ def replay(
     speed: Speed | None = None,
     checkpoint: Duration | None = None,
     checkpoint_cost: Duration | None = None,
+    external_scheduler: SchedulerCommand | None = None,
     progress: Callable[[Cluster], object] | None = None,
     **options: Unpack[ClusterSettings],
 ) -> Results:
@@ -82,6 +84,7 @@ def replay(
         speed: A function from a ``Job`` and its ``Placement`` to the rate at which it works. A job's duration is its time at speed 1.
         checkpoint: A job saves its work each time that it has done this much, such as ``"30m"``, and resumes there after an interruption.
         checkpoint_cost: How long it takes to write a checkpoint.
+        external_scheduler: The command of a real scheduler to run in place of kubesim's, or an ``ExternalScheduler``.
         progress: Called with the cluster from time to time. This requires cluster mode.
         options: Other arguments of ``Cluster``, such as ``scheduler_config``, ``scheduler_plugins`` and ``tie_break``.
 
@@ -98,6 +101,6 @@ def replay(
     workload = read_workload(trace, limit=limit, saturate=saturate, faults=faults, until=until, mode=mode, nodes=nodes, **trace_options)
     replay_options = {"nodes": nodes, "queue": queue, "quotas": quotas, "borrowing": borrowing, "policy": policy, "overcommit": overcommit}
     replay_options |= {"speed": speed, "checkpoint": checkpoint, "checkpoint_cost": checkpoint_cost}
-    config = workload.configure({**replay_options, **options})
+    config = workload.configure({**replay_options, "external_scheduler": external_scheduler, **options})
     run = workload.start(config, seed, need="progress=" if progress else "")  # ``need`` names an argument that requires cluster mode
     return run.finish(None if progress is None or run.cluster is None else partial(progress, run.cluster))

@@ -41,7 +41,7 @@ class SteppedReplay(Branching):
         seed: The random seed.
         decisions: Which decisions the caller makes: ``"node"``, ``"job"`` or ``"both"``. For job decisions, the option ``queue`` orders the
             waiting jobs, and defaults to ``"fifo"``.
-        options: Other arguments of ``replay``, except ``policy`` and ``progress``.
+        options: Other arguments of ``replay``, except ``policy``, ``external_scheduler`` and ``progress``.
 
     Examples:
         >>> stepped = SteppedReplay([{"arrival": 0, "duration": 60, "cpu": 1}] * 2, nodes=3)
@@ -63,6 +63,8 @@ class SteppedReplay(Branching):
     ) -> None:
         if "policy" in options:
             raise ValueError("a stepped replay takes no policy; call it in your loop, or pass it to replay")
+        if "external_scheduler" in options:
+            raise ValueError("a stepped replay takes no external_scheduler; pass it to replay")
         if decisions not in DECISION_KINDS:
             raise ValueError(f"decisions is {decisions!r}; expected one of {', '.join(DECISION_KINDS)}")
         defaults = {} if decisions == NODE else {"queue": "fifo"}

@@ -51,13 +51,21 @@ class ClusterPlayer(Player):
         progress = Progress(Steps(cluster.kernel), trace)
         self.pods = TracePods(trace, cluster.kernel.now_ns, progress)
         self._recorder = cluster.recorder  # keeps the history of every Pod and node
-        self._store = ClusterPodStore(cluster, self, trace, self.pods)
+        self._store = self._new_store(trace)
         self._containers = ClusterContainers(cluster.parts.kubelets, progress, self._store.existing)
         cluster.apiserver.audit.append(_WriteListener(self._on_write))
         super().__init__(trace, progress, self._store, cluster.config.watch_latency_ns)
         if self.faults is not None:
             self.faults.on_begin.append(self._on_fault)
         self._stall_detector = None if cluster.autoscaler is None else StallDetector(self, cluster.autoscaler)
+
+    def _new_store(self, trace: Trace) -> ClusterPodStore:
+        return ClusterPodStore(self.cluster, self, trace, self.pods)
+
+    @property
+    def end_ns(self) -> int:
+        """The time on the kernel's clock at which the results end."""
+        return self.kernel.now_ns
 
     @property
     def faults(self) -> Injector | None:
@@ -94,7 +102,7 @@ class ClusterPlayer(Player):
             notes.append(f"speed has no effect on Pods whose containers, annotations or model decide how long they run ({pods})")
         scaling = cluster.autoscaler.history if cluster.autoscaler else None
         replayed = Submitted(self.trace, self.origin_ns, store.submitted, store.failed_by_fault, Times(*self.progress.totals()))
-        return tabulate(self._recorder, self.kernel.now_ns, self.faults.log if self.faults else (), notes, scaling, replayed)
+        return tabulate(self._recorder, self.end_ns, self.faults.log if self.faults else (), notes, scaling, replayed)
 
     def _location(self, pod: int) -> str:
         """Return where a Pod's job is in the trace file, for messages."""

@@ -108,7 +108,7 @@ def _timing(player: Player, queue: BatchQueue, config: ClusterConfig, keys: Sort
     assert isinstance(queue.interval, int | None) and isinstance(queue.resume_cost, int)
     return Timing(
         latency_ns=config.watch_latency_ns,
-        cycle_ns=player.scheduler.config.cycle_ns,
+        cycle_ns=player.cycle_ns,
         interval_ns=queue.interval or 0,
         resume_cost_ns=queue.resume_cost,
         reorders_each_pass=keys.rank_J is None,

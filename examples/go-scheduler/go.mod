@@ -1,0 +1,3 @@
+module example.com/first-fit
+
+go 1.26.0

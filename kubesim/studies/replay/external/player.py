@@ -1,0 +1,128 @@
+"""``ExternalPlayer`` replays a trace on a cluster with an external scheduler, and reports what that scheduler does not enforce."""
+
+from collections.abc import Callable, Iterator
+
+from kubesim.api.gpus import SHARE_LABEL
+from kubesim.cluster.cluster import Cluster
+from kubesim.errors import PluginError
+from kubesim.hosting.contract import OperatorError, Program
+from kubesim.kernel.time import MILLISECOND, SECOND, format_duration
+from kubesim.report.units import format_count
+from kubesim.scheduler.state import Ints
+from kubesim.studies.replay.external.options import ExternalScheduler
+from kubesim.studies.replay.external.pods import ExternalPodStore
+from kubesim.studies.replay.external.program import start_scheduler
+from kubesim.studies.replay.player import TIMEOUT_NS
+from kubesim.studies.replay.trace_player import ClusterPlayer
+from kubesim.workload.traces.reading import Trace
+
+CYCLE_NS = 5 * MILLISECOND  # a program takes no virtual time, but for its timers
+GANG_SPREAD_NS_MAX = SECOND  # the Pods of a gang count as bound together within this time
+
+
+def start_replay(cluster: Cluster, trace: Trace, scheduler: ExternalScheduler, apply_contents: Callable[[], object]) -> "ExternalPlayer":
+    """Start the scheduler. Then, at the trace's time 0, call ``apply_contents`` for the manifests and faults. Raises ValueError."""
+    try:
+        program = start_scheduler(cluster, scheduler)
+        apply_contents()
+        return ExternalPlayer(cluster, trace, scheduler, program)
+    except BaseException:
+        cluster.supervisor.close()
+        raise
+
+
+class ExternalPlayer(ClusterPlayer):
+    """``program`` is the process of ``scheduler``, which has started."""
+
+    _store: ExternalPodStore
+
+    def __init__(self, cluster: Cluster, trace: Trace, scheduler: ExternalScheduler, program: Program) -> None:
+        self._external, self._program = scheduler, program
+        self._quiet_since_ns: int | None = None  # set if the run has ended because nothing changed any more
+        self._partly_bound: dict[int, tuple[int, set[int]]] = {}  # gang -> since when only these of its Pods have had a node
+        self._split_gangs: set[int] = set()
+        self._bind_count = self._confined_count = self._late_count = 0
+        super().__init__(cluster, trace)
+        self.on_bind.append(self._on_bind)
+        self.on_end.append(lambda pod, state: self._end_partial_binding(int(trace.job_P[pod])))
+
+    def _new_store(self, trace: Trace) -> ExternalPodStore:
+        return ExternalPodStore(self.cluster, self, trace, self.pods, self._external)
+
+    @property
+    def cycle_ns(self) -> int:
+        """How long a batch queue allows the scheduler for each Pod."""
+        return CYCLE_NS
+
+    @property
+    def end_ns(self) -> int:
+        """The end of the results. The wait for timers of the scheduler that changed nothing does not count."""
+        return self.kernel.now_ns if self._quiet_since_ns is None else self._quiet_since_ns
+
+    def run(self, until_ns: int | None = None, progress: Callable[[], object] | None = None) -> None:
+        """Run until ``until_ns`` after the start of the trace, or else until the last job ends or nothing more happens."""
+        try:
+            if until_ns is None:
+                self._run_to_end(progress)
+            else:
+                super().run(until_ns, progress)
+        except OperatorError as error:
+            raise PluginError(f"external_scheduler: {error}") from None
+
+    def _run_to_end(self, progress: Callable[[], object] | None) -> None:
+        cluster, supervisor, limit_ns = self.cluster, self.cluster.supervisor, self.origin_ns + TIMEOUT_NS
+        self._prepare_run(None)
+        if progress is not None:  # the kernel calls it only every few thousand events, which take minutes here
+            self.on_job_end.append(lambda job: progress())
+        while not self.is_over and self.kernel.now_ns < limit_ns:
+            cluster._run_until_idle(limit_ns, progress)
+            if self.is_over:
+                return
+            if supervisor.is_idle:
+                self._quiet_since_ns = max(supervisor.progress.time_ns, self.origin_ns)
+                return
+            cluster._drive(min(supervisor.busy_until_ns(), limit_ns), progress)
+
+    def confine(self, pod: int, limit_N: Ints) -> None:
+        """Count a limit on a unit's nodes, which the scheduler cannot be told."""
+        self._confined_count += 1
+
+    def _on_bind(self, pod: int, node_name: str) -> None:
+        self._bind_count += 1
+        size = len(self.gang_pods(pod))
+        allowed_ns = 2 * self.cluster.config.watch_latency_ns + CYCLE_NS * size
+        self._late_count += self.kernel.now_ns - self._store.created_ns[pod] > allowed_ns
+        if size > 1:
+            job = int(self.trace.job_P[pod])
+            _, bound = self._partly_bound.setdefault(job, (self.now_ns, set()))
+            bound.add(pod)
+            if len(bound) == size:
+                self._end_partial_binding(job)
+
+    def _end_partial_binding(self, job: int) -> None:
+        since_ns, _ = self._partly_bound.pop(job, (self.now_ns, None))
+        if self.now_ns - since_ns > GANG_SPREAD_NS_MAX:
+            self._split_gangs.add(job)
+
+    def warnings(self, until_ns: int | None) -> Iterator[str]:
+        """Also yield the limits of the scheduler's process, and what the trace asks for and the scheduler has not enforced."""
+        yield from super().warnings(until_ns)
+        yield from (problem.message.replace("--patience", "patience=") for problem in self._program.problems())
+        if self._program.start_count > 1:
+            yield f"the external scheduler was restarted {format_count(self._program.start_count - 1, 'time')}"
+        if self._store.submitted and not self._bind_count:
+            yield f"the external scheduler bound no Pod; the Pods have the schedulerName {self._external.name}"
+        lasting = {job for job, (since_ns, _) in self._partly_bound.items() if self.now_ns - since_ns > GANG_SPREAD_NS_MAX}
+        if split := self._split_gangs | lasting:
+            yield f"{self._first_of(split)} is a gang, but the external scheduler bound a part of it, which held room without working"
+        if any(SHARE_LABEL in template.labels for template in self.trace.templates):
+            yield "an external scheduler sees only the sum of a node's GPU shares, so a share may be spread over two GPUs"
+        if rejections := self._store.rejections:
+            pods = f"{format_count(rejections.total(), 'Pod')} ({', '.join(rejections)})"
+            yield f"kubelets rejected {pods} that the external scheduler had bound; each was submitted again"
+        if self._late_count and self.requeue is not None:  # only a batch queue takes interrupted units back
+            late = f"{format_count(self._late_count, 'Pod')} more than {format_duration(CYCLE_NS)} after the queue had released them"
+            yield f"the external scheduler bound {late}; meanwhile the queue may have given their room to other jobs"
+        if self._confined_count:
+            times = format_count(self._confined_count, "time")
+            yield f"the queue chose the nodes of a job {times}, as for a reservation, but an external scheduler may use others"
