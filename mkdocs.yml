@@ -75,6 +75,10 @@ nav:
   - concepts/quorum.md
 - Reference:
   - reference/python.md
+  - reference/python-studies.md
+  - reference/python-scheduler.md
+  - reference/python-testing.md
+  - reference/python-etcd.md
   - reference/cli.md
   - reference/plugins.md
   - reference/annotations.md

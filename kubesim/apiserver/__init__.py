@@ -1,1 +1,11 @@
-"""The simulated kube-apiserver: request handlers, admission, and storage in etcd. ``kubesim.server.apiserver`` serves it over HTTP."""
+"""The simulated kube-apiserver: request handlers, admission, and storage in etcd. ``kubesim.server.apiserver`` serves it over HTTP.
+
+Events are built lazily. They are half of all writes and are rarely read. The Event sink caches the pipeline's result per template and
+stores only the fields that vary. For the same reason, the store's index sorts keys with a lease only when a range reads them.
+
+A custom resource is a kind like any other. Its schema joins the built-in tables, so pruning and server-side apply have one implementation.
+Aggregated APIs stay out of that registry, because every reader of the store would have to skip them.
+
+An apiserver on a quorum reads from a replica that follows a watch. Writes are compare-and-put transactions. A write with no response is a
+504 and is never sent twice.
+"""

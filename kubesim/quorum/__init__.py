@@ -1,4 +1,13 @@
-"""An etcd quorum to test against: simulated members, blocking clients, faults, and checks of what the clients saw."""
+"""An etcd quorum to test against: simulated members, blocking clients, faults, and checks of what the clients saw.
+
+Linearizability is proved from revisions, without a search. Each response names its revision, and that fixes the order.
+``quorum/checks/history.py:History`` compares the responses with a reference state that executes the committed log, and the order with real
+time. That takes linear time for transactions and ranges too, and a violation is two or three operations. The general search is exponential
+and works key by key; ``quorum/linearizability/`` has it for users' own operations.
+
+Deliberate bugs test the checks that users get. ``tests/etcd/schedules/`` switches on known etcd bugs, generates fault schedules (without
+threads, for speed), and must find each bug with the checks of ``Quorum(debug=True)``.
+"""
 
 from kubesim.quorum.aimed_faults import AimedFault
 from kubesim.quorum.checks.operations import Operation

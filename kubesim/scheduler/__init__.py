@@ -1,4 +1,21 @@
-"""kube-scheduler as a library (``SchedulingEngine``) and in a cluster (``Scheduler``)."""
+"""kube-scheduler as a library (``SchedulingEngine``) and in a cluster (``Scheduler``).
+
+A scheduling cycle is a few vector passes over an array of node scores. Real Pods rarely repeat, so a new Pod must be cheap. One C source is
+compiled for AVX2 and as portable code, with identical results. The numpy plugins are the reference, and also serve explanations and custom
+plugins. docs/concepts/scheduler.md lists what each step caches.
+
+Rejecting a Pod rechecks only the nodes that changed. Real clusters are full, so rejections are common. For node selectors, taints,
+resources and shared GPUs, ``_core/scheduler/fits.pyx:NodeFits`` caches each node's filter result per recent request, and counts the nodes
+per reason. It updates only the rows that changed, so the message and the preemption candidates need no pass over the nodes. It shares its
+cache of the resources available to each priority (``_core/scheduler/availability.pyx:AvailabilityCache``) with the victim search and the
+backlog. Free GPU shares are columns of the node table.
+
+A long queue is not rescanned. When capacity is freed, the queue retries only the Pods that could fit, in upstream's order. Waiting Pods are
+kept in search trees (treaps) that record each subtree's smallest requests, so subtrees that cannot fit are skipped. ``backlog="upstream"``
+makes every attempt.
+
+PreBind is a generator of requests and waits, so a plugin reads like a script and needs no thread per Pod.
+"""
 
 from kubesim.errors import PluginError
 from kubesim.scheduler.config.configuration import ConfigurationError, read_configuration

@@ -3,6 +3,5 @@
 - ``apiserver``: the HTTPS API server of ``kubesim serve``. ``embedded`` runs it in a thread, and ``http_client`` is a small client for it.
 - ``etcd``: the etcd server of ``kubesim etcd``.
 - ``envtest``: a replacement for the binaries of controller-runtime's envtest.
-- ``operators`` and ``programs``: run the user's operators and programs against a simulated cluster.
 - ``http`` and ``datadir``: the wire protocols and the on-disk storage that these servers use.
 """

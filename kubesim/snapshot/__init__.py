@@ -1,4 +1,9 @@
-"""Read ``kubectl`` dumps of real clusters and files from ``Cluster.save``, fill in missing objects, and load them into a simulation."""
+"""Read ``kubectl`` dumps of real clusters and files from ``Cluster.save``, fill in missing objects, and load them into a simulation.
+
+A dump is restored into the store before the components start. Creating its objects through the API would change uids, times and statuses,
+and start rollouts. Templates stay as dumped. To reproduce what the real cluster's webhooks did, an admission plugin takes the difference
+between a workload's template and its dumped Pods, and applies it to each new Pod by a three-way merge. That needs no list of known fields.
+"""
 
 from importlib import import_module
 from typing import TYPE_CHECKING

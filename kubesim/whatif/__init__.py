@@ -7,6 +7,10 @@ Each function runs the scheduler and the controllers on a copy of the cluster, a
 ...        "spec": {"containers": [{"name": "main", "image": "app:1", "resources": {"requests": {"cpu": "3"}}}]}}
 >>> whatif.capacity(Cluster(nodes=2), pod).fits
 4
+
+``plan`` searches with the scheduling engine and simulates to verify. ``whatif/forecast.py:Forecast`` runs trials on a copy of the cluster's
+engine. It shares the autoscalers' drain rules (``autoscaler/drain_rules.py``) and their fresh nodes (``Pool.new_node_templates``). It does
+not share their first-fit packing, which places Pods differently from the scheduler and so can neither predict nor bound a plan.
 """
 
 from kubesim.whatif.answer import Answer

@@ -13,7 +13,7 @@ from kubesim.cluster.config import OPTIONS
 
 
 def test_every_public_name_is_on_the_api_page():
-    lines = (Path(__file__).parents[2] / "docs/reference/python.md").read_text().splitlines()
+    lines = [line for page in Path(__file__).parents[2].glob("docs/reference/python*.md") for line in page.read_text().splitlines()]
     wanted = {f"::: {module.__name__}.{name}" for module in (kubesim, testing, whatif) for name in module.__all__ if name != "__version__"}
     wanted -= {f"::: kubesim.testing.{name}" for name in kubesim.__all__}  # one entry for one thing
     assert wanted - set(lines) == set()

@@ -1,1 +1,7 @@
-"""Runs a command in any language as an operating system process that takes turns with a simulation."""
+"""Runs a command in any language as an operating system process that takes turns with a simulation.
+
+A program is idle when all its threads sleep and its CPU time stops growing. ``hosting/external/`` reads both from ``/proc``, so no run
+waits for a fixed timeout. A ``Clock`` then decides how far the cluster may go: in step with real time, or to a Go program's next timer. The
+Go clock replaces one function pointer of the runtime at link time, because a patched runtime would recompile every package. It reads the
+runtime's timer heap, and does not stop for metrics tickers or for each Lease renewal, which would cost seconds per simulated hour.
+"""
