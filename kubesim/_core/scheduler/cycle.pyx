@@ -176,8 +176,6 @@ cdef class CompiledCycle:
         cdef tuple filters = filter_steps(self, plan, fits, info)
         if filters is None or relations is None:
             return UNDECIDED
-        if relations.is_idle():  # without further steps, the scan can skip the nodes that cannot win
-            return plan.scan.choose(info.facts.demand, filters, plan.later)
         return plan.scan.choose(info.facts.demand, filters + relations.filters, plan.later + relations.scores)
 
     cpdef int fits(self, PodInfo info, Py_ssize_t row) except -3:

@@ -11,17 +11,14 @@ from kubesim._core.scheduler.pods cimport PodInfo
 @cython.final
 cdef class Relations:
     cdef readonly tuple filters, scores  # the steps
-    cdef list counts          # all Pod counts that the steps read
-    cdef bint acts_without_pods  # a step has an effect even while all these counts are empty
     cdef list hard_selectors  # the label requirements of the Pod's DoNotSchedule constraints and required terms
     cdef list repelling       # the counts of other Pods' required anti-affinity terms that select this Pod
     # What the plan is valid for, besides the spec:
     cdef object namespace, labels, owners
     cdef int64_t version      # the result of ``current_version``
     cdef int64_t term_epoch   # that of the Pod index when ``term_count`` was last confirmed
-    cdef Py_ssize_t term_count  # how many known terms select the Pod; it only grows within a version
+    cdef Py_ssize_t term_count  # how many known terms may select the Pod; it only grows within a version
 
-    cdef bint is_idle(self) noexcept
     cpdef bint may_reject(self) noexcept
 
 

@@ -34,11 +34,7 @@ cdef class Relations:
 
     def __cinit__(self):
         self.filters = self.scores = ()
-        self.counts, self.hard_selectors, self.repelling = [], [], []
-
-    cdef bint is_idle(self) noexcept:
-        """Return whether no step has an effect now, as for the first Pod of a workload."""
-        return not self.acts_without_pods and not has_pods(self.counts)
+        self.hard_selectors, self.repelling = [], []
 
     cpdef bint may_reject(self) noexcept:
         """Return whether these filters matter now: the Pod has hard rules, or a Pod on some node has anti-affinity against it."""
@@ -161,9 +157,7 @@ cdef int add_steps(RelationPlanner planner, Relations relations, PodInfo info) e
         add_spread(planner, relations, info)
     add_affinity(planner, relations, info)
     if planner.image_weight and planner.table.has_images:
-        steps = planner.source.image_steps(info)
-        relations.scores += steps
-        relations.acts_without_pods |= len(steps) > 0
+        relations.scores += planner.source.image_steps(info)
     return 0
 
 
@@ -198,10 +192,9 @@ cdef int add_spread_filters(RelationPlanner planner, Relations relations, PodInf
         requirements = default_requirements or requirements_of(planner, constraint, relations.labels)
         slack = constraint["maxSkew"] - bool(planner.index.selector_of(requirements).matches(relations.labels))
         topology = spread_topology(planner, info, constraint, keys)
-        counts = spread_counts(planner, relations, requirements, topology)
+        counts = spread_counts(planner, relations.namespace, requirements)
         relations.filters += (SpreadFilter(counts, topology, slack, constraint.get("minDomains") or 1),)
         relations.hard_selectors.append(requirements)
-        relations.acts_without_pods |= slack < 0
     return 0
 
 
@@ -217,7 +210,7 @@ cdef int add_spread_score(
             topology = spread_topology(planner, info, constraint, keys)
         if topology is not None:
             requirements = default_requirements or requirements_of(planner, constraint, relations.labels)
-            terms.append((spread_counts(planner, relations, requirements, topology), topology, constraint["maxSkew"] - 1))
+            terms.append((spread_counts(planner, relations.namespace, requirements), topology, constraint["maxSkew"] - 1))
     relations.scores += (SpreadScore(planner.spread_weight, terms, needs_all_keys),)
     return 0
 
@@ -229,13 +222,12 @@ cdef object requirements_of(RelationPlanner planner, constraint, labels):
     return planner.source.selector_from_object(constraint.get("labelSelector")).requirements
 
 
-cdef Counts spread_counts(RelationPlanner planner, Relations relations, requirements, Topology topology):
+cdef Counts spread_counts(RelationPlanner planner, namespace, requirements):
     """Return the counts of the Pods that a constraint selects. As upstream, an empty selector counts none."""
-    relations.acts_without_pods |= topology.has_key is not None  # a node lacks the label
     if not requirements:
         return Counts()
-    selector = (planner.source.namespace_set(relations.namespace), requirements)
-    return counted(relations, planner.index.counter(((selector,), False)))
+    selector = (planner.source.namespace_set(namespace), requirements)
+    return planner.index.counter(((selector,), False))
 
 
 cdef Topology spread_topology(RelationPlanner planner, PodInfo info, constraint, tuple keys):
@@ -254,11 +246,6 @@ cdef Topology cached_topology(RelationPlanner planner, cache_key, build, tuple a
     return topology
 
 
-cdef inline Counts counted(Relations relations, Counts counts):
-    relations.counts.append(counts)
-    return counts
-
-
 # ---- InterPodAffinity ----------------------------------------------------------------------------------------------------------
 
 
@@ -271,9 +258,9 @@ cdef int add_affinity(RelationPlanner planner, Relations relations, PodInfo info
             required.append(term)
         elif term[KIND] != REQUIRED_ANTI_AFFINITY:
             if planner.affinity_weight:
-                scored.append((selected_by(planner, relations, [term]), topology_of(planner, term), term[WEIGHT]))
+                scored.append((selected_by(planner, [term]), topology_of(planner, term), term[WEIGHT]))
         elif planner.filters_affinity:
-            relations.filters += (AntiAffinityFilter(selected_by(planner, relations, [term]), topology_of(planner, term)),)
+            relations.filters += (AntiAffinityFilter(selected_by(planner, [term]), topology_of(planner, term)),)
             relations.hard_selectors.append(term[REQUIREMENTS])
     if required and planner.filters_affinity:
         add_required_affinity(planner, relations, required)
@@ -286,9 +273,8 @@ cdef int add_affinity(RelationPlanner planner, Relations relations, PodInfo info
 cdef int add_required_affinity(RelationPlanner planner, Relations relations, list terms) except -1:
     topologies = [topology_of(planner, term) for term in terms]
     matches_itself = all([planner.index.selects(pod_selector(planner, term), relations.namespace, relations.labels) for term in terms])
-    relations.filters += (AffinityFilter(selected_by(planner, relations, terms), topologies, matches_itself),)
+    relations.filters += (AffinityFilter(selected_by(planner, terms), topologies, matches_itself),)
     relations.hard_selectors += [term[REQUIREMENTS] for term in terms]
-    relations.acts_without_pods = True
     return 0
 
 
@@ -303,17 +289,17 @@ cdef int add_existing_terms(RelationPlanner planner, Relations relations, list s
         term = counts.term
         if term[KIND] == REQUIRED_ANTI_AFFINITY:
             if planner.filters_affinity:
-                relations.filters += (AntiAffinityFilter(counted(relations, counts), topology_of(planner, term)),)
+                relations.filters += (AntiAffinityFilter(counts, topology_of(planner, term)),)
                 relations.repelling.append(counts)
         elif scores and (term[KIND] != REQUIRED_AFFINITY or planner.hard_affinity_weight > 0):
             weight = planner.hard_affinity_weight if term[KIND] == REQUIRED_AFFINITY else term[WEIGHT]
-            scored.append((counted(relations, counts), topology_of(planner, term), weight))
+            scored.append((counts, topology_of(planner, term), weight))
     return 0
 
 
-cdef Counts selected_by(RelationPlanner planner, Relations relations, list terms):
+cdef Counts selected_by(RelationPlanner planner, list terms):
     """Return the counts of the Pods that all of these terms select."""
-    return counted(relations, planner.index.counter((tuple([pod_selector(planner, term) for term in terms]), True)))
+    return planner.index.counter((tuple([pod_selector(planner, term) for term in terms]), True))
 
 
 cdef object pod_selector(RelationPlanner planner, term):
