@@ -16,3 +16,5 @@ ls dist
 cd "$work"
 venv/bin/pip install -qq --disable-pip-version-check --no-compile "$root"/dist/*.whl
 venv/bin/python "$root/tools/check_installation.py" "$root"
+venv/bin/pip install -qq --disable-pip-version-check --no-compile pytest
+venv/bin/pytest -q --noconftest -c /dev/null --rootdir "$root" -p no:cacheprovider "$root/tests/docs/test_pages.py" -k "README or tutorials"

@@ -33,6 +33,24 @@ jobs:
         env:
           PYTHON: python
 
+  quick:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [ubuntu-24.04, ubuntu-24.04-arm, macos-15-intel, macos-15]
+        python: ["3.11", "3.14"]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: ${{ matrix.python }}
+      - name: Run the quick tests and the pinned digests
+        run: make quick && .venv/bin/pytest tests/determinism
+        env:
+          PYTHON: python
+
   wheels:
     strategy:
       fail-fast: false

@@ -1,4 +1,4 @@
-"""The examples of the manual run, page by page, in an empty folder that has examples/, and print what the page shows.
+"""The examples of the manual run, page by page, in an empty folder, and print what the page shows. Guides also get examples/.
 
 A fenced block with ``title="name"`` is written to that file. Other ``python`` blocks form one module, which runs under pytest if it
 defines tests; a ``text`` block after ``<!-- output -->`` is a part of what it prints. In ``console`` blocks the ``$ kubesim``,
@@ -60,9 +60,10 @@ def check_commands(page, body, folder):
             page.write_text(page.read_text().replace(line + shown, line + rewritten(shown, printed)))
 
 
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.stem)
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: f"{page.parent.name}-{page.stem}" if page.parent != ROOT else page.stem)
 def test_the_examples_of_a_page_print_what_it_shows(page, tmp_path):
-    (tmp_path / "examples").symlink_to(ROOT / "examples")
+    if page.name != "README.md" and page.parent.name != "tutorials":  # those must work with only an installed wheel
+        (tmp_path / "examples").symlink_to(ROOT / "examples")
     program, outputs = "", []
     for is_output, language, title, body in BLOCK.findall(page.read_text()):
         if title:
@@ -74,8 +75,6 @@ def test_the_examples_of_a_page_print_what_it_shows(page, tmp_path):
             program += body + "\n\n"
         elif language == "console":
             check_commands(page, body, tmp_path)
-    if page.name == "README.md":  # its Python must run from an installed wheel
-        (tmp_path / "examples").unlink()
     (tmp_path / "page.py").write_text(program)
     has_tests = re.search(r"^(def test_|class Test|Test\w+ = )", program, re.MULTILINE)
     printed = run("pytest -qs -p no:schemathesis page.py" if has_tests else "python page.py", tmp_path).stdout if program else ""
