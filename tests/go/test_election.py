@@ -7,7 +7,7 @@ import pytest
 from hypothesis import settings
 
 from kubesim import ProcessError, Quorum
-from kubesim.testing import QuorumMachine
+from kubesim.testing import QuorumMachine, Violation, explore_quorum
 
 pytestmark = pytest.mark.slow
 
@@ -66,3 +66,19 @@ def test_any_other_command_runs_on_the_real_clock_and_its_failure_is_raised():
         assert list(process.caveats()) == ["real-clock"]
         with pytest.raises(ProcessError, match="status 3; its output:\nbroken"):
             quorum.spawn(["sh", "-c", "echo broken; exit 3"]).join()
+
+
+def test_explore_finds_the_bug_at_a_request_of_the_go_client(elect):
+    def explore(*flags):
+        def scenario(quorum):
+            for name in "ab":
+                quorum.spawn([elect, *flags, name], name=name, timeout=120)
+            counter = quorum.run_for("3s").client().get("counter")
+            assert int(counter.value) == counter.version, "an update was lost"
+
+        faults = ["pause:get:counter", "lost-answer:keep-alive", "crash-after:txn:election/*"]
+        return explore_quorum(scenario, faults=faults, budget=0, max_runs=5, settle_time="3s")
+
+    assert explore().unreached <= 1
+    with pytest.raises(Violation, match=r"an update was lost(.|\n)*lost-answer at keep-alive 1"):
+        explore("--bug")

@@ -91,7 +91,7 @@ def lock(quorum, mistake=None):
 def test_a_right_program_passes(scenario):
     coverage = explore_quorum(scenario, budget=8, max_runs=45)
     assert coverage.combinations == 8 and len(coverage.faults) >= 7 and coverage.unreached < 3, coverage
-    assert coverage.warnings.keys() <= {"left"}
+    assert not coverage.warnings
 
 
 @pytest.mark.parametrize(
@@ -159,7 +159,7 @@ def test_the_verdict_says_what_was_left_and_not_compared():
         quorum.spawn(beat)
 
     coverage = explore_quorum(scenario, max_runs=2, budget=0)
-    assert coverage.runs == 2 and coverage.skipped and "do not come to rest" in str(coverage)
+    assert coverage.runs == 2 and coverage.skipped == coverage.left.total() > 0 and "do not come to rest" in str(coverage)
     assert explore_quorum(scenario, time_limit="0s").runs == 0
 
 

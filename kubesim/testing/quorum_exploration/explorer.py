@@ -159,8 +159,7 @@ class _Search:
         for start in range(0, min(len(plans), max_runs), BATCH_SIZE):
             self.run(runner, plans[start : min(start + BATCH_SIZE, max_runs)])
         if left := plans[coverage.runs :]:
-            coverage.skipped = len(left)
-            coverage.warnings["left"] = f"not every fault was tried from occurrence {left[0][0].after + 1} of a message on"
+            coverage.skipped, coverage.left = len(left), Counter(fault.kind for (fault,) in left)
         stream = Stream(self._trials.setup.seed, "explore")
         while (count := min(budget - coverage.combinations, len(self._extensions), BATCH_SIZE)) and not self._deadline.has_passed:
             runs_before = coverage.runs
