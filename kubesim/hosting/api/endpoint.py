@@ -9,6 +9,7 @@ import weakref
 from base64 import b64encode
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import cache
 from pathlib import Path
 
 import orjson
@@ -40,16 +41,13 @@ class Endpoint:
         self.kubeconfig.write_bytes(orjson.dumps(self._build_kubeconfig(tls_fields, namespace)))
 
     def _set_up_tls(self) -> str:
-        """Create the server's certificate and TLS context. Return the CA certificate in base64."""
+        """Write the server's certificate and set its TLS context. Return the CA certificate in base64."""
         from kubesim.server.apiserver.auth import certificates  # needs the optional dependencies of kubesim[server]
 
-        authority = certificates.make_authority(is_always_valid=True)
-        server = certificates.make_server(authority, [LOOPBACK], is_always_valid=True)
-        certificates.write_private(self.home / "server.pem", server.certificate + server.key)
-        self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        self.tls.load_cert_chain(self.home / "server.pem")
-        self.authority_pem = authority.certificate.decode()
-        return b64encode(authority.certificate).decode()
+        authority_pem, server_pem, self.tls = _tls_identity()
+        certificates.write_private(self.home / "server.pem", server_pem)
+        self.authority_pem = authority_pem.decode()
+        return b64encode(authority_pem).decode()
 
     def _build_kubeconfig(self, tls_fields: Object, namespace: str) -> Object:
         return {
@@ -60,6 +58,21 @@ class Endpoint:
             "users": [{"name": "operator", "user": {"token": self.token}}],
             "contexts": [{"name": "kubesim", "context": {"cluster": "kubesim", "user": "operator", "namespace": namespace}}],
         }
+
+
+@cache
+def _tls_identity() -> tuple[bytes, bytes, ssl.SSLContext]:
+    """Return a CA's certificate, a server's certificate with its key, and its TLS context. All endpoints share them."""
+    from kubesim.server.apiserver.auth import certificates
+
+    authority = certificates.make_authority(is_always_valid=True)
+    server = certificates.make_server(authority, [LOOPBACK], is_always_valid=True)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.num_tickets = 0  # no client resumes a session
+    with tempfile.TemporaryDirectory(prefix="kubesim-") as folder:
+        certificates.write_private(Path(folder, "server.pem"), server.certificate + server.key)
+        context.load_cert_chain(Path(folder, "server.pem"))
+    return authority.certificate, server.certificate + server.key, context
 
 
 FREE_ENDPOINTS_MAX = 16

@@ -30,8 +30,8 @@ class ChildProcess:
         with nullcontext() if log is None else log.open("wb") as file:
             process = subprocess.Popen(command, env=environment, start_new_session=True, stdin=subprocess.DEVNULL, stdout=file, stderr=file)
         self.exit_status = process.poll
-        self.kill = weakref.finalize(self, _kill_group, process)
         self.tree = ProcessTree(process.pid)
+        self.kill = weakref.finalize(self, _kill_group, process, self.tree)
         self._log = log
         self._read_bytes = 0
 
@@ -46,7 +46,8 @@ class ChildProcess:
         return text
 
 
-def _kill_group(process: subprocess.Popen[bytes]) -> None:
+def _kill_group(process: subprocess.Popen[bytes], tree: ProcessTree) -> None:
+    tree.close()
     with suppress(ProcessLookupError, PermissionError):
         os.killpg(process.pid, signal.SIGKILL)
     process.wait()

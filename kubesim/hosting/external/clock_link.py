@@ -50,6 +50,11 @@ class ClockSocket:
         self._listener.setblocking(False)
         return {ADDRESS_VARIABLE: f"@{name}", START_VARIABLE: str(now_ns)}
 
+    @property
+    def descriptors(self) -> list[int]:
+        """What becomes readable when a process connects."""
+        return [] if self._listener is None else [self._listener.fileno()]
+
     def accept(self, now_ns: int) -> bool:
         """Accept a waiting process and send it the time. Return whether one has connected and now uses the cluster's clock."""
         connection = self._next_connection()

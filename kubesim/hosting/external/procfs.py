@@ -34,6 +34,8 @@ class ProcessTree:
 
     def __init__(self, pid: int) -> None:
         self.pids = [pid]
+        self._stat_files: dict[str, int] = {}  # by thread; opening one costs more than reading it
+        self._last_pid = b""  # the system's newest process or thread, as of the last search for those of this tree
 
     def cpu_times(self) -> list[int]:
         """The CPU time of each known process, in ns. It changes whenever one of its threads runs."""
@@ -48,11 +50,20 @@ class ProcessTree:
 
         The threads' states alone are not enough: one may wake another and go to sleep while they are read.
         """
-        tasks = (task for pid in self.pids for task in _list_paths(f"/proc/{pid}/task"))
-        states = (_read(f"{task}/stat").rpartition(b") ")[2][:1] for task in tasks)  # the letter after "pid (name) "
-        if any(state in (b"R", b"D") for state in states):  # runnable, or waiting for the disk
+        if self.cpu_times() != cpu_times:
             return False
-        self.find_pids()
+        if (last_pid := _read("/proc/loadavg").rpartition(b" ")[2]) != self._last_pid or not last_pid.strip(b"0\n"):
+            self._last_pid = last_pid
+            self.find_pids()
+        for task, descriptor in [*self._stat_files.items()]:
+            try:
+                state = os.pread(descriptor, 128, 0).rpartition(b") ")[2][:1]  # the letter after "pid (name) "
+            except OSError:  # it has ended
+                os.close(self._stat_files.pop(task))
+                self._last_pid = b""
+                return False
+            if state in (b"R", b"D"):  # runnable, or waiting for the disk
+                return False
         return self.cpu_times() == cpu_times
 
     def waits_without_timeout(self) -> bool:
@@ -78,8 +89,17 @@ class ProcessTree:
         """Bring ``pids`` up to date."""
         self.pids = self.pids[:1]
         for pid in self.pids:
-            self.pids += [int(child) for task in _list_paths(f"/proc/{pid}/task") for child in _read(f"{task}/children").split()]
+            for task in _list_paths(f"/proc/{pid}/task"):
+                self.pids += map(int, _read(f"{task}/children").split())
+                if task not in self._stat_files:
+                    with suppress(OSError):
+                        self._stat_files[task] = os.open(f"{task}/stat", os.O_RDONLY)
         return self.pids
+
+    def close(self) -> None:
+        """Close the files in /proc."""
+        while self._stat_files:
+            os.close(self._stat_files.popitem()[1])
 
     def listening_ports(self) -> set[int]:
         """The TCP ports on which the processes listen. O(sockets of the machine)."""

@@ -19,6 +19,7 @@ from kubesim.hosting.process.clock import real_seconds
 from kubesim.kernel.time import MINUTE, SECOND
 
 POLL_SECONDS_MIN, POLL_SECONDS_MAX = 0.0001, 0.004
+START_POLL_SECONDS = 0.02
 IDLE_WITHOUT_PROCFS_SECONDS = 0.02  # without /proc, a program counts as idle after this long without a request
 TURN_REQUESTS_MAX = 100  # ends the turn of a program that never sleeps
 
@@ -81,8 +82,8 @@ class ExternalProgram(MonitoredProgram):
         deadline = real_seconds() + self.timeout
         first_count = self.traffic.first_count
         while not self._clock_socket.accept(self.kernel.now_ns):
-            self.serve_for(POLL_SECONDS_MAX / 2)
-            if not self.is_alive:
+            self.traffic.loop.wait_for_traffic(START_POLL_SECONDS, self._clock_socket.descriptors)
+            if not self._serve_pending():
                 return
             if self.traffic.first_count > first_count:
                 self._clock_socket.close()
@@ -185,12 +186,13 @@ class ExternalProgram(MonitoredProgram):
             has_traffic = traffic.loop.wait_for_traffic(pause_seconds if procfs.IS_AVAILABLE else IDLE_WITHOUT_PROCFS_SECONDS)
             if not procfs.IS_AVAILABLE and not has_traffic:
                 return True
-            pause_seconds = min(pause_seconds * 1.5, POLL_SECONDS_MAX)
+            pause_seconds = min(pause_seconds * 2, POLL_SECONDS_MAX)
         return False
 
     def _serve_pending(self) -> bool:
         """Serve the pending requests; return whether the program still runs."""
-        self.traffic.loop.run_until_idle()
+        if self.traffic.loop.has_work():
+            self.traffic.loop.run_until_idle()
         if self.child is not None and (status := self.child.exit_status()) is not None:
             self.on_process_exit(status)
         return self.is_alive

@@ -8,7 +8,7 @@ import asyncio
 import math
 import select
 import selectors
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from kubesim.hosting.process.clock import real_seconds
@@ -121,14 +121,20 @@ class SteppedLoop(asyncio.SelectorEventLoop):
         """Run until idle, with no bytes in flight between this loop and the simulated processes."""
         self.links.deliver(self.run_until_idle)
 
-    def wait_for_traffic(self, seconds: float) -> bool:
-        """Sleep until a socket is ready, at most for ``seconds``, and return whether one is. The selector cannot wait for under 1 ms."""
-        descriptor = vars(self)["_selector"].fileno()
-        if descriptor >= SELECT_DESCRIPTORS_MAX:
-            poll = select.poll()
-            poll.register(descriptor, select.POLLIN)
-            return bool(poll.poll(seconds * 1000))
-        return bool(select.select([descriptor], [], [], seconds)[0])
+    def wait_for_traffic(self, seconds: float, others: Sequence[int] = ()) -> bool:
+        """Sleep until a socket or one of the descriptors ``others`` is ready, at most for ``seconds``, and return whether one is."""
+        descriptors = [vars(self)["_selector"].fileno(), *others]
+        if max(descriptors) < SELECT_DESCRIPTORS_MAX:  # unlike the selector and poll, select can wait for less than 1 ms
+            return bool(select.select(descriptors, [], [], seconds)[0])
+        poll = select.poll()
+        for each in descriptors:
+            poll.register(each, select.POLLIN)
+        return bool(poll.poll(seconds * 1000))
+
+    def has_work(self) -> bool:
+        """Whether a run would do anything now. This costs much less than the run."""
+        callbacks, timers = vars(self)["_ready"], vars(self)["_scheduled"]
+        return bool(callbacks) or (bool(timers) and timers[0].when() < self.time() + RESOLUTION_SECONDS) or self.wait_for_traffic(0)
 
     def timers(self) -> list[float]:
         """Return the time at which each pending timer is due."""

@@ -13,7 +13,6 @@ import (
 	"math"
 	"os"
 	"runtime"
-	"runtime/debug"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -53,7 +52,6 @@ func kubesimJoin(path string) bool {
 		fmt.Fprintf(link, "%s with %s\n", reason, runtime.Version())
 		return false
 	}
-	kubesimTune()
 	kubesimFindTimers()
 	fmt.Fprintln(link, "ok")
 	go kubesimFollow(link, lines)
@@ -73,17 +71,6 @@ func kubesimRead(lines *bufio.Reader) (numbers []int64) {
 func kubesimAdvance(now int64) {
 	if lag := now - early.Clock.Epoch - early.Nanotime(); lag > 0 {
 		atomic.AddInt64(&early.Clock.Offset, lag)
-	}
-}
-
-// kubesimTune changes two defaults of the runtime, unless the user has set them.
-func kubesimTune() {
-	if os.Getenv("GOMAXPROCS") == "" {
-		runtime.GOMAXPROCS(1) // fewer wake-ups, and runs that repeat more closely
-	}
-	if os.Getenv("GOGC") == "" && os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetGCPercent(-1) // otherwise each jump of two minutes forces a collection
-		debug.SetMemoryLimit(1 << 30)
 	}
 }
 

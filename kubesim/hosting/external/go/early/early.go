@@ -79,6 +79,7 @@ func init() {
 	}
 	if text != "" {
 		if Failure = install(now); Failure == "" {
+			tune()
 			go wakeSleepers()
 		}
 	}
@@ -103,8 +104,32 @@ func install(now int64) string {
 	return ""
 }
 
-// Uninstall restores the real clock.
+//go:linkname setGCPercent runtime/debug.setGCPercent
+func setGCPercent(int32) int32
+
+//go:linkname setMemoryLimit runtime/debug.setMemoryLimit
+func setMemoryLimit(int64) int64
+
+var untune = func() {}
+
+// tune changes two defaults of the runtime, unless the user has set them. Doing so first also makes the start cheaper.
+func tune() {
+	isSet := func(name string) bool { value, _ := syscall.Getenv(name); return value != "" }
+	processors, percent, limit := runtime.GOMAXPROCS(0), setGCPercent(-1), setMemoryLimit(-1)
+	untune = func() { runtime.GOMAXPROCS(processors); setGCPercent(percent); setMemoryLimit(limit) }
+	if isSet("GOGC") || isSet("GOMEMLIMIT") {
+		setGCPercent(percent)
+	} else {
+		setMemoryLimit(1 << 30) // with a percentage, each jump of two minutes forces a collection
+	}
+	if !isSet("GOMAXPROCS") {
+		runtime.GOMAXPROCS(1) // fewer wake-ups, and runs that repeat more closely
+	}
+}
+
+// Uninstall restores the real clock and the runtime's defaults.
 func Uninstall() {
+	untune()
 	if Clock.real != 0 {
 		atomic.StoreUintptr(&clockPointer, Clock.real)
 	}
