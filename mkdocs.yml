@@ -57,7 +57,9 @@ nav:
 - Testing:
   - guides/test-controller.md
   - guides/test-operators.md
+  - guides/test-programs.md
   - guides/test-go-operators.md
+  - guides/fixture.md
   - guides/spawn.md
   - guides/hypothesis.md
 - Engine and servers:

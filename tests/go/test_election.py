@@ -20,7 +20,7 @@ def elect(go_build):
 
 
 def leader(client):
-    return min(client.range(prefix="election/").kvs, key=lambda each: each.create_revision).value.decode()
+    return min(client.range(prefix="election/"), key=lambda each: each.create_revision).value.decode()
 
 
 @pytest.mark.parametrize(("fault", "flags"), [("kill", []), ("isolate", []), ("pause", []), ("pause", ["--bug"])])
@@ -35,7 +35,7 @@ def test_a_successor_leads_after_a_fault_and_only_the_bug_loses_its_work(elect, 
         counted = int(client.get("counter").value)
         quorum.run_for("1100ms")
         assert counted > 8 and (int(client.get("counter").value) < counted) == bool(flags)
-        assert len(quorum.run_for("20s").client().range(prefix="election/").kvs) == 2
+        assert len(quorum.run_for("20s").client().range(prefix="election/")) == 2
         assert [each.start_count for each in candidates.values()].count(2) == (fault == "kill") and not candidates[first].problems()
         quorum.check()
 
