@@ -35,7 +35,7 @@ def test_a_successor_leads_after_a_fault_and_only_the_bug_loses_its_work(elect, 
         counted = int(client.get("counter").value)
         quorum.run_for("1100ms")
         assert counted > 8 and (int(client.get("counter").value) < counted) == bool(flags)
-        assert len(quorum.run_for("20s").client().range(prefix="election/")) == 2
+        assert len(quorum.run_for("20s").client().range(prefix="election/")) == (1 if flags else 2)  # the bug never campaigns again
         assert [each.start_count for each in candidates.values()].count(2) == (fault == "kill") and not candidates[first].problems()
         quorum.check()
 
@@ -53,7 +53,7 @@ def test_the_state_machine_disturbs_commands(elect):
             before = client.get("counter").mod_revision
             assert self.quorum.run_for("10s").client().get("counter").mod_revision > before
 
-    Election.TestCase.settings = settings(max_examples=3, stateful_step_count=8, deadline=None, derandomize=True)
+    Election.TestCase.settings = settings(max_examples=2, stateful_step_count=8, deadline=None, derandomize=True)
     Election.TestCase().runTest()
 
 

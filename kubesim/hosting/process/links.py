@@ -42,7 +42,7 @@ class End:
     @property
     def descriptor(self) -> int:
         """The socket's file descriptor; -1 unless it is open."""
-        sock = self._socket and self._socket()
+        sock = None if self._socket is None else self._socket()
         return -1 if sock is None else sock.fileno()
 
     def is_waiting_for(self, peer: "End") -> bool:

@@ -87,7 +87,7 @@ class Runtime:
         self.cleanups = ExitStack()  # ends the process's subprocesses, servers and connections
         self.after_close = ExitStack()  # runs once the threads have ended
         self.after_close.enter_context(patched())  # patches the standard library to use virtual time, until the process is closed
-        self.after_close.callback(lambda: [sock.close() for sock in [*self.bound_sockets]])
+        self.after_close.callback(self._close_bound_sockets)
         open_runtimes.append(self)
         self.after_close.callback(open_runtimes.remove, self)
 
@@ -252,6 +252,10 @@ class Runtime:
                 sock.shutdown(socket.SHUT_RDWR)  # wakes a thread in ``accept``
             with suppress(OSError), socket.socket(sock.family, sock.type) as unbound:
                 os.dup2(unbound.fileno(), sock.fileno(), inheritable=False)
+
+    def _close_bound_sockets(self) -> None:
+        for sock in self.bound_sockets:
+            sock.close()
 
     def close(self) -> None:
         """Kill the process and wait for its threads to unwind. In the middle of a round, that happens at the round's end."""

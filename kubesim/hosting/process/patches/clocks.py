@@ -22,7 +22,7 @@ from kubesim.hosting.process.process_loop import ProcessLoop
 from kubesim.hosting.process.thread import ProcessThread
 
 # Another copy of the module ``time``, which no test has mocked. Its functions share their C code, and so the hooks, with the original.
-_UNMOCKED = vars(module_from_spec(time.__spec__))  # type: ignore[arg-type]
+_UNMOCKED = vars(module_from_spec(time.__spec__))
 _CLOCK_FUNCTIONS = ("time", "time_ns", "monotonic", "monotonic_ns", "perf_counter", "perf_counter_ns", "sleep")
 
 
