@@ -90,10 +90,10 @@ def test_a_script_may_run_another_go_program_first(probe):
 def test_package_variables_of_the_program_and_its_libraries_have_the_clusters_date(go_build, tmp_path):
     shutil.copytree(PROBE, tmp_path, dirs_exist_ok=True)
     module = (tmp_path / "go.mod").read_text().split("module ")[1].split()[0]
-    (tmp_path / "a").mkdir()
-    (tmp_path / "a/a.go").write_text('package a\n\nimport "time"\n\nvar Started = time.Now()\n')
+    (tmp_path / "A").mkdir()
+    (tmp_path / "A/a.go").write_text('package a\n\nimport "time"\n\nvar Started = time.Now()\n')
     check = "func init() { if a.Started.Year() != 2001 || started.Year() != 2001 { panic(started) } }"
-    (tmp_path / "b.go").write_text(f'package main\n\nimport ("time"; "{module}/a")\n\nvar started = time.Now()\n{check}\n')
+    (tmp_path / "b.go").write_text(f'package main\n\nimport ("time"; "{module}/A")\n\nvar started = time.Now()\n{check}\n')
     assert len(readings([go_build(tmp_path)[0], "1s"], "1m")[0]) == 1
 
 
@@ -106,10 +106,10 @@ def test_the_clock_waits_for_bytes_that_arrive_late(probe):
 def test_a_clock_that_fails_its_self_test_falls_back_to_the_real_one(go_build, tmp_path):
     shutil.copytree(PROBE, tmp_path, dirs_exist_ok=True)
     module = (tmp_path / "go.mod").read_text().split("module ")[1].split()[0]
-    (tmp_path / "a").mkdir()  # initialized before the clock, it does as a kernel without a vDSO
+    (tmp_path / "A").mkdir()  # initialized before the clock, it does as a kernel without a vDSO
     pointer = "//go:linkname pointer runtime.vdsoClockgettimeSym\nvar pointer uintptr"
-    (tmp_path / "a/a.go").write_text(f'package a\n\nimport _ "unsafe"\n\n{pointer}\n\nfunc init() {{ pointer = 0 }}\n')
-    (tmp_path / "b.go").write_text(f'package main\n\nimport _ "{module}/a"\n')
+    (tmp_path / "A/a.go").write_text(f'package a\n\nimport _ "unsafe"\n\n{pointer}\n\nfunc init() {{ pointer = 0 }}\n')
+    (tmp_path / "b.go").write_text(f'package main\n\nimport _ "{module}/A"\n')
     lines, caveats = readings([go_build(tmp_path)[0], "10ms", "1h"], "2h", patience=0.2)
     assert len(lines) == 1 and "no vDSO" in caveats["real-clock"]
 
@@ -117,8 +117,8 @@ def test_a_clock_that_fails_its_self_test_falls_back_to_the_real_one(go_build, t
 def test_a_package_that_cannot_have_the_clock_is_built_with_a_warning_and_an_error_is_gos_own(go_build, tmp_path):
     (tmp_path / "go.mod").write_text("module example.com/clash\n\ngo 1.19\n")
     (tmp_path / "main.go").write_text("package main\n\nfunc main() {}\n")
-    (tmp_path / "kubesimclock/early").mkdir(parents=True)
-    (tmp_path / "kubesimclock/early/other.go").write_text("package other\n")
+    (tmp_path / "_kubesimclock/early").mkdir(parents=True)
+    (tmp_path / "_kubesimclock/early/other.go").write_text("package other\n")
     program, result = go_build(tmp_path)
     assert result.returncode == 0 and program.exists() and "without the virtual clock" in result.stderr
     (tmp_path / "main.go").write_text("package main\n\nfunc main() { missing() }\n")

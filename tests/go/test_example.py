@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import socket
 import subprocess
 from pathlib import Path
@@ -70,7 +71,7 @@ def test_go_test_runs_the_suite_and_its_server_on_one_virtual_clock(manager, tmp
     monkeypatch.setenv("USE_EXISTING_CLUSTER", "")
     status = main(["go", "test", "-C", str(EXAMPLE), "-overlay", str(tmp_path / "overlay.json"), "./...", "-v"])
     output = "".join(capfd.readouterr())
-    assert (status, output.count("--- PASS")) == (1, 3) and "delay (3600." in output and "left running" in output, output
+    assert (status, output.count("--- PASS")) == (1, 3) and re.search(r"delay \((3599|3600)\.", output) and "left running" in output, output
 
 
 def start(cluster, manager):

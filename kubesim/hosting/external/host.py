@@ -114,6 +114,7 @@ class HostProgram(ExternalProgram):
             os.killpg(self.child.tree.pids[0], number)
 
     def on_process_exit(self, status: int) -> None:
+        """End without an error if the status is 0."""
         if status:
             super().on_process_exit(status)
         self.result = 0

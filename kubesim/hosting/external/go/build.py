@@ -15,7 +15,7 @@ from pathlib import Path
 from kubesim.types import Object
 
 SOURCE_MODULE = "kubesim.dev/overlay"  # as in go.mod
-CLOCK_FOLDER = "kubesimclock"
+CLOCK_FOLDER = "_kubesimclock"  # with the underscore, ./... does not match it
 PLATFORM = "linux/amd64"
 LINKNAME_CHECK_VERSION = (1, 23)  # from this version on, the linker needs a flag to let a package name the runtime's symbols
 
