@@ -141,6 +141,8 @@ class KopfRuntime(Runtime):
             super().close()
         self.environment.close()
         for each in self.unmanaged_threads:
+            if self.fixed_ports and self._runs_operator_code(each):
+                each.join(self.poll_seconds)  # the end of its port may be ending it, and an interrupt would hit Python's clean-up
             if each.is_alive() and self._runs_operator_code(each):
                 interrupt(each)
                 each.join(EXIT_SECONDS)

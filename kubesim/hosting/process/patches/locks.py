@@ -16,7 +16,7 @@ import sys
 import threading
 import traceback
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
 
@@ -158,11 +158,12 @@ def _start_thread(thread: ProcessThread, original: Function, new_thread: threadi
 
 def _run_until_killed(runtime: Any, run: Function) -> None:
     current.owner = runtime
-    try:
-        run()
-    except (Killed, Exception):
-        if not runtime.is_dead:  # otherwise the cause is the end of the process, which has closed its ports
-            raise
+    with suppress(Killed):
+        try:
+            run()
+        except Exception:
+            if not runtime.is_dead:  # otherwise the cause is the end of the process, which has closed its ports
+                raise
 
 
 def _join_thread(thread: ProcessThread, original: Function, other: threading.Thread, timeout: float | None = None) -> None:
