@@ -207,8 +207,7 @@ def check_invariants(results, options):
 def test_a_replay_keeps_the_invariants(rows, options):
     if results := unless_refused(replay, rows, NODES, **options):
         check_invariants(results, options)
-        if "warm_start" not in options:
-            check_dependencies(results, rows)
+        check_dependencies(results, rows)
 
 
 @pytest.mark.parametrize("column", ["running_pod_seconds", "overhead_pod_seconds", "lost_pod_seconds", "duration"])

@@ -71,7 +71,7 @@ def build(frame: Frame, context: ReadContext, selection: Selection, with_share_r
     after_E2 = _dependencies(frame, columns["name_J"], templates, template_J)
 
     # Select the jobs. ``selected.jobs`` has their row numbers, in order of arrival.
-    selected = select(selection, times, size_J, work, origin_ns, frame.source)
+    selected = select(selection, times, size_J, after_E2, work, origin_ns, frame.source)
     pod_count = int(size_J[selected.jobs].sum())
     if pod_count > PODS_MAX:
         raise ValueError(f"{frame.source}: there are {pod_count:,} Pods; expected at most {PODS_MAX:,} (use --window or --limit)")

@@ -118,7 +118,7 @@ def _select_jobs(trace: Trace, selection: Selection, warn: Warn) -> Trace:
         raise ValueError("warm_start needs a trace that was read from a table, and this one has Pod objects")
     work = trace.work()  # each job's CPUs, GPUs and duration
     times = Times(*(getattr(trace, name) for name in Times._fields))
-    selected = select(selection, times, trace.size_J, work, origin_ns=0, source=trace.source)
+    selected = select(selection, times, trace.size_J, trace.after_E2, work, origin_ns=0, source=trace.source)
     # Keep account of how much work the file contained, and how much of it the selections have left out.
     totals = {"read": trace.read or work.totals(reason=""), "left_out": (*trace.left_out, *selected.left_out)}
     after_E2 = selected_edges(trace.after_E2, selected.jobs, trace.job_count, selected.times.done_ns_J > 0, warn)

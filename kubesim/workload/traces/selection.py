@@ -6,6 +6,7 @@ An array with the suffix ``_J`` has one entry per job, and one with ``_K`` has o
 named ``_J``, even when they hold only the selected jobs. A duration or time limit of ``NEVER`` is unlimited.
 """
 
+from graphlib import TopologicalSorter
 from typing import NamedTuple
 
 import numpy as np
@@ -13,6 +14,7 @@ from numpy.typing import NDArray
 
 from kubesim.kernel.time import DAY, SECOND, format_duration
 from kubesim.workload.traces.accounting import Work, WorkTotals
+from kubesim.workload.traces.dependencies import Edges
 from kubesim.workload.traces.tables.values import TIME_NS_MAX
 from kubesim.workload.traces.trace import NEVER
 
@@ -47,7 +49,7 @@ class SelectedJobs(NamedTuple):
     left_out: list[WorkTotals]
 
 
-def select(selection: Selection, times: Times, size_J: Ints, work: Work, origin_ns: int, source: str) -> SelectedJobs:
+def select(selection: Selection, times: Times, size_J: Ints, after_E2: Edges, work: Work, origin_ns: int, source: str) -> SelectedJobs:
     """Return the jobs to keep. Raises ValueError if no job arrives in the window.
 
     ``size_J`` is each job's number of Pods, and ``work`` has its requests and duration. ``origin_ns`` is the trace's time 0 as written in
@@ -58,6 +60,8 @@ def select(selection: Selection, times: Times, size_J: Ints, work: Work, origin_
     left_out = []
     if selection.window is not None:
         from_ns, to_ns = _bounds(selection.window, times.arrival_ns_J, origin_ns, source)
+        if selection.warm_start and after_E2 is not None:
+            times = _with_dependency_waits(times, after_E2, from_ns)
         is_inside_J = (times.arrival_ns_J >= from_ns) & (times.arrival_ns_J < to_ns)
         earlier = _unfinished(times, jobs, from_ns) if selection.warm_start else jobs[:0]
         jobs = np.concatenate([earlier, jobs[is_inside_J[jobs]]])
@@ -89,11 +93,31 @@ def _bounds(window: tuple[int | None, int | None], arrival_J: Ints, origin_ns: i
     return from_ns, to_ns
 
 
+def _with_dependency_waits(times: Times, after_E2: Ints, from_ns: int) -> Times:
+    """Let each job that arrived before ``from_ns`` and has no recorded wait start when the jobs that it comes after have ended."""
+    is_inferred_J = (times.arrival_ns_J < from_ns) & (times.recorded_wait_ns_J == 0)
+    predecessors: dict[int, list[int]] = {}
+    for job, earlier in after_E2[is_inferred_J[after_E2[:, 0]]].tolist():
+        predecessors.setdefault(job, []).append(earlier)
+    run_J = np.minimum(_run_times(times), SPAN_NS_MAX)
+    wait_J = times.recorded_wait_ns_J.copy()
+    for job in TopologicalSorter(predecessors).static_order():
+        if job in predecessors:
+            released_ns = max(times.arrival_ns_J[each] + wait_J[each] + run_J[each] for each in predecessors[job])
+            wait_J[job] = min(max(released_ns - times.arrival_ns_J[job], 0), SPAN_NS_MAX)
+    return times._replace(recorded_wait_ns_J=wait_J)
+
+
+def _run_times(times: Times) -> Ints:
+    """Return how long each job runs before it ends or reaches its time limit; ``TIME_NS_MAX`` if it does neither."""
+    limit_J, duration_J = (np.where(each == NEVER, TIME_NS_MAX, each) for each in (times.time_limit_ns_J, times.duration_ns_J))
+    return np.asarray(np.minimum(limit_J, duration_J))
+
+
 def _unfinished(times: Times, jobs: Ints, from_ns: int) -> Ints:
     """Return the jobs that arrived before ``from_ns`` and had not ended by then: first the running ones, then the waiting ones."""
     start_J = times.arrival_ns_J + times.recorded_wait_ns_J
-    limit_J, duration_J = (np.where(each == NEVER, TIME_NS_MAX, each) for each in (times.time_limit_ns_J, times.duration_ns_J))
-    is_unfinished_J = (times.arrival_ns_J < from_ns) & (start_J + np.minimum(limit_J, duration_J) > from_ns)
+    is_unfinished_J = (times.arrival_ns_J < from_ns) & (start_J + _run_times(times) > from_ns)
     found = jobs[is_unfinished_J[jobs]]
     return np.asarray(found[np.argsort(start_J[found] >= from_ns, kind="stable")])
 

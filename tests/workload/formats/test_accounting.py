@@ -125,6 +125,31 @@ def test_jobs_start_although_no_job_of_a_warm_start_fits():
     assert kubesim.replay(rows, 1, queue="fifo", **WARM).jobs["started"] == [None, 0, 20]
 
 
+CHAIN = [{"name": name, "arrival": 0, "duration": 100, "cpu": 1, "after": after} for name, after in (("c", "a b"), ("b", "a"), ("a", ""))]
+
+
+@pytest.mark.parametrize("is_read", [False, True])
+@pytest.mark.parametrize("from_seconds", [50, 100, 150, 250])
+def test_a_warm_start_continues_a_chain_of_jobs(from_seconds, is_read):
+    rows = [*CHAIN, {"name": "d", "arrival": 260, "duration": 100, "cpu": 1, "after": "c"}]
+    results = kubesim.replay(kubesim.read_trace(rows) if is_read else rows, 1, queue="fifo", window=f"{from_seconds}..", warm_start=True)
+    ends = {"a": 100, "b": 200, "c": 300, "d": 400}
+    expected = {name: end - from_seconds for name, end in ends.items() if end > from_seconds}
+    assert {job["name"]: job["ended"] for job in results.jobs} == expected
+
+
+def test_a_recorded_start_outweighs_after_at_a_warm_start():
+    rows = [{**RECORDED[0], "name": "a", "cpu": 1, "after": ""}, {**RECORDED[1], "name": "b", "start": 20, "cpu": 1, "after": "a"}]
+    rows.append({**RECORDED[2], "name": "c", "cpu": 1, "after": ""})
+    assert kubesim.replay(rows, 1, queue="fifo", **WARM).jobs["ended"] == [50, 70, 35]
+
+
+def test_jobs_after_an_endless_one_still_wait_at_a_warm_start():
+    rows = [*CHAIN[:2], {**CHAIN[2], "duration": None}, {**CHAIN[2], "name": "d", "arrival": 500}]
+    results = kubesim.replay(rows, 1, queue="fifo", window="400..", warm_start=True)
+    assert {job["name"]: job["state"] for job in results.jobs} == {"a": "Running", "b": "Pending", "c": "Pending", "d": "Completed"}
+
+
 def test_sacct_output_without_a_header_is_told_so(replayed):
     with pytest.raises(ValueError, match=r":1: this row has a timestamp; expected a header first .*--noheader"):
         replayed(f"1|4|{START}", f"2|4|{START}")
