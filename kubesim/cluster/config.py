@@ -81,6 +81,7 @@ class ClusterConfig:
         for name in ("shuffle_ties", "debug", "record"):
             if not isinstance(getattr(self, name), bool):
                 raise ValueError(f"{name} is {getattr(self, name)!r}; expected True or False")
+        self._check_objects()
         if self.proxy_mode != "iptables":  # the default needs no import of kube-proxy
             _check_proxy_mode(self.proxy_mode)
         if self.snapshot is not None and self.is_spread:
@@ -91,6 +92,14 @@ class ClusterConfig:
             if name in names:
                 raise ValueError(f"nodes has {name!r} twice; expected different names")
             names.add(name)
+
+    def _check_objects(self) -> None:
+        for name, expected in (("kubelet", KubeletConfig), ("election", ElectionSettings)):
+            if not isinstance(getattr(self, name), expected | None):
+                raise ValueError(f"{name} is {getattr(self, name)!r}; expected an instance of {expected.__module__}.{expected.__name__}")
+        for name, model in (("model", self.model), ("kubelet.model", self.kubelet.model if self.kubelet else None)):
+            if model is not None and (isinstance(model, type) or not hasattr(model, "behaviour")):
+                raise ValueError(f"{name} is {model!r}; expected an instance of a class like kubesim.kubelet.models.default.DefaultModel")
 
     def __repr__(self) -> str:
         # Skip the first field, ``nodes``, which is shown as a count.

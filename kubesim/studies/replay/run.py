@@ -96,6 +96,8 @@ def replay(
         >>> round(replay(pods, nodes=1).metrics["makespan_seconds"])
         120
     """
+    if progress and not callable(progress):
+        raise ValueError(f"progress is {progress!r}; expected a function that takes the cluster, or None")
     trace_options: dict[str, Any] = {"trace_format": trace_format, "columns": columns, "machine": machine, "window": window, "load": load}
     trace_options["warm_start"] = warm_start
     workload = read_workload(trace, limit=limit, saturate=saturate, faults=faults, until=until, mode=mode, nodes=nodes, **trace_options)
@@ -103,4 +105,4 @@ def replay(
     replay_options |= {"speed": speed, "checkpoint": checkpoint, "checkpoint_cost": checkpoint_cost}
     config = workload.configure({**replay_options, "external_scheduler": external_scheduler, **options})
     run = workload.start(config, seed, need="progress=" if progress else "")  # ``need`` names an argument that requires cluster mode
-    return run.finish(None if progress is None or run.cluster is None else partial(progress, run.cluster))
+    return run.finish(None if not progress or run.cluster is None else partial(progress, run.cluster))

@@ -1,0 +1,29 @@
+"""Arguments of the wrong type are refused by name, before a run starts."""
+
+import pytest
+
+import kubesim
+from kubesim.kubelet.config import KubeletConfig
+from kubesim.kubelet.models.default import DefaultModel
+
+JOBS = [{"arrival": 0, "duration": 10, "cpu": 1}]
+WRONG = [
+    ("model", {"model": "text"}),
+    ("model", {"model": DefaultModel}),
+    ("kubelet", {"kubelet": {"version": "v1.36.2"}}),
+    ("kubelet.model", {"kubelet": KubeletConfig(model="text")}),
+    ("election", {"election": "15s"}),
+]
+
+
+@pytest.mark.parametrize(("name", "options"), WRONG)
+def test_an_option_that_takes_an_object_refuses_other_values(name, options):
+    with pytest.raises(ValueError, match=f"^{name} is .*; expected an instance of"):
+        kubesim.replay(JOBS, 1, **options)
+    with pytest.raises(ValueError, match=f"^{name} is .*; expected an instance of"):
+        kubesim.Cluster(1, **options)
+
+
+def test_progress_must_be_a_function():
+    with pytest.raises(ValueError, match=r"^progress is True; expected a function"):
+        kubesim.replay(JOBS, 1, progress=True)
