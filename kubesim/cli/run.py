@@ -1,7 +1,7 @@
 """``kubesim run``: create a cluster, apply manifests or generated Pods, and run it until it converges or for a given time."""
 
 import time
-from dataclasses import replace
+from dataclasses import asdict, replace
 from itertools import chain
 from typing import Any
 
@@ -127,5 +127,6 @@ def _result(cluster: Any, wall_seconds: float) -> dict[str, Any]:
         "pods_per_second": round(running / wall_seconds, 1) if wall_seconds else 0.0,
         "peak_memory_bytes": peak_memory_bytes(),
         **summary,
+        "scheduler_routes": asdict(cluster.scheduler_routes()),
         "warnings": list(dict.fromkeys(map(str, cluster.warnings))),
     }

@@ -26,6 +26,7 @@ KEYS = {
     "pods",
     "pods_per_second",
     "revision",
+    "scheduler_routes",
     "seed",
     "services",
     "virtual_seconds",
@@ -57,6 +58,15 @@ def test_json_has_the_figures(capsys: pytest.CaptureFixture[str]) -> None:
     assert result["waits"] == []
     assert result["wall_seconds"] > 0 and result["peak_memory_bytes"] > 10**6
     assert result["write_count"] == sum(result["writes_by_component"].values())
+
+
+@pytest.mark.parametrize("control_planes", ["1", "3"])
+def test_json_says_why_attempts_were_not_compiled(tmp_path, capsys, control_planes):
+    app = deployment("proxy", 2, "nginx", {"cpu": "100m"})
+    app["spec"]["template"]["spec"]["containers"][0]["ports"] = [{"containerPort": 80, "hostPort": 80}]
+    (tmp_path / "app.json").write_text(json.dumps(app))
+    result = run_json(capsys, str(tmp_path / "app.json"), "--nodes", "2", "--control-planes", control_planes)
+    assert result["scheduler_routes"]["python"] == {"host ports": 2}
 
 
 def test_the_summary_for_people(capsys: pytest.CaptureFixture[str]) -> None:
