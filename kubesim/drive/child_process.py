@@ -23,6 +23,7 @@ from typing import Any, NoReturn, TypeVar
 from kubesim.drive.session import GC_THRESHOLDS
 from kubesim.errors import ForkError
 
+CAN_FORK = hasattr(os, "fork")
 PARENT_POLL_SECONDS = 0.5
 PROGRESS, IMPORTED, RESULT, ERROR = range(4)  # the kinds of message from a child
 Result = TypeVar("Result")

@@ -5,7 +5,6 @@ reference. ``Trials`` is a callable that runs one plan and returns its checked `
 plans.
 """
 
-import os
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import BrokenExecutor, Executor, Future, wait
@@ -13,6 +12,7 @@ from contextlib import contextmanager
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING
 
+from kubesim.drive.child_process import CAN_FORK
 from kubesim.hosting.contract import OperatorError
 from kubesim.testing.exploration.branches import BranchingRunner
 from kubesim.testing.exploration.plan import Plan
@@ -33,7 +33,7 @@ Runner = Callable[[Sequence[Plan]], Iterator[Outcome]]
 def open_runner(checker: RunChecker, workers: "ExecutorSpec", branch: bool) -> Iterator[Runner]:
     """Yield a function from plans to their outcomes. Raises ValueError if the scenario cannot be sent to a worker."""
     if workers in (1, "serial"):
-        yield BranchingRunner(checker) if branch and hasattr(os, "fork") else partial(map, Trials(checker))
+        yield BranchingRunner(checker) if branch and CAN_FORK else partial(map, Trials(checker))
         return
     from kubesim.studies.sweep.executors import open_executor
     from kubesim.studies.sweep.packing import pack
