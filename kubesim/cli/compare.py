@@ -81,7 +81,7 @@ def compare(
     \b
     Examples:
       kubesim compare examples/trace --scheduler-config examples/packing.yaml --report report.html
-      kubesim compare log.swf --queue fifo --queue sjf --vary load=1,1.5,2 --slice 7d --report report.html
+      kubesim compare log.swf --queue fifo --queue sjf --vary load=1,2 --slice 7d --report q.html
       kubesim compare shop.yaml --nodes-file small.yaml --nodes-file large.yaml
       kubesim compare --from dump.json --scheduler-config examples/packing.yaml
       kubesim compare examples/trace --autoscaler cluster-autoscaler --autoscaler karpenter
