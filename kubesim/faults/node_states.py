@@ -21,8 +21,8 @@ GRACEFUL, ABRUPT = 1, 2  # the levels of OFF; the higher wins, so a power cut in
 class NodeStates:
     """Tracks the active faults of each node.
 
-    A node whose power returns while it is disconnected boots only when it is reconnected, because its kubelet needs the apiserver to start
-    Pods.
+    A node whose power returns while it is disconnected, or while the apiserver is down, boots only once the apiserver answers, because its
+    kubelet learns its Pods from there.
     """
 
     def __init__(self, kubelets: Kubelets, effects: ActiveEffects) -> None:
@@ -70,11 +70,21 @@ class NodeStates:
         """Boot and reconnect a node, unless another fault still keeps it off or disconnected."""
         if self._kubelets.nodes.get(agent.name) is not agent:
             self._powered_off_by_fault.discard(agent)
-        elif (OFF, agent) not in self._effects and (DISCONNECTED, agent) not in self._effects:
+        elif not self._is_kept_away(agent):
             if agent in self._powered_off_by_fault:
-                self._powered_off_by_fault.remove(agent)
                 agent.fail()  # a graceful shutdown may still be in progress
-                agent.restore()
+                agent.await_apiserver(partial(self._if_present, agent, self._finish_boot, agent))
+            else:
+                agent.reconnect()
+
+    def _is_kept_away(self, agent: NodeAgent) -> bool:
+        return (OFF, agent) in self._effects or (DISCONNECTED, agent) in self._effects
+
+    def _finish_boot(self, agent: NodeAgent) -> None:
+        """Start a node's kubelet, unless it has started or another fault has begun while it waited for the apiserver."""
+        if agent in self._powered_off_by_fault and not self._is_kept_away(agent):
+            self._powered_off_by_fault.remove(agent)
+            agent.restore()
             agent.reconnect()
 
     def lose_lease(self, agent: NodeAgent) -> Undo:

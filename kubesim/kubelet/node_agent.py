@@ -476,6 +476,10 @@ class NodeAgent:
                 worker.close_files(container_index, now_ns)  # stops the container's periodic writes
         self.kubelets.reachability_changed(self.name)
 
+    def await_apiserver(self, function: Callable[[], None]) -> None:
+        """Call ``function`` once the apiserver has answered a request, which may be now."""
+        self.link.send(Request("get", "nodes", "", self.name, user=self.user), lambda outcome: function())
+
     def restore(self) -> None:
         """Power on: register again, terminate the Pods that were deleted meanwhile, and restart the others."""
         if self.alive:
@@ -489,7 +493,6 @@ class NodeAgent:
         self.recorder.event(self.node, "Normal", "NodeReady", f"Node {self.name} status is now: NodeReady")
         inbox, self.inbox = self.inbox, {}
         for uid, worker in list(self.workers.items()):
-            worker.has_rebooted = not worker.is_static
             latest_pod = inbox.pop(uid, worker.pod)
             if latest_pod is None:  # it was deleted while the node was off
                 worker.state.gone = True

@@ -78,10 +78,14 @@ def test_a_container_that_crashes_during_an_outage_is_down_for_as_long_as_withou
     assert downtime > 240 and run_with([crash, outage], replicas=1)["downtime_seconds"] == approx(downtime, abs=0.01)
 
 
-def test_a_node_that_boots_during_an_outage_serves_nothing_until_that_ends():
-    reboot = ("fail-node", {"node": "node-1", "at": "1m", "duration": "20s"})
-    outage = ("crash", {"component": "kube-apiserver", "duration": "10m"})
-    assert run_with([reboot, outage], replicas=1)["downtime_seconds"] == approx(540, abs=1)
+@pytest.mark.parametrize("control_planes", [1, 3])
+@pytest.mark.parametrize(("again", "back_seconds"), [(None, 600), ("20s", 600), ("500s", 680)])
+def test_a_node_that_boots_during_an_outage_starts_its_pods_when_that_ends(control_planes, again, back_seconds):
+    faults = [("fail-node", {"node": "node-1", "at": "1m", "duration": "20s"}), ("lose-quorum", {"duration": "10m"})]
+    faults += [("fail-node", {"node": "node-1", "at": "3m", "duration": again})] if again else []
+    downtime = run_with(faults, replicas=1, control_planes=control_planes)["downtime_seconds"]
+    off_seconds, start_up_seconds = back_seconds - 60, 60
+    assert 0 <= downtime - off_seconds - start_up_seconds < 10  # etcd elects a leader, and the kubelet reconnects
 
 
 def test_a_pod_serves_only_once_it_has_an_endpoint():

@@ -81,7 +81,6 @@ class PodContext:
         "behaviour",
         "empty_dirs",
         "file_closers",
-        "has_rebooted",
         "is_delete_pending",
         "is_static",
         "is_status_in_flight",
@@ -110,7 +109,6 @@ class PodContext:
         self.state = PodState(pod, parsed)
         self.sync_id = 0
         self.is_status_queued = self.is_status_in_flight = self.is_static = False
-        self.has_rebooted = False  # whether the node has rebooted since the last status that the apiserver accepted
         self.is_delete_pending = False  # whether to delete the API object once the final status is written
         self.allocated: ParsedPodSpec | None = None
         self.mount_wait_messages: tuple[str, ...] = ()  # one for each thing that the Pod's volumes wait for

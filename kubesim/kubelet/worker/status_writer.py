@@ -43,12 +43,9 @@ class StatusWriter(PodContext):
             self._share_readiness()
 
     def _share_readiness(self) -> None:
-        """Tell observers whether the Pod is ready, since the API lags behind.
-
-        A real kubelet learns its Pods from the apiserver when it boots. So a Pod is not ready after a reboot until that has answered.
-        """
+        """Tell observers whether the Pod is ready, since the API lags behind."""
         kubelets, uid = self.node.kubelets, self.api_uid
-        is_unready = self.has_rebooted or self.state.done or bool(unready_containers(self.state))
+        is_unready = self.state.done or bool(unready_containers(self.state))
         if is_unready != (uid in kubelets.unready_pods) and not self.state.gone:
             kubelets.unready_pods ^= {uid}
             for listener in kubelets.readiness_listeners:
@@ -60,9 +57,6 @@ class StatusWriter(PodContext):
             self._write_failed(outcome)
             return
         self.pod = outcome
-        if self.has_rebooted:
-            self.has_rebooted = False
-            self._share_readiness()
         if self.state.dirty:
             self.queue_status()
         elif self.is_delete_pending:

@@ -55,6 +55,10 @@ class DirectAgent:
 
     shut_down = fail  # direct mode has no shutdown grace period
 
+    def await_apiserver(self, function: Callable[[], None]) -> None:
+        """Call ``function`` now, because direct mode has no outage of the apiserver."""
+        function()
+
     def restore(self) -> None:
         """Power on a node that is off."""
         kernel = self._api.kernel
