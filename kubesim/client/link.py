@@ -16,7 +16,7 @@ from kubesim._core.support.requests import RequestSender
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request, Suspended, WatchEvent, get, update
 from kubesim.client.contract import Done, Subscriber
-from kubesim.kernel.loop import Kernel
+from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL, Kernel
 from kubesim.kernel.time import MILLISECOND, format_duration, format_micro_time
 from kubesim.types import Object
 
@@ -34,6 +34,7 @@ class Sender(Protocol):
     """The part of an API client that ``LazyLease`` uses."""
 
     kernel: Kernel
+    lazy_leases: dict[tuple[str, str], "LazyLease"]  # by namespace and name: the latest one, until its end is written
 
     def send(self, request: Request, done: Callable[[Any], Any] | None = None) -> None:
         """Send a request; ``done`` gets the object or the ApiError, now or later."""
@@ -82,6 +83,7 @@ class DirectLink(RequestSender):
         self._apiserver = apiserver
         self.is_disconnected = False  # permanent, unlike a pause
         self.event_sink = apiserver.event_sink
+        self.lazy_leases: dict[tuple[str, str], LazyLease] = {}
         self._paused_calls: list[Callable[[], None]] = []  # the sends and deliveries that wait for ``resume``, in order
 
     @property
@@ -197,6 +199,7 @@ class LazyLease:
     """A Lease that counts as renewed every ``period_ns``, without a request for each renewal.
 
     The constructor writes the Lease with an annotation that gives the period. Readers compute the current ``renewTime`` from it.
+    A failed write is retried, until the link starts the same Lease again.
     """
 
     def __init__(self, link: Sender, request: Request, period_ns: int) -> None:
@@ -206,49 +209,73 @@ class LazyLease:
         self._request = request
         self._period_ns = period_ns
         self._start_ns = link.kernel.now_ns
-        self._is_active = True
+        self._last_renewal_ns: int | None = None  # set by ``cancel``
+        self._key = request.namespace, request.name
+        link.lazy_leases[self._key] = self
         metadata = request.obj["metadata"]
         annotations = {**metadata.get("annotations", {}), LAZY_RENEWAL_ANNOTATION: format_duration(period_ns)}
         request.obj = {**request.obj, "metadata": {**metadata, "annotations": annotations}}
-        link.send(request, self._on_response)
+        link.send(request, self._on_first_response)
 
     def cancel(self) -> None:
         """Stop renewing, and write the time of the last renewal that was due. A second call does nothing."""
-        if not self._is_active:
-            return
-        self._is_active = False
-        elapsed_ns = self._link.kernel.now_ns - self._start_ns
-        renew_ns = self._start_ns + elapsed_ns // self._period_ns * self._period_ns
-        self._link.send(self._get_request(), lambda lease: self._write_last_renewal(lease, renew_ns))
+        if self._last_renewal_ns is None:
+            elapsed_ns = self._link.kernel.now_ns - self._start_ns
+            self._last_renewal_ns = self._start_ns + elapsed_ns // self._period_ns * self._period_ns
+            self._read()
 
-    def _get_request(self) -> Request:
-        return get(self._request.resource, self._request.namespace, self._request.name)
+    def _read(self) -> None:
+        self._link.send(get(self._request.resource, self._request.namespace, self._request.name), self._write)
 
-    def _write_last_renewal(self, lease: Object | ApiError, renew_ns: int) -> None:
-        """Remove the annotation and set ``renewTime``, unless the Lease was deleted."""
-        if isinstance(lease, ApiError):
-            return
-        metadata = lease["metadata"]
-        annotations = {k: v for k, v in metadata.get("annotations", {}).items() if k != LAZY_RENEWAL_ANNOTATION}
-        metadata = {k: v for k, v in metadata.items() if k != "annotations"}
-        if annotations:
-            metadata["annotations"] = annotations
-        spec = {**lease["spec"], "renewTime": format_micro_time(renew_ns)}
-        self._link.send(update(self._request.resource, {**lease, "metadata": metadata, "spec": spec}))
-
-    def _on_response(self, outcome: Object | ApiError) -> None:
-        """Fall back from a create to an update if the Lease exists, and from an update to a create if it does not."""
-        if not isinstance(outcome, ApiError):
-            return
+    def _write(self, stored: Object | ApiError) -> None:
+        """Bring the stored Lease up to date. A missing one is created, unless the renewals have stopped."""
         request, lease = self._request, self._request.obj
-        if request.verb == "create" and outcome.reason == "AlreadyExists":
-            self._link.send(self._get_request(), self._overwrite)
-        elif request.verb == "update" and outcome.reason == "NotFound":
-            metadata = {k: v for k, v in lease["metadata"].items() if k not in ("resourceVersion", "uid")}
-            self._link.send(Request("create", request.resource, request.namespace, request.name, {**lease, "metadata": metadata}))
+        if self._link.lazy_leases.get(self._key) is not self:
+            return
+        if isinstance(stored, ApiError):
+            if stored.reason != "NotFound":
+                self._retry_later()
+            elif self._last_renewal_ns is None:
+                metadata = {k: v for k, v in lease["metadata"].items() if k not in ("resourceVersion", "uid")}
+                creation = Request("create", request.resource, request.namespace, request.name, {**lease, "metadata": metadata})
+                self._link.send(creation, self._on_written)
+            else:
+                self._on_ended(None)
+        elif self._last_renewal_ns is None:
+            metadata = {**stored["metadata"], "annotations": lease["metadata"]["annotations"]}
+            self._link.send(update(request.resource, {**stored, "metadata": metadata, "spec": lease["spec"]}), self._on_written)
+        else:
+            ending = update(request.resource, _without_lazy_renewal(stored, self._last_renewal_ns))
+            ending.options = {"skipsWebhooks": True}  # a real holder just stops writing, which no webhook or policy can refuse
+            self._link.send(ending, self._on_ended)
 
-    def _overwrite(self, existing: Object | ApiError) -> None:
-        if not isinstance(existing, ApiError):
-            lease = self._request.obj
-            metadata = {**existing["metadata"], "annotations": lease["metadata"]["annotations"]}
-            self._link.send(update(self._request.resource, {**existing, "metadata": metadata, "spec": lease["spec"]}))
+    def _on_first_response(self, outcome: Object | ApiError) -> None:
+        """Fall back from a create to an update if the Lease exists, and from an update to a create if it does not."""
+        if isinstance(outcome, ApiError) and outcome.reason in ("AlreadyExists", "NotFound"):
+            self._read()
+        else:
+            self._on_written(outcome)
+
+    def _on_written(self, outcome: Object | ApiError) -> None:
+        if isinstance(outcome, ApiError):
+            self._retry_later()
+
+    def _on_ended(self, outcome: Object | ApiError | None) -> None:
+        if isinstance(outcome, ApiError):
+            self._retry_later()
+        elif self._link.lazy_leases.get(self._key) is self:
+            del self._link.lazy_leases[self._key]
+
+    def _retry_later(self) -> None:
+        """Try again after a period. Renewals never keep a cluster from being idle, but their end does."""
+        priority = PRIORITY_BACKGROUND if self._last_renewal_ns is None else PRIORITY_NORMAL
+        self._link.kernel.after(self._period_ns, self._read, priority=priority)
+
+
+def _without_lazy_renewal(lease: Object, renew_ns: int) -> Object:
+    """The Lease without the annotation, and with this ``renewTime``."""
+    annotations = {k: v for k, v in lease["metadata"].get("annotations", {}).items() if k != LAZY_RENEWAL_ANNOTATION}
+    metadata = {k: v for k, v in lease["metadata"].items() if k != "annotations"}
+    if annotations:
+        metadata["annotations"] = annotations
+    return {**lease, "metadata": metadata, "spec": {**lease["spec"], "renewTime": format_micro_time(renew_ns)}}

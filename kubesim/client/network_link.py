@@ -108,6 +108,7 @@ class NetworkLink:
         self.settings = settings or LinkSettings()
         self.sent_count = self.retried_count = self.connection_count = 0  # the totals of requests, retries and connections
         self.is_closed = False
+        self.lazy_leases: dict[tuple[str, str], LazyLease] = {}
         self._network = network
         self._resolve = resolve
         self._connection = 0  # the number of the open connection; 0 if there is none

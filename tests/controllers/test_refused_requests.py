@@ -7,6 +7,7 @@ from collections import Counter
 import pytest
 
 from kubesim import Cluster
+from kubesim.api.conditions import get_condition
 from kubesim.api.errors import ApiError
 from kubesim.client.link import DirectLink
 from kubesim.cluster import assemble
@@ -90,8 +91,6 @@ def test_the_end_state_is_the_same_whichever_request_is_refused_for_a_while(refu
         step, _, verb, resource, *_ = request
         if verb in ("list", "deletecollection") and resource not in ("pods", "secrets"):  # the namespace controller treats the others alike
             continue
-        if resource.startswith("leases"):  # the write that ends a lazy renewal is not retried; see the deviations
-            continue
         state = run(refusing_cluster, scenario, request)[0][step]
         assert (list(state - states[step]), list(states[step] - state)) == ([], []), request
 
@@ -111,3 +110,31 @@ def test_a_garbage_collector_deletes_nothing_while_it_cannot_ask_whether_the_own
     cluster.apply(pod)
     assert "deletionTimestamp" not in cluster.run_for("4m").get("Pod", "alone")["metadata"]
     assert cluster.run_for("20m").list("Pod") == []
+
+
+def readiness(cluster):
+    return get_condition(cluster.get("Node", "node-1"), "Ready")["status"]
+
+
+@pytest.mark.parametrize("verb", ["get", "update"])
+@pytest.mark.parametrize(("duration", "expected"), [("1h", "Unknown"), ("5s", "True")])
+def test_the_end_of_a_lease_is_retried_until_its_node_is_back(refusing_cluster, verb, duration, expected):
+    def refuses(cluster, request):
+        return request.resource.startswith("leases") and request.verb == verb and 60 <= cluster.virtual_seconds < 90
+
+    cluster = refusing_cluster(refuses)
+    cluster.inject("fail-node", node="node-1", at="1m", duration=duration)
+    assert readiness(cluster.run_for("10m")) == expected
+    assert any(event["reason"] == "NodeNotReady" for event in cluster.list("Event")) is (expected == "Unknown")
+
+
+@pytest.mark.parametrize("control_planes", [1, 3])
+def test_no_policy_keeps_a_dead_node_ready(control_planes):
+    cluster = Cluster(nodes=2, control_planes=control_planes).run_for("1m")
+    head = {"apiVersion": "admissionregistration.k8s.io/v1", "metadata": {"name": "frozen"}}
+    rule = {"apiGroups": ["coordination.k8s.io"], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": ["leases"]}
+    spec = {"matchConstraints": {"resourceRules": [rule]}, "validations": [{"expression": "object.metadata.name != 'node-1'"}]}
+    binding = {**head, "kind": "ValidatingAdmissionPolicyBinding", "spec": {"policyName": "frozen", "validationActions": ["Deny"]}}
+    cluster.apply({**head, "kind": "ValidatingAdmissionPolicy", "spec": spec}, binding)
+    cluster.run_for("5s").fail_node("node-1")
+    assert readiness(cluster.run_for("1m")) == "Unknown"
