@@ -12,7 +12,7 @@ from kubesim.cluster.names import resource_of
 from kubesim.controllers.horizontal_pod_autoscaler.evaluation import RESOURCE as AUTOSCALERS
 from kubesim.controllers.horizontal_pod_autoscaler.metric_errors import source_of
 from kubesim.kernel.time import SECOND, format_duration
-from kubesim.observe.replicas import WORKLOADS, Key, Replicas
+from kubesim.observe.replicas import WORKLOAD_KINDS, WORKLOADS, Key, Replicas
 from kubesim.workload.amounts import Amount, DemandSource, Function, StepSeries, read_amount
 
 CANNOT_SCALE_REASONS = ("FailedGet", "FailedUpdateScale", "AmbiguousSelector", "InvalidSelector")  # how they begin, in an HPA's conditions
@@ -116,11 +116,15 @@ class DemandMixin:
         """A warning for each HorizontalPodAutoscaler under a load that cannot scale now, or has lacked a metric before."""
         usage = self.parts.usage
         workloads_with_demand = {key for key, _ in usage.demands}
+        namespaces_with_demand = {namespace for namespace, _, _ in workloads_with_demand}
         lacking = {key for key, _ in usage.missing}
         failing: dict[str, list[str]] = {}  # by HPA key
         for autoscaler in self.parts.apiserver.peek_all(AUTOSCALERS) if workloads_with_demand or lacking else ():
             key, target = key_of(autoscaler), autoscaler["spec"]["scaleTargetRef"]
-            if key in lacking or (autoscaler["metadata"]["namespace"], target["kind"], target["name"]) in workloads_with_demand:
+            namespace = autoscaler["metadata"]["namespace"]
+            # The demand of a custom resource is set on other workloads, and which ones is unknown if its selector is what fails.
+            may_have_demand = target["kind"] not in WORKLOAD_KINDS and namespace in namespaces_with_demand
+            if key in lacking or may_have_demand or (namespace, target["kind"], target["name"]) in workloads_with_demand:
                 conditions = (autoscaler.get("status") or {}).get("conditions") or ()
                 failing[key] = [each["message"] for each in conditions if each.get("reason", "").startswith(CANNOT_SCALE_REASONS)]
         texts = [(key, f"cannot scale: {message}") for key, messages in failing.items() for message in messages]

@@ -42,6 +42,10 @@ def test_a_custom_resource_with_an_incomplete_scale_is_reported(spec, reason):
     cluster.apply(canaries(), {**CANARY, "metadata": {"name": "web"}, "spec": spec})
     cluster.apply(builders.autoscaler(scaleTargetRef={**CANARY, "name": "web"}))
     assert cluster.run_until_converged().get("hpa", "web")["status"]["conditions"][-1]["reason"] == reason
+    assert not cluster.results().warnings
+    cluster.apply(builders.deployment("web"))
+    cluster.set_demand("Deployment", "web", cpu=1)
+    assert any("HorizontalPodAutoscaler web cannot scale" in str(each) for each in cluster.run_for("1m").results().warnings)
 
 
 def test_a_budget_reads_the_scale_of_a_custom_resource():
