@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Mapping
 from functools import cached_property
 from typing import TYPE_CHECKING
 
+from kubesim.api.conditions import is_true
 from kubesim.api.meta import controller_of, uid_of
 from kubesim.observe.waits.wait import Lister, Wait, name_of
 from kubesim.types import Object
@@ -115,7 +116,7 @@ class _OwnerFinder:
 
 
 def pod_reason(pod: Object, drivers: Collection[str] = ()) -> str:
-    """What a Pod waits for; empty when it runs, has ended, or is being deleted on a node."""
+    """What a Pod waits for; empty when it is ready or has ended."""
     status = pod.get("status") or {}
     phase = status.get("phase", "Pending")
     if phase in ("Succeeded", "Failed"):
@@ -170,5 +171,7 @@ def _container_reason(status: Object, phase: str, ready: Object | None) -> str:
     if phase == "Pending":
         return "its kubelet"
     if ready is not None and ready["status"] != "True":
+        if not ready.get("reason") and is_true({"status": status}, "ContainersReady"):  # as the node lifecycle controller leaves it
+            return "its node, which has stopped reporting"
         return f"its containers to be ready: {ready.get('message') or ready.get('reason') or 'not ready'}"
     return ""
