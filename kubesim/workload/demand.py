@@ -14,7 +14,7 @@ from kubesim.api import quantity
 from kubesim.callables import check_sync_function
 from kubesim.workload.amounts import Function, StepSeries, read_amount
 from kubesim.workload.demand_columns import KNOWN_HEADERS, RESOURCES, classify, names_time, resource_of, unit_of
-from kubesim.workload.demand_exports import columns_of
+from kubesim.workload.demand_exports import columns_of, is_prometheus_result
 from kubesim.workload.demand_times import CELL, cell_rows, is_time_of_day, read_times_ns
 from kubesim.workload.traces.cells import BYTE_UNITS, UNITLESS_MEMORY_BYTES_MIN
 from kubesim.workload.traces.csv_rows import EMPTY, Row
@@ -86,7 +86,7 @@ def _time_cell(time: Any) -> Any:
 
 def _read_grid(source: Any) -> Grid:
     content = Content(_with_index_as_column(source) if hasattr(source, "columns") and hasattr(source, "reset_index") else source)
-    if isinstance(content.json, dict):
+    if isinstance(content.json, dict) or is_prometheus_result(content.json):
         grid = from_memory(columns_of(content.json, content.name), content.name)
     else:
         grid = content.grid(KNOWN_HEADERS)
@@ -149,9 +149,10 @@ def _amounts(grid: Grid, column: int, metric: str) -> list[float | None]:
 
 def _amount(row: Row, metric: str, header_unit: str) -> float | None:
     text = row.cells[CELL]
-    if text.lower() in EMPTY:
+    if text.lower() in EMPTY or text == "undefined":  # Grafana's word for a series without a sample at that time
         return None
-    parts = _NUMBER_AND_UNIT.fullmatch(text)
+    is_byte_rate = metric not in RESOURCES and text.endswith("B/s")
+    parts = _NUMBER_AND_UNIT.fullmatch(text.removesuffix("/s") if is_byte_rate else text)
     number = None if parts is None else row.number(CELL, parts[1])
     amount: str | float = text
     if parts is not None and number is not None:

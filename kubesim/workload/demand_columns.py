@@ -7,6 +7,7 @@ import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from kubesim.api import quantity
 from kubesim.workload.demand_times import is_time_of_day
 from kubesim.workload.traces.cells import BYTE_UNITS
 from kubesim.workload.traces.rows import PODS
@@ -50,6 +51,8 @@ def classify(grid: Grid) -> Columns:
     metrics: dict[str, int] = {}
     for index in free:
         title = grid.header[index]
+        if keys[index] == "series" and (names := set(grid.columns[index].texts())) and not any(map(quantity.is_quantity, names)):
+            raise ValueError(f"{where}: there are {len(names)} series; expected one, such as their sum, or a column called {WORKLOAD}")
         if title and index not in times and (first := metrics.setdefault(resource_of(title) or title, index)) != index:
             raise ValueError(f"{where}: columns {grid.header[first]!r} and {title!r} both give the {resource_of(title)}; expected one")
     return Columns(times, workload, metrics)

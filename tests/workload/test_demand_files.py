@@ -27,6 +27,8 @@ TIMES = {
 FILES = {header: f"{header},cpu\n{first},1\n{second},1200.5\n" for header, (first, second) in TIMES.items()} | {
     "thousands": 'time,cpu\n0,1\n1800,N/A\n3600,"1,200.5"\n',
     "Grafana's series as rows": f"Series;Time;Value\nweb;{FIRST};1\nweb;{SECOND};1.200,5\n",
+    "Grafana's gaps": "Time,web\n0,1\n1800,undefined\n3600,1200.5\n",
+    "promtool": json.dumps([SAMPLES]),
     "InfluxDB": f"name,tags,time,mean\nweb,,{FIRST},1\nweb,,{SECOND},1200.5\n",
     "Prometheus": json.dumps({"status": "success", "data": {"resultType": "matrix", "result": [SAMPLES]}}),
     "CloudWatch data": json.dumps({"MetricDataResults": [{"Timestamps": [SECOND, FIRST], "Values": [1200.5, 1]}]}, indent=2),
@@ -76,3 +78,16 @@ def test_times_of_day_start_again_for_each_workload(saved):
 def test_an_ambiguous_file_is_refused(text, message, saved):
     with pytest.raises(ValueError, match=message):
         read_demand("cpu", saved(text))
+
+
+@pytest.mark.parametrize("text", [json.dumps([SAMPLES, SAMPLES]), f"Series;Time;Value\nweb;{FIRST};1\napi;{FIRST};2\n"])
+def test_several_series_are_refused_as_such(saved, text):
+    with pytest.raises(ValueError, match="there are 2 series; expected one"):
+        read_demand("cpu", saved(text))
+
+
+def test_a_byte_rate_is_a_custom_metric_and_no_amount_of_memory(saved):
+    path = saved("Time,web\n0,1 B/s\n3600,1.5 kB/s\n")
+    assert read_demand("traffic", path) == StepSeries((0, HOUR), (1, 1500))
+    with pytest.raises(ValueError, match="'1 B/s'"):
+        read_demand("memory", path)

@@ -49,7 +49,7 @@ class Draws(NamedTuple):
         whole = trace.job_count if self.jobs or not trace.job_count else int(trace.arrival_ns_J[-1] - trace.arrival_ns_J[0]) * load
         if (self.jobs or self.span_ns) >= whole:
             size = f"{whole:,} jobs" if self.jobs else f"{whole / 3600e9:,.4g} h of arrivals"
-            raise ValueError(f"the slice is as long as the trace, which has {size}; expected a shorter one")
+            raise ValueError(f"the slice is as long as the trace, which has {size} after any limit; expected a shorter one")
         return (self.jobs or self.span_ns) / whole
 
     def workload(self, workload: Workload, load: float, seed: int) -> Workload:
