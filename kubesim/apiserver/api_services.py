@@ -75,6 +75,7 @@ class ApiServices:
         known: All APIService objects, by name.
         backends: The backends of the APIServices that name a Service, by (group, version).
         observers: Called when the aggregated resources may have changed.
+        reports_backends: Whether this apiserver writes the results of its checks. Otherwise another one must.
     """
 
     def __init__(self, server: Loopback) -> None:
@@ -87,6 +88,7 @@ class ApiServices:
         self.known: Mapping[str, Object] = self._api_service_reflector.objects
         self.backends: dict[tuple[str, str], Backend] = {}
         self.observers: list[Callable[[], object]] = []
+        self.reports_backends = True
         self._watches_services = False  # Services and EndpointSlices are watched from the first backend on
         self._is_stopped = False
 
@@ -221,6 +223,8 @@ class ApiServices:
 
     def _set_condition(self, api_service: Object, condition: Object) -> None:
         """Write the condition if it has changed. A 404 or 409 is ignored, because the watch will deliver the newer state."""
+        if api_service["spec"].get("service") is not None and not self.reports_backends:
+            return
         status = api_service.get("status") or {}
         old_conditions = status.get("conditions") or []
         new_conditions = conditions.set_condition(old_conditions, condition, self._server.storage.now_text())

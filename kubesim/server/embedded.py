@@ -310,7 +310,8 @@ class Embedded:
             # An operator that is waiting for real time would not be helped by that.
             controllers_need_timers = self._has_controllers and not any(each.waits_in_real_time for each in self._operators)
             is_event_in_range = 0 <= next_ns <= end_ns
-            if isinstance(driver, SteppedDriver) and (controllers_need_timers or not kernel.is_idle) and is_event_in_range:
+            is_idle = self._cluster.parts.is_settled  # with several hosts, messages in flight count too
+            if isinstance(driver, SteppedDriver) and (controllers_need_timers or not is_idle) and is_event_in_range:
                 await driver.advance(max(next_ns - kernel.now_ns, 0), is_met)
                 if app.has_pending_watch_events:
                     await self._wait_for_idle_clients(deadline)

@@ -26,9 +26,9 @@ NAME = "v1.stats.example"
 AGGREGATED = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 
 
-@pytest.fixture(scope="module")
-def served() -> Iterator[Embedded]:
-    with Embedded(nodes=1) as served:
+@pytest.fixture(scope="module", params=[1, 3])
+def served(request: pytest.FixtureRequest) -> Iterator[Embedded]:
+    with Embedded(nodes=1, control_planes=request.param) as served:
         yield served
 
 

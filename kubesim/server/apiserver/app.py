@@ -96,6 +96,7 @@ class App:
         self.disconnect_tasks: set[asyncio.Task[None]] = set()
         self.journal: Journal | None = None  # the write-ahead log, if there is a data directory
         self.remote: ExternalEtcd | None = None  # set when using an external etcd
+        self.refresh: Callable[[], Awaitable[None]] | None = None  # set with a control plane on simulated hosts
         self.faults: Faults | None = None  # the injected API faults
         # Called with the outcome of each resource request that was handled, but only while ``faults.has_faults_or_observers``.
         self.on_response: Callable[[RequestInfo, ApiError | None], object] = lambda request_info, error: None
@@ -109,6 +110,8 @@ class App:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
+        if self.refresh is not None:
+            await self.refresh()
         call = self._make_call(scope)
         if scope["type"] == "websocket":
             if not call.is_watch or self.server.api_services.backend_at(call.path) is not None:

@@ -44,6 +44,7 @@ class ServedPlane(HAControlPlane):
         server = ApiServer(self.kernel, replica, name=name, bootstrap=False, audit=self.audit, **self._server_options)
         server.admission.disabled = self._flags.disabled_plugins()
         server.outbound_client = self.front.outbound_client if self.front else self.outbound_client
+        server.api_services.reports_backends = False  # only the front server knows when it can forward and list their resources
         # In managedFields, the writes of every controller appear under the name of the controller manager.
         names = (each.name for each in all_controllers(for_clients=True, for_cloud=True))
         server.fields.managers.update(dict.fromkeys(names, "kube-controller-manager"))
@@ -88,6 +89,13 @@ class FrontServer(ReplicaServer):
         if committed.revision > self.store.revision:
             self.store.replicate(committed.changes(self.store.revision))
             self.on_replica_change()
+
+    async def refresh(self) -> None:
+        """Catch up before a request is routed and authorized. A paused clock may stand between a commit and its apiserver's answer."""
+        if self._plane.store.revision > self.store.revision:
+            self.catch_up()
+            self.clock.wake()
+            await asyncio.sleep(0)  # lets the reflectors apply the changes
 
     def _poll(self) -> None:
         """Catch up with the changes that no apiserver makes, such as the expiry of Events, before etcd compacts them."""

@@ -52,7 +52,7 @@ from kubesim.server.apiserver.faults import Faults
 from kubesim.server.apiserver.files import CannotStart, ServerFiles
 from kubesim.server.apiserver.flags import BadFlags, Flags
 from kubesim.server.apiserver.flow_control import FlowSchemaStatus
-from kubesim.server.apiserver.ha import ServedPlane
+from kubesim.server.apiserver.ha import FrontServer, ServedPlane
 from kubesim.server.apiserver.listener import BACKLOG, Listener, bound_socket
 from kubesim.server.apiserver.outbound.dialer import Dialer
 from kubesim.server.apiserver.outbound.hooks import HttpOutboundClient
@@ -213,6 +213,7 @@ class Process:
         app = self.app = App(server, self.clock.wake, routes, authenticator, authorizer)
         app.journal = self._files.journal
         app.remote = self._remote
+        app.refresh = server.refresh if isinstance(server, FrontServer) else None
         if flags.for_envtest:
             app.startup_warnings = [f"kubesim: {each}" for each in flags.warnings()]  # envtest hides the server's output
             app.deletion_gap_seconds = ETCD_WRITE_SECONDS
