@@ -80,13 +80,20 @@ def hits(fault, name):
     return name in ([names] if isinstance(names, str) else names) or fault.get("zone") == NODES[name]
 
 
-def check_nodes(cluster, active):
+def is_api_silent(cluster, active):
+    if cluster.parts.hosts:
+        return cluster.parts.kubelets.link.is_waiting
+    return any(fault["kind"] == "lose-quorum" or fault.get("component") in ("etcd", "kube-apiserver") for fault in active)
+
+
+def check_nodes(cluster, active, were_off):
     agents = cluster.parts.kubelets.nodes
     for name in NODES.keys() & agents.keys() - {"node-4"}:  # that one also flaps
         agent, own = agents[name], [fault for fault in active if hits(fault, name)]
         kinds = {fault["kind"] for fault in own}
         is_off, is_cut_off = bool(kinds & {*POWER}), bool(kinds & {"partition", "crash", "pause"})
-        assert (agent.alive and agent.connected) == (not is_off and not is_cut_off), name
+        is_booting = name in were_off and not agent.alive and is_api_silent(cluster, active)
+        assert (agent.alive and agent.connected) == (not is_off and not is_cut_off and not is_booting), name
         assert not (is_off and agent.alive), name
         assert agent.lease is None or not (is_off or is_cut_off or "lose-lease" in kinds), name
         assert agent.runtime.slowness == max([1, *(fault["factor"] for fault in own if "factor" in fault)])
@@ -153,12 +160,14 @@ def run(setup, seed):
     faults = draw_faults(random.Random(seed), hosts)
     for fault in faults:
         cluster.inject(**{**fault, "at": f"{fault['at']}s", "duration": f"{fault['duration']}s"})
-    start_ns = cluster.kernel.now_ns
+    start_ns, were_off = cluster.kernel.now_ns, set()
     for second in sorted({fault["at"] + span for fault in faults for span in (0, fault["duration"])}):
         cluster.run_for(f"{max(start_ns + second * 10**9 + 10**8 - cluster.kernel.now_ns, 0)}ns")
         now = (cluster.kernel.now_ns - start_ns) / 10**9  # a controller's request may have taken longer
         active = [fault for fault in faults if fault["at"] <= now < fault["at"] + fault["duration"]]
-        for check in (check_nodes, check_links, check_hosts if hosts else check_local_components):
+        check_nodes(cluster, active, were_off)
+        were_off = {name for name, agent in cluster.parts.kubelets.nodes.items() if not agent.alive}
+        for check in (check_links, check_hosts if hosts else check_local_components):
             check(cluster, active)
     cluster.run_for("1s").run_until_converged("3h")
     assert cluster.faults.active() == {}
