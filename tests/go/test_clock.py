@@ -1,6 +1,7 @@
 """kubesim go build, and the clock of the programs that it builds."""
 
 import shutil
+import socket
 import subprocess
 import threading
 import time
@@ -10,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from kubesim import Cluster
+from kubesim.hosting.external.clock_link import ClockSocket
 from kubesim.kernel.time import SECOND
 from tests.hosting.test_isolation import late_loopback
 
@@ -124,3 +126,15 @@ def test_a_package_that_cannot_have_the_clock_is_built_with_a_warning_and_an_err
     (tmp_path / "main.go").write_text("package main\n\nfunc main() { missing() }\n")
     result = go_build(tmp_path)[1]
     assert result.returncode == 1 and "undefined: missing" in result.stderr and "clock" not in result.stderr
+
+
+def test_a_program_that_an_earlier_release_has_built_gets_one_port():
+    clock = ClockSocket(timeout=60)
+    with socket.socket(socket.AF_UNIX) as program:
+        program.connect(clock.listen(0)["KUBESIM_CLOCK"].replace("@", "\0"))
+        program.sendall(b"ok\n")
+        assert clock.accept(5)
+        program.sendall(b"-1 9 7\n")
+        assert clock.set(6, {443, 2379}).timers_ns == [7]
+        assert program.recv(100) == b"5 0\n6 443\n"
+        clock.close()

@@ -140,7 +140,7 @@ class Suite(ExternalProgram):
         try:
             process = Process(self._flags_of(json.loads(await reader.readline())))
             ended = asyncio.ensure_future(reader.read())
-            ended.add_done_callback(lambda _: hasattr(process, "server") and process.server.end())
+            ended.add_done_callback(lambda _: process.server.end() if hasattr(process, "server") else None)
             try:
                 await process.run(partial(self._adapt, process))
             finally:

@@ -34,6 +34,7 @@ class ClockSocket:
         self.fallback_reason = ""
         self.has_timed_out = False
         self._timeout = timeout
+        self._takes_one_port = False  # as a program that kubesim 0.4.0 has built does; it also counts no bytes
         self._listener: socket.socket | None = None
         self._connection: socket.socket | None = None
 
@@ -63,14 +64,15 @@ class ClockSocket:
         self._disconnect()
         self._connection = connection
         connection.settimeout(self._timeout)
-        response = self._exchange(now_ns)
-        if response != "ok":
+        response = self._exchange(now_ns, [0])
+        self._takes_one_port = response == "ok"
+        if response not in ("ok", "ok ports"):
             self.fallback_reason = response
-        return response == "ok"
+        return response in ("ok", "ok ports")
 
     def set(self, now_ns: int, ports: set[int]) -> ClockReport | None:
         """Move the program's clock forward. Return its report, or None if it does not respond. ``ports`` are the simulation's."""
-        response = self._exchange(now_ns, ports)
+        response = self._exchange(now_ns, [min(ports, default=0)] if self._takes_one_port else ports)
         if not response:
             return None
         if (other := self._next_connection()) is not None:  # a second process stays on the real clock
@@ -85,7 +87,7 @@ class ClockSocket:
         except BlockingIOError:
             return None
 
-    def _exchange(self, now_ns: int, ports: Iterable[int] = ()) -> str:
+    def _exchange(self, now_ns: int, ports: Iterable[int]) -> str:
         if self._connection is None:
             return ""
         try:

@@ -3,7 +3,7 @@
 // Package clock lets a program that kubesim has started follow the simulation's clock. `kubesim go` imports it into main packages and tests.
 //
 // The protocol on the Unix socket $KUBESIM_CLOCK is one line in each direction. kubesim sends the time, in nanoseconds since 1970, and
-// the ports of its simulated servers. The first response is "ok", or the reason for staying on the real clock. Every later one has the age
+// the ports of its simulated servers. The first response is "ok ports", or the reason for staying on the real clock. Every later one has the age
 // that kubesimInspectSockets returns, the times that kubesimPendingTimers returns, a semicolon, and the former's byte counts.
 package clock
 
@@ -53,7 +53,7 @@ func kubesimJoin(path string) bool {
 		return false
 	}
 	kubesimFindTimers()
-	fmt.Fprintln(link, "ok")
+	fmt.Fprintln(link, "ok ports")
 	go kubesimFollow(link, lines)
 	return true
 }
