@@ -19,6 +19,8 @@ from kubesim.api.kinds.event import size_limits
 from kubesim.api.limits import POD_COUNTS, check_pod_count, check_size
 from kubesim.apiserver.admission.chain import AdmissionChain
 from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, Plugin
+from kubesim.apiserver.admission.namespace_lifecycle import PLUGIN as NAMESPACE_LIFECYCLE
+from kubesim.apiserver.admission.namespace_lifecycle import is_terminating
 from kubesim.apiserver.deletion import is_removable
 from kubesim.apiserver.dynamic.dispatcher import DynamicAdmission
 from kubesim.apiserver.dynamic.operation import Operation
@@ -215,6 +217,11 @@ class Pipeline:
             self.dynamic.mark_stale()
         else:
             self.admission.policy_revision = max(self.admission.policy_revision, revision)
+
+    def is_closed(self, namespace: str) -> bool:
+        """Whether admission refuses every create in a namespace, because it is terminating."""
+        found = self.storage.peek("namespaces", "", namespace)
+        return found is not None and is_terminating(found) and NAMESPACE_LIFECYCLE in self.admission.plugins
 
     def event_fast_path_limits(self, event: Object) -> Mapping[str, int] | None:
         """Check whether Events like this one may skip ``write``. The event recorder then stores them directly, which is faster.

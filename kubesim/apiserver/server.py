@@ -99,7 +99,7 @@ class ApiServer(Driver):
         leases = etcd.leases if isinstance(etcd, LocalEtcd) else None
         self._sink = ServerSink(
             prefix, commit_recorder, self.store, self.uid_stream, pipeline.event_leases, leases, pipeline.event_fast_path_limits,
-            freeze=freeze if debug else None,
+            freeze=freeze if debug else None, is_closed=None if debug else pipeline.is_closed,
         )  # fmt: skip
         self.event_sink: EventSink | None = None if leases is None else self._sink  # for recorders in this process
         binder = Binder(storage)

@@ -227,3 +227,23 @@ def test_the_sink_refuses_what_validation_refuses(link_type, component, reason, 
     recorder.event(POD, "Warning", reason, message, "Binding")
     link.send(Request("list", "pods"))
     assert any(event["type"] == "Warning" for event in server.peek_all("events")) == is_valid
+
+
+def test_events_are_dropped_only_while_their_namespace_terminates() -> None:
+    kernel = Kernel()
+    server = ApiServer(kernel, LocalEtcd(kernel))
+    recorder = EventRecorder(DirectLink(kernel, server, "kubelet"), "kubelet")
+    create = Request("create", "namespaces", "", "nowhere", {"metadata": {"name": "nowhere"}})
+
+    def stored_after(*reasons: str) -> list[str]:
+        for reason in reasons:
+            recorder.event(ELSEWHERE, "Normal", reason, "said")
+        return [event["reason"] for event in server.peek_all("events")]
+
+    server.call(create)
+    assert stored_after("A", "B") == ["A", "B"]
+    terminating = server.call(Request("delete", "namespaces", "", "nowhere"))
+    assert stored_after("C", "D") == ["A", "B"]
+    server.call(Request("update", "namespaces", "", "nowhere", {**terminating, "spec": {}}, "finalize"))
+    server.call(create)
+    assert stored_after("E", "F") == ["A", "B", "E", "F"]

@@ -178,6 +178,8 @@ cdef class ServerSink(EventSink):
     ``leases`` is the lease table of an etcd in this process. If it is None, ``put`` cannot be used: the caller sends the result of
     ``writes`` to etcd, and then calls ``committed``.
 
+    ``is_closed(namespace)`` tells whether admission refuses every create there. ``put`` then drops the Event, as its recorder would.
+
     ``freeze`` is given in debug mode. Every Event is then admitted, and is read-only once it is built.
     """
 
@@ -186,12 +188,13 @@ cdef class ServerSink(EventSink):
     cdef RevisionStore store
     cdef Stream uids
     cdef SharedLease lease
-    cdef object leases, admit, admission_token, freeze
+    cdef object leases, admit, admission_token, freeze, is_closed
+    cdef set closed_namespaces
 
     def __init__(
         self, str prefix not None, CommitRecorder log not None, RevisionStore store not None, Stream uids not None,
         SharedLease lease not None,
-        leases, admit not None, freeze=None,
+        leases, admit not None, freeze=None, is_closed=None,
     ):
         self.clock = log.clock
         self.prefix = prefix
@@ -202,11 +205,13 @@ cdef class ServerSink(EventSink):
         self.leases = leases
         self.admit = admit
         self.freeze = freeze
+        self.is_closed = is_closed
         self.invalidate()
 
     def invalidate(self):
         """Forget which templates were admitted. Each template holds the token under which it was admitted, so a new token is enough."""
         self.admission_token = object()
+        self.closed_namespaces = set()
 
     cdef bint accepts(self, LazyEvent event) except -1:
         """Return whether an Event may skip the pipeline: its template is admitted, and its strings and name are valid."""
@@ -236,8 +241,13 @@ cdef class ServerSink(EventSink):
         return lease
 
     cdef bint put(self, LazyEvent event) except -1:
+        cdef str namespace = event.template.namespace
+        if namespace in self.closed_namespaces:
+            return True
         cdef int64_t lease = self.assign_identity(event)
         if not lease:
+            if self.is_closed is not None and self.is_closed(namespace):
+                self.closed_namespaces.add(namespace)
             return False
         # The expected mod revision is 0, so the key must not exist. If it does, the put fails and returns 0.
         cdef int64_t revision = self.store.compare_and_put(event.key, event, 0, lease)

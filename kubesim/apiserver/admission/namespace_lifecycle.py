@@ -10,6 +10,11 @@ from kubesim.types import Object
 SYSTEM_NAMESPACES = ("default", "kube-system", "kube-public")
 
 
+def is_terminating(namespace: Object) -> bool:
+    """Whether a Namespace is in the phase Terminating."""
+    return (namespace.get("status") or {}).get("phase") == "Terminating"
+
+
 def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
     """Deny a create unless its namespace exists and is not terminating. The object is not changed."""
     obj: Object = attributes.obj
@@ -19,7 +24,7 @@ def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
     namespace = cluster.peek("namespaces", "", name)
     if namespace is None:
         raise not_found("namespaces", name)
-    if (namespace.get("status") or {}).get("phase") == "Terminating":
+    if is_terminating(namespace):
         error = refuse(attributes, f"unable to create new content in namespace {name} because it is being terminated")
         cause = {"reason": "NamespaceTerminating", "message": f"namespace {name} is being terminated", "field": "metadata.namespace"}
         error.details["causes"] = [cause]
