@@ -17,6 +17,7 @@ from typing import Any
 from kubesim._core.support.pod_counts import READY, TERMINATING, WAITING, PodCounts, state_of
 from kubesim.api.conditions import get_condition, is_true
 from kubesim.api.meta import controller_of
+from kubesim.api.selectors import Selector
 from kubesim.client.informer import reads_fields
 from kubesim.controllers.view import OWNED_PODS, Caches
 from kubesim.kernel.time import parse_time
@@ -54,7 +55,7 @@ class PodGroup(PodCounts):
     A controller that needs more than counts stores its own index of these Pods in ``pod_index``, and updates it from ``take_changes``.
     """
 
-    __slots__ = ("_pods", "changes", "event_flag", "owner", "owner_key", "pod_index")
+    __slots__ = ("_pods", "changes", "event_flag", "matched", "owner", "owner_key", "pod_index")
 
     def __init__(self, owner: Mapping[str, str], namespace: str, pods: Mapping[str, Object]) -> None:
         super().__init__()
@@ -64,6 +65,16 @@ class PodGroup(PodCounts):
         self._pods = pods  # the whole Pod cache
         self.pod_index: Any = None
         self.changes: dict[str, None] | None = None  # keys of changed Pods; None until the first ``take_changes``
+        self.matched: tuple[object, frozenset[Labels]] = (None, frozenset())  # a selector, and label sets that it is known to match
+
+    def all_match(self, selector: Selector) -> bool:
+        """Whether a selector matches every Pod. O(distinct label sets), which are tested again only when there is a new one."""
+        known_selector, known_labels = self.matched
+        if known_selector is not selector or not known_labels.issuperset(self.count_by_labels):
+            if not all(map(selector.matches, map(dict, self.count_by_labels))):
+                return False
+            self.matched = (selector, frozenset(self.count_by_labels))
+        return True
 
     def take_changes(self) -> Iterable[str]:
         """Return the keys of the Pods that changed since the last call, or of all Pods on the first call. O(result).

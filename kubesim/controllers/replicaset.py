@@ -102,8 +102,8 @@ class ReplicaSetController(ControllerBase):
         ownership_changes = [] if terminating else _adopt_and_release(self.resource, replica_set, selector, owned, group, view)
         if ownership_changes:
             return Result(ownership_changes)
-        surplus = (group.active if group else 0) - replica_set["spec"].get("replicas", 1)
         status, wait_ns = status_counts(replica_set, group, now_ns)
+        surplus = status["replicas"] - replica_set["spec"].get("replicas", 1)
         if self.reports_terminating_replicas:
             status["terminatingReplicas"] = group.terminating if group else 0
         if surplus == 0 or terminating:
@@ -150,11 +150,10 @@ def _adopt_and_release(
     resource: str, replica_set: Object, selector: Selector, owned: OwnedPods, group: PodGroup | None, view: View
 ) -> list[Action]:
     """Return the actions that adopt matching orphans and release the Pods that no longer match the selector."""
-    orphans = owned.orphans_matching(replica_set["metadata"]["namespace"], selector.matches)
+    orphans = owned.orphans_matching(replica_set["metadata"]["namespace"], selector.matches) if owned.orphans else ()
     adoptions = [adopt_request(replica_set, "pods", pod) for pod in orphans if state_of(pod) in ACTIVE] if orphans else []
     releases = []
-    # ``count_by_labels`` has the distinct label sets of the group's Pods. The Pods are scanned only if one of the sets does not match.
-    if group is not None and not all(map(selector.matches, map(dict, group.count_by_labels))):
+    if group is not None and not group.all_match(selector):
         for key, state in group.states.items():
             pod = view.get("pods", key)
             if pod is not None and state in ACTIVE and not selector.matches(pod["metadata"].get("labels") or {}):
@@ -209,8 +208,8 @@ def status_counts(replica_set: Object, group: PodGroup | None, now_ns: int) -> t
         available, wait_ns = group.available(spec.get("minReadySeconds", 0), now_ns)
         if labeled:
             status["fullyLabeledReplicas"] = labeled
-        if group.ready:
-            status["readyReplicas"] = group.ready
+        if ready := group.ready:
+            status["readyReplicas"] = ready
         if available:
             status["availableReplicas"] = available
     return status, wait_ns

@@ -48,6 +48,7 @@ from kubesim.controllers.deployment.rollout import (
 )
 from kubesim.controllers.deployment.scaling import is_scaling_event, resize_if_changed, scale
 from kubesim.controllers.deployment.status import (
+    PAUSED,
     PROGRESSING,
     StatusChange,
     condition,
@@ -116,11 +117,14 @@ class DeploymentController(ControllerBase):
     def __init__(self) -> None:
         # By key, if the last reconcile only wrote the status of a rolling update: that write, and the ReplicaSets that it was based on.
         self._status_writes: dict[str, tuple[Object, list[Object]]] = {}
+        # By key, the Deployment and its ReplicaSets when they last needed nothing but a rolling step, and the index of the new ReplicaSet.
+        self._rolling: dict[str, tuple[list[Object], int]] = {}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Take the next step of a Deployment."""
         deployment, last_write = view.get(DEPLOYMENTS, key), self._status_writes.pop(key, None)
         if deployment is None:
+            self._rolling.pop(key, None)
             return DONE
         if not deployment["spec"]["selector"]:
             return _reject_empty_selector(deployment)
@@ -130,10 +134,12 @@ class DeploymentController(ControllerBase):
             delay_ns = deadline_check_delay_ns(deployment, now_ns)
             if delay_ns is None or delay_ns > SECOND:  # the progress deadline has not passed
                 return Result((), delay_ns)
+        if not orphans and (rollout := self._continued_rollout(key, deployment, owned, now_ns)) is not None:
+            return self._roll(key, rollout, owned)
         ownership_changes = _adopt_and_release(deployment, [*owned, *orphans.values()])
         if ownership_changes:
             return Result(ownership_changes)
-        rollout = _build_rollout(deployment, owned, now_ns)
+        rollout = _build_rollout(deployment, owned, find_new(deployment, owned), now_ns)
         if not deployment["metadata"].get("deletionTimestamp"):
             pause = pause_condition(deployment, now_ns)
             if pause is not None:
@@ -154,6 +160,25 @@ class DeploymentController(ControllerBase):
             return _recreate(rollout, view)
         if rollout.new is None:
             return _create_new(rollout, view)
+        self._rolling[key] = ([deployment, *owned], owned.index(rollout.new))
+        return self._roll(key, rollout, owned)
+
+    def _continued_rollout(self, key: str, deployment: Object, owned: list[Object], now_ns: int) -> Rollout | None:
+        """Return the rollout if only statuses have changed since the last rolling step, so that the steps before it have nothing to do."""
+        before, new_index = self._rolling.get(key, ((), 0))
+        if len(before) != 1 + len(owned):
+            return None
+        for old, new in zip(before, (deployment, *owned)):
+            if new["spec"] is not old["spec"] or not equal_except(new["metadata"], old["metadata"], "resourceVersion"):
+                return None
+        progressing = get_condition(deployment, PROGRESSING)  # the only part of a status that those steps read
+        if progressing is None or progressing.get("reason") == PAUSED:
+            return None
+        return _build_rollout(deployment, owned, owned[new_index], now_ns)
+
+    def _roll(self, key: str, rollout: Rollout, owned: list[Object]) -> Result:
+        """Take a step of a rolling update, and write the status."""
+        deployment = rollout.deployment
         actions, status_change = _rolling_step(rollout), rollout_status(rollout)
         if not actions and status_change.status is not None:
             self._status_writes[key] = ({**deployment, "status": status_change.status}, owned)
@@ -168,8 +193,7 @@ def _is_echo(deployment: Object, written: Object, replica_set_count: int) -> boo
     return not may_trim and equal_except(deployment["metadata"], written["metadata"], "resourceVersion")
 
 
-def _build_rollout(deployment: Object, owned: Sequence[Object], now_ns: int) -> Rollout:
-    new = find_new(deployment, owned)
+def _build_rollout(deployment: Object, owned: Sequence[Object], new: Object | None, now_ns: int) -> Rollout:
     old = [replica_set for replica_set in owned if replica_set is not new]
     return Rollout(deployment, new, tuple(sorted(old, key=by_age)) if old else (), now_ns)
 
