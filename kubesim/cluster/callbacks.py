@@ -11,12 +11,12 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any, Generic, Literal, TypeVar
 
+from kubesim._core.support.tally import is_removal
 from kubesim.api.meta import key_of
 from kubesim.api.plain import copy
 from kubesim.apiserver.requests import Request
 from kubesim.callables import check_sync_function, check_sync_result
 from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL, Kernel
-from kubesim.observe.recorder import is_removal
 from kubesim.types import Object
 
 Owner = TypeVar("Owner")

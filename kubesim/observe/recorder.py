@@ -11,7 +11,7 @@ from dataclasses import dataclass, fields
 from operator import attrgetter
 from typing import Any, NamedTuple
 
-from kubesim._core.support.tally import WriteObserver
+from kubesim._core.support.tally import WriteObserver, is_removal
 from kubesim.apiserver.requests import Request
 from kubesim.observe.pod_outcome import FINISHED, PodOutcome, outcome_of
 from kubesim.observe.summary import condition_is_true
@@ -48,16 +48,6 @@ class NodeState(NamedTuple):
     time_ns: int
     node: Object | None
     ready: bool
-
-
-def is_removal(request: Request, obj: Object, revision: int) -> bool:
-    """Whether an audited write removes the object from the store."""
-    metadata = obj["metadata"]
-    if "deletionTimestamp" not in metadata:
-        return request.verb in ("delete", "deletecollection")
-    is_deletion_pending = metadata.get("finalizers") or metadata.get("deletionGracePeriodSeconds")
-    # The write that removes the last finalizer is audited with the old object, whose resourceVersion is then stale.
-    return not is_deletion_pending or metadata["resourceVersion"] != str(revision)
 
 
 class Recorder(WriteObserver):

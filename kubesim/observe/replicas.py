@@ -14,14 +14,13 @@ from array import array
 from collections.abc import Callable, Container, Iterable, Iterator
 from typing import NamedTuple
 
-from kubesim._core.support.tally import WriteObserver
+from kubesim._core.support.tally import WriteObserver, is_removal
 from kubesim.api import selectors
 from kubesim.api.meta import controller_of, labels_of
 from kubesim.api.selector_index import SelectorIndex
 from kubesim.apiserver.requests import Request
 from kubesim.observe.endpoints import SLICES, ReadyEndpoints
 from kubesim.observe.pod_outcome import FINISHED
-from kubesim.observe.recorder import is_removal
 from kubesim.observe.summary import condition_is_true
 from kubesim.types import Object
 
@@ -172,7 +171,8 @@ class Replicas(WriteObserver):
         """Count one write."""
         resource = request.resource
         if resource == "pods":
-            self._observe_pod(time_ns, obj, is_removal(request, obj, revision))
+            if "nodeName" in obj["spec"]:
+                self._observe_pod(time_ns, obj, is_removal(request, obj, revision))
         elif resource in WORKLOADS or resource == "services":
             self._observe_object(time_ns, resource, obj, is_removal(request, obj, revision))
         elif resource == SLICES and self._endpoints is not None:
@@ -212,7 +212,8 @@ class Replicas(WriteObserver):
             before = tracked.pod["metadata"]
             if is_tracked and before.get("labels") == metadata.get("labels") and controller_of(tracked.pod) == controller_of(pod):
                 tracked.pod, tracked.is_ready = pod, is_ready
-                self._update_serving(tracked, time_ns)
+                if is_ready or tracked.is_routed:
+                    self._update_serving(tracked, time_ns)
                 return
             was_routed = tracked.is_routed
             self._remove_pod(tracked, time_ns)
@@ -228,7 +229,8 @@ class Replicas(WriteObserver):
         for group in tracked.groups:
             group.replicas += 1
             group.record_counts(time_ns)
-        self._update_serving(tracked, time_ns)
+        if is_ready or was_routed:
+            self._update_serving(tracked, time_ns)
 
     def _remove_pod(self, tracked: _TrackedPod, time_ns: int) -> None:
         tracked.is_ready = False

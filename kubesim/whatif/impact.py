@@ -8,6 +8,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
+from kubesim._core.support.tally import is_removal
 from kubesim.api.conditions import is_true
 from kubesim.api.meta import controller_of, is_terminating, key_of, namespace_of, uid_of
 from kubesim.apiserver.requests import Request
@@ -16,7 +17,6 @@ from kubesim.autoscaler.summary import as_dict, changes_section
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.draining import is_daemon_or_mirror
 from kubesim.kernel.time import SECOND, format_duration
-from kubesim.observe.recorder import is_removal
 from kubesim.report import Section
 from kubesim.report.units import format_count
 from kubesim.types import Object

@@ -128,3 +128,13 @@ cdef class Tally(WriteObserver):
         elif request.verb == "create" and not request.subresource:
             self.created_ns[uid] = time_ns
         return 0
+
+
+def is_removal(Request request not None, obj, revision):
+    """Whether an audited write removes the object from the store."""
+    metadata = obj["metadata"]
+    if "deletionTimestamp" not in metadata:
+        return request.verb in ("delete", "deletecollection")
+    is_deletion_pending = metadata.get("finalizers") or metadata.get("deletionGracePeriodSeconds")
+    # The write that removes the last finalizer is audited with the old object, whose resourceVersion is then stale.
+    return not is_deletion_pending or metadata["resourceVersion"] != str(revision)

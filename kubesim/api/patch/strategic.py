@@ -59,9 +59,12 @@ def _merge_map(original: Object, patch: Object, schema: Field) -> Object:
     """Merge one map: first its ``$patch`` and ``$retainKeys``, then the lists with a ``$setElementOrder``, then the other fields."""
     if DIRECTIVE in patch:
         return _apply_map_directive(patch)
-    rest = dict(patch)
-    result = _retain_keys(dict(original), rest)
-    _merge_ordered_lists(result, rest, schema)
+    result, rest = dict(original), patch
+    names = "".join(patch)  # few maps have either directive, and one search finds that out
+    if RETAIN_KEYS in names or ORDER_PREFIX in names:
+        rest = dict(patch)
+        result = _retain_keys(result, rest)
+        _merge_ordered_lists(result, rest, schema)
     for key, value in rest.items():
         is_deletion = key.startswith(DELETE_PREFIX)
         name = _list_name(key, DELETE_PREFIX) if is_deletion else key
@@ -92,7 +95,7 @@ def _apply_map_directive(patch: Object) -> Object:
 def _merge_field(result: Object, key: str, value: Any, schema: Field, is_deletion: bool) -> None:
     """Merge one field. With ``is_deletion``, ``value`` holds scalars to delete from a list."""
     old = result.get(key)
-    if key not in result or json_kind(old) != json_kind(value) or old is None:
+    if old is None or (type(old) is not type(value) and json_kind(old) != json_kind(value)):
         if is_deletion:
             return
         new, keep = _without_directives(value)
@@ -116,8 +119,12 @@ def _without_directives(value: Any) -> tuple[Any, bool]:
     if isinstance(value, dict):
         if DIRECTIVE in value:
             return None, False
-        pairs = {key: _without_directives(item) for key, item in value.items() if item is not None}
-        return {key: new for key, (new, keep) in pairs.items() if keep}, True
+        stripped = {}
+        for key, item in value.items():
+            new, keep = _without_directives(item) if isinstance(item, (dict, list)) else (item, item is not None)
+            if keep:
+                stripped[key] = new
+        return stripped, True
     if isinstance(value, list):
         return [new for new, keep in map(_without_directives, value) if keep], True
     return value, True
@@ -227,20 +234,22 @@ def _merge_list(original: list[Any], patch: list[Any], schema: Field, is_deletio
         return _in_order(both, patch, original, "")
     kept, additions = _apply_item_directives(original, patch, schema.merge_key)
     merged = _merge_items(kept, additions, schema)
+    if len(merged) == 1:
+        return merged
     return _in_order(merged, additions, kept, schema.merge_key)
 
 
 def _type_of(item: Any) -> type:
     """The JSON type of an item. Stored values may be instances of read-only subclasses."""
-    return next((type_ for type_ in (dict, list) if isinstance(item, type_)), type(item))
+    return dict if isinstance(item, dict) else list if isinstance(item, list) else type(item)
 
 
 def _check_types(original: list[Any], patch: list[Any]) -> None:
     """Raise ApiError unless all items have the same type, which must not be a list."""
-    first, *others = (_type_of(item) for item in (*original, *patch))
+    first, *others = map(_type_of, (*original, *patch))
     if first is list:
         raise unprocessable()
-    if any(other is not first for other in others):
+    if others.count(first) != len(others):
         raise internal(f"list element types are not identical: {go_text([original, patch])}")
 
 

@@ -65,7 +65,8 @@ class DeviceInventory:
         count = self._table.row_count
         changed = self._changed_rows.since(cached.position)  # None if the log does not reach back that far
         valid_count = 0 if changed is None else min(count, len(cached.scores_N))
-        cached.scores_N = np.resize(cached.scores_N, count)
+        if len(cached.scores_N) != count:
+            cached.scores_N = np.resize(cached.scores_N, count)
         cached.position = self._changed_rows.end
         stale_rows = [row for row in dict.fromkeys(changed or ()) if row < valid_count]
         score_by_pools: dict[int, int] = {}  # keyed by id(pools), which is the same for nodes with the same devices
