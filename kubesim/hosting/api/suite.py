@@ -85,7 +85,7 @@ class Suite(ExternalProgram):
         loop = self.traffic.loop
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGQUIT):
             signal.signal(number, self._forward_signal)
-        with tempfile.TemporaryDirectory(prefix="kubesim-") as folder, _clocks_following(self.kernel):
+        with tempfile.TemporaryDirectory(prefix="kubesim-") as folder, _clocks_following(self.kernel, loop):
             listening = loop.create_task(asyncio.start_unix_server(self._serve_stand_in, f"{folder}/host"))
             loop.run_until_idle()
             try:
@@ -171,10 +171,11 @@ class Suite(ExternalProgram):
 
 
 @contextmanager
-def _clocks_following(kernel: Kernel) -> Iterator[None]:
+def _clocks_following(kernel: Kernel, loop: SteppedLoop) -> Iterator[None]:
+    """The monotonic clock is the loop's, which skips to a timer under 1 µs away. A server would otherwise set that timer for ever."""
     with time_machine.travel(0, tick=False) as traveller:
         vars(traveller)["time_ns"] = lambda: kernel.now_ns
-        clock_hooks.install(lambda seconds: NotImplemented, lambda: NotImplemented, lambda: kernel.now_ns - kernel.start_ns)
+        clock_hooks.install(lambda seconds: NotImplemented, lambda: NotImplemented, lambda: round(loop.time() * SECOND))
         try:
             yield
         finally:
