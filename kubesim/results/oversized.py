@@ -11,6 +11,7 @@ from typing import Any
 
 import numpy as np
 
+from kubesim.api.memo import IdentityMemo
 from kubesim.api.resources import PODS, amounts_of
 from kubesim.observe.pod_outcome import amounts as node_amounts
 from kubesim.report.units import format_count
@@ -25,7 +26,8 @@ def oversized(trace: Trace, jobs: Table, nodes: Iterable[Object]) -> list[str]:
     job_J = np.flatnonzero(jobs.coded("state").where("Pending".__eq__))  # the indexes of the pending jobs in the trace
     if not len(job_J):
         return []
-    node_sizes = [node_amounts(amounts_of((node.get("status") or {}).get("allocatable"))) for node in nodes]
+    size_of = IdentityMemo(lambda allocatable: node_amounts(amounts_of(allocatable)))  # equal nodes share one ``allocatable``
+    node_sizes = [size_of((node.get("status") or {}).get("allocatable")) for node in nodes]
     if not node_sizes:
         return []
     # The requests of each job's largest and smallest Pod, by resource. Every Pod also takes one of its node's "pods".

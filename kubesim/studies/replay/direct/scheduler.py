@@ -16,6 +16,7 @@ from kubesim._core.replay.store import DirectPodStore
 from kubesim._core.replay.watcher import SchedulerWatcher
 from kubesim.api.errors import ApiError, not_found
 from kubesim.api.gpus import devices_annotation
+from kubesim.api.memo import IdentityMemo
 from kubesim.apiserver.requests import Request, create
 from kubesim.cluster.config import ClusterConfig
 from kubesim.results.attempts import cause
@@ -111,9 +112,10 @@ def _admitted_specs(trace: Trace) -> list[Object]:
 
     cluster = Cluster(nodes=0, record=False)
     cluster.apply(prerequisites(trace))
-    admitted: dict[tuple[int, int], Object] = {}  # by (id of the spec, index of the template), so that equal Pods are admitted once
+    admitted: dict[tuple[str, int], Object] = {}  # by (text of the spec, index of the template), so that equal Pods are admitted once
+    text_of = IdentityMemo(repr)
     # ``template_P`` has the index of each Pod's template.
-    keys = [(id(obj["spec"]), template) for obj, template in zip(trace.objects or (), trace.template_P.tolist())]
+    keys = [(text_of(obj["spec"]), template) for obj, template in zip(trace.objects or (), trace.template_P.tolist())]
     for key, obj in zip(keys, trace.objects or ()):
         try:
             if key not in admitted:
