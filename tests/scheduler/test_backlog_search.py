@@ -64,6 +64,20 @@ def test_the_room_follows_pods_and_nominations():
         engine.availability.of(5, [99])
 
 
+def test_the_room_after_preemption_follows_a_growing_table():
+    rng, engine = Random(3), new_engine()
+    for step in range(150):
+        if step % 40 == 19:
+            engine.add_node(node(f"extra{step}", extra={f"example.com/r{step}": "4"}))
+            engine.schedule(pod(f"user{step}", "1", extra={f"example.com/r{step}": "1"}))
+        for number in range(200 if step == 120 else 0):
+            engine.add_node(node(f"more{number}"))
+        disturb(engine, rng, f"p{step}")
+        row, priority = rng.randrange(min(engine.row_count, 12)), rng.choice([1, 9, 10])
+        room = np.delete(engine.availability.of(priority, [row])[0], GPU_COLUMN, axis=1)
+        assert room.tolist() == plain_room(engine, row, priority).tolist()
+
+
 def test_changed_rows_are_listed_once_and_the_latest_first():
     rng, engine = Random(3), new_engine()
     changes, history = RowChanges(engine.table, ()), []

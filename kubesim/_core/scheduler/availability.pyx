@@ -95,6 +95,7 @@ cdef class AvailabilityCache:
         cdef Py_ssize_t column, width = self.width
         cdef int64_t *free = &available.amounts_N2W[row, FREE_PLANE, 0]
         cdef int64_t *after_preemption = &available.amounts_N2W[row, PREEMPTED_PLANE, 0]
+        cdef const int64_t *sums_W
         cdef int preemptable_count = 0
         cdef PodInfo pod
         available.computed_at_N[row] = self.changes.clock
@@ -106,10 +107,11 @@ cdef class AvailabilityCache:
             add_demand(free, width, pod.facts.demand, sign=-1)
         memcpy(after_preemption, free, width * sizeof(int64_t))
         if available.has_preemptable_pods:
-            for pod in (<dict> self.pods[row]).values():
-                if pod.facts.priority < available.priority:
-                    add_demand(after_preemption, width, pod.facts.demand, sign=1)
-                    preemptable_count += 1
+            sums_W = self.pod_accounting.sums_below(available.priority, row)
+            preemptable_count = sums_W[0]
+            after_preemption[width - SLOTS_FROM_END] += preemptable_count
+            for column in range(width - EXTRA_COLUMNS):
+                after_preemption[column] += sums_W[1 + column]
         available.preemptable_count_N[row] = preemptable_count
         if preemptable_count:
             after_preemption[width - GPU_FROM_END] = INT64_MAX

@@ -193,7 +193,7 @@ cdef class Backlog:
 
     cpdef bint wakes(self, event, old, new) except -1:
         """Process a cluster event that the node table already reflects. Return whether the Pods should be searched again."""
-        if self.depends_on_pods or event[0] == "Node":  # an event is (resource, action)
+        if self.depends_on_pods or (<tuple> event)[0] == "Node":  # an event is (resource, action)
             return self.screen.wakes(event, old, new)
         return event in self.events
 

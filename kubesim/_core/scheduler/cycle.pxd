@@ -21,6 +21,7 @@ cdef class CompiledCycle:
     cdef object post_filter  # a ``PostFilter``; None until the first rejection
     cdef ChangeLog node_log  # the rows whose Node object has changed
     cdef dict rule_sets    # address of the node rules -> ``CachedRules``; the entry keeps the rules alive so that the address is not reused
+    cdef object last_rules  # the entry of ``rule_sets`` that was used last, or None
     cdef int64_t nodes_version  # the position in ``node_log`` for which ``rule_sets`` is valid
     cdef Py_ssize_t capacity  # the capacity of the node table for which ``rule_sets`` is valid
     cdef list recent_fits  # cached filter results (``NodeFits`` or None), hashed by the Pod's requests; a collision replaces the entry

@@ -19,7 +19,7 @@ from libc.stdint cimport int64_t, uint32_t
 
 from kubesim._core.kernel.random cimport Stream
 from kubesim._core.scheduler.failure cimport Failure
-from kubesim._core.scheduler.fits cimport AMOUNTS_MAX, CANDIDATE_BIT, NodeFits, filter_reasons
+from kubesim._core.scheduler.fits cimport AMOUNTS_MAX, CANDIDATE_BIT, VERDICT_BITS, NodeFits, filter_reasons
 from kubesim._core.scheduler.gpus cimport GpuColumns
 from kubesim._core.scheduler.kernels cimport BLOCK_ROWS
 from kubesim._core.scheduler.placement cimport Demand, Rows
@@ -34,8 +34,11 @@ from kubesim._core.scheduler.messages cimport FailureMessages
 
 from numpy import bool_ as BOOL, empty
 
+from kubesim._core.support.memo import evict_if_full
+
 cdef enum:
     RULE_SETS_MAX = 1024
+    FAILURES_MAX = 256  # for each set of node rules
     RECENT_FITS = 127  # the number of buckets in ``CompiledCycle.recent_fits``
 
 
@@ -115,6 +118,7 @@ cdef class CachedRules:
     cdef FixedPlan plan           # None if the profile has further plugins
     cdef Mask mask                # the nodes that the rules allow; None if the profile has other filters
     cdef FailureMessages messages
+    cdef dict failures            # ``failure_key`` -> the ``Failure`` of a Pod without a nomination for which preemption finds no node
 
 
 @cython.final
@@ -246,10 +250,14 @@ cdef class CompiledCycle:
         if (fits.gpu_need or fits.counts[CANDIDATE_BIT]) and self.planner.plan(info).may_reject():
             return None
         if rules.messages is None:
-            rules.messages = self.source.failure_messages(info)
+            rules.messages, rules.failures = self.source.failure_messages(info), {}
         if not rules.messages.node_count:  # the cluster has no nodes
             return None
-        cdef Failure failure = Failure.__new__(Failure)
+        key = None if fits.counts[CANDIDATE_BIT] or info.nominated_name() else failure_key(fits)
+        cdef Failure failure = rules.failures.get(key)
+        if failure is not None:
+            return failure
+        failure = Failure.__new__(Failure)
         failure.plugins = rules.messages.plugins(fits)
         failure.reasons = rules.messages.reasons(fits)
         failure.victims = ()
@@ -261,6 +269,9 @@ cdef class CompiledCycle:
         failure.message = rules.messages.filters_message(fits)
         if failure.post_filter_message:
             failure.message = f"{failure.message} {failure.post_filter_message}"
+        if key is not None:
+            evict_if_full(rules.failures, FAILURES_MAX)
+            rules.failures[key] = failure
         return failure
 
 
@@ -278,11 +289,14 @@ cdef CachedRules cached_rules(CompiledCycle cycle, PodInfo info):
     if nodes_changed or len(cycle.rule_sets) > RULE_SETS_MAX:
         cycle.nodes_version, cycle.capacity = cycle.node_log.end, capacity
         cycle.rule_sets.clear()
+    elif cycle.last_rules is not None and (<CachedRules> cycle.last_rules).rules is info.facts.node_rules:
+        return <CachedRules> cycle.last_rules
     key = <size_t> <void *> info.facts.node_rules  # the object's address; the entry keeps it alive
     cdef CachedRules rules = cycle.rule_sets.get(key)
     if rules is None:
         rules = cycle.rule_sets[key] = CachedRules.__new__(CachedRules)
         rules.rules = info.facts.node_rules
+    cycle.last_rules = rules
     return rules
 
 
@@ -348,6 +362,20 @@ cdef NodeFits node_fits_for(CompiledCycle cycle, CachedRules rules, PodInfo info
         fits.reset(rules.mask, demand, priority, need, preempts)
     fits.refresh(cycle.availability, cycle.availability.for_priority(priority, info.uid))
     return fits
+
+
+cdef bytes failure_key(NodeFits fits):
+    """Return all that the messages of a failure depend on, apart from the node rules and the Pod's nomination."""
+    cdef uint32_t words[1 + AMOUNTS_MAX + VERDICT_BITS]
+    cdef Py_ssize_t index, count = 1 + fits.demand.size
+    words[0] = fits.demand.size << 2 | (fits.gpu_need != 0) << 1 | (fits.preempts != 0)
+    for index in range(fits.demand.size):
+        words[1 + index] = fits.demand.columns[index]
+    for index in range(VERDICT_BITS):
+        if fits.counts[index]:
+            words[count] = fits.counts[index] * VERDICT_BITS + index
+            count += 1
+    return (<char *> words)[: count * sizeof(uint32_t)]
 
 
 cdef tuple filter_steps(CompiledCycle cycle, FixedPlan plan, NodeFits fits, PodInfo info):

@@ -12,7 +12,9 @@ dimensions: K rows, and W resource columns. The column at ``width - SLOTS_FROM_E
 """
 
 cimport cython
+from cpython.list cimport PyList_SET_ITEM
 from cpython.mem cimport PyMem_Free, PyMem_Malloc
+from cpython.object cimport PyObject
 from libc.stdint cimport INT64_MIN, int64_t
 from libc.string cimport memset
 
@@ -31,6 +33,11 @@ cdef enum:  # the offsets within one Pod's part of ``EvictablePods.pod_fields``
 cdef enum:
     PRIORITIES_MAX = 16      # how many preemptor priorities are cached
     INSERTION_SORT_MAX = 48  # longer lists of Pods are sorted with ``list.sort``
+
+cdef struct Rank:  # a Pod with its sort key
+    int64_t priority
+    int64_t start
+    PyObject *pod
 
 cdef int64_t PRIORITY_OFFSET = 2147483648LL  # 2^31, which makes every int32 priority non-negative
 
@@ -243,17 +250,25 @@ cdef inline void count_victim(VictimStats *stats, const int64_t *pod, bint viola
 cpdef list by_importance(pods, int64_t priority):
     """Return the Pods below a priority, the more important first: higher priority, then earlier start, then the given order."""
     cdef PodInfo pod
-    cdef list lower = [pod for pod in pods if pod.facts.priority < priority]
+    cdef Rank ranks[INSERTION_SORT_MAX]
+    cdef Rank rank
+    cdef list lower = []
     cdef Py_ssize_t index, place
+    for pod in pods:
+        if pod.facts.priority < priority:
+            lower.append(pod)
     if len(lower) > INSERTION_SORT_MAX:
         lower.sort(key=importance)
         return lower
-    for index in range(1, len(lower)):  # a stable insertion sort, which allocates no sort keys
+    for index in range(len(lower)):  # a stable insertion sort, which allocates no sort keys
         pod, place = <PodInfo> lower[index], index
-        while place and is_more_important(pod, <PodInfo> lower[place - 1]):
-            lower[place] = lower[place - 1]
+        rank = Rank(pod.facts.priority, start_of(pod), <PyObject *> pod)
+        while place and is_more_important(&rank, &ranks[place - 1]):
+            ranks[place] = ranks[place - 1]
             place -= 1
-        lower[place] = pod
+        ranks[place] = rank
+    for index in range(len(lower)):  # a permutation, so no reference count changes
+        PyList_SET_ITEM(lower, index, <object> ranks[index].pod)
     return lower
 
 
@@ -262,10 +277,8 @@ def importance(PodInfo pod not None):
     return -pod.facts.priority, pod.start_sort_key()
 
 
-cdef inline bint is_more_important(PodInfo one, PodInfo other) except -1:
-    if one.facts.priority != other.facts.priority:
-        return one.facts.priority > other.facts.priority
-    return start_of(one) < start_of(other)
+cdef inline bint is_more_important(const Rank *one, const Rank *other) noexcept:
+    return one.priority > other.priority or (one.priority == other.priority and one.start < other.start)
 
 
 cdef inline int64_t start_of(PodInfo pod) except -1:

@@ -1,7 +1,11 @@
 """Type stubs for adding Pods to the scheduler's node table and removing them. The .pyx file of the same name has the documentation."""
 
+from kubesim._core.scheduler.placement import Rows
 from kubesim._core.scheduler.pods import PodInfo
 from kubesim.scheduler.state.node_table import NodeTable
+
+class LowerPods:
+    def __init__(self, priority: int, rows: Rows) -> None: ...
 
 class PodAccounting:
     def __init__(self, table: NodeTable) -> None: ...

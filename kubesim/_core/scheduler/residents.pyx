@@ -8,13 +8,38 @@ Pods with the same namespace, labels and terminating state, and lists the *count
 """
 
 from libc.stdint cimport int64_t
+from libc.string cimport memset
 
 from kubesim._core.scheduler.counts cimport Counts, LabelGroup
-from kubesim._core.scheduler.placement cimport Demand
+from kubesim._core.scheduler.placement cimport Demand, Rows
 from kubesim._core.scheduler.pods cimport PodInfo
+
+import numpy as np
+
+from kubesim._core.support.memo import evict_if_full
 
 cdef enum:
     GROUP_CACHE_SIZE = 31  # the number of entries in the cache of recently used groups
+    PRIORITIES_MAX = 64    # the number of priorities whose ``LowerPods`` are kept
+
+
+cdef class LowerPods:
+    """What preemption could free on each row for Pods of one priority. Once a row has been read, it is kept up to date."""
+
+    def __init__(self, int64_t priority, Rows rows not None):
+        self.priority = priority
+        self.sums_NW = np.full((rows.count_N.shape[0], 1 + rows.column_count), -1, np.int64)
+
+
+cdef inline bint has_shape_of(LowerPods lower, Rows rows) noexcept:
+    return lower.sums_NW.shape[0] == rows.count_N.shape[0] and lower.sums_NW.shape[1] == 1 + rows.column_count
+
+
+cdef inline void add_to_sums(int64_t *sums_W, Demand demand, int sign) noexcept:
+    cdef Py_ssize_t index
+    sums_W[0] += sign
+    for index in range(demand.size):
+        sums_W[1 + demand.columns[index]] += sign * demand.amounts[index]
 
 
 cdef class PodAccounting:
@@ -24,6 +49,7 @@ cdef class PodAccounting:
         self.rows, self.pods, self.priorities, self.log = table.rows, table.pods, table.priorities, table.pod_log
         self.index, self.groups = table.index_of_pods, table.index_of_pods.groups
         self.group_cache = [None] * (2 * GROUP_CACHE_SIZE)
+        self.lower_pods = {}
 
     cpdef int add_to_row(self, PodInfo info, Py_ssize_t row) except -1:
         """Add a Pod to a row. Its requests by table column, ``info.facts.demand``, must have been computed."""
@@ -48,6 +74,21 @@ cdef class PodAccounting:
                 return True
         return False
 
+    cdef const int64_t *sums_below(self, int64_t priority, Py_ssize_t row) except NULL:
+        """Return the number of a row's Pods of lower priority, followed by their requests. It is valid until the next call."""
+        cdef LowerPods lower = self.lower_pods.get(priority)
+        cdef PodInfo pod
+        if lower is None or not has_shape_of(lower, self.rows):
+            evict_if_full(self.lower_pods, PRIORITIES_MAX)
+            lower = self.lower_pods[priority] = LowerPods(priority, self.rows)
+        cdef int64_t *sums_W = &lower.sums_NW[row, 0]
+        if sums_W[0] < 0:
+            memset(sums_W, 0, lower.sums_NW.shape[1] * sizeof(int64_t))
+            for pod in (<dict> self.pods[row]).values():
+                if pod.facts.priority < priority:
+                    add_to_sums(sums_W, pod.facts.demand, 1)
+        return sums_W
+
     cdef LabelGroup group_of(self, key):
         """Return the ``LabelGroup`` of the Pods with this namespace and these labels, or None.
 
@@ -65,7 +106,12 @@ cdef class PodAccounting:
         cdef LabelGroup group = self.group_of(info.indexed_group_key)
         cdef object priority = info.facts.priority  # boxed once
         cdef Py_ssize_t remaining
+        cdef LowerPods lower
         self.rows.add_usage(info.row, <Demand?> info.facts.demand, sign)
+        if self.lower_pods:
+            for lower in self.lower_pods.values():  # the table only grows, so one of another shape is never read again
+                if info.facts.priority < lower.priority and has_shape_of(lower, self.rows) and lower.sums_NW[info.row, 0] >= 0:
+                    add_to_sums(&lower.sums_NW[info.row, 0], info.facts.demand, sign)
         # Two cases need the slower Python index: the Pod has affinity terms, or its group appears or disappears while counters exist.
         if info.facts.has_pod_terms or ((group is None or (sign < 0 and group.size == 1)) and self.index.has_counters):
             self.index.add(info.row, info.indexed_group_key, info.facts.terms(info.namespace), sign)

@@ -37,7 +37,8 @@ cdef enum:
     FIXED_COLUMNS = 3      # cpu, memory and ephemeral storage, which are scored even if the Pod does not request them
     RECENT_MAX = 128       # the size of the caches ``cached_totals`` and ``bases``
     RECURRING = 2          # requests get their own column of totals once they have recurred this often
-    SEARCH_ROWS_MIN = 512  # with fewer rows, a full pass is about as cheap as ``Kernels.search``
+    SEARCH_ROWS_MIN = 192  # with fewer rows, a full pass is about as cheap as ``Kernels.search``
+    FEW_CHANGES = 16       # up to this many, the list of changes is followed, instead of searching the blocks for them
     LINE_BYTES = 64        # the size of a cache line
 
 # The amounts up to which float64 gives upstream's int64 results: in sums, in products with 100, and in the two-resource kernel.
@@ -344,12 +345,18 @@ cdef class ResourceScores:
 
 cdef void update_column(ResourceScores scores, Column column, Kernel kernel) noexcept:
     """Run a kernel on the rows that changed since the column was computed, or on all rows if its position is -1."""
-    cdef Py_ssize_t block
+    cdef Py_ssize_t block, row
+    cdef int64_t position
     if column.position < 0:
         kernel(&scores.query, column.values, 0, scores.size)
         if column.maxima is not None:
             column.maxima.position = -1
-    elif column.position != scores.rows.position:
+    elif scores.rows.position - column.position <= FEW_CHANGES:
+        for position in range(column.position, scores.rows.position):
+            row = scores.rows.ring[position % RING_SIZE] // LANES_MAX * LANES_MAX
+            if row < scores.size:
+                kernel(&scores.query, column.values, row, row + LANES_MAX)
+    else:
         for block in range(scores.size // BLOCK_ROWS):
             if scores.block_changed_at[block] > column.position:
                 update_block(scores, column, kernel, block * BLOCK_ROWS)
