@@ -172,6 +172,6 @@ def _container_reason(status: Object, phase: str, ready: Object | None) -> str:
         return "its kubelet"
     if ready is not None and ready["status"] != "True":
         if not ready.get("reason") and is_true({"status": status}, "ContainersReady"):  # as the node lifecycle controller leaves it
-            return "its node, which has stopped reporting"
+            return "the node, which has stopped reporting"
         return f"its containers to be ready: {ready.get('message') or ready.get('reason') or 'not ready'}"
     return ""
