@@ -44,7 +44,7 @@ def replay(
       kubesim replay pods.csv --nodes-file nodes.csv --json
       kubesim replay openb/ --nodes 12 --scheduler-config packing.yaml --output results
       kubesim replay jobs.csv --nodes 20 --faults failures.yaml --checkpoint 30m --checkpoint-cost 20s
-      kubesim replay jobs.csv --nodes 20 --external-scheduler "kube-scheduler --config {config} --secure-port 0"
+      kubesim replay t.csv --external-scheduler "kube-scheduler --config {config} --secure-port 0"
       kubesim replay NASA-iPSC-1993.swf.gz --window 7d..14d --load 2
       kubesim replay jobs.csv --nodes 20 --column arrival=submitted:ms --column memory=ram:GiB
     """
