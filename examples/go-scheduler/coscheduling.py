@@ -22,10 +22,12 @@ def with_pod_group(job, pod):
 
 
 PLUGINS = {"multiPoint": {"enabled": [{"name": "Coscheduling"}], "disabled": [{"name": "PrioritySort"}]}}
+# Without a back-off, the Pods of a gang that does not fit wake each other without a pause, which takes very long in virtual time.
+ARGUMENTS = [{"name": "Coscheduling", "args": {"podGroupBackoffSeconds": 10}}]
 coscheduling = kubesim.ExternalScheduler(
     [f"{CHECKOUT}/scheduler", "--config", "{config}", "--secure-port", "0"],
     name="coscheduling",
-    config={"profiles": [{"schedulerName": "coscheduling", "plugins": PLUGINS}]},
+    config={"profiles": [{"schedulerName": "coscheduling", "plugins": PLUGINS, "pluginConfig": ARGUMENTS}]},
     objects=with_pod_group,
     manifests=f"{CHECKOUT}/config/crd/bases/scheduling.x-k8s.io_podgroups.yaml",
 )

@@ -6,7 +6,7 @@ from kubesim.api.gpus import SHARE_LABEL
 from kubesim.cluster.cluster import Cluster
 from kubesim.errors import PluginError
 from kubesim.hosting.contract import OperatorError, Program
-from kubesim.kernel.time import MILLISECOND, SECOND, format_duration
+from kubesim.kernel.time import MILLISECOND, MINUTE, SECOND, format_duration
 from kubesim.report.units import format_count
 from kubesim.scheduler.state import Ints
 from kubesim.studies.replay.external.options import ExternalScheduler
@@ -17,6 +17,7 @@ from kubesim.studies.replay.trace_player import ClusterPlayer
 from kubesim.workload.traces.reading import Trace
 
 CYCLE_NS = 5 * MILLISECOND  # a program takes no virtual time, but for its timers
+FUTILE_NS_MAX = 20 * MINUTE  # how long a scheduler may keep writing without a binding, once nothing else can happen
 GANG_SPREAD_NS_MAX = SECOND  # the Pods of a gang count as bound together within this time
 
 
@@ -42,6 +43,7 @@ class ExternalPlayer(ClusterPlayer):
         self._partly_bound: dict[int, tuple[int, set[int]]] = {}  # gang -> since when only these of its Pods have had a node
         self._split_gangs: set[int] = set()
         self._bind_count = self._confined_count = self._late_count = 0
+        self._state, self._state_since_ns, self._has_given_up = (0, 0, 0), 0, False  # see ``_is_futile``
         super().__init__(cluster, trace)
         self.on_bind.append(self._on_bind)
         self.on_end.append(lambda pod, state: self._end_partial_binding(int(trace.job_P[pod])))
@@ -76,12 +78,20 @@ class ExternalPlayer(ClusterPlayer):
             self.on_job_end.append(lambda job: progress())
         while not self.is_over and self.kernel.now_ns < limit_ns:
             cluster._run_until_idle(limit_ns, progress)
-            if self.is_over:
+            if self.is_over or self._is_futile():
                 return
             if supervisor.is_idle:
                 self._quiet_since_ns = max(supervisor.progress.time_ns, self.origin_ns)
                 return
             cluster._drive(min(supervisor.busy_until_ns(), limit_ns), progress)
+
+    def _is_futile(self) -> bool:
+        """Return whether the scheduler only retries, as with a gang that never fits. Such retries can change Pods without end."""
+        state = (self._bind_count, self.arrived_count, self.ended_count)
+        if state != self._state or self.progress.ending_count or self.arrived_count < self.trace.job_count or self.awaits_recovery():
+            self._state, self._state_since_ns = state, self.now_ns
+        self._has_given_up = self.now_ns - self._state_since_ns > FUTILE_NS_MAX and not self.cluster.supervisor.is_idle
+        return self._has_given_up
 
     def confine(self, pod: int, limit_N: Ints) -> None:
         """Count a limit on a unit's nodes, which the scheduler cannot be told."""
@@ -108,6 +118,8 @@ class ExternalPlayer(ClusterPlayer):
         """Also yield the limits of the scheduler's process, and what the trace asks for and the scheduler has not enforced."""
         yield from super().warnings(until_ns)
         yield from (problem.message.replace("--patience", "patience=") for problem in self._program.problems())
+        if self._has_given_up:
+            yield f"the run stopped after the external scheduler had retried for {format_duration(FUTILE_NS_MAX)} without a binding"
         if self._program.start_count > 1:
             yield f"the external scheduler was restarted {format_count(self._program.start_count - 1, 'time')}"
         if self._store.submitted and not self._bind_count:
