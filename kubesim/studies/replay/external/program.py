@@ -21,7 +21,6 @@ def start_scheduler(cluster: Cluster, scheduler: ExternalScheduler) -> Program:
     with needs("server"):
         from kubesim.hosting.api.command import CommandOperator
         from kubesim.hosting.api.surroundings import Surroundings
-        from kubesim.server.apiserver.http2_protocol import ALPN_PROTOCOLS
 
     if cluster.config.is_spread:
         raise ValueError("external_scheduler needs a control plane in one process; expected no control_planes or etcd_members")
@@ -32,8 +31,7 @@ def start_scheduler(cluster: Cluster, scheduler: ExternalScheduler) -> Program:
     supervisor.replaceable.add(COMPONENT)
     program = CommandOperator(supervisor, COMPONENT, scheduler.words, scheduler.timeout, scheduler.patience, {}, Surroundings())
     endpoint = program.gateway.endpoint
-    assert endpoint.tls is not None
-    endpoint.tls.set_alpn_protocols(ALPN_PROTOCOLS)
+    program.gateway.offer_http2()
     config_path = endpoint.home / "scheduler.json"
     config_path.write_bytes(orjson.dumps(_configuration(scheduler, str(endpoint.kubeconfig)), default=str))
     program.command = [word.replace(KUBECONFIG, str(endpoint.kubeconfig)).replace(CONFIG, str(config_path)) for word in program.command]
