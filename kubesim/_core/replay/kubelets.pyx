@@ -9,6 +9,7 @@ cimport cython
 from kubesim._core.replay.attempts cimport Attempt
 from kubesim._core.replay.feed cimport COMPLETED, FAILED, RUNNING, TIMED_OUT
 from kubesim._core.replay.position cimport ENDLESS
+from kubesim._core.replay.prefetch cimport prefetch_exits, prefetch_lines
 from kubesim._core.replay.progress cimport Containers, Progress
 from kubesim._core.replay.steps cimport PRIORITY_LATE, Fifo, Step, is_empty, pop, push
 from kubesim._core.replay.store cimport DirectPodStore
@@ -46,6 +47,7 @@ cdef class DirectKubelets(PodHandler):
 
     cdef int start(self, Attempt attempt) except -1:
         attempt.has_started = True
+        prefetch_lines(&self.progress.unit_P[attempt.pod + 1], 3)  # usually the next to start; a prefetch may point anywhere
         self.report(attempt, RUNNING)
         return self.progress.start(attempt.pod, attempt.info.node_name)
 
@@ -83,6 +85,8 @@ cdef class DirectKubelets(PodHandler):
             if attempt.state_to_report == RUNNING:
                 self.store.mark_running(attempt)
             else:
+                if attempt.info.facts.demand is not None:
+                    prefetch_lines(attempt.info.facts.demand.columns, 2)
                 self.store.end(attempt, attempt.state_to_report)
         return 0
 
@@ -99,4 +103,9 @@ cdef class DirectContainers(Containers):
     cpdef int finish(self, Py_ssize_t pod, bint is_timed_out) except -1:
         """Make a Pod exit, unless it was deleted in this instant."""
         cdef Attempt attempt = self.kubelets.store.log.by_pod[pod]
-        return 0 if attempt is None else self.kubelets.report(attempt, TIMED_OUT if is_timed_out else COMPLETED)
+        if attempt is None:
+            return 0
+        if attempt.info is not None:
+            prefetch_lines(<void *> attempt.info.facts.demand, 2)
+        prefetch_exits(self.kubelets.progress, self.kubelets.store.feed, self.kubelets.store.log)
+        return self.kubelets.report(attempt, TIMED_OUT if is_timed_out else COMPLETED)
