@@ -89,6 +89,14 @@ def test_objects_with_affinity_and_deletion_times_stay_in_direct_mode():
     assert results.pods["reason"].count("Deleted") == 2
 
 
+@pytest.mark.parametrize("metadata", [{"name": "No_Name"}, {"annotations": {"bad key": "", "kubesim.dev/run-for": "5s"}}])
+def test_a_pod_object_with_bad_metadata_is_refused_after_an_equal_good_one(metadata):
+    stays = [stay(0), stay(1)]
+    stays[1].pod["metadata"].update(metadata)
+    with pytest.raises(ValueError, match="the apiserver refuses a Pod"):
+        kubesim.replay(Trace([], stays), 1, mode="direct")
+
+
 def test_an_object_with_a_field_that_a_kubelet_reads_needs_a_cluster():
     results = kubesim.replay(Trace([], [stay(0, activeDeadlineSeconds=5)]), 1)
     assert results.mode_reason == "a cluster is needed for spec.activeDeadlineSeconds of the Pod p0"

@@ -17,6 +17,7 @@ from kubesim._core.replay.watcher import SchedulerWatcher
 from kubesim.api.errors import ApiError, not_found
 from kubesim.api.gpus import devices_annotation
 from kubesim.api.memo import IdentityMemo
+from kubesim.api.names import check_dns_subdomain
 from kubesim.apiserver.requests import Request, create
 from kubesim.cluster.config import ClusterConfig
 from kubesim.results.attempts import cause
@@ -25,6 +26,7 @@ from kubesim.scheduler.loop import SchedulingLoop
 from kubesim.studies.replay.trace_pods import TracePods, prerequisites, status_of
 from kubesim.types import Object
 from kubesim.workload.traces.reading import Trace
+from kubesim.workload.traces.trace import RUN_FOR
 
 MESSAGES_CACHED = 4096
 
@@ -112,10 +114,9 @@ def _admitted_specs(trace: Trace) -> list[Object]:
 
     cluster = Cluster(nodes=0, record=False)
     cluster.apply(prerequisites(trace))
-    admitted: dict[tuple[str, int], Object] = {}  # by (text of the spec, index of the template), so that equal Pods are admitted once
+    admitted: dict[tuple[str, str], Object] = {}  # by the texts of the spec and the metadata, so that equal Pods are admitted once
     text_of = IdentityMemo(repr)
-    # ``template_P`` has the index of each Pod's template.
-    keys = [(text_of(obj["spec"]), template) for obj, template in zip(trace.objects or (), trace.template_P.tolist())]
+    keys = [(text_of(obj["spec"]), _metadata_text(obj["metadata"])) for obj in trace.objects or ()]
     for key, obj in zip(keys, trace.objects or ()):
         try:
             if key not in admitted:
@@ -123,3 +124,10 @@ def _admitted_specs(trace: Trace) -> list[Object]:
         except ApiError as error:
             raise ValueError(f"the apiserver refuses a Pod of the trace: {error}") from error
     return [admitted[key] for key in keys]
+
+
+def _metadata_text(metadata: Object) -> str:
+    """Return a Pod's metadata as text, without its name if that is valid, and without its run time."""
+    name, annotations = metadata.get("name"), metadata.get("annotations") or {}
+    is_valid = isinstance(name, str) and not check_dns_subdomain(name)
+    return repr({**metadata, "name": is_valid or name, "annotations": {**annotations, RUN_FOR: type(annotations.get(RUN_FOR))}})
