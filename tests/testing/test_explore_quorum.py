@@ -182,3 +182,36 @@ def test_what_could_only_pass_in_vain_is_refused():
     for name, value, message in (("faults", "crash", "the kind"), ("faults", "*:put", "nothing to try"), ("settle_time", 5, "unit")):
         with pytest.raises(ValueError, match=message):
             explore_quorum(transfer, **{name: value})
+
+
+def staggered(quorum, mistake=None):
+    """Each of two workers adds its name to a set under a lock. The second starts later."""
+
+    def add(client):
+        lease = client.lease(5)
+        while not (held := client.txn(Key("lock").version == 0, Put("lock", "", lease=lease))):
+            time.sleep(1)
+        names = sorted({*client.get("set").value.decode(), client.name})
+        fence = [] if mistake else [Key("lock").create_revision == held.revision]
+        if not client.txn(fence, Put("set", "".join(names))):
+            add(client)
+        with suppress(LeaseNotFound):
+            client.revoke(lease)
+
+    quorum.client().put("set", "")
+    first = quorum.spawn(lambda: add(quorum.client()), name="a")
+    quorum.run_for("1s")
+    assert mistake or not first.is_alive
+    quorum.spawn(lambda: add(quorum.client()), name="b")
+
+
+def test_a_program_that_starts_later_meets_the_faults_of_an_earlier_one():
+    with pytest.raises(Violation, match="expected b'ab', found b'a'"):
+        explore_quorum(partial(staggered, mistake="unfenced"), faults="pause:get", budget=0)
+    assert explore_quorum(staggered, faults="pause:get", budget=0).runs == 2
+
+
+def test_a_short_search_tries_several_kinds_and_says_that_its_time_was_up():
+    assert {"lost-answer", "crash-after", "pause"} <= explore_quorum(lock, max_runs=6, budget=0).faults.keys()
+    coverage = explore_quorum(transfer, time_limit="0s", budget=4)
+    assert coverage.left["combinations"] == 4 and "time-limit" in coverage.warnings

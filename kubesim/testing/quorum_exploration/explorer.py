@@ -55,7 +55,7 @@ def explore_quorum(
 
     Args:
         scenario: A function of a new ``Quorum`` that spawns programs, lets time pass, and may assert. Its ``run_for`` also waits until the
-            programs have recovered from a fault.
+            programs have recovered from a fault, unless a ``spawn`` follows at once. To start one program after another, use ``join``.
         invariants: Functions of a dict of all keys and values, called for each revision. One fails by returning False or raising.
         seed: Seeds the quorum and the choice of combinations.
         ignore: Keys that may end differently, with ``*`` as a wildcard.
@@ -165,6 +165,9 @@ class _Search:
             runs_before = coverage.runs
             self.run(runner, [self._extensions.pop(stream.below(len(self._extensions))) for _ in range(count)])
             coverage.combinations += coverage.runs - runs_before
+        if self._deadline.has_passed:
+            coverage.left += Counter(combinations=budget - coverage.combinations)
+            coverage.warnings["time-limit"] = f"the time was up after {coverage.runs} of {self._planned_count} runs"
 
     def run(self, runner: Runner, plans: Sequence[Plan]) -> None:
         """Try plans until the deadline. Raises Violation unless the search keeps going."""

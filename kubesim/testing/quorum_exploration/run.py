@@ -2,7 +2,7 @@
 
 import re
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from functools import partial
@@ -45,10 +45,17 @@ def key_pattern(key: bytes) -> str:
 
 
 class _PatientQuorum(Quorum):
-    """Each step of the scenario also waits out the faults that hit during it, so that what it asserts next is due under faults too."""
+    """Each step of the scenario also waits out the faults that hit during it, so that what it asserts next is due under faults too.
+
+    A ``run_for`` that only staggers the start of a program must not wait, or that program would never meet the faults of the earlier ones.
+    """
 
     settle_time: Duration | None = None
     is_disturbed = False  # whether a fault has hit since the last wait
+    hurried_steps: Collection[int] = ()  # the scenario's calls of ``run_for`` that do not wait, by number
+    staggering_steps: frozenset[int] = frozenset()  # those that a ``spawn`` has followed at once
+    _step = 0
+    _step_end_ns = -1
 
     def settle(self, extra_ns: int = 0) -> None:
         """Let the programs run on for the settle time."""
@@ -67,7 +74,11 @@ class _PatientQuorum(Quorum):
     def run_for(self, duration: Duration) -> Self:
         """Let time pass, and wait out the faults."""
         super().run_for(duration)
-        self.wait_out_faults()
+        if self._environment.process_name() is None:
+            self._step += 1
+            if self._step not in self.hurried_steps:
+                self.wait_out_faults()
+            self._step_end_ns = self._environment.kernel.now_ns
         return self
 
     skip = run_for
@@ -84,6 +95,8 @@ class _PatientQuorum(Quorum):
 
     def spawn(self, *arguments: Any, **options: Any) -> Process:
         """Return a program whose ``join`` waits through a crash for the restarted program."""
+        if self._environment.process_name() is None and self._environment.kernel.now_ns == self._step_end_ns:
+            self.staggering_steps |= {self._step}
         program = super().spawn(*arguments, **options)
         vars(program)["join"] = partial(self._join, program, program.join)
         return program
@@ -109,10 +122,10 @@ class Run:
         no_verdict: Why the run could not be judged, or "".
     """
 
-    def __init__(self, setup: Setup, plan: Plan = ()) -> None:
+    def __init__(self, setup: Setup, plan: Plan = (), hurried_steps: Collection[int] = ()) -> None:
         self.setup, self.plan = setup, plan
         self.quorum = quorum = _PatientQuorum(seed=setup.seed, **setup.options)
-        quorum.settle_time = setup.settle_time
+        quorum.settle_time, quorum.hurried_steps = setup.settle_time, hurried_steps
         quorum._has_programs_under_test = "clientv3" not in setup.options
         self.places: list[Injection] = []
         self.finding: Finding | None = None

@@ -1,6 +1,7 @@
 """Judges the plans of a scenario against its run without faults, and shrinks those that fail. This is the unit of work of a worker."""
 
-from collections.abc import Iterable, Iterator
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator
 
 from kubesim.kernel.rng import Stream
 from kubesim.quorum.aimed_faults import KINDS
@@ -30,6 +31,7 @@ class Trials:
         with Run(setup) as run:
             run.play()
             self.places = list(run.places)
+            self._staggering_steps = run.quorum.staggering_steps
             self._keys: Keys | None = run.lasting_keys()
             if run.finding is None:
                 run.attempt(run.quorum.settle)
@@ -71,10 +73,16 @@ class Trials:
                 raise run.violation(Finding("determinism", f"the scenario is not deterministic without faults: {reason}\n{hint}"))
 
     def candidates(self, places: Iterable[Injection]) -> list[Injection]:
-        """Return the faults at these places, likeliest first: those at the first of each distinct message, and at writes before reads."""
-        faults = [fault for place in places for fault in self._faults_at(place)]
-        kinds = list(KINDS)
-        return sorted(faults, key=lambda each: (each.after, each.verb in READ_VERBS, kinds.index(each.kind)))
+        """Return the faults at these places, likeliest first: those at the first of each distinct message; writes, reads, then leases.
+
+        The kinds take turns, each starting one turn after the likelier one, so that a search that is cut short has tried several.
+        """
+        kinds, turns, ranks = list(KINDS), Counter[tuple[int, str]](), {}
+        for place in sorted(places, key=lambda each: (each.resource == key_pattern(b""), each.verb in READ_VERBS)):
+            for fault in self._faults_at(place):
+                ranks[fault] = place.after, turns[place.after, fault.kind] + kinds.index(fault.kind), kinds.index(fault.kind)
+                turns[place.after, fault.kind] += 1
+        return sorted(ranks, key=ranks.__getitem__)
 
     def _faults_at(self, place: Injection) -> Iterator[Injection]:
         is_write = place.verb != EVENT and place.verb not in READ_VERBS
@@ -113,7 +121,13 @@ class Trials:
         return tuple((*run.plan, fault) for fault in dict.fromkeys(chosen))
 
     def _run(self, plan: Plan) -> tuple[Run, Violation | None]:
-        with Run(self.setup, plan) as run:
+        run, violation = self._play(plan, self._staggering_steps)
+        if self._staggering_steps and violation is not None and violation.oracle == "scenario":
+            return self._play(plan, ())  # it may have asserted something between a ``run_for`` and a ``spawn``
+        return run, violation
+
+    def _play(self, plan: Plan, hurried_steps: Collection[int]) -> tuple[Run, Violation | None]:
+        with Run(self.setup, plan, hurried_steps) as run:
             run.play()
             if run.finding is None and not run.no_verdict and self._end_state_finding(run):
                 run.attempt(lambda: run.quorum.run_for(LAST_CHANCE))
