@@ -267,3 +267,16 @@ def test_a_quorum_checks_its_recorder_with_hosts_and_times(retries):
                 quorum.check()
         else:
             quorum.check()
+
+
+def test_a_proxy_records_operators_and_refuses_a_with_block():
+    recorder = Recorder(dict)
+    mapping = recorder.wrap({"stale": 0})
+    mapping["a"] = 1
+    assert mapping["a"] == 1 and "a" in mapping and next(iter(mapping)) == "stale" and recorder.wrap(object())
+    recorder.check()
+    assert len(mapping) == 2
+    with pytest.raises(Broken, match="returns 2, but the model returns 1"):
+        recorder.check()
+    with pytest.raises(TypeError, match="acquire and release"), recorder.wrap(suppress(KeyError)):
+        pass

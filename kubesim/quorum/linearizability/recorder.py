@@ -5,7 +5,7 @@ from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
 from copy import deepcopy
 from itertools import count
-from typing import TypeVar, cast
+from typing import NoReturn, TypeVar, cast
 
 from kubesim.quorum.linearizability.calls import Call, Calls
 from kubesim.quorum.linearizability.model import Invocation, Model
@@ -14,6 +14,8 @@ from kubesim.quorum.linearizability.witness import explain
 
 Subject = TypeVar("Subject")
 Where = Callable[[], tuple[str, float | None]]  # returns the caller's host, and the time in seconds
+# Python looks these up on the class, so ``__getattr__`` is not asked for them.
+SPECIAL_METHODS = ("__bool__", "__len__", "__contains__", "__getitem__", "__setitem__", "__delitem__")
 
 
 class Recorder:
@@ -65,8 +67,12 @@ class Recorder:
             yield call
 
     def wrap(self, subject: Subject, *, key: Hashable = None) -> Subject:
-        """Return a proxy of your object that records each call of a method that the model has too, plain or ``async``."""
-        return cast(Subject, _Proxy(self, subject, key))
+        """Return a proxy of your object that records each call of a method that the model has too, plain or ``async``.
+
+        That includes the methods behind ``len``, ``in`` and ``[]``. Calls that the object makes on itself are not recorded.
+        """
+        special = {name: _forwarder(name) for name in SPECIAL_METHODS if hasattr(type(subject), name)}
+        return cast(Subject, type("_Proxy", (_Proxy,), special)(self, subject, key))
 
     @contextmanager
     def _recording(self, invocation: Invocation, key: Hashable) -> Iterator[Call]:
@@ -109,9 +115,24 @@ class Recorder:
             raise explain(histories[number], verdict)
 
 
+def _forwarder(name: str) -> Callable[..., object]:
+    def forward(proxy: "_Proxy", *arguments: object) -> object:
+        return cast(Callable[..., object], proxy.__getattr__(name))(*arguments)
+
+    return forward
+
+
 class _Proxy:
     def __init__(self, recorder: Recorder, subject: object, key: Hashable) -> None:
         vars(self)["_parts"] = recorder, subject, key
+
+    def __enter__(self, *exception: object) -> NoReturn:
+        raise TypeError("a with block hides its calls from the recorder; call the object's methods, such as acquire and release")
+
+    __exit__ = __aenter__ = __aexit__ = __enter__
+
+    def __iter__(self) -> Iterator[object]:
+        return iter(vars(self)["_parts"][1])  # not recorded, since iterators cannot be compared
 
     def __setattr__(self, name: str, value: object) -> None:
         setattr(vars(self)["_parts"][1], name, value)
