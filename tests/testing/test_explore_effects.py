@@ -72,9 +72,9 @@ def with_commands(work):
                 session.run_forever()
                 return session.returncode
 
-        def created():
+        def created(**data):
             try:
-                return client.CoreV1Api().create_namespaced_config_map("default", {"metadata": {"name": "mq-conf"}})
+                return client.CoreV1Api().create_namespaced_config_map("default", {"metadata": {"name": "mq-conf"}, "data": data})
             except client.ApiException as error:
                 if error.status != 409:
                     raise
@@ -127,3 +127,30 @@ def test_a_command_that_is_not_retried_is_a_violation():
 def test_retrying_a_program_that_the_container_lacks_is_refused():
     found = violation(with_commands(lambda run, created: created() and all(run("pgctl init") for _ in range(3))))
     assert (found.name, found.faults) == ("failing/exec-pgctl", ()) and "on_exec" in found.summary
+
+
+@pytest.mark.slow
+def test_a_command_must_get_the_password_that_is_stored():
+    def work(run, created, reads_back=False):
+        from kubernetes.client import CoreV1Api
+
+        password = f"{random.getrandbits(64):016x}".translate(LETTERS)
+        if not created(password=password) and reads_back:
+            password = CoreV1Api().read_namespaced_config_map("mq-conf", "default").data["password"]
+        run(f"mqctl add-user bob '{password}'")
+
+    found = violation(with_commands(work), faults="crash-after")
+    assert found.name == "lost-command/mqctl/restart" and "data.password of ConfigMap default/mq-conf" in found.summary
+    assert explore(with_commands(lambda run, created: work(run, created, reads_back=True)), faults="crash-after", budget=0).runs
+
+
+@pytest.mark.slow
+def test_an_operator_that_writes_nothing_can_be_accepted_as_idle():
+    kopf = pytest.importorskip("kopf")
+
+    def scenario(cluster):
+        cluster.add_operator(lambda: kopf.on.event("configmaps")(lambda **_: None))
+        cluster.apply(make("ConfigMap", "a"))
+        cluster.run_until_converged()
+
+    assert explore(scenario, accept="idle", max_runs=1, budget=0).accepted == {"idle": 1}

@@ -7,6 +7,7 @@ more often: no controller can rule that out if it crashes right after the comman
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from kubesim.testing.exploration.generated import GeneratedValues
 from kubesim.testing.exploration.report import Finding
 from kubesim.testing.exploration.state import State
 
@@ -28,31 +29,46 @@ class _Command(NamedTuple):
         same_shape = (self.target, len(self.words)) == (other.target, len(other.words))
         return same_shape and all(word in (ANY_WORD, each) for word, each in zip(self.words, other.words))
 
+    def passes_on(self, values: Sequence[str], commands: Sequence["_Command"]) -> bool:
+        """Whether each of ``values`` is in one of ``commands`` that matches this one."""
+        return all(any(value in " ".join(ran.words) for ran in commands if self.matches(ran)) for value in values)
+
     def finding(self, oracle: str, summary: str) -> Finding:
         return Finding(oracle, summary, symptom=self.words[0].rpartition("/")[2])
 
 
 class ExpectedCommands:
     """The commands of ``reference`` that all of ``variations`` have too. A word that differs between these runs, such as a password, may
-    be anything.
+    be anything, unless it is a copy of a generated value in an object: then it must be that run's value.
     """
 
-    def __init__(self, reference: State, variations: Sequence[State]) -> None:
+    def __init__(self, reference: State, variations: Sequence[State], generated: GeneratedValues) -> None:
+        self._generated = generated
         self._commands = _succeeded(reference)
         for variation in variations:
             others = _succeeded(variation)
             self._commands = [*filter(None, (_generalized(each, self._commands, others) for each in self._commands))]
+        runs = [(generated.source_values(state), _succeeded(state)) for state in (reference, *variations)]
+        self._copied_fields = {
+            each: [field for field in runs[0][0] if all(values[field] and each.passes_on(values[field], ran) for values, ran in runs)]
+            for each in self._commands
+        }
 
     def lost(self, state: State, missed_steps: range) -> Iterator[tuple[Finding, bool]]:
         """Yield each command that ``state`` lacks, with whether it is due to the scenario's last change.
 
         Otherwise a controller that was still recovering may have been overtaken by a later change, which made the command needless.
         """
-        found = _succeeded(state)
-        for each in self._commands:
-            if each.step not in missed_steps and not any(each.matches(ran) and ran.change_count >= each.change_count for ran in found):
-                summary = f"{each} does not succeed in or after step {each.step + 1}, as it does in the run without faults"
-                yield each.finding("lost-command", summary), each.change_count == len(state.trace.scenario_writes)
+        found, values = _succeeded(state), self._generated.source_values(state)
+        for each in (command for command in self._commands if command.step not in missed_steps):
+            if not any(each.matches(ran) and ran.change_count >= each.change_count for ran in found):
+                problem = f"does not succeed in or after step {each.step + 1}"
+            elif field := next((field for field in self._copied_fields[each] if not each.passes_on(values[field], found)), None):
+                problem = f"does not get the value of {field[1]} of {field[0]}"
+            else:
+                continue
+            summary = f"{each} {problem}, as it does in the run without faults"
+            yield each.finding("lost-command", summary), each.change_count == len(state.trace.scenario_writes)
 
     def extra(self, state: State) -> Iterator[Finding]:
         """Yield a warning for each command that runs only under faults. It may be proper recovery, which kubesim cannot tell."""

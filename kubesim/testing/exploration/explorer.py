@@ -17,7 +17,7 @@ from kubesim.testing.exploration.report import Coverage, Violation
 from kubesim.testing.exploration.run import Invariant, Scenario, Setup
 from kubesim.testing.exploration.run_checker import RunChecker
 from kubesim.testing.exploration.search import Search
-from kubesim.testing.exploration.selection import Selection, as_string_tuple
+from kubesim.testing.exploration.selection import Selection, as_string_tuple, matches_finding
 from kubesim.testing.exploration.state import VOLATILE_FIELDS
 from kubesim.testing.exploration.workers import open_runner
 
@@ -97,7 +97,8 @@ def explore(
     if isinstance(workers, int) and workers < 1:
         raise ValueError(f"workers is {workers}; expected 1 or more")
     try:
-        checker = RunChecker(Setup(scenario, checks, config, ignored, max_writes, selection))
+        accepts_idle = any(matches_finding(pattern, "idle") for pattern in accepted)
+        checker = RunChecker(Setup(scenario, checks, config, ignored, max_writes, selection, accepts_idle=accepts_idle))
         search = Search(checker, accepted, keep_going, progress, on_finding, deadline)
         with open_runner(checker, search.usable_workers(workers) if replay is None else 1, branch) as runner:
             if replay is None:

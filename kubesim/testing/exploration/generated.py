@@ -30,7 +30,19 @@ class GeneratedValues:
         sometimes_unset = {(name, path) for name, path, is_set in changes if not is_set}
         # The mask maps each field whose value is ignored to whether it must still be set, which it must unless some variation lacks it.
         self._mask: Mask = {(name, path): (name, path) not in sometimes_unset for name, path, is_set in changes if is_set}
-        self._copied_fields = _find_copied_fields(sorted(field for field, is_required in self._mask.items() if is_required), states)
+        fields = sorted(field for field, is_required in self._mask.items() if is_required)
+        samples = {field: [_values(state, field) for state in states] for field in fields}
+        self._sources = _find_sources(samples, states[0])
+        self._copied_fields = [
+            (source, copy)
+            for source, copy in permutations(fields, 2)
+            if source in self._sources and all(map(_is_copied, samples[source], samples[copy]))
+        ]
+
+    def source_values(self, state: State) -> dict[ObjectField, list[str]]:
+        """Return the generated values in ``state`` that cannot occur elsewhere by chance."""
+        state = state.with_name_patterns(self._patterns)
+        return {field: _values(state, field) for field in self._sources}
 
     def differences(self, reference: State, state: State) -> list[Difference]:
         """How ``state`` differs from a state without faults, beyond what is generated."""
@@ -55,21 +67,18 @@ class GeneratedValues:
                 yield Difference(copy_name, expected_objects, found_objects, [field])
 
 
-def _find_copied_fields(fields: list[ObjectField], states: list[State]) -> list[tuple[ObjectField, ObjectField]]:
-    """Return the (source, copy) field pairs in which the copy contains the source's value in every run.
+def _find_sources(samples: dict[ObjectField, list[list[str]]], reference: State) -> list[ObjectField]:
+    """Return the fields whose copies can be recognized. ``samples`` has each field's values in each run.
 
     Timestamps and node names are never sources, since they can be equal by chance.
     """
-    nodes = {meta.name_of(node) for node in states[0].objects["nodes"]}
-    samples = {field: [_values(state, field) for state in states] for field in fields}
+    nodes = {meta.name_of(node) for node in reference.objects["nodes"]}
     values = {field: [value for run in runs for value in run] for field, runs in samples.items()}
-    sources = {
+    return [
         field
         for field, seen in values.items()
         if all(len(each) >= COPY_CHARS_MIN and each not in nodes for each in seen) and not all(map(TIME_LIKE.search, seen))
-    }
-    pairs = permutations(fields, 2)
-    return [(source, copy) for source, copy in pairs if source in sources and all(map(_is_copied, samples[source], samples[copy]))]
+    ]
 
 
 def _is_copied(originals: list[str], copies: list[str]) -> bool:

@@ -128,7 +128,7 @@ class Reference:
 
     @cached_property
     def _commands(self) -> ExpectedCommands:
-        return ExpectedCommands(self.state, self._variations)
+        return ExpectedCommands(self.state, self._variations, self._generated_values)
 
     @cached_property
     def _reordered_states(self) -> list[State]:

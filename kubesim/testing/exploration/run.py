@@ -62,6 +62,7 @@ class Setup:
     shuffles_work: bool = False  # if True, objects that are queued together are reconciled in random order
     converges_after_each_step: bool = False  # if True, each step also waits until the cluster has converged
     wall_clock_ns: Callable[[], int] | None = None  # if set, each cluster starts at the time that this returns
+    accepts_idle: bool = False  # if True, an operator may act only outside the cluster
 
 
 class NeedsWallClock(BaseException):

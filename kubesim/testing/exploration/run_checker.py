@@ -91,12 +91,12 @@ class RunChecker:
         self.warnings |= {f"{each.oracle}/{each.symptom}": each.summary for each, is_serious in failures if not is_serious}
 
     def _check_controllers_did_work(self, run: Run, health: HealthCheck) -> list[Finding]:
-        """Return a finding if the controllers changed nothing. Raises OperatorError if an operator wrote nothing at all."""
+        """Return a finding if the controllers changed nothing. Raises OperatorError if, unexpectedly, an operator wrote nothing."""
         supervisor = run.cluster.supervisor
         if not supervisor.controllers:
             return []
         is_called = any(Capability.CALLED_DIRECTLY in each.capabilities for each in supervisor.controllers.values())
-        if not run.trace.controller_writes and not run.trace.commands and not is_called:
+        if not run.trace.controller_writes and not run.trace.commands and not is_called and not run.setup.accepts_idle:
             patience = max(each.patience for each in supervisor.controllers.values())
             sleeps = f"it sleeps for longer than --patience (patience=), which is {patience:g} s, " if patience else ""
             raise OperatorError(f"the operator wrote nothing: {sleeps}it hangs, or the scenario gives it no work{supervisor.errors()}")
