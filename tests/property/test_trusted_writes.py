@@ -9,6 +9,7 @@ from kubesim import Cluster
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import patch
 from kubesim.apiserver.trusted import TrustedWrites
+from kubesim.controllers.deployment import DeploymentController
 from kubesim.testing import builders
 
 KINDS = ("Pod", "Deployment", "ReplicaSet", "StatefulSet", "DaemonSet", "Job", "PodDisruptionBudget", "Endpoints", "EndpointSlice", "Event")
@@ -101,6 +102,14 @@ def test_every_stage_and_every_reader_leaves_a_run_as_it_is(seed, control_planes
     plain = run(seed, control_planes)
     assert run(seed, control_planes, debug=True) == plain
     assert run(seed, control_planes, reads=True) == plain
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(4))
+def test_a_continued_rollout_equals_one_that_repeats_every_check(seed, monkeypatch):
+    plain = run(seed, 1)
+    monkeypatch.setattr(DeploymentController, "_continued_rollout", lambda *arguments: None)
+    assert run(seed, 1) == plain
 
 
 @pytest.mark.parametrize("debug", [False, True])
