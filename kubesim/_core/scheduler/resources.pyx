@@ -37,7 +37,7 @@ cdef enum:
     FIXED_COLUMNS = 3      # cpu, memory and ephemeral storage, which are scored even if the Pod does not request them
     RECENT_MAX = 128       # the size of the caches ``cached_totals`` and ``bases``
     RECURRING = 2          # requests get their own column of totals once they have recurred this often
-    SEARCH_ROWS_MIN = 192  # with fewer rows, a full pass is about as cheap as ``Kernels.search``
+    SEARCH_ROWS_MIN = 512  # with fewer rows, a full pass is about as cheap as ``Kernels.search``
     FEW_CHANGES = 16       # up to this many, the list of changes is followed, instead of searching the blocks for them
     LINE_BYTES = 64        # the size of a cache line
 
