@@ -16,6 +16,7 @@ from kubesim.testing import builders, invariants
 NODES = {f"node-{number}": f"zone-{(number - 1) % 2 + 1}" for number in range(1, 5)}
 MASTERS = ["master-1", "master-2", "master-3"]
 SECONDS = 120  # in which the faults begin
+MAINTENANCE = ("cordon-node", "drain-node")
 POWER = ("fail-node", "shutdown-node")
 SETUPS = {"local": {}, "three-control-planes": {"control_planes": 3}, "autoscaler": {"autoscaler": "cluster-autoscaler"}}
 EAGER = {"scale-down-unneeded-time": "20s", "scale-down-delay-after-add": "10s"}  # so that nodes go before their faults begin
@@ -70,9 +71,12 @@ def draw_faults(rng, hosts):
         return of_nodes(rng) | of_components(rng, hosts) | (of_hosts(rng) if hosts else {})
 
     kinds = [*rng.sample(sorted(table().keys() - api.KINDS), 7), rng.choice(sorted(api.KINDS))]
-    return [
-        {"kind": kind, **table()[kind], "at": rng.randrange(SECONDS), "duration": rng.randint(1, 90)} for kind in rng.choices(kinds, k=16)
-    ]
+
+    def times():
+        return {"at": rng.randrange(SECONDS), "duration": rng.randint(1, 90)}
+
+    faults = [{"kind": kind, **table()[kind], **times()} for kind in rng.choices(kinds, k=16)]
+    return faults + [{"kind": kind, "node": rng.choice(["node-1", "node-2"]), **times()} for kind in rng.choices(MAINTENANCE, k=2)]
 
 
 def hits(fault, name):
@@ -173,12 +177,13 @@ def run(setup, seed):
     assert cluster.faults.active() == {}
     assert cluster.get("Deployment", "web")["status"]["availableReplicas"] == 3
     assert all(agent.alive and agent.lease is not None for agent in cluster.parts.kubelets.nodes.values())
+    assert not any(node["spec"].get("unschedulable") for node in cluster.objects("nodes"))
     assert invariants.broken(cluster.objects) == []
 
 
 def test_every_kind_is_drawn():
     rng = random.Random(0)
-    assert {*of_nodes(rng), *of_components(rng, MASTERS), *of_hosts(rng)} == {*all_kinds()}
+    assert {*of_nodes(rng), *of_components(rng, MASTERS), *of_hosts(rng), *MAINTENANCE} == {*all_kinds()}
 
 
 @pytest.mark.slow
