@@ -205,7 +205,7 @@ class FaultMethods:
                 ``lease-expiry``, ``leader-change``, ``partition`` or ``compaction``.
             host: The client or program whose message it hits.
             verb: Such as ``get``, ``put``, ``txn`` or ``keep-alive``, or ``watch`` for an event. The default is any write.
-            prefix: Count only the messages whose key begins so.
+            prefix: Count only the messages whose key begins so. That of a transaction is the lowest that it writes.
             after: How many such messages pass first.
             duration: Replaces the kind's own duration.
 

@@ -68,7 +68,7 @@ class Message(NamedTuple):
     host: str  # the client's
     member: str  # the network address of the member
     verb: str
-    key: bytes  # the first key that it writes, or else names; empty if there is none
+    key: bytes  # the lowest key that it writes, or else names; empty if there is none
     channel: Channel
     send: Action  # passes it on
 
@@ -133,13 +133,11 @@ def describe_request(request: Request) -> tuple[str, bytes]:
 
 
 def describe_txn(txn: TxnRequest) -> tuple[str, bytes]:
-    """Return the verb and the key of a transaction."""
-    read_keys = [compare.key for compare in txn.compares]
+    """Return the verb and the key of a transaction. The order of its parts does not matter: Go's STM takes it from a map."""
+    read_keys, written_keys = [compare.key for compare in txn.compares], list[bytes]()
     for operation in txn.success + txn.failure:
         if operation is None:
             continue
         verb, key = describe_txn(operation) if isinstance(operation, TxnRequest) else ("", operation.key)
-        if verb == "txn" or isinstance(operation, PutRequest | DeleteRequest):
-            return "txn", key
-        read_keys.append(key)
-    return "get", next(iter(read_keys), b"")
+        (written_keys if verb == "txn" or isinstance(operation, PutRequest | DeleteRequest) else read_keys).append(key)
+    return "txn" if written_keys else "get", min(written_keys or read_keys, default=b"")

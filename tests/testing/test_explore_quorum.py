@@ -215,3 +215,14 @@ def test_a_short_search_tries_several_kinds_and_says_that_its_time_was_up():
     assert {"lost-answer", "crash-after", "pause"} <= explore_quorum(lock, max_runs=6, budget=0).faults.keys()
     coverage = explore_quorum(transfer, time_limit="0s", budget=4)
     assert coverage.left["combinations"] == 4 and "time-limit" in coverage.warnings
+
+
+def test_a_fault_reaches_a_transaction_whatever_the_order_of_its_writes():
+    writes = [Put("a", ""), Put("b", "")]
+
+    def scenario(quorum):
+        writes.reverse()
+        quorum.spawn(lambda: retry(lambda: quorum.client().txn(success=writes)))
+
+    coverage = explore_quorum(scenario, faults="lost-answer", budget=0)
+    assert (coverage.runs, coverage.unreached) == (2, 0)

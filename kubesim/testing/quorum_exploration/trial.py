@@ -73,12 +73,12 @@ class Trials:
                 raise run.violation(Finding("determinism", f"the scenario is not deterministic without faults: {reason}\n{hint}"))
 
     def candidates(self, places: Iterable[Injection]) -> list[Injection]:
-        """Return the faults at these places, likeliest first: those at the first of each distinct message; writes, reads, then leases.
+        """Return the faults at these places, likeliest first: those at the first of each distinct message, and at writes before reads.
 
         The kinds take turns, each starting one turn after the likelier one, so that a search that is cut short has tried several.
         """
         kinds, turns, ranks = list(KINDS), Counter[tuple[int, str]](), {}
-        for place in sorted(places, key=lambda each: (each.resource == key_pattern(b""), each.verb in READ_VERBS)):
+        for place in sorted(places, key=lambda each: each.verb in READ_VERBS):
             for fault in self._faults_at(place):
                 ranks[fault] = place.after, turns[place.after, fault.kind] + kinds.index(fault.kind), kinds.index(fault.kind)
                 turns[place.after, fault.kind] += 1
