@@ -153,3 +153,18 @@ def test_an_event_from_another_host_is_read_only_when_debugging():
     for event in events:
         with pytest.raises(TypeError, match="read-only"):
             event["count"] = 0
+
+
+@pytest.mark.parametrize("control_planes", [1, 3])
+def test_emptying_a_namespace_equals_deleting_through_every_stage(control_planes):
+    def run(debug):
+        cluster = Cluster(nodes=1, control_planes=control_planes, debug=debug)
+        maps = [{"name": "free", "namespace": "shop"}, {"name": "held", "namespace": "shop", "finalizers": ["example.com/hold"]}]
+        cluster.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}})
+        cluster.apply([{"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata} for metadata in maps])
+        cluster.delete("Namespace", "shop")
+        cluster.run_for("20s")
+        assert [each["metadata"]["name"] for each in cluster.list("ConfigMap", "shop")] == ["held"]
+        return cluster.digest
+
+    assert run(debug=False) == run(debug=True)
