@@ -5,6 +5,7 @@ In-tree cloud volumes are treated as volumes of the CSI drivers that they were m
 Upstream: csi-translation-lib/plugins, pkg/volume/csi/csi_attacher.go (getAttachmentName).
 """
 
+from functools import lru_cache
 from hashlib import blake2b
 from typing import NamedTuple
 
@@ -40,6 +41,7 @@ def csi_volume(spec: Object) -> CsiVolume | None:
     return None
 
 
+@lru_cache(4096)  # the controller and the kubelet ask many times for each volume
 def attachment_name(volume: CsiVolume, node: str) -> str:
     """The name of the VolumeAttachment of a volume to a node."""
     text = f"{volume.handle}{volume.driver}{node}"
