@@ -8,6 +8,8 @@ from kubesim._core.kernel.trace import Trace
 from kubesim._core.support.requests import Request, StorageDescriptor
 from kubesim.types import Object
 
+def untrack(value: object) -> None: ...
+
 class CommitRecorder:
     def __init__(
         self, clock: EventQueue, trace: Trace, compactor: Any, on_admission_change: Callable[[Any, int], object], audit: list[Any]

@@ -15,8 +15,11 @@ cdef extern from "Python.h":
     void PyObject_GC_UnTrack(void* container)
 
 
-cdef void untrack(object value) noexcept:
-    """Hide a stored JSON tree from the garbage collector. It is read-only, so it cannot be in a cycle. O(parts that are new)."""
+cpdef void untrack(object value) noexcept:
+    """Hide a stored JSON tree from the garbage collector. It is read-only, so it cannot be in a cycle. O(parts that are new).
+
+    If this is called before the put, the store hides its record of the tree too.
+    """
     cdef Py_ssize_t position = 0
     cdef PyObject* item
     if not (type(value) is dict or type(value) is list) or not PyObject_GC_IsTracked(value):

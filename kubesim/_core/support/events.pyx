@@ -21,6 +21,9 @@ from kubesim._core.support.commit cimport CommitRecorder
 from kubesim._core.support.requests cimport Request
 from kubesim._core.support.tally cimport WriteObserver
 
+cdef extern from "Python.h":
+    void PyObject_GC_UnTrack(void* container)
+
 
 cdef class EventTemplate:
     """The data that all Events of one recorder in one namespace share.
@@ -111,6 +114,7 @@ cdef LazyEvent lazy_event(EventTemplate template, bytes name, bint has_valid_nam
     event.key = name
     event.has_valid_name = has_valid_name
     event.values = values
+    PyObject_GC_UnTrack(<void*> values)  # it has only strings and a dict of strings, so it cannot be in a cycle
     event.time_ns = now_ns
     return event
 
