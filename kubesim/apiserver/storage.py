@@ -10,7 +10,7 @@ from collections.abc import Generator
 from typing import Any
 
 from kubesim._core.store.revision_store import RevisionStore
-from kubesim._core.support.commit import CommitRecorder, untrack
+from kubesim._core.support.commit import CommitRecorder, untrack_record
 from kubesim.apiserver.frozen import freeze
 from kubesim.apiserver.metadata import all_as_read, as_read
 from kubesim.apiserver.registry import Registry, Resource
@@ -61,9 +61,9 @@ class Storage:
         """
         if self.debug:
             obj = freeze(obj)
-        untrack(obj)
         revision = yield ("put_if", key, obj, mod_revision, lease)
         if not revision:
             return None
+        untrack_record(self.store.get(key))
         self.log.committed(request, resource, key, obj, revision, is_deleted=False)
         return obj

@@ -9,7 +9,7 @@ policy, an admission plugin, a quota or ``managedFields`` could affect. With ``d
 writes. ``tests/property/test_trusted_writes.py`` requires the same history and objects both ways.
 """
 
-from kubesim._core.support.commit import untrack
+from kubesim._core.support.commit import untrack_record
 from kubesim._core.support.revised import equal_except
 from kubesim.api.equality import unchanged_from
 from kubesim.apiserver.deletion import is_removable
@@ -61,11 +61,11 @@ class TrustedWrites:
             if new is None or new is old:
                 return new
             response = new
-        untrack(new)
         if record.lease:
             revision = self._etcd.put_if(key, new, record.mod_revision, record.lease)
         else:
             revision = self._store.put_if(key, new, record.mod_revision)
+        untrack_record(self._store.get(key))
         self._pipeline.storage.log.committed(request, resource, key, new, revision, False)
         return response
 

@@ -30,6 +30,7 @@ from kubesim.errors import PicklableError
 
 
 cdef extern from "Python.h":
+    bint is_gc_type "PyObject_IS_GC"(object) noexcept
     bint is_tracked "PyObject_GC_IsTracked"(object) noexcept
     void untrack "PyObject_GC_UnTrack"(PyObject*) noexcept
 
@@ -460,8 +461,8 @@ cdef class RevisionStore:
                 if skip_target.skip_length == older.skip_length:
                     record.skip = skip_target.skip
                     record.skip_length = 1 + 2 * older.skip_length
-        # CPython untracks tuples in the same way. A value such as bytes, a LazyValue or an untracked API object is in no reference cycle.
-        if not is_tracked(record.stored_value) and (older is None or not is_tracked(older)):
+        # CPython untracks tuples in the same way. A value such as bytes or a LazyValue cannot be in a reference cycle.
+        if not is_gc_type(record.stored_value) and (older is None or not is_tracked(older)):
             untrack(<PyObject*> record)
         return 0
 

@@ -5,10 +5,11 @@ from typing import Any
 
 from kubesim._core.kernel.event_queue import EventQueue
 from kubesim._core.kernel.trace import Trace
+from kubesim._core.store.records import KeyValue
 from kubesim._core.support.requests import Request, StorageDescriptor
 from kubesim.types import Object
 
-def untrack(value: object) -> None: ...
+def untrack_record(record: KeyValue | None) -> None: ...
 
 class CommitRecorder:
     def __init__(

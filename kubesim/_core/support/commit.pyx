@@ -15,11 +15,8 @@ cdef extern from "Python.h":
     void PyObject_GC_UnTrack(void* container)
 
 
-cpdef void untrack(object value) noexcept:
-    """Hide a stored JSON tree from the garbage collector. It is read-only, so it cannot be in a cycle. O(parts that are new).
-
-    If this is called before the put, the store hides its record of the tree too.
-    """
+cdef void untrack(object value) noexcept:
+    """Hide a stored JSON tree from the garbage collector. It is read-only, so it cannot be in a cycle. O(parts that are new)."""
     cdef Py_ssize_t position = 0
     cdef PyObject* item
     if not (type(value) is dict or type(value) is list) or not PyObject_GC_IsTracked(value):
@@ -31,6 +28,12 @@ cpdef void untrack(object value) noexcept:
     else:
         while PyDict_Next(value, &position, NULL, &item):
             untrack(<object> item)
+
+
+def untrack_record(record):
+    """Hide the store's record of an API object, which is in no cycle either, from the garbage collector. Does nothing for None."""
+    if PyObject_GC_IsTracked(record):
+        PyObject_GC_UnTrack(<void*> record)
 
 
 cdef class CommitRecorder:
