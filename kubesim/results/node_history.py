@@ -19,6 +19,7 @@ from typing import Any
 
 import numpy as np
 
+from kubesim._core.support.node_states import sum_by_state, sum_by_time
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.resources import amounts_of
 from kubesim.observe.pod_outcome import amounts
@@ -139,22 +140,11 @@ class NodeHistory:
         steps_X = np.concatenate(
             [np.zeros(len(self._node_V), np.int64), amount_A[self._is_bound_A], -amount_A[self._has_left_A], extra_X, -extra_X]
         )
-        sums_E = steps_X[self._sorted_X].cumsum()[self._is_last_X]
-        # Restart the running sum at each node, by subtracting what the earlier nodes contributed.
-        before_N = np.where(self._first_state_N > 0, sums_E[self._first_state_N - 1], 0)
-        state_count_N = np.diff(self._first_state_N, append=len(sums_E))
-        sums_E -= np.repeat(before_N, state_count_N)
-        sums_E *= self._present_E
-        return sums_E
+        return sum_by_state(steps_X, self._sorted_X, self._is_last_X.view(np.uint8), self._first_state_N, self._present_E.view(np.uint8))
 
     def total(self, values_E: Any) -> Any:
         """Given an integer for each state, return its sum over all nodes at each time."""
-        # Find by how much each state changes its node's value, add those steps up by time, and take the running sum.
-        steps_E = np.diff(values_E.astype(np.int64, copy=False), prepend=0)
-        steps_E[self._first_state_N] = values_E[self._first_state_N]
-        steps_T = np.zeros(len(self.time_ns_T), np.int64)
-        np.add.at(steps_T, self._time_index_E, steps_E)
-        return steps_T.cumsum(out=steps_T)
+        return sum_by_time(np.ascontiguousarray(values_E, np.int64), self._first_state_N, self._time_index_E, len(self.time_ns_T))
 
     def total_of_nodes(self, values_V: Any) -> Any:
         """Given an integer for each version of a Node object, return its sum over all nodes at each time."""

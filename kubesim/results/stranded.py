@@ -21,10 +21,11 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from kubesim._core.support.node_states import mean_stranded
 from kubesim.api.gpus import WHOLE
 
 SHAPES_MAX = 256
-STATES_AT_ONCE = 16_384  # so that the intermediate arrays stay in the cache
+STATES_AT_ONCE = 4096  # so that the intermediate arrays stay in the cache
 
 
 class _Grid(NamedTuple):
@@ -68,17 +69,19 @@ def stranded(
     shapes_SR, count_S = _representative_shapes(requests_RA)
     grid = _Grid(cpus=np.unique(shapes_SR[:, 0]), memories=np.unique(shapes_SR[:, 1]))
     groups = list(_groups(shapes_SR, count_S, grid))
-    pods_RV = _pod_counts_on_empty_nodes(groups, grid, size_VR.T)
     stranded_RE = [np.zeros(len(size_E), np.int64) for _ in allocated_RE]
-    # An empty node strands nothing, so only the states in which something is allocated are computed.
-    occupied = np.flatnonzero(np.logical_or.reduce([used_E != 0 for used_E in allocated_RE]))
-    for start in range(0, len(occupied), STATES_AT_ONCE):
-        chunk = occupied[start : start + STATES_AT_ONCE]
-        free_RE = [np.maximum(size_V[size_E[chunk]] - used_E[chunk], 0) for size_V, used_E in zip(size_VR.T, allocated_RE)]
-        remainders_GE = [np.where(shared_E[chunk] > 0, WHOLE - shared_E[chunk], 0) for shared_E in shared_GE]  # of partly used GPUs
-        usable_RE = _usable(groups, grid.cells(free_RE), free_RE, remainders_GE, gpu)
-        for stranded_E, free_E, usable_E, pods_V in zip(stranded_RE, free_RE, usable_RE, pods_RV):
-            stranded_E[chunk] = _mean_stranded(free_E, usable_E, pods_V[size_E[chunk]])
+    if not groups:
+        return stranded_RE
+    pods_VR = _pod_counts_on_empty_nodes(groups, grid, size_VR.T).T
+    request_KR = np.array([group.request_R for group in groups], np.int64)
+    fitting_KC = np.array([group.fitting_counts for group in groups])
+    tables = (grid.cpus, grid.memories, request_KR, fitting_KC, -1 if gpu is None else gpu, WHOLE)
+    for start in range(0, len(size_E), STATES_AT_ONCE):
+        chunk = slice(start, start + STATES_AT_ONCE)
+        sizes = np.ascontiguousarray(size_E[chunk], np.intp)
+        used, shared = (np.array([row[chunk] for row in rows], np.int64).reshape(-1, len(sizes)) for rows in (allocated_RE, shared_GE))
+        for stranded_E, part_E in zip(stranded_RE, mean_stranded(size_VR, pods_VR, sizes, used, shared, *tables)):
+            stranded_E[chunk] = part_E
     return stranded_RE
 
 
@@ -90,27 +93,6 @@ def _pod_counts_on_empty_nodes(groups: Sequence[_Group], grid: _Grid, size_RV: A
         requested_resources = np.flatnonzero(group.request_R)
         pods_RV[requested_resources] += _fitting_pod_counts(group, cell_V, size_RV)
     return pods_RV
-
-
-def _usable(groups: Sequence[_Group], cell_E: Any, free_RE: Sequence[Any], remainders_GE: Sequence[Any], gpu: int | None) -> Any:
-    """Return the free amount of each resource that a Pod could use, summed over all Pods that request the resource."""
-    usable_RE = np.zeros((len(free_RE), len(cell_E)))
-    remainders_GE = [remainder_E.astype(np.int16) for remainder_E in remainders_GE]
-    for group in groups:
-        available_RE = list(free_RE)
-        if gpu is not None and group.request_R[gpu]:  # do not count the remainders of shared GPUs that are too small for these Pods
-            needed_of_one_gpu = min(group.request_R[gpu], WHOLE)
-            too_small_GE = [remainder_E * (remainder_E < needed_of_one_gpu) for remainder_E in remainders_GE]
-            available_RE[gpu] = free_RE[gpu] - np.sum(too_small_GE, axis=0, dtype=np.int32)
-        fitting_E = _fitting_pod_counts(group, cell_E, available_RE)
-        for column in np.flatnonzero(group.request_R):
-            usable_RE[column] += fitting_E * available_RE[column]
-    return usable_RE
-
-
-def _mean_stranded(free_E: Any, usable_E: Any, pods_E: Any) -> Any:
-    """Return the mean stranded amount over ``pods_E`` Pods, which together could use ``usable_E``."""
-    return np.rint((free_E * pods_E - usable_E) / np.maximum(pods_E, 1))
 
 
 def _fitting_pod_counts(group: _Group, cells: Any, amounts: Sequence[Any]) -> Any:

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import numpy as np
 
+from kubesim._core.support.node_states import counts_up_to
 from kubesim.observe.pod_outcome import PREEMPTED
 from kubesim.observe.recorder import NodeState, Recorder
 from kubesim.results.accounting import accounting
@@ -165,9 +166,10 @@ def _nodes_table(states: Nodes, nodes: Sequence[Object], pods: PodColumns, histo
     }
     for name, allocatable_V, used_E in zip(_reported_resources(pods), history.allocatable_VR.T, history.allocated_RE):
         allocatable_E = allocatable_V[history.version_E]
-        columns[name] = in_units(name, history.peak(allocatable_E))
+        peak_N = history.peak(allocatable_E)
+        columns[name] = in_units(name, peak_N)
         columns[f"{name}_mean"] = _fractions(history.integral(used_E), history.integral(allocatable_E))
-        columns[f"{name}_peak"] = _fractions(history.peak(used_E), history.peak(allocatable_E))
+        columns[f"{name}_peak"] = _fractions(history.peak(used_E), peak_N)
     return Table(columns)
 
 
@@ -197,15 +199,9 @@ def _series_table(pods: PodColumns, history: NodeHistory) -> Table:
 def _pending_counts(pods: PodColumns, time_ns_T: Any) -> Any:
     """Return the number of pending Pods at each time. A Pod is pending from its creation until it is bound or ends."""
     dequeued_ns_A = np.where(pods.bound_ns_A == NEVER, pods.ended_ns_A, pods.bound_ns_A)
-    created_count_T = _cumulative_counts(pods.created_ns_A, time_ns_T)
-    dequeued_count_T = _cumulative_counts(dequeued_ns_A[dequeued_ns_A != NEVER], time_ns_T)
+    created_count_T = counts_up_to(np.sort(pods.created_ns_A), time_ns_T)
+    dequeued_count_T = counts_up_to(np.sort(dequeued_ns_A[dequeued_ns_A != NEVER]), time_ns_T)
     return created_count_T - dequeued_count_T
-
-
-def _cumulative_counts(events_ns: Any, time_ns_T: Any) -> Any:
-    """Return the number of events up to and including each of the times."""
-    time_indexes = np.searchsorted(time_ns_T, np.sort(events_ns))  # sorting first only makes the search faster
-    return np.bincount(time_indexes, minlength=len(time_ns_T)).cumsum(dtype=np.int32)
 
 
 def _stranded(pods: PodColumns, history: NodeHistory) -> list[Any]:

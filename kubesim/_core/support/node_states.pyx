@@ -1,0 +1,117 @@
+"""Single passes over the states of nodes, for ``results/node_history.py`` and ``results/stranded.py``, which explain the arrays.
+
+In numpy, each would need several temporary arrays as long as the run. The callers guarantee that all indexes are in range.
+"""
+
+from libc.math cimport rint
+from libc.stdint cimport int32_t, int64_t, uint8_t
+
+import numpy as np
+
+
+def sum_by_state(const int64_t[::1] steps_X, const Py_ssize_t[::1] sorted_X, const uint8_t[::1] is_last_X,
+                 const Py_ssize_t[::1] first_state_N, const uint8_t[::1] present_E):
+    """Return the running sum of each node's steps at the last change of each state, or 0 where the node is not present."""
+    result = np.empty(present_E.shape[0], np.int64)
+    cdef int64_t[::1] sums_E = result
+    cdef Py_ssize_t node, end, change = 0, state = 0, node_count = first_state_N.shape[0]
+    cdef int64_t running
+    for node in range(node_count):
+        end = first_state_N[node + 1] if node + 1 < node_count else sums_E.shape[0]
+        running = 0
+        while state < end:
+            running += steps_X[sorted_X[change]]
+            sums_E[state] = running * present_E[state]
+            state += is_last_X[change]
+            change += 1
+    return result
+
+
+def sum_by_time(const int64_t[::1] values_E, const Py_ssize_t[::1] first_state_N, const int32_t[::1] time_index_E, Py_ssize_t time_count):
+    """Return the sum of the nodes' values at each time: the running sum of how much each state changes its node's value."""
+    result = np.zeros(time_count, np.int64)
+    cdef int64_t[::1] sums_T = result
+    cdef Py_ssize_t node, end, state, time, node_count = first_state_N.shape[0]
+    cdef int64_t before, running = 0
+    for node in range(node_count):
+        end = first_state_N[node + 1] if node + 1 < node_count else values_E.shape[0]
+        before = 0
+        for state in range(first_state_N[node], end):
+            sums_T[time_index_E[state]] += values_E[state] - before
+            before = values_E[state]
+    for time in range(time_count):
+        running += sums_T[time]
+        sums_T[time] = running
+    return result
+
+
+def counts_up_to(const int64_t[::1] events, const int64_t[::1] time_T):
+    """Return the number of events up to and including each time. Both arrays are sorted."""
+    result = np.empty(time_T.shape[0], np.int32)
+    cdef int32_t[::1] counts_T = result
+    cdef Py_ssize_t time = 0, count = 0
+    cdef bint is_due
+    while time < time_T.shape[0]:
+        is_due = count < events.shape[0] and events[count] <= time_T[time]
+        counts_T[time] = <int32_t>count
+        count += is_due
+        time += not is_due
+    return result
+
+
+cdef inline Py_ssize_t count_at_most(const int64_t *values, Py_ssize_t count, int64_t limit) noexcept:
+    """Return how many of one or more sorted values are at most the limit. The search has no branch that depends on the values."""
+    cdef Py_ssize_t half, low = 0
+    while count > 1:
+        half = count >> 1
+        low += half * (values[low + half - 1] <= limit)
+        count -= half
+    return low + (values[low] <= limit)
+
+
+def mean_stranded(const int64_t[:, :] size_VR, const double[:, :] pods_VR, const Py_ssize_t[::1] size_E,
+                  const int64_t[:, ::1] allocated_RE, const int64_t[:, ::1] shared_GE, const int64_t[::1] cpus, const int64_t[::1] memories,
+                  const int64_t[:, ::1] request_KR, const double[:, ::1] fitting_KC, Py_ssize_t gpu, int64_t whole):
+    """Return the mean stranded amount over ``pods_VR`` Pods, by resource and state.
+
+    K are the groups of Pods, of which there is at least one, and C the cells of their lookup tables. ``gpu`` is -1 if there are no GPUs.
+    """
+    cdef Py_ssize_t state, size, group, column, device, cell, resource_count = allocated_RE.shape[0]
+    result = np.zeros((resource_count, size_E.shape[0]), np.int64)
+    cdef int64_t[:, ::1] stranded_RE = result
+    cdef double[::1] usable_R = np.zeros(resource_count)
+    cdef int64_t[::1] free_R = np.zeros(resource_count, np.int64), available_R = np.zeros(resource_count, np.int64)
+    cdef int64_t needed, remainder, available, is_occupied
+    cdef double fitting, pods
+    for state in range(size_E.shape[0]):
+        size = size_E[state] if size_E[state] >= 0 else size_E[state] + size_VR.shape[0]
+        is_occupied = 0
+        for column in range(resource_count):
+            is_occupied |= allocated_RE[column, state]
+            free_R[column] = max(size_VR[size, column] - allocated_RE[column, state], 0)
+            available_R[column] = free_R[column]
+            usable_R[column] = 0
+        if not is_occupied:  # an empty node strands nothing
+            continue
+        cell = count_at_most(&cpus[0], cpus.shape[0], free_R[0]) * (memories.shape[0] + 1)
+        cell += count_at_most(&memories[0], memories.shape[0], free_R[1])
+        for group in range(request_KR.shape[0]):
+            fitting = fitting_KC[group, cell]
+            if gpu >= 0 and request_KR[group, gpu]:  # do not count the remainders of shared GPUs that are too small for these Pods
+                needed = min(request_KR[group, gpu], whole)
+                available = free_R[gpu]
+                for device in range(shared_GE.shape[0]):
+                    remainder = whole - shared_GE[device, state]  # that of an unused GPU is never too small
+                    available -= remainder * (remainder < needed)
+                available_R[gpu] = available
+            for column in range(2, resource_count):
+                if request_KR[group, column] and available_R[column] < request_KR[group, column]:
+                    break
+            else:
+                for column in range(resource_count):
+                    if request_KR[group, column]:
+                        usable_R[column] += fitting * available_R[column]
+        for column in range(resource_count):
+            pods = pods_VR[size, column]
+            stranded_RE[column, state] = <int64_t>rint((free_R[column] * pods - usable_R[column]) / max(pods, 1.0))
+    return result
