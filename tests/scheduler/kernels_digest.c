@@ -69,7 +69,10 @@ static void run_round(const Kernels *kernels, int is_pair) {
     Query query = draw_query(is_pair);
     kernels->base(&query, base, 0, ROWS);
     if (is_common_case(&query)) {
-        Search search = {{used_percent[0], used_percent[1]}, {unit_percent[0], unit_percent[1]}, bounds, {rejected}, 1, 1};
+        Search search = {{used_percent[0], used_percent[1]}, {unit_percent[0], unit_percent[1]}, bounds, {0}, {rejected}, 1, 1};
+        float summaries[SUMMARY_COUNT][ROWS / BLOCK_ROWS + 2 * LANES_MAX] = {{0}};
+        for (int index = 0; index < SUMMARY_COUNT; index++) search.summaries[index] = summaries[index];
+        for (int block = 0; block < ROWS / BLOCK_ROWS; block++) summaries[IS_STALE][block] = 1;
         kernels->search(&query, &search, totals, maxima, ROWS);
         absorb((double[]){best_total()}, 1);
     }

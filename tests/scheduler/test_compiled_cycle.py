@@ -85,7 +85,7 @@ def test_scores_are_exact_at_every_percent(kernels, strategy, bits):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", range(12))
 def test_the_search_by_bounds_chooses_as_the_full_pass(kernels, seed):
     """Nodes fill up, run out of Pod slots and go; requests are round or not, so that there are many ties or few."""
     rng, unit = random.Random(seed), 250 if seed % 3 else 1
@@ -95,7 +95,8 @@ def test_the_search_by_bounds_chooses_as_the_full_pass(kernels, seed):
     config = SchedulerConfig((Profile(plugins=(*plugins, PluginConfig("NodeAffinity"))),), tie_break="first" if seed & 1 else "seeded")
     full, searching = engines = SchedulingEngine(config), SchedulingEngine(config)
     for index in range(530):
-        made = node(f"n{index}", cpu=str(rng.choice([2, 4, 4, 8])), memory=f"{rng.choice([4, 16, 17])}Gi")
+        sizes = rng if seed < 8 else random.Random(index // 50)  # pools of equal nodes give the blocks tight ceilings
+        made = node(f"n{index}", cpu=str(sizes.choice([2, 4, 4, 8])), memory=f"{sizes.choice([4, 16, 17])}Gi")
         made["metadata"]["labels"] = {"pool": rng.choice("ab")}
         made["status"]["allocatable"] = {**made["status"]["allocatable"], "pods": str(rng.choice([1, 110]))}
         for engine in engines:

@@ -53,11 +53,17 @@ static inline int is_common_case(const Query *query) {
         && query->allocation[0].weight == query->allocation[1].weight && query->balance_weight > 0;
 }
 
+/* What kernels_search.h keeps about each block. The caller sets IS_STALE to 1 when one of its rows changes. */
+enum {
+    IS_STALE, LEVEL, LEVEL_IF_CPU_LEADS, LEVEL_IF_MEMORY_LEADS, LOW_PERCENTS, HIGH_PERCENTS = LOW_PERCENTS + 2, SUMMARY_COUNT = HIGH_PERCENTS + 2
+};
+
 /* The input of kernels_search.h, which finds the best rows in the common case from float32 upper bounds of their totals. */
 typedef struct {
     const float *used[2];            /* cpu and memory in percent of allocatable; INFINITY where no Pod fits */
     const float *percent[2];         /* the percentage that one unit of the resource amounts to */
     float *bounds;                   /* scratch space, one per row */
+    float *summaries[SUMMARY_COUNT]; /* one per block, padded to whole float vectors */
     const uint8_t *masks[MASKS_MAX]; /* rejected rows */
     int mask_count, needs_ties;      /* needs_ties: find all rows with the best total, not only the first */
 } Search;

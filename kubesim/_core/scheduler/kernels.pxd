@@ -23,10 +23,14 @@ cdef extern from "kernels.h":
         Term *balance
         double *shape
 
+    enum:
+        IS_STALE, SUMMARY_COUNT
+
     ctypedef struct Search:  # the input of the search that finds the best nodes without scoring all of them exactly
         const float *used[2]
         const float *percent[2]
         float *bounds
+        float **summaries
         const uint8_t **masks
         int mask_count, needs_ties
 

@@ -32,6 +32,7 @@ cdef class ResourceScores:
     cdef Query query                # the kernels' input for the current Pod
     cdef Search search              # the further input of ``Kernels.search``, which finds the best rows without scoring all exactly
     cdef float[:, ::1] percents_5N  # the five per-row arrays that ``search`` points to; None until the first search
+    cdef float[:, ::1] summaries    # its per-block arrays
     cdef Rows rows
     cdef Py_ssize_t capacity
     cdef Py_ssize_t size            # the rows to scan: up to the last row that ever had a node, rounded up to whole blocks

@@ -24,7 +24,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from kubesim._core.scheduler.kernels cimport (
     BLOCK_ROWS, CAPACITY_RATIO, LANES_MAX, LEAST_ALLOCATED, MOST_ALLOCATED, SCORE_MAX, TERMS_MAX, Query, Term, choose_kernels,
-    is_common_case,
+    IS_STALE, SUMMARY_COUNT, is_common_case,
 )
 from kubesim._core.scheduler.placement cimport RING_SIZE, Demand, Rows
 
@@ -181,6 +181,7 @@ cdef class ResourceScores:
             return
         cdef Py_ssize_t column
         cdef bint accepts_pods = self.slots.values[row] >= 1
+        self.search.summaries[<int> IS_STALE][row // BLOCK_ROWS] = 1
         for column in range(NOMINAL_COLUMNS):
             percent = 100.0 / max(self.rows.allocatable_NR[row, column], 1)
             self.percents_5N[column, row] = self.rows.used_NR[row, column] * percent if accepts_pods else INFINITY
@@ -201,6 +202,9 @@ cdef class ResourceScores:
             for column in range(NOMINAL_COLUMNS):
                 self.search.used[column] = &self.percents_5N[column, 0]
                 self.search.percent[column] = &self.percents_5N[NOMINAL_COLUMNS + column, 0]
+            self.summaries = np.zeros((SUMMARY_COUNT, self.capacity // BLOCK_ROWS + 2 * LANES_MAX), np.float32)
+            for column in range(SUMMARY_COUNT):
+                self.search.summaries[column] = &self.summaries[column, 0]
             self.search.bounds = &self.percents_5N[2 * NOMINAL_COLUMNS, 0]
             for row in range(self.capacity):
                 self.copy_percents(row)
