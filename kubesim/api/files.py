@@ -59,7 +59,7 @@ def decode(raw: bytes, source: str) -> str:
             raise refusal(source, f"byte {error.start} is not valid {error.encoding.upper()}; expected a text file") from None
         text = _NOT_UTF8.sub(_as_windows_1252, raw.decode("utf-8-sig", "surrogateescape"))
     if "\r" in text:
-        text = text.replace("\r\n", "\n").replace("\r", "\n")
+        text = io.IncrementalNewlineDecoder(None, translate=True).decode(text, final=True)
     # Joining files with `cat` leaves byte order marks at line starts, and Windows' `copy` appends a Ctrl-Z.
     return text.replace("\n\ufeff", "\n").lstrip("\ufeff").removesuffix("\x1a")
 

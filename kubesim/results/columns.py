@@ -37,7 +37,7 @@ class DictEncoded(NamedTuple):
 
     def where(self, test: Callable[[Any], object]) -> Any:
         """Return a bool array that is True for each row whose value is present and passes ``test``."""
-        return np.array([*(bool(test(value)) for value in self.values), False])[self.codes]
+        return np.array([*(bool(test(value)) for value in self.values), False]).take(self.codes)
 
 
 Column = list[Any] | np.ndarray | DictEncoded  # NaN is a missing value in an array of floats

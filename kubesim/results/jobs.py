@@ -65,7 +65,7 @@ class Jobs:
 
     def _of_last_attempt(self, values_A: Any, default: Any) -> Any:
         """Return each Pod's value from its last attempt, or ``default`` if it has none."""
-        return np.append(values_A, default)[self._last_attempt_P]  # the index -1 selects ``default``
+        return np.append(values_A, default).take(self._last_attempt_P)  # the index -1 selects ``default``
 
     def _reduce_by_job(self, operation: Any, values_P: Any) -> Any:
         """Combine the values of each job's Pods with a numpy ufunc, such as ``np.maximum``."""
@@ -73,8 +73,8 @@ class Jobs:
             return values_P
         return operation.reduceat(values_P, self._trace.first_pod_J[: self.count])  # a job's Pods are consecutive
 
-    def _sum_by_job(self, values_A: Any) -> Any:
-        return np.bincount(self._job_T, weights=values_A[self._attempts], minlength=self.count).astype(float, copy=False)
+    def _count_by_job(self, is_counted_A: Any) -> Any:
+        return np.bincount(self._job_T[is_counted_A.take(self._attempts)], minlength=self.count)
 
     def _started_ns(self) -> Any:
         """Return when the first Pod of each job was bound, or ``NEVER``."""
@@ -125,7 +125,7 @@ class Jobs:
 
     def _suspensions(self) -> Any:
         """Return how often each job was suspended. Suspending a gang counts once; suspending independent Pods counts once per Pod."""
-        counts_J = self._sum_by_job(self._pods.reason.where(SUSPENDED.__eq__)).astype(np.int64)
+        counts_J = self._count_by_job(self._pods.reason.where(SUSPENDED.__eq__))
         return np.where(self._trace.gang_J[: self.count], counts_J // self._trace.size_J[: self.count], counts_J)
 
     def table(self) -> Table:
@@ -163,7 +163,7 @@ class Jobs:
             "slowdown": np.maximum(completion_J / bounded_runtime_J, 1),
             "attempts": np.bincount(self._job_T, minlength=self.count),
             "suspensions": self._suspensions(),
-            "preemptions": self._sum_by_job(self._pods.reason.where(PREEMPTED.__eq__)).astype(np.int64),
+            "preemptions": self._count_by_job(self._pods.reason.where(PREEMPTED.__eq__)),
         }
         amounts = trace_amounts(trace, slice(self.pod_count))
         request_columns = {name: in_units(name, self._reduce_by_job(np.add, amount_P)) for name, amount_P in amounts.items()}

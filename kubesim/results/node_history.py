@@ -19,7 +19,7 @@ from typing import Any
 
 import numpy as np
 
-from kubesim._core.support.node_states import sum_by_state, sum_by_time
+from kubesim._core.support.node_states import find_states, merge_times, sort_by_node, sum_by_state, sum_by_time
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.resources import amounts_of
 from kubesim.observe.pod_outcome import amounts
@@ -47,11 +47,9 @@ class NodeHistory:
         self._node_V = np.repeat(np.arange(len(nodes)), [len(states) for states in nodes.values()])
         time_ns_V = np.array([state.time_ns for state in versions[:-1]], np.int64)
 
-        node_X, times = self._collect_changes(time_ns_V, pods, len(nodes))
-        self._merge_into_states(node_X, times, begin_ns, end_ns)
-        del node_X  # free its memory
+        self._merge_into_states(*self._collect_changes(time_ns_V, pods, len(nodes)), begin_ns, end_ns)
         self._seconds_E = self._durations_seconds(end_ns)
-        self._present_E = self.present_V.astype(bool)[self.version_E]  # Pods outlive a removed node until garbage collection
+        self._present_E = self.present_V.astype(np.uint8).take(self.version_E)  # Pods outlive a removed node until garbage collection
         self._sum_allocations(pods)
         del self._sorted_X, self._is_last_X, self._is_bound_A, self._has_left_A  # only needed for the sums
 
@@ -65,11 +63,10 @@ class NodeHistory:
         non_daemon_count_E = self._sum_on_nodes(~pods.daemon_A) if pods.daemon_A.any() else pod_count_E
         self.in_use_E = non_daemon_count_E > 0
 
-    def _collect_changes(self, time_ns_V: Any, pods: PodColumns, node_count: int) -> tuple[Any, list[Any]]:
-        """Return the node of each change, and a list of arrays with the changes' times.
+    def _collect_changes(self, time_ns_V: Any, pods: PodColumns, node_count: int) -> tuple[Any, Any, Any]:
+        """Return the node and the time of each change, and the further times at which only the number of pending Pods changed.
 
-        The changes are in this order: versions of nodes, bindings of Pods, ends of Pods, and resizes. The list has further times at its
-        end, at which only the number of pending Pods changed.
+        The changes are in this order: versions of nodes, bindings of Pods, ends of Pods, and resizes.
         """
         node_A = pods.node.codes  # the index of each Pod's node
         has_known_node_A = (node_A >= 0) & (node_A < node_count)  # spec.nodeName may name a node that never existed
@@ -84,49 +81,21 @@ class NodeHistory:
             nodes += [node_A[resized_pods]] * 2
             times += [pods.bound_ns_A[resized_pods], pods.resizes.time_ns_X[self._is_bound_resize_X]]
         queue_times = [pods.created_ns_A, pods.ended_ns_A[~self._is_bound_A], pods.bound_ns_A[~self._is_bound_A]]
-        node_dtype = np.uint16 if node_count < 2**16 else np.int32  # numpy sorts 16-bit integers faster
-        return np.concatenate(nodes).astype(node_dtype), [*times, *queue_times]
+        return np.concatenate(nodes, dtype=np.int32), np.concatenate(times), np.concatenate(queue_times)
 
-    def _merge_into_states(self, node_X: Any, times: list[Any], begin_ns: int, end_ns: int) -> None:
+    def _merge_into_states(self, node_X: Any, time_ns_X: Any, queue_times_ns: Any, begin_ns: int, end_ns: int) -> None:
         """Sort the changes by node and time, and find the states. The arguments come from ``_collect_changes``."""
-        by_time, time_index_X = self._sort_by_time(times, len(node_X), begin_ns, end_ns)
-        by_node = np.argsort(node_X[by_time], kind="stable")  # stable, so each node's changes stay in order of time
-        self._sorted_X = by_time[by_node]  # the indexes that sort the changes; the arrays below are in that order
-        time_index_X = time_index_X[by_node]
-        node_X = node_X[self._sorted_X]
-
-        # A change is the last of its state if the next change has another node or time.
-        self._is_last_X = np.roll(_differs_from_previous(node_X) | _differs_from_previous(time_index_X), -1)
-        self._time_index_E = time_index_X[self._is_last_X]
-        node_E = node_X[self._is_last_X]
+        by_time = np.argsort(np.maximum(time_ns_X, begin_ns, out=time_ns_X))
+        other_times_ns = np.sort(np.maximum(np.append(queue_times_ns, [begin_ns, end_ns]), begin_ns))
+        self.time_ns_T, time_index_X = merge_times(time_ns_X, by_time, other_times_ns)
+        change_count_N = np.bincount(node_X)
+        self._sorted_X = sort_by_node(node_X, by_time, change_count_N.cumsum() - change_count_N)
+        self._is_last_X, node_E, self._time_index_E, self.version_E = find_states(self._sorted_X, node_X, time_index_X, len(self._node_V))
         self._first_state_N = np.flatnonzero(_differs_from_previous(node_E))
-        self.version_E = self._version_of_states(node_E)
-
-    def _sort_by_time(self, times: list[Any], change_count: int, begin_ns: int, end_ns: int) -> tuple[Any, Any]:
-        """Set ``time_ns_T``. Return the indexes that sort the changes by time, and each sorted change's index into ``time_ns_T``."""
-        time_ns = np.concatenate([*times, [begin_ns, end_ns]])
-        times.clear()  # free its arrays
-        np.maximum(time_ns, begin_ns, out=time_ns)
-        order = np.argsort(time_ns)
-        time_ns = time_ns[order]
-        is_new_time = _differs_from_previous(time_ns)
-        self.time_ns_T = time_ns[is_new_time]
-        is_change = order < change_count  # the other times belong to no node
-        time_index_X = is_new_time.cumsum(dtype=np.int32)[is_change] - 1
-        return order[is_change], time_index_X
-
-    def _version_of_states(self, node_E: Any) -> Any:
-        """Return the version of the Node object in each state, or -1 if the node did not exist yet."""
-        # The versions were collected first, so the index of such a change is also the index of its version.
-        is_version_X = self._sorted_X < len(self._node_V)
-        latest_version_E = np.maximum.accumulate(np.where(is_version_X, self._sorted_X, -1))[self._is_last_X]
-        # Before a node's first version, the running maximum still has the previous node's last version.
-        is_own_version_E = np.append(self._node_V, -1)[latest_version_E] == node_E
-        return np.where(is_own_version_E, latest_version_E, -1)
 
     def _durations_seconds(self, end_ns: int) -> Any:
         """Return how long each state lasts. The last state of each node lasts until ``end_ns``."""
-        time_ns_E = self.time_ns_T[self._time_index_E]
+        time_ns_E = self.time_ns_T.take(self._time_index_E)
         until_ns_E = np.roll(time_ns_E, -1)  # the time of the next state
         last_states = self._first_state_N - 1  # each precedes another node's first state, or is at index -1
         until_ns_E[last_states] = end_ns
@@ -140,7 +109,7 @@ class NodeHistory:
         steps_X = np.concatenate(
             [np.zeros(len(self._node_V), np.int64), amount_A[self._is_bound_A], -amount_A[self._has_left_A], extra_X, -extra_X]
         )
-        return sum_by_state(steps_X, self._sorted_X, self._is_last_X.view(np.uint8), self._first_state_N, self._present_E.view(np.uint8))
+        return sum_by_state(steps_X, self._sorted_X, self._is_last_X, self._first_state_N, self._present_E)
 
     def total(self, values_E: Any) -> Any:
         """Given an integer for each state, return its sum over all nodes at each time."""

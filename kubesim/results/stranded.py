@@ -67,7 +67,7 @@ def stranded(
         gpu: The index of the GPUs among the resources.
     """
     shapes_SR, count_S = _representative_shapes(requests_RA)
-    grid = _Grid(cpus=np.unique(shapes_SR[:, 0]), memories=np.unique(shapes_SR[:, 1]))
+    grid = _Grid(cpus=_distinct(shapes_SR[:, 0]), memories=_distinct(shapes_SR[:, 1]))
     groups = list(_groups(shapes_SR, count_S, grid))
     stranded_RE = [np.zeros(len(size_E), np.int64) for _ in allocated_RE]
     if not groups:
@@ -83,6 +83,12 @@ def stranded(
         for stranded_E, part_E in zip(stranded_RE, mean_stranded(size_VR, pods_VR, sizes, used, shared, *tables)):
             stranded_E[chunk] = part_E
     return stranded_RE
+
+
+def _distinct(values: Any) -> Any:
+    """Return the distinct values in order. ``np.unique`` would import ``numpy.ma``, which takes longer than a small replay."""
+    ordered = np.sort(values)
+    return np.delete(ordered, np.flatnonzero(ordered[1:] == ordered[:-1]))
 
 
 def _pod_counts_on_empty_nodes(groups: Sequence[_Group], grid: _Grid, size_RV: Any) -> Any:
@@ -111,9 +117,9 @@ def _groups(shapes_SR: Any, count_S: Any, grid: _Grid) -> Iterator[_Group]:
         shapes_by_request.setdefault((bool(cpu), bool(memory), *others), []).append(index)
     for request_R, shapes in shapes_by_request.items():
         # Count the Pods in the cell of their requests. Cumulative sums along both axes then turn "exactly" into "at most".
-        exact_counts = np.zeros(grid.shape)
-        np.add.at(exact_counts.ravel(), grid.cells(shapes_SR[shapes].T), count_S[shapes])
-        yield _Group(list(request_R), exact_counts.cumsum(axis=0).cumsum(axis=1).ravel())
+        exact_counts = np.zeros(grid.shape, np.int32)
+        np.add.at(exact_counts.ravel(), grid.cells(shapes_SR[shapes].T), count_S[shapes].astype(np.int32))
+        yield _Group(list(request_R), exact_counts.cumsum(axis=0, out=exact_counts).cumsum(axis=1, out=exact_counts).ravel())
 
 
 def _representative_shapes(requests_RA: Sequence[Any]) -> tuple[Any, Any]:
@@ -122,15 +128,15 @@ def _representative_shapes(requests_RA: Sequence[Any]) -> tuple[Any, Any]:
     Above ``SHAPES_MAX`` shapes, return a sample. Each combination of requested resources is sampled separately, to keep the rare ones.
     """
     order = _lexicographic_order(requests_RA)
-    sorted_RA = [request_A[order] for request_A in requests_RA]
+    sorted_RA = [request_A.take(order) for request_A in requests_RA]
     # After sorting, a new shape starts wherever any request differs from that of the previous Pod.
-    starts_shape_A = np.logical_or.reduce([np.diff(request_A, prepend=-1) != 0 for request_A in sorted_RA])
-    pod_S = np.flatnonzero(starts_shape_A)  # the Pod that represents each shape
+    starts_shape_A = np.logical_or.reduce([request_A[1:] != request_A[:-1] for request_A in sorted_RA])
+    pod_S = np.flatnonzero(np.append(len(order) > 0, starts_shape_A))  # the Pod that represents each shape
     count_S = np.diff(pod_S, append=len(order))
     if len(pod_S) > SHAPES_MAX:
         # One bit for each resource that the Pod requests.
         resource_bits_A = sum((request_A > 0) << (column % 63) for column, request_A in enumerate(sorted_RA))
-        pods_by_combination = [np.flatnonzero(resource_bits_A == bits) for bits in np.unique(resource_bits_A)]
+        pods_by_combination = [np.flatnonzero(resource_bits_A == bits) for bits in _distinct(resource_bits_A)]
         sample_size = max(SHAPES_MAX // len(pods_by_combination), 1)
         samples = [_sample(members, sample_size) for members in pods_by_combination]
         pod_S = np.concatenate([middles for middles, _ in samples])

@@ -150,7 +150,7 @@ def _pod_columns(pods: PodColumns) -> dict[str, Any]:
 
 def _nodes_table(states: Nodes, nodes: Sequence[Object], pods: PodColumns, history: NodeHistory) -> Table:
     prices = [price_of(node) for node in nodes]
-    costs = history.integral(history.price_V[history.version_E]) / PRICE_SCALE / 3600  # prices are per hour
+    costs = history.integral(history.price_V.take(history.version_E)) / PRICE_SCALE / 3600  # prices are per hour
     # The number of Pods that each node has had. Adding 1 moves the code -1, for "no node", into a bin that is dropped.
     pod_counts = np.bincount(pods.node.codes + 1, minlength=len(nodes) + 1)[1 : len(nodes) + 1]
     columns: dict[str, Any] = {
@@ -165,7 +165,7 @@ def _nodes_table(states: Nodes, nodes: Sequence[Object], pods: PodColumns, histo
         "cost": [None if price is None else cost for price, cost in zip(prices, costs.tolist())],
     }
     for name, allocatable_V, used_E in zip(_reported_resources(pods), history.allocatable_VR.T, history.allocated_RE):
-        allocatable_E = allocatable_V[history.version_E]
+        allocatable_E = allocatable_V.take(history.version_E)
         peak_N = history.peak(allocatable_E)
         columns[name] = in_units(name, peak_N)
         columns[f"{name}_mean"] = _fractions(history.integral(used_E), history.integral(allocatable_E))

@@ -4,10 +4,10 @@ It handles only simple input, which is nearly all of a large trace. The function
 and the caller falls back to the general parser. Results match those of the ``csv`` module and ``float``.
 """
 
-from cpython.mem cimport PyMem_Calloc, PyMem_Free
+from cpython.mem cimport PyMem_Free, PyMem_Malloc
 from cpython.unicode cimport PyUnicode_1BYTE_DATA, PyUnicode_FindChar, PyUnicode_New
 from libc.math cimport NAN
-from libc.stdint cimport int64_t, uint64_t
+from libc.stdint cimport INT32_MAX, int32_t, int64_t, uint64_t
 from libc.string cimport memcpy, memset, strcmp
 
 import numpy as np
@@ -40,50 +40,70 @@ def split_columns(str lines not None, Py_UCS4 separator):
     cdef Py_ssize_t column_count = lines.count(separator, 0, lines.find("\n")) + 1
     if column_count < 2 or separator == " " or not lines.isascii() or '"' in lines or "\0" in lines or "\r" in lines:
         return None
-    cdef Py_ssize_t *sizes = <Py_ssize_t *> PyMem_Calloc(column_count, sizeof(Py_ssize_t))
-    cdef char **outputs = <char **> PyMem_Calloc(column_count, sizeof(char *))
+    if len(lines) > INT32_MAX:
+        return None
+    cdef Py_ssize_t column, count, size = len(lines)
+    cdef int32_t *ends = <int32_t *> PyMem_Malloc((size + 1) * sizeof(int32_t))
+    if not ends:
+        raise MemoryError()
+    cdef const char *text = <const char *> PyUnicode_1BYTE_DATA(lines)
     try:
-        if not sizes or not outputs:
-            raise MemoryError()
-        if not scan_cells(lines, separator, column_count, sizes, NULL):
-            return None
-        columns = [PyUnicode_New(sizes[column] - 1, ASCII_MAX) for column in range(column_count)]
-        for column in range(column_count):
-            outputs[column] = <char *> PyUnicode_1BYTE_DATA(columns[column])
-        scan_cells(lines, separator, column_count, sizes, outputs)  # the NUL after the last cell is the string's terminator
-        return columns
+        count = find_cell_ends(text, size, separator, column_count, ends)
+        return [joined_column(text, ends, column, column_count, count) for column in range(column_count)] if count else None
     finally:
-        PyMem_Free(sizes)
-        PyMem_Free(outputs)
+        PyMem_Free(ends)
 
 
-cdef inline bint scan_cells(str lines, char separator, Py_ssize_t column_count, Py_ssize_t *sizes, char **outputs) noexcept:
-    """Scan all cells. If ``outputs`` is NULL, add the size of each column to ``sizes``; otherwise copy the cells to ``outputs``.
+cdef Py_ssize_t find_cell_ends(const char *text, Py_ssize_t size, char separator, Py_ssize_t column_count, int32_t *ends) noexcept:
+    """Write -1 and then the offset of each cell's end. Return the number of cells, or 0 if a line does not have ``column_count``."""
+    cdef Py_ssize_t index, count = 0, line_count = 0
+    ends[0] = -1
+    for index in range(size):  # without branches, since cells are short and their lengths unpredictable
+        ends[count + 1] = <int32_t> index
+        count += (text[index] == separator) | (text[index] == b"\n")
+    for index in range(size):
+        line_count += text[index] == b"\n"
+    if count != line_count * column_count:
+        return 0
+    for index in range(1, line_count + 1):
+        if text[ends[index * column_count]] != b"\n":
+            return 0
+    return count
 
-    Return False if a line does not have ``column_count`` cells.
-    """
-    cdef const char *at = <const char *> PyUnicode_1BYTE_DATA(lines)
-    cdef const char *end = at + len(lines)
-    cdef const char *first
-    cdef Py_ssize_t column = 0
-    while at < end:
-        while at[0] == b" ":
-            at += 1
-        first = at
-        while at[0] != separator and at[0] != b"\n":
-            if outputs:
-                outputs[column][at - first] = at[0]
-            at += 1
-        if outputs:
-            outputs[column][at - first] = 0
-            outputs[column] += at - first + 1
-        else:
-            sizes[column] += at - first + 1
-        if (at[0] == b"\n") != (column == column_count - 1):  # a line must end at its last column, and only there
-            return False
-        column = 0 if at[0] == b"\n" else column + 1
-        at += 1
-    return True
+
+cdef str joined_column(const char *text, const int32_t *ends, Py_ssize_t column, Py_ssize_t column_count, Py_ssize_t count):
+    """Return the cells of one column, joined by NUL and stripped of leading spaces."""
+    cdef Py_ssize_t row, cell, start, size = -1
+    for row in range(count // column_count):
+        cell = row * column_count + column
+        size += ends[cell + 1] - cell_start(text, ends[cell]) + 1
+    cdef str joined = PyUnicode_New(size, ASCII_MAX)
+    cdef char *output = <char *> PyUnicode_1BYTE_DATA(joined)
+    for row in range(count // column_count if size else 0):  # the empty string is shared
+        cell = row * column_count + column
+        start = cell_start(text, ends[cell])
+        memcpy(output, text + start, ends[cell + 1] - start)
+        output[ends[cell + 1] - start] = 0  # the NUL after the last cell is the string's terminator
+        output += ends[cell + 1] - start + 1
+    return joined
+
+
+cdef inline Py_ssize_t cell_start(const char *text, Py_ssize_t previous_end) noexcept:
+    cdef Py_ssize_t start = previous_end + 1
+    while text[start] == b" ":
+        start += 1
+    return start
+
+
+cpdef Py_ssize_t cell_count(str cells) except -1:
+    """Return the number of NUL-separated cells."""
+    if not cells.isascii():
+        return cells.count("\0") + 1
+    cdef const unsigned char *text = PyUnicode_1BYTE_DATA(cells)
+    cdef Py_ssize_t index, count = 1
+    for index in range(len(cells)):  # the compiler vectorizes this, unlike ``str.count``
+        count += not text[index]
+    return count
 
 
 def parse_decimals(str cells not None):
@@ -93,7 +113,7 @@ def parse_decimals(str cells not None):
     """
     if not cells.isascii():
         return None
-    array = np.empty(cells.count("\0") + 1)
+    array = np.empty(cell_count(cells))
     cdef double[::1] numbers = array
     cdef const char *at = <const char *> PyUnicode_1BYTE_DATA(cells)
     cdef Py_ssize_t index
@@ -140,7 +160,7 @@ cpdef bint is_compact(str cells):
 
 cdef inline object cell_starts(str cells):
     """Return the offset of each cell of an ASCII string, and last that at which one more would start."""
-    array = np.empty(cells.count("\0") + 2, np.int64)
+    array = np.empty(cell_count(cells) + 1, np.int64)
     cdef int64_t[::1] starts = array
     cdef const unsigned char *text = PyUnicode_1BYTE_DATA(cells)
     cdef Py_ssize_t index, count = 1

@@ -4,9 +4,67 @@ In numpy, each would need several temporary arrays as long as the run. The calle
 """
 
 from libc.math cimport rint
-from libc.stdint cimport int32_t, int64_t, uint8_t
+from libc.stdint cimport INT64_MIN, int32_t, int64_t, uint8_t
 
 import numpy as np
+
+
+def merge_times(const int64_t[::1] time_X, const Py_ssize_t[::1] by_time, const int64_t[::1] others):
+    """Return the distinct times of the changes and of ``others``, which is sorted, and each change's index into them."""
+    times, indexes = np.empty(time_X.shape[0] + others.shape[0], np.int64), np.empty(time_X.shape[0], np.int32)
+    cdef int64_t[::1] time_T = times
+    cdef int32_t[::1] index_X = indexes
+    cdef Py_ssize_t position = 0, other = 0, count = 0
+    cdef int64_t time, previous = INT64_MIN
+    cdef bint is_change
+    while position < by_time.shape[0] or other < others.shape[0]:
+        is_change = other == others.shape[0] or (position < by_time.shape[0] and time_X[by_time[position]] <= others[other])
+        time = time_X[by_time[position]] if is_change else others[other]
+        time_T[count] = time
+        count += time != previous
+        previous = time
+        if is_change:
+            index_X[by_time[position]] = <int32_t>count - 1
+        position += is_change
+        other += not is_change
+    return times[:count], indexes
+
+
+def sort_by_node(const int32_t[::1] node_X, const Py_ssize_t[::1] by_time, Py_ssize_t[::1] start_N):
+    """Return the indexes that sort the changes by node and time. ``start_N`` is where each node's changes begin, and is used up."""
+    result = np.empty(by_time.shape[0], np.intp)
+    cdef Py_ssize_t[::1] sorted_X = result
+    cdef Py_ssize_t position, node
+    for position in range(by_time.shape[0]):
+        node = node_X[by_time[position]]
+        sorted_X[start_N[node]] = by_time[position]
+        start_N[node] += 1
+    return result
+
+
+def find_states(const Py_ssize_t[::1] sorted_X, const int32_t[::1] node_X, const int32_t[::1] time_index_X, Py_ssize_t version_count):
+    """Return whether each sorted change is the last of its state, and for each state its node, time index and version or -1.
+
+    The first ``version_count`` changes are the versions.
+    """
+    cdef Py_ssize_t position, change, state = 0, version = -1, count = sorted_X.shape[0]
+    is_last, versions = np.empty(count, np.uint8), np.empty(count, np.intp)
+    nodes, time_indexes = np.empty(count, np.int32), np.empty(count, np.int32)
+    cdef uint8_t[::1] is_last_X = is_last
+    cdef int32_t[::1] node_E = nodes, time_index_E = time_indexes
+    cdef Py_ssize_t[::1] version_E = versions
+    cdef bint ends_node
+    for position in range(count):
+        change = sorted_X[position]
+        if version < change < version_count:
+            version = change
+        node_E[state], time_index_E[state], version_E[state] = node_X[change], time_index_X[change], version
+        ends_node = position + 1 == count or node_X[sorted_X[position + 1]] != node_X[change]
+        is_last_X[position] = ends_node or time_index_X[sorted_X[position + 1]] != time_index_X[change]
+        state += is_last_X[position]
+        if ends_node:
+            version = -1
+    return is_last, nodes[:state], time_indexes[:state], versions[:state]
 
 
 def sum_by_state(const int64_t[::1] steps_X, const Py_ssize_t[::1] sorted_X, const uint8_t[::1] is_last_X,
@@ -71,7 +129,7 @@ cdef inline Py_ssize_t count_at_most(const int64_t *values, Py_ssize_t count, in
 
 def mean_stranded(const int64_t[:, :] size_VR, const double[:, :] pods_VR, const Py_ssize_t[::1] size_E,
                   const int64_t[:, ::1] allocated_RE, const int64_t[:, ::1] shared_GE, const int64_t[::1] cpus, const int64_t[::1] memories,
-                  const int64_t[:, ::1] request_KR, const double[:, ::1] fitting_KC, Py_ssize_t gpu, int64_t whole):
+                  const int64_t[:, ::1] request_KR, const int32_t[:, ::1] fitting_KC, Py_ssize_t gpu, int64_t whole):
     """Return the mean stranded amount over ``pods_VR`` Pods, by resource and state.
 
     K are the groups of Pods, of which there is at least one, and C the cells of their lookup tables. ``gpu`` is -1 if there are no GPUs.

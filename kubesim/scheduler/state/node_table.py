@@ -25,6 +25,7 @@ from kubesim._core.scheduler.residents import PodAccounting
 from kubesim._core.scheduler.resources import ROWS_PER_BLOCK
 from kubesim._core.scheduler.undo import UndoLog
 from kubesim.api.gpus import GPU, devices_of, share_of
+from kubesim.api.memo import evict_if_full
 from kubesim.api.resources import node_amounts
 from kubesim.scheduler.state.affinity_terms import NO_TERMS
 from kubesim.scheduler.state.arrays import Bools, Ints, RowsOrAll, Scalar, grown
@@ -39,6 +40,7 @@ from kubesim.types import Object
 
 Taint = tuple[str, str, str]  # (key, value, effect)
 INITIAL_CAPACITY = 64
+SIZES_MAX = 256  # how many parsed node sizes are kept
 GROWTH_DIVISOR = 8  # a full table grows by only 1/8, because every cached mask and score array is as long as the table
 INITIAL_COLUMNS = 8
 NO_LABELS: Mapping[str, str] = {}
@@ -91,8 +93,8 @@ class NodeTable:
         self.gpus = GpuColumns(self, GPU, share_of, devices_of)  # the free part of each GPU, for Pods that share GPUs
         self.logs_every_update = False  # for custom plugins, which may read any field of a Node
         self._free_rows: list[int] = []  # a heap
-        # The last ``status.allocatable`` that was parsed, its amounts by column and its Pod limit. The nodes of a pool share that object.
-        self._last_allocatable: tuple[Object | None, Ints, int] = (None, np.zeros(0, np.int64), 0)
+        # By the id of a ``status.allocatable``, which the nodes of a pool share: that object, its amounts by column and its Pod limit.
+        self._sizes: dict[int, tuple[Object, Ints, int]] = {}
         self._label_columns = LabelColumns()
         self._index = np.zeros(0, np.int64)  # all rows
         self._last_positions: tuple[int, ...] = ()  # the arguments of the last ``changed_rows``, then the ends of both logs at that time
@@ -258,13 +260,14 @@ class NodeTable:
         old_allocatable = ((old.get("status") or {}).get("allocatable") or {}) if old is not None else None
         if allocatable is old_allocatable or allocatable == old_allocatable:
             return False
-        last_parsed, last_size_R, _ = self._last_allocatable
-        if allocatable is not last_parsed or len(last_size_R) != self.allocatable_NR.shape[1]:
+        size = self._sizes.get(id(allocatable))
+        if size is None or size[0] is not allocatable or len(size[1]) != self.allocatable_NR.shape[1]:
             amounts = node_amounts(allocatable)
             columns = {self.column(name): amount for name, amount in amounts.items() if name != PODS}  # it may widen the arrays
             size_R = np.array([columns.get(column, 0) for column in range(self.allocatable_NR.shape[1])], np.int64)
-            self._last_allocatable = (allocatable, size_R, amounts.get(PODS, 0))
-        _, self.allocatable_NR[row], self.pod_count_max_N[row] = self._last_allocatable
+            evict_if_full(self._sizes, SIZES_MAX)
+            size = self._sizes[id(allocatable)] = (allocatable, size_R, amounts.get(PODS, 0))
+        _, self.allocatable_NR[row], self.pod_count_max_N[row] = size
         return True
 
     def _set_images(self, row: int, node: Object, old: Object | None) -> None:

@@ -72,7 +72,7 @@ def select(selection: Selection, times: Times, size_J: Ints, after_E2: Edges, wo
         is_within = earlier_pod_count < selection.limit
         left_out.append(work.totals("jobs past the limit", jobs[~is_within]))
         jobs = jobs[is_within]
-    selected_times = Times(*(each[jobs] for each in times))
+    selected_times = Times(*(each.take(jobs) for each in times))
     left_out = [each for each in left_out if each.rows]  # ``rows`` counts rows of the trace file, here the jobs left out
     if selection.warm_start:
         selected_times, done_ns_K = _remaining_at(selected_times, from_ns)

@@ -8,7 +8,7 @@ from typing import Any, Self
 
 import numpy as np
 
-from kubesim._core.support.columns import is_compact, number_cells, parse_decimals, take_cells
+from kubesim._core.support.columns import cell_count, is_compact, number_cells, parse_decimals, take_cells
 from kubesim.workload.traces.csv_rows import EMPTY
 
 JOINER = "\0"  # separates the cells within a chunk
@@ -48,7 +48,7 @@ class Cells:
     @cached_property
     def _starts(self) -> list[int]:
         """The index of the first row of each chunk."""
-        return [0, *accumulate(chunk.count(JOINER) + 1 for chunk in self.chunks)]
+        return [0, *accumulate(map(cell_count, self.chunks))]
 
     def joined(self) -> Iterator[str]:
         """Yield the column as chunks of text, even if it stores numbers."""

@@ -78,7 +78,7 @@ class Frame:
     def convert(self, fields: Sequence[str], convert: Callable[[Row], Any], dtype: Any = float) -> Any:
         """Return an array with the result of ``convert`` for each row; None becomes NaN."""
         codes, results = self.distinct(fields, convert)
-        return np.array(results, dtype)[codes]
+        return np.array(results, dtype).take(codes, axis=0)
 
     def as_floats(self, field: str) -> Any:
         """Return a column as floats if it has only simple numbers. Return None if it must be parsed cell by cell."""
@@ -149,7 +149,10 @@ def combinations(columns: Sequence[Any], count: int) -> tuple[Any, list[int]]:
     Return the number of each row, and the index of the first row that has each number.
     """
     keys = np.zeros(count, np.int64)
-    for column in columns:
+    varying = [column for column in columns if column.any()]
+    if count and not varying:
+        return keys, [0]
+    for column in varying:
         keys = keys * (int(column.max(initial=0)) + 1) + column
         if keys.max(initial=0) > count:
             keys = np.unique(keys, return_inverse=True)[1]  # renumber, so that no key exceeds ``count``
@@ -158,4 +161,4 @@ def combinations(columns: Sequence[Any], count: int) -> tuple[Any, list[int]]:
     firsts = np.sort(first_of_key[first_of_key < count])
     number_of_key = first_of_key  # the array is reused
     number_of_key[keys[firsts]] = np.arange(len(firsts))
-    return number_of_key[keys], firsts.tolist()
+    return number_of_key.take(keys), firsts.tolist()

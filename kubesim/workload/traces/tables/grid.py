@@ -196,6 +196,10 @@ def _is_blank(cells: list[str]) -> bool:
 def _take_header(chunks: Iterator[Chunk], source: str) -> tuple[int, list[str], Iterator[Chunk]]:
     """Return the line number and the cells of the first row that is not blank, and the chunks of the rows after it."""
     for line_numbers, chunk in chunks:
+        if isinstance(chunk, _Columns) and len(line_numbers) > 1:  # the usual header is the first row, and the rest can stay joined
+            firsts, _, rests = zip(*(column.partition(JOINER) for column in chunk.joined))
+            if not _is_blank(cells := [cell.strip() for cell in firsts]):
+                return int(line_numbers[0]), cells, chain([(line_numbers[1:], _Columns(list(rests)))], chunks)
         rows = _as_rows(chunk)
         for index, row in enumerate(rows):
             cells = [cell.strip() for cell in row]

@@ -37,9 +37,15 @@ def times_ns(frame: Frame, field: str) -> Any:
         return np.full(len(frame), MISSING)
     values, unit_ns = frame.as_floats(field), trace_cells.TIME_UNITS.get(frame.headers[field][1] or "s", 0)
     if values is not None and unit_ns and not ((values < 0) | (values >= TIME_NS_MAX / unit_ns)).any():
-        return np.where(np.isnan(values), MISSING, _to_nanoseconds(np.nan_to_num(values), unit_ns))
+        return np.where(np.isnan(values), MISSING, _to_nanoseconds(_filled(values), unit_ns))
     stamps = _timestamps(frame.cells[field])
     return frame.convert([field], time_ns, np.int64) if stamps is None else stamps
+
+
+def _filled(values: Any, default: float = 0) -> Any:
+    """Return finite floats with a default in place of NaN. The result may be ``values`` itself."""
+    is_missing = np.isnan(values)
+    return np.where(is_missing, default, values) if is_missing.any() else values
 
 
 def _to_nanoseconds(values: Any, unit_ns: int) -> Any:
@@ -81,7 +87,7 @@ def amounts(frame: Frame, field: str) -> Any:
     values, unit = frame.as_floats(field), frame.headers[field][1]
     value_of = quantity.milli_value if field == "cpu" else quantity.value
     if values is not None:
-        unrounded = np.nan_to_num(values) * value_of(f"1{trace_cells.BYTE_UNITS.get(unit.lower(), unit)}")
+        unrounded = _filled(values) * value_of(f"1{trace_cells.BYTE_UNITS.get(unit.lower(), unit)}")
         lacks_unit = field == "memory" and not unit and ((unrounded > 0) & (unrounded < trace_cells.UNITLESS_MEMORY_BYTES_MIN)).any()
         if not (lacks_unit or ((unrounded < 0) | (unrounded > trace_cells.AMOUNT_MAX)).any()):
             nearest = np.rint(unrounded)
@@ -95,8 +101,8 @@ def integers(frame: Frame, field: str, low: int, high: int, default: int = 0) ->
     if field not in frame:
         return np.full(len(frame), default)
     if (values := frame.as_floats(field)) is not None:
-        values = np.nan_to_num(values, nan=default)
-        if ((low <= values) & (values <= high) & (values % 1 == 0)).all():
+        values = _filled(values, default)
+        if ((low <= values) & (values <= high) & (values == np.floor(values))).all():
             return values.astype(np.int64)
     return frame.convert([field], lambda row: trace_cells.integer(row, field, low, high, default), np.int64)
 
