@@ -162,12 +162,9 @@ def format_quantity(nanos: int, format_: str) -> str:
             exponent += 10
         return f"{amount}{_BINARY_SUFFIXES[exponent]}"
     amount, exponent = nanos, -9
-    while amount % 10 == 0:
-        amount //= 10
-        exponent += 1
-    while exponent % 3 or exponent > 18:
-        amount *= 10
-        exponent -= 1
+    while amount % 1000 == 0 and exponent < 18:
+        amount //= 1000
+        exponent += 3
     if format_ == EXPONENT:
         return f"{amount}e{exponent}" if exponent else str(amount)
     return f"{amount}{_DECIMAL_SUFFIXES[exponent]}"

@@ -76,9 +76,11 @@ def aggregate_containers(spec: Object, container_amounts: Callable[[Object], Amo
     total: Amounts = {}
     for container in spec.get("containers") or ():
         _add(total, container_amounts(container))
+    if not spec.get("initContainers"):
+        return total
     sidecars: Amounts = {}
     peak: Amounts = {}
-    for container in spec.get("initContainers") or ():
+    for container in spec["initContainers"]:
         amounts = container_amounts(container)
         if container.get("restartPolicy") == "Always":
             _add(total, amounts)
@@ -152,8 +154,9 @@ def _maximize_quantities(total: dict[str, str], other: Mapping[str, str]) -> Non
 
 
 def _compute_requests(spec: Object) -> Amounts:
-    total = _with_pod_level(spec, aggregate_containers(spec, _container_requests), "requests")
-    _add(total, amounts_of(spec.get("overhead")))
+    total = aggregate_containers(spec, _container_requests)
+    if "resources" in spec or "overhead" in spec:
+        _add(_with_pod_level(spec, total, "requests"), amounts_of(spec.get("overhead")))
     return total
 
 

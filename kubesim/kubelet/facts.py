@@ -124,7 +124,7 @@ class ParsedContainerSpec:
         self.has_post_start = bool(lifecycle.get("postStart"))
         self.has_pre_stop = bool(lifecycle.get("preStop"))
         self.pre_stop_sleep_ns = _sleep_ns(lifecycle["preStop"]) if self.has_pre_stop else 0
-        self.env_refs = tuple(_env_refs(spec))
+        self.env_refs = tuple(_env_refs(spec)) if "env" in spec or "envFrom" in spec else ()
         self.predicted_exit = predict_exit([*(spec.get("command") or ()), *(spec.get("args") or ())])
         self.config_error = ""  # set by ``ParsedPodSpec``, because it depends on the Pod's securityContext
         self.image_error = image_reference_error(self.image)

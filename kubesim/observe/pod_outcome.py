@@ -90,7 +90,11 @@ def _join_reasons(raw_reasons: tuple[str, ...]) -> str:
 
 def _find_condition(status: Object, kind: str, value: str) -> Object:
     """Return the condition of type ``kind`` if its status is ``value``, and otherwise {}."""
-    return next((each for each in status.get("conditions") or () if each["type"] == kind and each["status"] == value), {})
+    condition: Object
+    for condition in status.get("conditions") or ():
+        if condition["type"] == kind and condition["status"] == value:
+            return condition
+    return {}
 
 
 def _interruption_reason(metadata: Object, status: Object) -> str:

@@ -24,8 +24,7 @@ _GRPC_DEFAULTS = {"service": ""}
 
 def default_template_container(container: Object) -> Object:
     """Apply the defaults to a container of a Pod template."""
-    policy = "Always" if _tag_of(container.get("image", "")) == "latest" else "IfNotPresent"
-    defaulted = with_defaults(container, {**_CONTAINER_DEFAULTS, "imagePullPolicy": policy})
+    defaulted = with_defaults(container, _defaults_for_image(container.get("image", "")))
     for name, default in _DEFAULTERS:
         if name in defaulted:
             defaulted = map_field(defaulted, name, default)
@@ -35,6 +34,11 @@ def default_template_container(container: Object) -> Object:
 def default_requests(container: Object) -> Object:
     """Default requests from limits. This applies to Pods, not to templates."""
     return map_field(container, "resources", requests_from_limits)
+
+
+@lru_cache(1024)
+def _defaults_for_image(image: str) -> Object:
+    return {**_CONTAINER_DEFAULTS, "imagePullPolicy": "Always" if _tag_of(image) == "latest" else "IfNotPresent"}
 
 
 def _tag_of(image: str) -> str:
@@ -80,7 +84,7 @@ def _rounded_cached(text: str) -> str:
 def _rounded(text: Any) -> str:
     amount = quantity.parse(quantity.as_text(text))
     if amount.nanos % 1_000_000 == 0:  # already a multiple of 0.001
-        canonical = quantity.canonical(quantity.as_text(text))
+        canonical = quantity.format_quantity(*amount)
         return text if canonical == text else canonical
     return quantity.from_milli(quantity.milli_value(quantity.as_text(text)), amount.format)
 
