@@ -56,7 +56,11 @@ def test_the_envtest_suite_passes_unchanged(manager, tmp_path):
     assert main(["envtest", "--dir", str(tmp_path)]) == 0
     env = os.environ | {"KUBEBUILDER_ASSETS": str(tmp_path), "KUBEBUILDER_CONTROLPLANE_START_TIMEOUT": "2m", "USE_EXISTING_CLUSTER": ""}
     command = ["go", "test", "-v", "-vet=off", "-count=1", "./internal/controller"]
-    result = subprocess.run(command, cwd=EXAMPLE, env=env, capture_output=True, text=True, check=False)
+    env["KUBEBUILDER_ATTACH_CONTROL_PLANE_OUTPUT"] = "true"
+    for _ in range(3):  # envtest picks a free port and releases it, so a connection of another test can take it first
+        result = subprocess.run(command, cwd=EXAMPLE, env=env, capture_output=True, text=True, check=False)
+        if "already in use" not in result.stdout + result.stderr:
+            break
     assert result.returncode == 0 and result.stdout.count("--- PASS") == 3, result.stdout + result.stderr
 
 

@@ -98,7 +98,7 @@ def test_faults_of_components_leave_no_trace(seed, data):
     def run(count):
         machine = Faults()
         machine.choose_seed(seed, False)
-        cluster, trace = machine.cluster, Trace(machine.cluster, set())
+        cluster, trace = machine.cluster, Trace(machine.cluster)
         cluster.apiserver.audit.append(lambda now_ns, *write: trace.on_write(*write))
         machine.cluster.apply(job("work", completions=3, parallelism=2))
         for _ in range(count):

@@ -42,7 +42,7 @@ def scenario(handlers, fixed, cluster):
 @pytest.mark.parametrize("handlers", BUGS)
 def test_a_bug_is_found_and_replayed_and_its_fix_passes(handlers):
     with pytest.raises(Violation) as found:
-        explore(partial(scenario, handlers, False))
+        explore(partial(scenario, handlers, False), faults=BUGS[handlers])
     assert [each.kind for each in found.value.faults] == [BUGS[handlers]]
     with pytest.raises(Violation) as again:
         explore(partial(scenario, handlers, False), replay=found.value.replay)
