@@ -25,8 +25,8 @@ def pool_of(node: Object) -> str:
 
 def price_of(node: Object) -> float | None:
     """Return the node's hourly price, or None. Raises ValueError for one that is not a number."""
-    text = (node["metadata"].get("annotations") or {}).get(PRICE_ANNOTATION)
-    if text is None:
+    annotations = node["metadata"].get("annotations")
+    if not annotations or (text := annotations.get(PRICE_ANNOTATION)) is None:
         return None
     try:
         if isfinite(price := float(text)) and price >= 0:

@@ -12,9 +12,11 @@ dimensions: K rows, and W resource columns. The column at ``width - SLOTS_FROM_E
 """
 
 cimport cython
-from cpython.list cimport PyList_SET_ITEM
+from cpython.dict cimport PyDict_Values
+from cpython.list cimport PyList_New, PyList_SET_ITEM
 from cpython.mem cimport PyMem_Free, PyMem_Malloc
 from cpython.object cimport PyObject
+from cpython.ref cimport Py_INCREF
 from libc.stdint cimport INT64_MIN, int64_t
 from libc.string cimport memset
 
@@ -106,7 +108,7 @@ cdef class EvictablePodsCache:
         cdef Py_ssize_t violating_count = 0
         if node_pods is not None and node_pods.built_at >= self.changes.changed_at[row]:
             return node_pods
-        cdef list pods = by_importance((<dict> self.availability.pods[row]).values(), priority)
+        cdef list pods = by_importance(PyDict_Values(self.availability.pods[row]), priority)
         if self.has_budgets:
             pods, violating_count = self.budgets.order(pods)  # Pods whose eviction would violate a budget come first
         node_pods = pods_by_row[row] = new_evictable_pods(pods, self.availability.width)
@@ -252,22 +254,22 @@ cpdef list by_importance(pods, int64_t priority):
     cdef PodInfo pod
     cdef Rank ranks[INSERTION_SORT_MAX]
     cdef Rank rank
-    cdef list lower = []
-    cdef Py_ssize_t index, place
-    for pod in pods:
-        if pod.facts.priority < priority:
-            lower.append(pod)
-    if len(lower) > INSERTION_SORT_MAX:
-        lower.sort(key=importance)
-        return lower
-    for index in range(len(lower)):  # a stable insertion sort, which allocates no sort keys
-        pod, place = <PodInfo> lower[index], index
-        rank = Rank(pod.facts.priority, start_of(pod), <PyObject *> pod)
+    cdef list given = pods if type(pods) is list else list(pods)  # it keeps the Pods in ``ranks`` alive
+    cdef Py_ssize_t index, place, count = 0
+    for pod in given:  # a stable insertion sort, which allocates no sort keys
+        if pod.facts.priority >= priority:
+            continue
+        if count == INSERTION_SORT_MAX:
+            return sorted([pod for pod in given if pod.facts.priority < priority], key=importance)
+        rank, place = Rank(pod.facts.priority, start_of(pod), <PyObject *> pod), count
         while place and is_more_important(&rank, &ranks[place - 1]):
             ranks[place] = ranks[place - 1]
             place -= 1
         ranks[place] = rank
-    for index in range(len(lower)):  # a permutation, so no reference count changes
+        count += 1
+    cdef list lower = PyList_New(count)
+    for index in range(count):
+        Py_INCREF(<object> ranks[index].pod)
         PyList_SET_ITEM(lower, index, <object> ranks[index].pod)
     return lower
 

@@ -134,11 +134,12 @@ def mean_stranded(const int64_t[:, :] size_VR, const double[:, :] pods_VR, const
 
     K are the groups of Pods, of which there is at least one, and C the cells of their lookup tables. ``gpu`` is -1 if there are no GPUs.
     """
-    cdef Py_ssize_t state, size, group, column, device, cell, resource_count = allocated_RE.shape[0]
+    cdef Py_ssize_t state, size, group, column, device, cell, shared_count, resource_count = allocated_RE.shape[0]
     result = np.zeros((resource_count, size_E.shape[0]), np.int64)
     cdef int64_t[:, ::1] stranded_RE = result
     cdef double[::1] usable_R = np.zeros(resource_count)
     cdef int64_t[::1] free_R = np.zeros(resource_count, np.int64), available_R = np.zeros(resource_count, np.int64)
+    cdef int64_t[::1] remainders_G = np.zeros(shared_GE.shape[0], np.int64)
     cdef int64_t needed, remainder, available, is_occupied
     cdef double fitting, pods
     for state in range(size_E.shape[0]):
@@ -153,13 +154,19 @@ def mean_stranded(const int64_t[:, :] size_VR, const double[:, :] pods_VR, const
             continue
         cell = count_at_most(&cpus[0], cpus.shape[0], free_R[0]) * (memories.shape[0] + 1)
         cell += count_at_most(&memories[0], memories.shape[0], free_R[1])
+        shared_count = 0
+        for device in range(shared_GE.shape[0]):  # collect the remainders of the partly used GPUs
+            remainders_G[shared_count] = whole - shared_GE[device, state]
+            shared_count += shared_GE[device, state] > 0
         for group in range(request_KR.shape[0]):
             fitting = fitting_KC[group, cell]
+            if not fitting:
+                continue
             if gpu >= 0 and request_KR[group, gpu]:  # do not count the remainders of shared GPUs that are too small for these Pods
                 needed = min(request_KR[group, gpu], whole)
                 available = free_R[gpu]
-                for device in range(shared_GE.shape[0]):
-                    remainder = whole - shared_GE[device, state]  # that of an unused GPU is never too small
+                for device in range(shared_count):
+                    remainder = remainders_G[device]
                     available -= remainder * (remainder < needed)
                 available_R[gpu] = available
             for column in range(2, resource_count):
