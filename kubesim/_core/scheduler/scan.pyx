@@ -182,6 +182,7 @@ cdef class Scan:
     cdef Py_ssize_t pick_best_row(self) noexcept:
         """Return one of the rows with the highest total, chosen at random, or NO_ROW. ``self.maxima`` must be up to date."""
         cdef const double *maxima = self.maxima.values
+        cdef const double *totals = self.totals.values
         cdef Py_ssize_t block, row, ties_to_skip = 0, block_count = self.size // BLOCK_ROWS
         cdef double best = -INFINITY
         for block in range(block_count):
@@ -199,9 +200,10 @@ cdef class Scan:
                     break
                 ties_to_skip -= self.ties[block]
         for row in range(block * BLOCK_ROWS, (block + 1) * BLOCK_ROWS):
-            ties_to_skip -= self.totals.values[row] == best  # subtracts 1 for each of the best rows
-            if ties_to_skip < 0:
-                return row
+            if totals[row] >= best:  # none is higher, and this test is cheaper than ==
+                if ties_to_skip == 0:
+                    return row
+                ties_to_skip -= 1
         return NO_ROW
 
     def place(self, Demand demand not None, Demand fit_demand, tuple filters not None, tuple scores not None, list pods not None, assume):
