@@ -83,7 +83,8 @@ class SchedulingLoop:
         # The compiled scheduling cycle of each profile, which can be used only if cycles take no time.
         cycles = {} if self.config.cycle_ns else {name: placer.compiled for name, placer in engine.placers.items()}
         gang_index = engine.gangs if gangs_are_atomic else None
-        self.batches = BatchRunner(kernel, engine.table, self.outcomes, cycles, self._attempt, gang_index, self.config.batch_max)
+        self._cycles = dict(cycles)
+        self.batches = BatchRunner(kernel, engine.table, self.outcomes, self._cycles, self._attempt, gang_index, self.config.batch_max)
         self.wakeup = self.batches.wakeup  # ``wakeup.set()`` schedules a run of the loop
         self.paused_pod: QueuedPod | None = None
         self.on_pause: Callable[[], object] = kernel.stop
@@ -199,6 +200,10 @@ class SchedulingLoop:
         else:
             self._apply(queued, self._decide(queued))
         return 1
+
+    def decide_through_engine(self) -> None:
+        """Send every Pod through the engine's methods, where its cycle can be timed. They use the same compiled cycle."""
+        self._cycles.clear()
 
     def paused_pods(self) -> list[PodInfo]:
         """Return the Pod at which the loop has paused, or all Pods of its gang that are in the queue."""

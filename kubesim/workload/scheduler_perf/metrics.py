@@ -56,6 +56,7 @@ class Collector:
         self._is_selected: PodPredicate | None = None
         self._is_in_cycle = False
         engine = testbed.scheduler.engine
+        testbed.scheduler.decide_through_engine()
         # Time the three methods that run scheduling cycles. ``decide`` takes one Pod, and the others take a batch of similar Pods.
         # Each lambda maps a call's argument and result to the Pods that the call has handled.
         self._wrap_with_timer(engine, "decide", lambda pod, _: [pod])
