@@ -24,6 +24,7 @@ from kubesim.kernel.time import MILLISECOND
 from kubesim.types import Object
 
 TEST_USER = "kubectl"  # the API user of the writes that the user's test makes
+NO_PINGS = {"HTTP2_READ_IDLE_TIMEOUT_SECONDS": "0"}  # client-go's health check of a connection would stop the clock every 30 s
 START_STEP_NS = 100 * MILLISECOND
 STARTUP_SILENCE_SECONDS = 0.25  # a program counts as started after this long without a request of a new kind
 
@@ -57,7 +58,8 @@ class CommandOperator(ExternalProgram):
         self.gateway.release()  # rejects the pending requests of the previous process
         self._leases.release()
         deadline, endpoint = real_seconds() + self.timeout, self.gateway.endpoint
-        env = {**self.webhooks.certificate_environment(), **self._sandbox.variables, **self._env, "KUBECONFIG": str(endpoint.kubeconfig)}
+        defaults = {**NO_PINGS, **self.webhooks.certificate_environment(), **self._sandbox.variables}
+        env = {**defaults, **self._env, "KUBECONFIG": str(endpoint.kubeconfig)}
         self.gateway.is_open = True
         self.launch([*self._sandbox.prefix, *self.command], env, endpoint.home / "output")
         if self.is_alive and self.start_count == 1 and not self.kernel.is_running:

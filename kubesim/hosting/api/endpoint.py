@@ -34,22 +34,12 @@ class Endpoint:
         self.port: int = self.socket.getsockname()[1]
         self.url = f"{'https' if uses_tls else 'http'}://{LOOPBACK}:{self.port}"
         self.token = os.urandom(32).hex()  # not from `secrets`, which is made deterministic for simulated processes
-        self.tls: ssl.SSLContext | None = None
-        self.authority_pem = ""
+        self.authority_pem, self.server_pem, self.tls = _tls_identity() if uses_tls else (b"", b"", None)
         self.kubeconfig = self.home / "kubeconfig"
-        tls_fields = {"certificate-authority-data": self._set_up_tls()} if uses_tls else {}
-        self.kubeconfig.write_bytes(orjson.dumps(self._build_kubeconfig(tls_fields, namespace)))
+        self.kubeconfig.write_bytes(orjson.dumps(self._build_kubeconfig(namespace)))
 
-    def _set_up_tls(self) -> str:
-        """Write the server's certificate and set its TLS context. Return the CA certificate in base64."""
-        from kubesim.server.apiserver.auth import certificates  # needs the optional dependencies of kubesim[server]
-
-        authority_pem, server_pem, self.tls = _tls_identity()
-        certificates.write_private(self.home / "server.pem", server_pem)
-        self.authority_pem = authority_pem.decode()
-        return b64encode(authority_pem).decode()
-
-    def _build_kubeconfig(self, tls_fields: Object, namespace: str) -> Object:
+    def _build_kubeconfig(self, namespace: str) -> Object:
+        tls_fields = {"certificate-authority-data": b64encode(self.authority_pem).decode()} if self.tls else {}
         return {
             "apiVersion": "v1",
             "kind": "Config",
@@ -63,15 +53,17 @@ class Endpoint:
 @cache
 def _tls_identity() -> tuple[bytes, bytes, ssl.SSLContext]:
     """Return a CA's certificate, a server's certificate with its key, and its TLS context. All endpoints share them."""
-    from kubesim.server.apiserver.auth import certificates
+    from kubesim.server.apiserver.auth import certificates  # needs the optional dependencies of kubesim[server]
+    from kubesim.server.apiserver.http2_protocol import ALPN_PROTOCOLS
 
     authority = certificates.make_authority(is_always_valid=True)
     server = certificates.make_server(authority, [LOOPBACK], is_always_valid=True)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.num_tickets = 0  # no client resumes a session
-    with tempfile.TemporaryDirectory(prefix="kubesim-") as folder:
-        certificates.write_private(Path(folder, "server.pem"), server.certificate + server.key)
-        context.load_cert_chain(Path(folder, "server.pem"))
+    context.set_alpn_protocols(ALPN_PROTOCOLS)  # over HTTP/1.1, each watch and each concurrent request costs a handshake
+    with tempfile.NamedTemporaryFile(prefix="kubesim-", buffering=0) as file:
+        file.write(server.certificate + server.key)
+        context.load_cert_chain(file.name)
     return authority.certificate, server.certificate + server.key, context
 
 

@@ -28,7 +28,6 @@ from kubesim.server.apiserver.discovery.openapi import OpenApi
 from kubesim.server.apiserver.discovery.routes import Routes
 from kubesim.server.apiserver.exec.containers import Containers
 from kubesim.server.apiserver.exec.streams import StreamingSubresources
-from kubesim.server.apiserver.http2_protocol import ALPN_PROTOCOLS
 from kubesim.server.apiserver.pages import NonResourceHandler
 from kubesim.server.apiserver.protocol import Protocol, configuration
 
@@ -111,11 +110,6 @@ class Gateway:
         finally:
             if not is_ordered:
                 self.open_count -= 1
-
-    def offer_http2(self) -> None:
-        """Let clients choose HTTP/2, which spares a burst of requests a TLS handshake each. The endpoint must use TLS."""
-        assert self.endpoint.tls is not None
-        self.endpoint.tls.set_alpn_protocols(ALPN_PROTOCOLS)
 
     def release(self) -> None:
         """Serve the waiting requests, in the order of their path, method, query and body."""

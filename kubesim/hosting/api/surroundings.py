@@ -48,7 +48,7 @@ class Surroundings:
         """Write the ServiceAccount's files, and return the folder that stands for ``SECRETS``."""
         folder = endpoint.home / "secrets" / ACCOUNT_FOLDER
         folder.mkdir(parents=True, exist_ok=True)
-        for name, text in {"namespace": self.namespace, "token": endpoint.token, "ca.crt": endpoint.authority_pem}.items():
+        for name, text in {"namespace": self.namespace, "token": endpoint.token, "ca.crt": endpoint.authority_pem.decode()}.items():
             (folder / name).write_text(text)
         return endpoint.home / "secrets"
 

@@ -132,14 +132,14 @@ class ProgramWebhooks(OutboundInterceptor):
         If a webhook has no caBundle and controller-runtime's default folder has no certificate, TMPDIR is set so that controller-runtime
         finds this one.
         """
-        home = self._gateway.endpoint.home
-        folder = home / "tmp" / CERT_DIR
+        endpoint = self._gateway.endpoint
+        is_needed = any(not each.ca_bundle.strip() for each in configured_webhooks(self._server))
+        moves_default = is_needed and not Path(tempfile.gettempdir(), CERT_DIR, "tls.crt").exists()
+        folder = endpoint.home / "tmp" / CERT_DIR if moves_default else endpoint.home / "certs"
         folder.mkdir(parents=True, exist_ok=True)
         for name in ("tls.crt", "tls.key"):
-            (folder / name).write_bytes((home / "server.pem").read_bytes())
-        is_needed = any(not each.ca_bundle.strip() for each in configured_webhooks(self._server))
-        has_default_certificate = Path(tempfile.gettempdir(), CERT_DIR, "tls.crt").exists()
-        return {"KUBESIM_CERT_DIR": str(folder)} | ({"TMPDIR": str(home / "tmp")} if is_needed and not has_default_certificate else {})
+            (folder / name).write_bytes(endpoint.server_pem)
+        return {"KUBESIM_CERT_DIR": str(folder)} | ({"TMPDIR": str(endpoint.home / "tmp")} if moves_default else {})
 
     def problems(self) -> list[Problem]:
         """A warning if the program has a webhook server that nothing calls."""

@@ -31,7 +31,6 @@ def start_scheduler(cluster: Cluster, scheduler: ExternalScheduler) -> Program:
     supervisor.replaceable.add(COMPONENT)
     program = CommandOperator(supervisor, COMPONENT, scheduler.words, scheduler.timeout, scheduler.patience, {}, Surroundings())
     endpoint = program.gateway.endpoint
-    program.gateway.offer_http2()
     config_path = endpoint.home / "scheduler.json"
     config_path.write_bytes(orjson.dumps(_configuration(scheduler, str(endpoint.kubeconfig)), default=str))
     program.command = [word.replace(KUBECONFIG, str(endpoint.kubeconfig)).replace(CONFIG, str(config_path)) for word in program.command]

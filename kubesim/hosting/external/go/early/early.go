@@ -80,6 +80,7 @@ func init() {
 	if text != "" {
 		if Failure = install(now); Failure == "" {
 			tune()
+			useHugePages()
 			go wakeSleepers()
 		}
 	}
@@ -126,6 +127,17 @@ func tune() {
 		runtime.GOMAXPROCS(1) // fewer wake-ups, and runs that repeat more closely
 	}
 }
+
+// useHugePages spares the start of a manager about 1,500 page faults. The runtime maps its heap in chunks, which drops earlier advice, so a
+// block just above that size first makes it map two more. The block is never touched, and so takes no memory.
+func useHugePages() {
+	const chunk = 4 << 20
+	spacer = make([]byte, chunk+1)
+	free := (uintptr(unsafe.Pointer(&spacer[chunk])) + 4095) &^ 4095
+	syscall.RawSyscall(syscall.SYS_MADVISE, free-2*chunk, 4*chunk, syscall.MADV_HUGEPAGE)
+}
+
+var spacer []byte
 
 // Uninstall restores the real clock and the runtime's defaults.
 func Uninstall() {
