@@ -12,7 +12,9 @@ _DEBUG_LEVEL = re.compile(r'^\S+\s+(?:DEBUG|LEVEL\(-\d+\))  |"level":"(?:debug|D
 
 def shorten_stack_traces(output: str) -> str:
     """Reduce each Go stack trace to the innermost frames in the operator's own code, and replace tabs with spaces."""
-    return _GO_STACK.sub(lambda stack: "".join(_own_frames(stack[0])), output).replace("\t", "  ")
+    if "\n\t" in output:
+        output = _GO_STACK.sub(lambda stack: "".join(_own_frames(stack[0])), output)
+    return output.replace("\t", "  ")
 
 
 def without_debug(output: str) -> str:

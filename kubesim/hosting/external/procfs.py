@@ -50,12 +50,17 @@ class ProcessTree:
 
         The threads' states alone are not enough: one may wake another and go to sleep while they are read.
         """
-        if self.cpu_times() != cpu_times:
+        if not self._all_known_sleep():
             return False
         if (last_pid := _read("/proc/loadavg").rpartition(b" ")[2]) != self._last_pid or not last_pid.strip(b"0\n"):
-            self._last_pid = last_pid
+            self._last_pid, known = last_pid, [*self._stat_files]
             self.find_pids()
-        for task, descriptor in [*self._stat_files.items()]:
+            if known != [*self._stat_files] and not self._all_known_sleep():
+                return False
+        return self.cpu_times() == cpu_times
+
+    def _all_known_sleep(self) -> bool:
+        for task, descriptor in self._stat_files.items():
             try:
                 state = os.pread(descriptor, 128, 0).rpartition(b") ")[2][:1]  # the letter after "pid (name) "
             except OSError:  # it has ended
@@ -63,8 +68,9 @@ class ProcessTree:
                 self._last_pid = b""
                 return False
             if state in (b"R", b"D"):  # runnable, or waiting for the disk
+                self._stat_files = {task: descriptor} | self._stat_files  # it is the likeliest to be running at the next call too
                 return False
-        return self.cpu_times() == cpu_times
+        return True
 
     def waits_without_timeout(self) -> bool:
         """Whether every thread is blocked in a system call that only another process can end. False if in doubt."""

@@ -18,7 +18,7 @@ from kubesim.hosting.monitored import OUTPUT_LINES_MAX, MonitoredProgram
 from kubesim.hosting.process.clock import real_seconds
 from kubesim.kernel.time import MINUTE, SECOND
 
-POLL_SECONDS_MIN, POLL_SECONDS_MAX = 0.0001, 0.004
+POLL_SECONDS_MIN, POLL_SECONDS_MAX = 0.0002, 0.004
 START_POLL_SECONDS = 0.02
 IDLE_WITHOUT_PROCFS_SECONDS = 0.02  # without /proc, a program counts as idle after this long without a request
 TURN_REQUESTS_MAX = 100  # ends the turn of a program that never sleeps
@@ -163,6 +163,7 @@ class ExternalProgram(MonitoredProgram):
         with self.traffic.events_in_order():
             while self._serve_until_asleep():
                 if not self.traffic.send_next_events():
+                    self.read_output()
                     return True
             self.traffic.send_next_events()
         return False
@@ -174,10 +175,10 @@ class ExternalProgram(MonitoredProgram):
         while self.child is not None and traffic.count < request_limit:
             tree, previous_request_count = self.child.tree, traffic.count
             cpu_times = tree.cpu_times() if procfs.IS_AVAILABLE else []
-            if not self._serve_pending():
+            has_work = traffic.loop.has_work()  # then the program will hardly be asleep right afterwards
+            if not self._serve_pending(has_work):
                 break
-            if procfs.IS_AVAILABLE and tree.has_slept_since(cpu_times):
-                self.read_output()
+            if procfs.IS_AVAILABLE and not has_work and tree.has_slept_since(cpu_times):
                 return True
             if previous_request_count != traffic.count:
                 deadline, pause_seconds = real_seconds() + self.timeout, POLL_SECONDS_MIN
@@ -189,9 +190,9 @@ class ExternalProgram(MonitoredProgram):
             pause_seconds = min(pause_seconds * 2, POLL_SECONDS_MAX)
         return False
 
-    def _serve_pending(self) -> bool:
+    def _serve_pending(self, has_work: bool | None = None) -> bool:
         """Serve the pending requests; return whether the program still runs."""
-        if self.traffic.loop.has_work():
+        if self.traffic.loop.has_work() if has_work is None else has_work:
             self.traffic.loop.run_until_idle()
         if self.child is not None and (status := self.child.exit_status()) is not None:
             self.on_process_exit(status)

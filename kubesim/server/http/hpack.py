@@ -3,6 +3,8 @@
 The Huffman code is canonical, so the codes are derived from the table of code lengths below.
 """
 
+from functools import cache
+
 HEADER_BYTES_MAX = 64 << 10
 TABLE_BYTES_MAX = 4096
 ENTRY_BYTES = 32  # overhead per table entry
@@ -57,28 +59,32 @@ def _codes() -> dict[tuple[int, int], int]:
 
 
 CODES = _codes()
-CODE_BITS_MIN = 5
 
 
 def huffman_decode(data: bytes) -> bytes:
     """Decode a Huffman-coded string. Raises HpackError."""
     out = bytearray()
     code = length = 0
-    codes = CODES
     for byte in data:
-        for bit in (7, 6, 5, 4, 3, 2, 1, 0):
-            code = code << 1 | byte >> bit & 1
-            length += 1
-            if length >= CODE_BITS_MIN:
-                symbol = codes.get((length, code))
-                if symbol is not None:
-                    if symbol == EOS:
-                        raise HpackError("EOS symbol inside a string")
-                    out.append(symbol)
-                    code = length = 0
+        symbols, code, length = _decode_byte(code, length, byte)
+        out += symbols
     if length > 7 or code != (1 << length) - 1:
         raise HpackError("bad padding of a string")
     return bytes(out)
+
+
+@cache  # at most 256 unfinished codes times 256 bytes
+def _decode_byte(code: int, length: int, byte: int) -> tuple[bytes, int, int]:
+    """Continue an unfinished code of ``length`` bits. Return the symbols that end in this byte, and the next unfinished code."""
+    symbols = bytearray()
+    for bit in (7, 6, 5, 4, 3, 2, 1, 0):
+        code, length = code << 1 | byte >> bit & 1, length + 1
+        if (symbol := CODES.get((length, code))) == EOS:
+            raise HpackError("EOS symbol inside a string")
+        if symbol is not None:
+            symbols.append(symbol)
+            code = length = 0
+    return bytes(symbols), code, length
 
 
 class Headers(dict[str, str]):

@@ -80,7 +80,6 @@ func init() {
 	if text != "" {
 		if Failure = install(now); Failure == "" {
 			tune()
-			useHugePages()
 			go wakeSleepers()
 		}
 	}
@@ -122,6 +121,7 @@ func tune() {
 		setGCPercent(percent)
 	} else {
 		setMemoryLimit(1 << 30) // with a percentage, each jump of two minutes forces a collection
+		useHugePages()
 	}
 	if !isSet("GOMAXPROCS") {
 		runtime.GOMAXPROCS(1) // fewer wake-ups, and runs that repeat more closely
