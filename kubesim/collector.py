@@ -3,12 +3,16 @@
 A run allocates millions of long-lived objects and almost no cycles, so collections of generations 1 and 2 find nothing and take a third of
 the time. Collections of generation 0 ("young" collections) continue, nothing stays frozen, and the thresholds are restored after the
 call. If the application has disabled or tuned the collector, it is left alone.
+
+For the length of such a call, Python's heap also grows by huge pages.
 """
 
 import gc
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+
+from kubesim._core.support.arenas import begin_huge_arenas, end_huge_arenas
 
 DEFAULT_THRESHOLDS = ((700, 10, 10), (2000, 10, 10))  # CPython's defaults up to 3.12, and in 3.13; other values are left alone
 POSTPONED_OBJECTS_MAX = 2_000_000  # net allocations after which an older collection runs anyway, which bounds garbage in a long call
@@ -35,6 +39,7 @@ class GcPostponement:
                 self._saved_thresholds = gc.get_threshold()
                 self._young_count = gc.get_count()[1]
                 gc.set_threshold(*_raised_thresholds(self._saved_thresholds))
+                begin_huge_arenas()
             self._call_count += 1
         try:
             yield
@@ -47,6 +52,7 @@ class GcPostponement:
                     if gc.get_threshold() == _raised_thresholds(self._saved_thresholds):  # unless the application has changed them
                         gc.set_threshold(*self._saved_thresholds)
                     self._saved_thresholds = None
+                    end_huge_arenas()
 
     @contextmanager
     def during_creation(self) -> Iterator[None]:
@@ -62,9 +68,12 @@ class GcPostponement:
         raised = (POSTPONED_OBJECTS_MAX, *saved[1:])
         if saved in DEFAULT_THRESHOLDS:
             gc.set_threshold(*raised)
+        has_begun = saved in DEFAULT_THRESHOLDS and begin_huge_arenas()
         try:
             yield
         finally:
+            if has_begun:
+                end_huge_arenas()
             if saved in DEFAULT_THRESHOLDS and gc.get_threshold() == raised:
                 if gc.isenabled() and not gc.get_freeze_count():  # move it to the oldest generation without scanning it
                     gc.freeze()

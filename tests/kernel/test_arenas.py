@@ -4,6 +4,7 @@ import json
 import platform
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -34,6 +35,50 @@ print("fine")
 def test_objects_live_and_die_in_large_pages() -> None:
     done = subprocess.run([sys.executable, "-c", CHURN], capture_output=True, text=True, timeout=120, check=False)
     assert (done.returncode, done.stdout.strip(), done.stderr) == (0, "fine", "")
+
+
+DURING_CALLS = """
+import ctypes
+import gc
+import re
+from pathlib import Path
+
+from kubesim.collector import GC_POSTPONEMENT
+
+
+def allocator():
+    fields = (ctypes.c_void_p * 3)()
+    ctypes.pythonapi.PyObject_GetArenaAllocator(fields)
+    return list(fields)
+
+
+def megabytes():
+    areas = re.split(r"(?m)^(?=[0-9a-f]+-[0-9a-f]+ )", Path("/proc/self/smaps").read_text())
+    return sum(int(re.search(r"Size: +([0-9]+)", area)[1]) for area in areas if " hg" in area) // 1024
+
+
+plain = allocator()
+with GC_POSTPONEMENT.during_call():
+    with GC_POSTPONEMENT.during_import(), GC_POSTPONEMENT.during_call():
+        pass
+    inside = [{"number": number} for number in range(300_000)]
+marked = megabytes()
+assert allocator() == plain and marked > 40, marked
+outside = [{"number": number} for number in range(300_000)]
+assert megabytes() == marked and inside == outside
+del inside, outside
+gc.collect()
+assert megabytes() < marked / 4
+gc.disable()
+with GC_POSTPONEMENT.during_call():
+    assert allocator() == plain
+"""
+
+
+@pytest.mark.skipif(not Path("/sys/kernel/mm/transparent_hugepage").exists(), reason="needs Linux with transparent huge pages")
+def test_the_library_asks_for_huge_pages_only_during_a_call_and_gives_them_back():
+    done = subprocess.run([sys.executable, "-c", DURING_CALLS], capture_output=True, text=True, timeout=120, check=False)
+    assert (done.returncode, done.stderr) == (0, "")
 
 
 LARGER = """

@@ -8,6 +8,9 @@ Faulting a page in takes as long as filling it with objects, and several times a
 touches nothing else, prefaults the next few megabytes.
 
 Objects above 512 bytes, a sixth of all memory, are in the C library's heap. With glibc that heap is grown once, and gets huge pages too.
+
+All that suits only a process that kubesim owns. In any other, ``begin_huge_arenas`` and ``end_huge_arenas`` enclose a long call. The arenas
+that Python needs between them are mapped in pairs, each pair on one huge page, and go back to the system like any other.
 """
 
 from libc.stddef cimport size_t
@@ -93,6 +96,55 @@ cdef extern from *:
     bint kubesim_start_prefaulting(void *start, size_t size) noexcept
     void kubesim_request_pages() noexcept
 
+cdef extern from *:
+    """
+    #if defined(__linux__)
+    #include <dlfcn.h>
+    #define KUBESIM_ARENA ((size_t)1 << 20)
+    static PyObjectArenaAllocator kubesim_plain;
+    static char *kubesim_spare_arena;  /* the second half of the last huge page; atomic, since interpreters may each have a GIL */
+    static void *kubesim_allocate_paired(void *ctx, size_t size) {
+        char *block, *page;
+        if (size != KUBESIM_ARENA) return kubesim_plain.alloc(ctx, size);
+        if ((page = __atomic_exchange_n(&kubesim_spare_arena, (char *)0, __ATOMIC_ACQ_REL))) return page;
+        if (!(block = kubesim_plain.alloc(ctx, 4 * size))) return kubesim_plain.alloc(ctx, size);
+        page = block + (-(size_t)block & (2 * size - 1));  /* keep only an aligned huge page */
+        if (page > block) munmap(block, page - block);
+        munmap(page + 2 * size, block + 2 * size - page);
+        madvise(page, 2 * size, MADV_HUGEPAGE);
+        if ((block = __atomic_exchange_n(&kubesim_spare_arena, page + size, __ATOMIC_ACQ_REL))) munmap(block, size);
+        return page;
+    }
+    /* Only CPython's own allocator is known to use mmap and munmap, so that it can free half of a page. */
+    static int kubesim_is_cpythons(PyObjectArenaAllocator *allocator) {
+        Dl_info function, python;
+        if (!dladdr((void *)allocator->alloc, &function) || !dladdr((void *)Py_Initialize, &python)) return 0;
+        return function.dli_fbase == python.dli_fbase;
+    }
+    static int kubesim_begin_pairing(void) {
+        static PyObjectArenaAllocator refused;  /* dladdr is slow, so each answer is kept */
+        PyObjectArenaAllocator current;
+        PyObject_GetArenaAllocator(&current);
+        if (current.alloc == kubesim_allocate_paired || current.alloc == refused.alloc) return 0;
+        if (current.alloc != kubesim_plain.alloc && !kubesim_is_cpythons(&current)) { refused = current; return 0; }
+        kubesim_plain = current;
+        current.alloc = kubesim_allocate_paired;
+        PyObject_SetArenaAllocator(&current);
+        return 1;
+    }
+    static void kubesim_end_pairing(void) {
+        PyObjectArenaAllocator current;
+        PyObject_GetArenaAllocator(&current);
+        if (current.alloc == kubesim_allocate_paired) PyObject_SetArenaAllocator(&kubesim_plain);
+    }
+    #else
+    static int kubesim_begin_pairing(void) { return 0; }
+    static void kubesim_end_pairing(void) {}
+    #endif
+    """
+    bint kubesim_begin_pairing() noexcept
+    void kubesim_end_pairing() noexcept
+
 cdef enum:
     FREE_ARENAS_MAX = 65_536    # freed arenas that are kept for reuse
     HEAP_BYTES = 536_870_912    # address space by which the C heap is grown; pages are committed on first use
@@ -143,6 +195,16 @@ cdef void prefer_large_pages(void *block, size_t size) noexcept:
     """Request huge pages for an untouched block that will be accessed at random, if it is at least two huge pages large."""
     if size >= 2 * PAGE_BYTES:
         kubesim_advise(<char *> block, size)
+
+
+def begin_huge_arenas():
+    """Put Python's new arenas on huge pages. Does nothing, and returns False, off Linux or if the arena allocator is not CPython's."""
+    return kubesim_begin_pairing()
+
+
+def end_huge_arenas():
+    """Restore CPython's arena allocator, unless another has been installed since ``begin_huge_arenas``."""
+    kubesim_end_pairing()
 
 
 def use_huge_pages():
