@@ -11,10 +11,7 @@ class ReadyEndpoints:
     def __init__(self) -> None:
         # The slice's uid -> its endpoints by ``id``. A write shares the unchanged endpoints, so only the others need to be read.
         self._by_slice: dict[str, dict[int, Object]] = {}
-        self._counts: dict[str, int] = {}  # a Pod's uid -> how many ready endpoints it has
-
-    def __contains__(self, uid: str) -> bool:
-        return uid in self._counts
+        self.counts: dict[str, int] = {}  # a Pod's uid -> how many ready endpoints it has
 
     def observe(self, slice_: Object, is_removed: bool) -> list[str]:
         """Take in a write of a slice, and return the uids of the Pods whose ready endpoint is new or has changed, sorted."""
@@ -22,7 +19,7 @@ class ReadyEndpoints:
         before, after = self._by_slice.pop(slice_["metadata"]["uid"], {}), dict(zip(map(id, endpoints), endpoints))
         if after:
             self._by_slice[slice_["metadata"]["uid"]] = after
-        counts, added = self._counts, []
+        counts, added = self.counts, []
         for key in before.keys() ^ after.keys():
             endpoint = after.get(key) or before.get(key) or {}
             uid = (endpoint.get("targetRef") or {}).get("uid")

@@ -6,6 +6,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE, devices_of, share_of
+from kubesim.api.meta import controller_of
 from kubesim.api.resources import PODS, pod_requests
 from kubesim.types import Object
 
@@ -51,7 +52,8 @@ def outcome_of(pod: Object, unbound_status: Object | None, ended: bool) -> PodOu
     ``ended`` is true once the Pod has completed or was deleted. It counts as ``finished`` only if it was neither deleted nor disrupted.
     """
     metadata, spec, status = pod["metadata"], pod["spec"], pod.get("status") or {}
-    owner = next((f"{each['kind']}/{each['name']}" for each in metadata.get("ownerReferences") or () if each.get("controller")), "")
+    controller = controller_of(pod)
+    owner = "" if controller is None else f"{controller['kind']}/{controller['name']}"
     unscheduled_condition = _find_condition(unbound_status or {}, "PodScheduled", "False")
     interruption = _interruption_reason(metadata, status) if ended else ""
     return PodOutcome(

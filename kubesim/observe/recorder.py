@@ -1,45 +1,34 @@
 """Record the history of every Pod and node for ``Cluster.results()``. The apiserver's audit hook calls the recorder after each write.
 
-For speed, a write only stores timestamps and a reference to the stored object. Everything else is derived when the Pod ends or the results
-are read. The recorder sends no request and schedules no event, so it cannot affect the simulation.
+For speed, a write only stores timestamps and a reference to the stored object. Everything else is derived when the Pod is archived or the
+results are read. The recorder sends no request and schedules no event, so it cannot affect the simulation.
 """
 
 import json
 import zlib
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, fields
 from operator import attrgetter
 from typing import Any, NamedTuple
 
-from kubesim._core.support.tally import WriteObserver, is_removal
+from kubesim._core.support.pod_history import PodHistories, PodRecord
+from kubesim._core.support.tally import is_removal
 from kubesim.apiserver.requests import Request
-from kubesim.observe.pod_outcome import FINISHED, PodOutcome, outcome_of
+from kubesim.observe.pod_outcome import PodOutcome, outcome_of
 from kubesim.observe.summary import condition_is_true
 from kubesim.types import Object
 
 ARCHIVE_BATCH_SIZE = 256  # the records of removed Pods are compressed in batches of this size
+_history_of = attrgetter("created_ns", "initial", "bound_ns", "ready_ns", "ended_ns", "resizes", "number")  # in the constructor's order
 
 
-@dataclass(slots=True)
-class PodRecord:
-    """The history of one Pod. ``state`` is the stored Pod object until the Pod ends, and its much smaller ``PodOutcome`` afterwards."""
-
-    state: Any
-    created_ns: int
-    initial: bool = False  # bound before recording began
-    bound_ns: int | None = None
-    ready_ns: int | None = None
-    ended_ns: int | None = None
-    unbound_status: Object | None = None  # the Pod's last status before it was bound, which shows why it waited
-    resizes: tuple[tuple[int, Object], ...] = ()  # (time of the resize, the Pod before it)
-    number: int = 0  # position in order of creation
-
-    def outcome(self) -> PodOutcome:
-        """Return what is known about the Pod now."""
-        return self.state if self.ended_ns is not None else outcome_of(self.state, self.unbound_status, ended=False)
-
-
-_values_of = attrgetter(*(field.name for field in fields(PodRecord)))  # converts a PodRecord to the tuple of its fields
+def outcome(record: PodRecord) -> PodOutcome:
+    """Return what is known about a Pod now."""
+    if record.ended_ns is None:
+        return outcome_of(record.state, record.unbound_status, ended=False)
+    if not isinstance(record.state, PodOutcome):
+        record.state, record.unbound_status = outcome_of(record.state, record.unbound_status, ended=True), None
+    ended: PodOutcome = record.state
+    return ended
 
 
 class NodeState(NamedTuple):
@@ -50,7 +39,7 @@ class NodeState(NamedTuple):
     ready: bool
 
 
-class Recorder(WriteObserver):
+class Recorder(PodHistories):
     """Observes the apiserver's writes, and keeps a record per Pod (by uid, in order of creation) and the states of each node (by name).
 
     ``objects(resource)`` returns the stored objects of a resource.
@@ -59,7 +48,6 @@ class Recorder(WriteObserver):
     def __init__(self, start_ns: int, objects: Callable[[str], Iterable[Object]]) -> None:
         self.resources = frozenset(("pods", "nodes"))  # other writes do not call ``on_write``
         self.start_ns = start_ns
-        self.pods: dict[str, PodRecord] = {}
         self.nodes: dict[str, list[NodeState]] = {}
         self.on_pod_end: list[Callable[[PodOutcome], object]] = []
         self._objects = objects
@@ -72,10 +60,10 @@ class Recorder(WriteObserver):
     def records(self) -> list[PodRecord]:
         """Return the record of every Pod, in order of creation."""
         rows = (row for archive in self._archives for row in json.loads(zlib.decompress(archive)))
-        archived = (PodRecord(PodOutcome(*outcome), *times) for outcome, *times in rows)
+        archived = (PodRecord(PodOutcome(*values), *history) for values, *history in rows)
         return sorted((*archived, *self.pods.values()), key=attrgetter("number"))
 
-    def _archive(self, uid: str) -> None:
+    def on_removal(self, uid: str) -> None:
         """Mark a Pod as removed, and compress the oldest batch of removed Pods once there are two batches.
 
         The newer batch stays in ``pods``, because another apiserver may still audit an earlier write to one of its Pods.
@@ -83,7 +71,7 @@ class Recorder(WriteObserver):
         self._removed[uid] = None
         if len(self._removed) == 2 * ARCHIVE_BATCH_SIZE:
             uids = list(self._removed)
-            rows = [_values_of(self.pods.pop(each)) for each in uids[:ARCHIVE_BATCH_SIZE]]
+            rows = [(outcome(record), *_history_of(record)) for record in map(self.pods.pop, uids[:ARCHIVE_BATCH_SIZE])]
             self._archives.append(zlib.compress(json.dumps(rows).encode(), 1))
             self._removed = dict.fromkeys(uids[ARCHIVE_BATCH_SIZE:])
 
@@ -93,50 +81,23 @@ class Recorder(WriteObserver):
             self._node_written(now_ns, node)
         stored = {pod["metadata"]["uid"]: pod for pod in self._objects("pods")}
         for pod in stored.values():
-            self._pod_written(now_ns, pod)
+            self.record_pod(now_ns, pod, is_removed=False, is_resized=False)
         for uid, record in self.pods.items():
             if record.ended_ns is None and uid not in stored:
-                self._end(now_ns, record)
+                record.ended_ns = now_ns
+                self.on_end(record)
 
-    def on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
-        """Record one write."""
-        resource = request.resource
-        if resource == "pods":
-            removed = is_removal(request, obj, revision)
-            self._pod_written(time_ns, obj, removed, request.subresource == "resize")
-            if removed:
-                self._archive(obj["metadata"]["uid"])
-        elif resource == "nodes" and is_removal(request, obj, revision):
-            self.nodes.get(obj["metadata"]["name"], []).append(NodeState(time_ns, None, False))
-        elif resource == "nodes":
-            self._node_written(time_ns, obj)
-
-    def _pod_written(self, time_ns: int, pod: Object, removed: bool = False, resized: bool = False) -> None:
-        uid, status = pod["metadata"]["uid"], pod.get("status") or {}
-        record = self.pods.get(uid)
-        if record is None:
-            record = self.pods[uid] = PodRecord(pod, time_ns, number=len(self.pods) + ARCHIVE_BATCH_SIZE * len(self._archives))
-        elif record.ended_ns is not None:
-            return
-        if record.bound_ns is not None:
-            if resized:
-                record.resizes += ((time_ns, record.state),)
-        elif pod["spec"].get("nodeName"):
-            record.bound_ns = time_ns
-        elif "conditions" in status:
-            record.unbound_status = status
-        record.state = pod
-        phase = status.get("phase")
-        if removed or phase in FINISHED:
-            self._end(time_ns, record)
-        elif phase == "Running" and record.ready_ns is None and condition_is_true(pod, "Ready"):
-            record.ready_ns = time_ns
-
-    def _end(self, time_ns: int, record: PodRecord) -> None:
-        record.state = outcome_of(record.state, record.unbound_status, ended=True)
-        record.ended_ns, record.unbound_status = time_ns, None
+    def on_end(self, record: PodRecord) -> None:
+        """Tell the listeners that a Pod has ended."""
         for listener in self.on_pod_end:
-            listener(record.state)
+            listener(outcome(record))
+
+    def on_other_write(self, time_ns: int, request: Request, node: Object, revision: int) -> None:
+        """Record a write of a node."""
+        if is_removal(request, node, revision):
+            self.nodes.get(node["metadata"]["name"], []).append(NodeState(time_ns, None, False))
+        else:
+            self._node_written(time_ns, node)
 
     def _node_written(self, time_ns: int, node: Object) -> None:
         states = self.nodes.setdefault(node["metadata"]["name"], [])

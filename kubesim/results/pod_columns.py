@@ -12,10 +12,11 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from kubesim._core.support.pod_history import PodRecord
 from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE, share_of
 from kubesim.api.resources import AMOUNT_MAX, CPU, MEMORY, PODS
 from kubesim.observe.pod_outcome import pod_amounts
-from kubesim.observe.recorder import PodRecord
+from kubesim.observe.recorder import outcome
 from kubesim.results.attempts import STATES, Attempts, State, Submitted
 from kubesim.results.columns import Column, DictEncoded
 from kubesim.workload.traces.trace import NEVER, Trace
@@ -65,7 +66,7 @@ class PodColumns(NamedTuple):
 
 def from_records(records: Sequence[PodRecord], node_names: Sequence[str], start_ns: int, replay: Submitted | None) -> PodColumns:
     """Return the columns for the Pods that a cluster's recorder saw. Each attempt of a ``replay`` gets its name in the trace."""
-    pods = [record.outcome() for record in records]
+    pods = [outcome(record) for record in records]
     resources = [CPU, MEMORY, *sorted({name for pod in pods for name in pod.amounts} - {CPU, MEMORY, PODS}), PODS]
     # Encode the run's nodes first, so that a node's code is its index in ``node_names``.
     nodes = DictEncoded.of([*node_names, *(pod.node or None for pod in pods)])
@@ -106,7 +107,7 @@ def _resizes(records: Sequence[PodRecord], resources: Sequence[str], start_ns: i
     for index, record in enumerate(records):
         if not record.resizes:
             continue
-        sizes = [*(pod_amounts(before) for _, before in record.resizes), record.outcome().amounts]
+        sizes = [*(pod_amounts(before) for _, before in record.resizes), outcome(record).amounts]
         extra_XR = -np.diff(matrix(sizes, resources), axis=0)  # each size minus the next one
         for (time_ns, _), extra_R in zip(record.resizes, extra_XR):
             pods.append(index)

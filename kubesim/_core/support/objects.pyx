@@ -5,8 +5,10 @@ The reference implementations are in ``tests/api/test_objects.py``.
 
 from kubesim._core.support.mappings cimport dict_get
 
+cdef dict NO_STATUS = {}
 
-def controller_of(obj not None):
+
+cpdef object controller_of(object obj):
     """The owner reference with ``controller: true``, or None. At most one may exist."""
     for reference in dict_get(obj["metadata"], "ownerReferences") or ():
         if dict_get(reference, "controller"):
@@ -27,4 +29,22 @@ cpdef object get_condition(object obj, str type_):
 def is_true(obj not None, str type_ not None):
     """Whether the condition is there and "True"."""
     condition = get_condition(obj, type_)
+    return condition is not None and condition["status"] == "True"
+
+
+cdef object status_of(object obj):
+    """The object's status, which may be empty; read-only."""
+    return dict_get(obj, "status") or NO_STATUS
+
+
+cdef bint is_finished(object status) except -1:
+    """Whether a Pod's status has a terminal phase."""
+    return dict_get(status, "phase") in ("Succeeded", "Failed")
+
+
+cdef bint is_ready(object pod, object status) except -1:
+    """Whether a Pod, whose status this is, is Running and Ready."""
+    if dict_get(status, "phase") != "Running":
+        return False
+    condition = get_condition(pod, "Ready")
     return condition is not None and condition["status"] == "True"

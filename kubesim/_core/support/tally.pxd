@@ -24,3 +24,6 @@ cdef class Tally(WriteObserver):    # counts writes, and measures the time from 
 
     cdef int count_write(self, tuple write_labels) except -1
     cdef int track_latency(self, int64_t time_ns, Request request, object obj) except -1
+
+
+cpdef bint is_removal(Request request, object obj, int64_t revision) except -1

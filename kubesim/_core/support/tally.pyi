@@ -1,6 +1,6 @@
 """Type stubs for the observers of apiserver writes. The .pyx file of the same name has the documentation."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from kubesim._core.support.events import LazyEvent
@@ -16,7 +16,7 @@ class WriteObserver:
 
 class RecentWrites(WriteObserver):
     def __init__(self, size_max: int) -> None: ...
-    def rows(self) -> Iterator[tuple[int, int, str, str, str, str, str, str]]: ...
+    def rows(self) -> list[tuple[int, int, str, str, str, str, str, str]]: ...
 
 class Tally(WriteObserver):
     def __init__(self, resource: str, milestones: Mapping[str, str]) -> None: ...

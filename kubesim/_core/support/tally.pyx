@@ -4,8 +4,8 @@ The reference implementation of ``Tally`` is in ``tests/observe/reference_tally.
 """
 
 cimport cython
-
-from collections import deque
+from cpython.mem cimport PyMem_Free, PyMem_Realloc
+from cpython.ref cimport Py_INCREF, Py_XDECREF, PyObject
 
 from kubesim._core.support.mappings cimport dict_get
 
@@ -32,38 +32,71 @@ cdef class WriteObserver:
         """Observe a new ``LazyEvent``; ignored by default."""
 
 
-cdef enum:
-    FIELDS_PER_WRITE = 8
+cdef struct Write:
+    int64_t time_ns
+    int64_t revision
+    PyObject* labels        # (user, verb, resource, subresource); borrowed from ``RecentWrites.labels``
+    PyObject* namespace     # None for a ``LazyEvent``
+    PyObject* name          # or the ``LazyEvent``, which has its namespace and name
 
 
 cdef class RecentWrites(WriteObserver):
-    """Keeps the last ``size_max`` writes.
+    """Keeps the last ``size_max`` writes in a ring of C records, which the garbage collector need not scan."""
 
-    The fields of all writes are stored in one flat deque, so that no tuples are left for the garbage collector to scan.
-    """
+    cdef Write* writes
+    cdef Py_ssize_t size_max, capacity, count  # ``count`` includes the writes that were overwritten
+    cdef dict labels                           # maps each tuple of labels to itself, so that equal ones are stored once
 
-    cdef object fields
+    def __init__(self, Py_ssize_t size_max):
+        self.size_max, self.labels = size_max, {}
 
-    def __init__(self, size_max):
-        self.fields = deque(maxlen=size_max * FIELDS_PER_WRITE)
+    def __dealloc__(self):
+        cdef Py_ssize_t index
+        for index in range(min(self.count, self.size_max)):
+            Py_XDECREF(self.writes[index].namespace)
+            Py_XDECREF(self.writes[index].name)
+        PyMem_Free(self.writes)
 
     cpdef object on_write(self, int64_t time_ns, Request request, object obj, int64_t revision):
         name = request.name or dict_get(obj["metadata"], "name") or ""
-        self.fields.extend((time_ns, revision, request.user, request.verb, request.resource, request.subresource, request.namespace, name))
+        self.append(time_ns, revision, (request.user, request.verb, request.resource, request.subresource), request.namespace, name)
 
     cpdef object event_created(self, int64_t time_ns, tuple write_labels, object event, int64_t revision):
-        # The event is stored in place of the name. ``rows`` reads its namespace and name from it.
-        user, verb, resource, subresource = write_labels
-        self.fields.extend((time_ns, revision, user, verb, resource, subresource, None, event))
+        self.append(time_ns, revision, write_labels, None, event)
+
+    cdef int append(self, int64_t time_ns, int64_t revision, tuple labels, object namespace, object name) except -1:
+        cdef Write* grown
+        cdef Write replaced = Write(0, 0, NULL, NULL, NULL)
+        if self.size_max <= 0:
+            return 0
+        labels = self.labels.setdefault(labels, labels)
+        if self.count >= self.size_max:
+            replaced = self.writes[self.count % self.size_max]
+        elif self.count == self.capacity:
+            grown = <Write*> PyMem_Realloc(self.writes, min(2 * self.count + 64, self.size_max) * sizeof(Write))
+            if grown is NULL:
+                raise MemoryError()
+            self.writes, self.capacity = grown, min(2 * self.count + 64, self.size_max)
+        Py_INCREF(namespace)
+        Py_INCREF(name)
+        self.writes[self.count % self.size_max] = Write(time_ns, revision, <PyObject*> labels, <PyObject*> namespace, <PyObject*> name)
+        self.count += 1
+        Py_XDECREF(replaced.namespace)
+        Py_XDECREF(replaced.name)
+        return 0
 
     def rows(self):
-        """Yield (time_ns, revision, user, verb, resource, subresource, namespace, name), oldest first."""
-        for row in zip(*[iter(self.fields)] * FIELDS_PER_WRITE):  # takes the fields of one write at a time
-            name_or_event = row[7]
-            if isinstance(name_or_event, str):
-                yield row
-            else:
-                yield (*row[:6], name_or_event.template.namespace, name_or_event.name)
+        """Return (time_ns, revision, user, verb, resource, subresource, namespace, name) for each write, oldest first."""
+        cdef Write write
+        cdef Py_ssize_t number
+        cdef list rows = []
+        for number in range(max(self.count - self.size_max, 0), self.count):
+            write = self.writes[number % self.size_max]
+            namespace, name = <object> write.namespace, <object> write.name
+            if not isinstance(name, str):
+                namespace, name = name.template.namespace, name.name
+            rows.append((write.time_ns, write.revision, *<tuple> write.labels, namespace, name))
+        return rows
 
 
 @cython.final
@@ -130,11 +163,11 @@ cdef class Tally(WriteObserver):
         return 0
 
 
-def is_removal(Request request not None, obj, revision):
+cpdef bint is_removal(Request request, object obj, int64_t revision) except -1:
     """Whether an audited write removes the object from the store."""
     metadata = obj["metadata"]
     if "deletionTimestamp" not in metadata:
         return request.verb in ("delete", "deletecollection")
     is_deletion_pending = metadata.get("finalizers") or metadata.get("deletionGracePeriodSeconds")
     # The write that removes the last finalizer is audited with the old object, whose resourceVersion is then stale.
-    return not is_deletion_pending or metadata["resourceVersion"] != str(revision)
+    return not is_deletion_pending or metadata["resourceVersion"] != f"{revision}"
