@@ -9,7 +9,7 @@ policy, an admission plugin, a quota or ``managedFields`` could affect. With ``d
 writes. ``tests/property/test_trusted_writes.py`` requires the same history and objects both ways.
 """
 
-from kubesim._core.support.commit import untrack_record
+from kubesim._core.support.commit import TrustedCommits
 from kubesim._core.support.revised import equal_except
 from kubesim.api.equality import unchanged_from
 from kubesim.apiserver.deletion import is_removable
@@ -25,52 +25,21 @@ from kubesim.etcd.local import LocalEtcd
 from kubesim.types import Object
 
 
-class TrustedWrites:
+class TrustedWrites(TrustedCommits):
     """Commits trusted updates, patches and bindings to an etcd in the same process."""
 
     def __init__(self, pipeline: Pipeline, etcd: LocalEtcd, binder: Binder) -> None:
+        resources = dict(pipeline.storage.registry.built_in)
+        for with_own_stages in (*FILLED_WHEN_READ, *TIMESTAMP_SETTERS, *CHARGED_UPDATES, *pipeline.extensions):
+            resources.pop(with_own_stages, None)
+        super().__init__(resources, pipeline.dynamic, etcd, pipeline.storage.log, SUCCESS)
         self._pipeline = pipeline
-        self._etcd = etcd
-        self._store = etcd.store
         self._binder = binder
-        self._resources = pipeline.storage.registry.built_in
-        self._with_own_stages = {*FILLED_WHEN_READ, *TIMESTAMP_SETTERS, *CHARGED_UPDATES, *pipeline.extensions}
 
-    def write(self, request: Request) -> Object | None:
-        """Commit a write and return the response, or do nothing and return None if it needs the pipeline."""
-        resource = self._resources.get(request.resource)
-        if resource is None or self._pipeline.dynamic.is_on or request.resource in self._with_own_stages:
-            return None
-        key = resource.key(request.namespace, request.name)
-        record = self._store.get(key)
-        if record is None:
-            return None
-        old: Object = record.value
-        metadata = old["metadata"]
-        if "managedFields" in metadata:
-            return None
-        new: Object | None = request.obj
-        if request.subresource == "status" and request.obj.get("metadata") is metadata:  # nearly all trusted writes
-            if request.obj["status"] == old.get("status"):
-                return old
-            response = new = {**request.obj, "metadata": {**metadata, "resourceVersion": ""}}
-        elif request.subresource == "binding":
-            response, new = SUCCESS, self._binder.bound_pod(old, request.obj, key)
-        else:
-            new = self._updated(resource, request, old)
-            if new is None or new is old:
-                return new
-            response = new
-        if record.lease:
-            revision = self._etcd.put_if(key, new, record.mod_revision, record.lease)
-        else:
-            revision = self._store.put_if(key, new, record.mod_revision)
-        untrack_record(self._store.get(key))
-        self._pipeline.storage.log.committed(request, resource, key, new, revision, False)
-        return response
-
-    def _updated(self, resource: Resource, request: Request, old: Object) -> Object | None:
-        """Return the result of an update or a patch: ``old`` itself if nothing changes, and None if it needs the pipeline."""
+    def result_of(self, resource: Resource, request: Request, old: Object) -> Object | None:
+        """Return the object that a write stores: ``old`` itself if nothing changes, and None if it needs the pipeline."""
+        if request.subresource == "binding":
+            return self._binder.bound_pod(old, request.obj, resource.key(request.namespace, request.name))
         new = request.obj
         if request.verb == "patch":
             new = apply_patch(request, old, resource.kind.schema)

@@ -114,7 +114,6 @@ class Informer(Cache):
         self.synced = False
         self._link = link
         self._selection = {"namespace": namespace, "label_selector": label_selector, "field_selector": field_selector}
-        self._indexes: dict[str, Index] = {}
         self._started = False
         self.on_synced: Callable[[], None] | None = None  # called after the first list
 
@@ -133,21 +132,21 @@ class Informer(Cache):
 
         Adding the same function under the same name again does nothing. Raises ValueError for another function.
         """
-        existing = self._indexes.get(name)
+        existing = self.indexes.get(name)
         if existing is not None:
             if existing.values_of is not values_of:
                 raise ValueError(f"informer of {self.resource}: index {name!r} exists with another function")
             return
-        index = self._indexes[name] = Index(values_of)
+        index = self.indexes[name] = Index(values_of)
         self.add_keyed_handler(index)
 
     def indexed(self, name: str, value: str) -> Mapping[str, Object]:
         """The objects that have ``value`` in the index ``name``, by key, in insertion order. O(result)."""
-        return self._indexes[name].select(value, self.objects)
+        return self.indexes[name].select(value, self.objects)
 
     def indexed_count(self, name: str, value: str) -> int:
         """How many objects ``indexed`` would give. O(1)."""
-        return len(self._indexes[name].buckets.get(value, ()))
+        return len(self.indexes[name].buckets.get(value, ()))
 
     def on_list(self, items: Sequence[Object], revision: int) -> None:
         """Replace the cached objects. Handlers get the differences: first the deletes, then the adds and updates in list order."""

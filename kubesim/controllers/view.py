@@ -6,7 +6,6 @@ informer events, and can be rebuilt from the caches at any time.
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
-from typing import Any, TypeVar
 
 from kubesim._core.support.delivery import CacheReader
 from kubesim.api.meta import labels_of
@@ -23,8 +22,6 @@ OWNED_PODS = {
     kind: FIRST_SIGNAL << shift
     for shift, kind in enumerate(("DaemonSet", "Job", "ReplicaSet", "ReplicationController", "StatefulSet"), start=5)
 }
-
-Derived = TypeVar("Derived")
 
 
 # The informer skips updates that change none of the declared fields. The name and namespace need not be declared.
@@ -60,12 +57,11 @@ class Caches(CacheReader):
             informer is created. By default it creates the informers at once.
     """
 
-    __slots__ = ("_derived", "_informers", "cached", "informer", "when_needed")
+    __slots__ = ("_informers", "cached", "informer", "when_needed")
 
     def __init__(self, informer: Callable[[str], Informer], when_needed: Callable[[Iterable[str], SetUp], None] | None = None) -> None:
         self.informer = informer
         self.when_needed = when_needed or self._set_up_now
-        self._derived: dict[Callable[..., Any], Any] = {}
         self._informers = _LazyInformers(informer)
         super().__init__(self._informers)
         self.cached = self._informers.__getitem__  # a memoized ``informer``, for hot paths
@@ -89,18 +85,3 @@ class Caches(CacheReader):
         index_values = [f"{namespace} {key}={value}" for key, value in selector.pairs]
         rarest = min(index_values, key=partial(informer.indexed_count, "labels"), default=namespace)
         return {key: obj for key, obj in informer.indexed("labels", rarest).items() if selector.matches(labels_of(obj))}
-
-    def indexed(self, resource: str, index: str, value: str) -> Mapping[str, Object]:
-        """Return the objects whose value in the named index is ``value``, by key, in the order they were first seen. O(result)."""
-        return self._informers[resource].indexed(index, value)
-
-    def derived(self, build: Callable[["Caches"], Derived]) -> Derived:
-        """Return the derived view ``build(self)``, which is built on the first call and cached. O(1) afterwards."""
-        instance = self._derived.get(build)
-        if instance is None:
-            instance = self._derived[build] = build(self)
-        return instance
-
-    def built(self, build: Callable[["Caches"], Derived]) -> Derived | None:
-        """Return the derived view of ``build`` if it has been built, else None. O(1)."""
-        return self._derived.get(build)

@@ -3,6 +3,7 @@ from libc.stdint cimport int64_t
 
 from kubesim._core.kernel.event_queue cimport EventQueue
 from kubesim._core.kernel.trace cimport Trace
+from kubesim._core.support.requests cimport Request, StorageDescriptor
 
 
 cdef class CommitRecorder:
@@ -12,4 +13,5 @@ cdef class CommitRecorder:
     cdef object on_admission_change       # called with (resource, revision) after a write of a resource that admission depends on
     cdef list audit             # hooks that are called after every write
 
+    cpdef committed(self, Request request, StorageDescriptor resource, bytes key, obj, int64_t revision, bint is_deleted)
     cdef int record(self, user, verb, str resource, bytes key, int64_t revision) except -1

@@ -1,6 +1,6 @@
 """Type stubs for the apiserver's bookkeeping after each write. The .pyx file of the same name has the documentation."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from kubesim._core.kernel.event_queue import EventQueue
@@ -18,3 +18,9 @@ class CommitRecorder:
     def committed(
         self, request: Request, resource: StorageDescriptor, key: bytes, obj: Object, revision: int, is_deleted: bool
     ) -> None: ...
+
+class TrustedCommits:
+    def __init__(
+        self, resources: Mapping[str, StorageDescriptor], dynamic: Any, etcd: Any, log: CommitRecorder, binding_response: Object
+    ) -> None: ...
+    def write(self, request: Request) -> Object | None: ...

@@ -4,9 +4,12 @@ It sets the object's resourceVersion, hashes the write into the trace (the diges
 and calls the audit hooks. The reference implementation is in ``tests/apiserver/test_commit.py``.
 """
 
-from cpython.dict cimport PyDict_Next, PyDict_SetItem
+from cpython.dict cimport PyDict_Copy, PyDict_Next, PyDict_SetItem
 from cpython.ref cimport PyObject
 
+from kubesim._core.store.records cimport KeyValue, value_of
+from kubesim._core.store.revision_store cimport RevisionStore
+from kubesim._core.support.mappings cimport dict_get
 from kubesim._core.support.requests cimport Request, StorageDescriptor
 from kubesim._core.support.tally cimport WriteObserver
 
@@ -30,7 +33,7 @@ cdef void untrack(object value) noexcept:
             untrack(<object> item)
 
 
-def untrack_record(record):
+cpdef untrack_record(record):
     """Hide the store's record of an API object, which is in no cycle either, from the garbage collector. Does nothing for None."""
     if PyObject_GC_IsTracked(record):
         PyObject_GC_UnTrack(<void*> record)
@@ -56,9 +59,7 @@ cdef class CommitRecorder:
         self.on_admission_change = on_admission_change
         self.audit = audit
 
-    def committed(
-        self, Request request not None, StorageDescriptor resource not None, bytes key not None, obj, int64_t revision, bint is_deleted
-    ):
+    cpdef committed(self, Request request, StorageDescriptor resource, bytes key, obj, int64_t revision, bint is_deleted):
         """Record a committed write. If ``is_deleted``, the object was removed from etcd and keeps its last resourceVersion."""
         self.record(request.user, request.verb, resource.name, key, revision)
         untrack(obj)
@@ -79,4 +80,56 @@ cdef class CommitRecorder:
         self.trace.append((self.clock.now_ns, user, verb, resource, key.decode(), revision))
         if not self.compactor.is_armed:
             self.compactor.on_write()
+        return 0
+
+
+cdef class TrustedCommits:
+    """The base class of ``apiserver.trusted.TrustedWrites``: reads the stored object, and commits the new one.
+
+    ``resources`` has those whose writes may skip the pipeline, by name. None may while ``dynamic.is_on``. A subclass implements
+    ``result_of(resource, request, old)`` for all writes but those that replace only the status.
+    """
+
+    cdef dict resources
+    cdef object dynamic, etcd, binding_response
+    cdef RevisionStore store
+    cdef CommitRecorder log
+
+    def __init__(self, dict resources not None, dynamic, etcd, CommitRecorder log not None, binding_response):
+        self.resources, self.dynamic, self.log, self.binding_response = resources, dynamic, log, binding_response
+        self.etcd, self.store = etcd, etcd.store
+
+    def write(self, Request request not None):
+        """Commit a write and return the response, or do nothing and return None if it needs the pipeline."""
+        cdef StorageDescriptor resource = self.resources.get(request.resource)
+        if resource is None or self.dynamic.is_on:
+            return None
+        cdef KeyValue record = self.store.newest_record(resource.key(request.namespace, request.name))
+        if record is None or not record.version:
+            return None
+        old = value_of(record)
+        metadata = old["metadata"]
+        if "managedFields" in metadata:
+            return None
+        if request.subresource == "status" and dict_get(request.obj, "metadata") is metadata:  # nearly all trusted writes
+            if request.obj["status"] == dict_get(old, "status"):
+                return old
+            new, metadata = PyDict_Copy(request.obj), PyDict_Copy(metadata)
+            metadata["resourceVersion"] = ""
+            new["metadata"] = metadata
+        else:
+            new = self.result_of(resource, request, old)
+            if new is None or new is old:
+                return new
+        self.replace(request, resource, record, new)
+        return self.binding_response if request.subresource == "binding" else new
+
+    cdef int replace(self, Request request, StorageDescriptor resource, KeyValue record, object new) except -1:
+        cdef int64_t revision
+        if record.lease:
+            revision = self.etcd.put_if(record.key, new, record.mod_revision, record.lease)
+        else:
+            revision = self.store.compare_and_put(record.key, new, record.mod_revision, 0)
+        untrack_record(self.store.log[len(self.store.log) - 1])
+        self.log.committed(request, resource, record.key, new, revision, False)
         return 0

@@ -45,6 +45,7 @@ cdef class Cache:
     cdef public int64_t revision
     cdef public int64_t changed         # the change mask of the event that is being delivered
     cdef public TrackedFields tracked_fields
+    cdef readonly dict indexes          # by name
     cdef readonly list keyed_handlers   # called first, with (key, old, new)
     cdef readonly list handlers         # called with (old, new)
     cdef FilteredHandler wrap_handler(self, object function, object declared, dict required_nonempty)

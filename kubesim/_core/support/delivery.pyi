@@ -1,7 +1,9 @@
 """Type stubs for the delivery of watch events to informer caches. The .pyx file of the same name has the documentation."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any
+from typing import Any, Self, TypeVar
+
+_Derived = TypeVar("_Derived")
 
 class Event:
     key: str
@@ -55,6 +57,9 @@ class Index:
 class CacheReader:
     def __init__(self, caches: Mapping[str, Cache]) -> None: ...
     def get(self, resource: str, key: str) -> dict[str, Any] | None: ...
+    def indexed(self, resource: str, index: str, value: str) -> Mapping[str, dict[str, Any]]: ...
+    def derived(self, build: Callable[[Self], _Derived]) -> _Derived: ...
+    def built(self, build: Callable[[Self], _Derived]) -> _Derived | None: ...
 
 class Cache:
     objects: dict[str, dict[str, Any]]
@@ -62,6 +67,8 @@ class Cache:
     changed: int
     tracked_fields: TrackedFields
     def __init__(self, fields: TrackedFields) -> None: ...
+    @property
+    def indexes(self) -> dict[str, Index]: ...
     @property
     def keyed_handlers(self) -> list[FilteredHandler]: ...
     @property

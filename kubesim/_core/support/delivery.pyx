@@ -273,7 +273,7 @@ cdef class Index:
                 bucket = self.buckets[value] = {}
             bucket[key] = None
 
-    def select(self, value, dict objects not None):
+    cpdef dict select(self, value, dict objects):
         """Return those of ``objects`` that have ``value``, by key."""
         cdef dict bucket = self.buckets.get(value)
         return {} if bucket is None else {key: objects[key] for key in bucket}
@@ -283,13 +283,30 @@ cdef class CacheReader:
     """The compiled base class of the controllers' view. ``caches`` has a ``Cache`` for each resource."""
 
     cdef object caches
+    cdef dict derived_views
 
     def __init__(self, caches not None):
-        self.caches = caches
+        self.caches, self.derived_views = caches, {}
 
     def get(self, resource, key):
         """Return the object with the key ``namespace/name`` (or ``name``), or None. O(1)."""
         return (<Cache?> self.caches[resource]).objects.get(key)
+
+    def indexed(self, resource, index, value):
+        """Return the objects whose value in the named index is ``value``, by key, in the order they were first seen. O(result)."""
+        cdef Cache cache = self.caches[resource]
+        return (<Index?> cache.indexes[index]).select(value, cache.objects)
+
+    def derived(self, build):
+        """Return the derived view ``build(self)``, which is built on the first call and cached. O(1) afterwards."""
+        instance = self.derived_views.get(build)
+        if instance is None:
+            instance = self.derived_views[build] = build(self)
+        return instance
+
+    def built(self, build):
+        """Return the derived view of ``build`` if it has been built, else None. O(1)."""
+        return self.derived_views.get(build)
 
 
 cdef class Cache:
@@ -304,6 +321,7 @@ cdef class Cache:
         self.objects = {}
         self.revision = self.changed = 0
         self.tracked_fields = fields
+        self.indexes = {}
         self.keyed_handlers = []
         self.handlers = []
 
