@@ -35,8 +35,9 @@ def csi_volume(spec: Object) -> CsiVolume | None:
     source = spec.get("csi")
     if source is not None and source.get("volumeHandle"):
         return CsiVolume(source["driver"], source["volumeHandle"])
-    for name, (driver, field) in MIGRATED.items():
-        if name in spec:
+    for name in spec:
+        if name in MIGRATED:
+            driver, field = MIGRATED[name]
             return CsiVolume(driver, str(spec[name].get(field, "")))
     return None
 

@@ -52,13 +52,15 @@ def _restore(new: Any, old: Any, field_type: Field) -> Any:
 def _restore_struct(new: Object, old: Object, struct: Definition) -> Object:
     restored = dict(new)
     for name in new | old:
-        field_type = struct.fields.get(name)
         value, old_value = new.get(name), old.get(name)
+        if value is old_value and value is not None:
+            continue
+        field_type = struct.fields.get(name)
         # In custom resources and in managedFields, [] and null differ from an absent field.
         if field_type is None or (struct.is_custom and name != "metadata") or name == "managedFields":
             continue
         if value is not None and old_value is not None:
-            restored[name] = value if value is old_value else _restore(value, old_value, field_type)
+            restored[name] = _restore(value, old_value, field_type)
         elif _is_zero(old_value if value is None else value, struct, name) or (field_type.code == "y" and old_value == ""):
             # Only one side has the field, and its value is zero. (Stored empty bytes are served as an absent field.)
             if name in old:

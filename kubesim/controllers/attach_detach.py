@@ -98,11 +98,16 @@ def attachment_to_keys(view: View, old: Object | None, new: Object | None) -> It
 @only_while_any(ATTACHMENTS)
 @reads_fields("status.volumesInUse", "spec.taints")
 def node_to_attachments(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """Enqueue a node's attachments when its volumes in use or its taints change, or it is deleted."""
-    node = new if new is not None else old
-    if node is None or (old is None and new is not None):
+    """Enqueue a node's attachments when a volume leaves its volumes in use, its taints change, or it is deleted."""
+    if old is None:
         return ()
-    return [f"{ATTACHMENT_PREFIX}{name}" for name in view.indexed(ATTACHMENTS, "node", node["metadata"]["name"])]
+    if new is not None and new["spec"].get("taints") is old["spec"].get("taints") and _in_use(old) <= _in_use(new):
+        return ()
+    return [f"{ATTACHMENT_PREFIX}{name}" for name in view.indexed(ATTACHMENTS, "node", old["metadata"]["name"])]
+
+
+def _in_use(node: Object) -> set[str]:
+    return set((node.get("status") or {}).get("volumesInUse") or ())
 
 
 @reads_fields("spec")
@@ -216,7 +221,7 @@ def _is_mounted(attachment: Object, node: Object, view: View) -> bool:
     """Whether the node reports the attachment's volume as in use. A node with the out-of-service taint is assumed not to use it."""
     if any(taint["key"] == OUT_OF_SERVICE for taint in node["spec"].get("taints") or ()):
         return False
-    return _volume_name(attachment, view) in ((node.get("status") or {}).get("volumesInUse") or ())
+    return _volume_name(attachment, view) in _in_use(node)
 
 
 def _multi_attach_error(name: str, pod: Object, view: View) -> str:

@@ -6,6 +6,7 @@ and the notation of ``time.Duration``.
 """
 
 import re
+from datetime import date
 from functools import lru_cache
 from numbers import Integral, Real
 from typing import Any
@@ -30,7 +31,7 @@ DURATION_UNITS = "ns, us, ms, s, m, h or d"
 DURATION_PART = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h|d)", re.ASCII)
 BARE_NUMBER = re.compile(r"[-+]?(\d+(\.\d*)?|\.\d+)", re.ASCII)
 TIME = re.compile(r"(\d{4})-(\d\d)-(\d\d)[Tt](\d\d):(\d\d):(\d\d)(?:\.(\d{1,9})\d*)?(?:[Zz]|([+-])(\d\d):(\d\d))", re.ASCII)
-MONTH_DAYS = (31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31)
+UNIX_EPOCH_DAY = date(1970, 1, 1).toordinal()
 
 format_time, format_micro_time = calendar.format_time, calendar.format_micro_time
 
@@ -45,19 +46,22 @@ def parse_time(text: str) -> int:
     match = TIME.fullmatch(text)
     if match is None:
         raise ValueError(f"time {text!r} is not an RFC 3339 time; expected for example 2026-01-01T00:00:00Z")
-    year, month, day, hour, minute, second = (int(part) for part in match.group(1, 2, 3, 4, 5, 6))
+    year, month, day, hour, minute, second = map(int, match.group(1, 2, 3, 4, 5, 6))
     fraction, offset_sign = match.group(7, 8)
     offset_hour, offset_minute = int(match[9] or 0), int(match[10] or 0)
-    if not (year and 1 <= month <= 12 and 1 <= day <= _days_in_month(year, month)):
-        raise ValueError(f"time {text!r} names a day that does not exist; expected a date of the years 0001 to 9999")
+    try:
+        days = date(year, month, day).toordinal() - UNIX_EPOCH_DAY
+    except ValueError:
+        raise ValueError(f"time {text!r} names a day that does not exist; expected a date of the years 0001 to 9999") from None
     if hour > 23 or minute > 59 or second > 59 or offset_hour > 23 or offset_minute > 59:
         raise ValueError(f"time {text!r} names an hour, minute, second or offset that does not exist; expected at most 23:59:59")
-    seconds = _days_since_epoch(year, month, day) * 86_400 + hour * 3_600 + minute * 60 + second
+    seconds = days * 86_400 + hour * 3_600 + minute * 60 + second
     offset = offset_hour * 3_600 + offset_minute * 60
     seconds += offset if offset_sign == "-" else -offset
     return seconds * SECOND + int((fraction or "0").ljust(9, "0"))
 
 
+@lru_cache(CACHE_SIZE)
 def parse_duration(text: str) -> int:
     """Parse Go's notation of a duration (``1h2m3.5s``, ``250ms``, ``-1m``, ``0``), and days (``1d``). Fractions of a ns are dropped.
 
@@ -146,18 +150,3 @@ def _format_decimal(value: int, unit: int) -> str:
     whole, part = divmod(value, unit)
     digits = len(str(unit)) - 1
     return f"{whole}.{part:0{digits}d}".rstrip("0") if part else str(whole)
-
-
-def _days_since_epoch(year: int, month: int, day: int) -> int:
-    # The inverse of the computation in _core/kernel/calendar.pyx. An era is 400 years, and years begin on the 1st of March.
-    year -= month <= 2  # January and February belong to the previous year
-    era, year_of_era = divmod(year, 400)
-    # From March on, each five months have 153 days (31, 30, 31, 30, 31).
-    day_of_year = (153 * (month - 3 if month > 2 else month + 9) + 2) // 5 + day - 1
-    # An era has 146,097 days, and 1970-01-01 is 719,468 days after 0000-03-01.
-    return era * 146_097 + year_of_era * 365 + year_of_era // 4 - year_of_era // 100 + day_of_year - 719_468
-
-
-def _days_in_month(year: int, month: int) -> int:
-    is_leap = year % 4 == 0 and (year % 100 != 0 or year % 400 == 0)
-    return 29 if month == 2 and is_leap else MONTH_DAYS[month - 1]

@@ -8,6 +8,7 @@ Upstream: pkg/apis/core/v1/helper/qos, k8s.io/component-helpers/resource (PodReq
 """
 
 from collections.abc import Sequence
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 from kubesim.api.memo import evict_if_full
@@ -27,6 +28,7 @@ RESTART_ALL = "RestartAllContainers"  # an action of a restart rule
 CACHE_SIZE_MAX = 8192
 # The volume types that the kubelet mounts without a plugin.
 BUILT_IN_VOLUMES = frozenset(("emptyDir", "hostPath", "configMap", "secret", "projected", "downwardAPI", "image"))
+_name_of = attrgetter("name")
 
 
 class ParsedProbe:
@@ -125,7 +127,8 @@ class ParsedContainerSpec:
         self.has_pre_stop = bool(lifecycle.get("preStop"))
         self.pre_stop_sleep_ns = _sleep_ns(lifecycle["preStop"]) if self.has_pre_stop else 0
         self.env_refs = tuple(_env_refs(spec)) if "env" in spec or "envFrom" in spec else ()
-        self.predicted_exit = predict_exit([*(spec.get("command") or ()), *(spec.get("args") or ())])
+        command = [*(spec.get("command") or ()), *(spec.get("args") or ())]
+        self.predicted_exit = predict_exit(command) if command else None
         self.config_error = ""  # set by ``ParsedPodSpec``, because it depends on the Pod's securityContext
         self.image_error = image_reference_error(self.image)
         self.creation_can_fail = bool(self.env_refs or self.image_error or self.pull_policy == "Never")
@@ -236,7 +239,10 @@ def _volume_refs(volume: Object) -> list[ObjectRef]:
 def _host_ports(spec: Object) -> tuple[tuple[str, str, int], ...]:
     """Return the (host IP, protocol, port) of each host port of the regular and sidecar containers."""
     ports = []
-    for container in [*spec["containers"], *(each for each in spec.get("initContainers") or () if each.get("restartPolicy") == "Always")]:
+    containers = spec["containers"]
+    if spec.get("initContainers"):
+        containers = containers + [each for each in spec["initContainers"] if each.get("restartPolicy") == "Always"]
+    for container in containers:
         for port in container.get("ports") or ():
             if port.get("hostPort"):
                 ports.append((port.get("hostIP") or "0.0.0.0", port.get("protocol", "TCP"), port["hostPort"]))
@@ -316,7 +322,7 @@ class ParsedPodSpec:
         self.cpu = self.requests.get("cpu", 0)
         self.memory = self.requests.get("memory", 0)
         self.ephemeral = self.requests.get("ephemeral-storage", 0)
-        self.scalars = tuple((k, v) for k, v in self.requests.items() if k not in ("cpu", "memory", "ephemeral-storage"))
+        self.scalars = tuple([(k, v) for k, v in self.requests.items() if k not in ("cpu", "memory", "ephemeral-storage")])
         self.host_ports = _host_ports(spec)
         self.qos = qos_class(spec)
         self.host_network = bool(spec.get("hostNetwork"))
@@ -335,8 +341,8 @@ class ParsedPodSpec:
         has_waits = bool(self.volume_refs or self.plugin_volumes or deadline is not None or has_probes)
         self.allows_fast_start = self.has_cacheable_conditions and not has_waits
         # upstream sorts container statuses by name, except those of init containers
-        ordered = sorted(self.containers, key=lambda each: each.name)
-        self.app_order = tuple(each.index for each in ordered if each.kind == APP)
+        ordered = sorted(self.containers, key=_name_of)
+        self.app_order = tuple([each.index for each in ordered if each.kind == APP])
         self.ephemeral_order = tuple(each.index for each in ordered if each.kind == EPHEMERAL) if ephemeral else ()
         self.initial_statuses: list[Any] = [self.containers[index].initial_status for index in self.app_order]
         self.initial_init_statuses: list[Any] = []
@@ -403,7 +409,7 @@ class ParsedSpecCache:
                 return parsed
         parsed = ParsedPodSpec(spec)
         evict_if_full(self._conditions_caches, CACHE_SIZE_MAX)
-        container_names = tuple(each.name for each in parsed.containers)
+        container_names = tuple(map(_name_of, parsed.containers))
         parsed.conditions_cache = self._conditions_caches.setdefault(container_names, parsed.conditions_cache)
         self._entries.pop(id(containers), None)
         evict_if_full(self._entries, CACHE_SIZE_MAX)

@@ -296,7 +296,7 @@ class NodeAgent:
         images = reported_images(self.images, self.kernel.now_ns, config.node_status_images_max)
         if images != self.reported_images:
             self.reported_images = images
-            self._write_status({**self.node["status"], "images": images})
+            self._write_status({**self.node["status"], "images": images}, is_trusted=True)
         are_pulls_pending = len(images) < min(self.images.image_count, config.node_status_images_max)
         if are_pulls_pending:
             self.images_changed(self.kernel.now_ns)
@@ -391,7 +391,7 @@ class NodeAgent:
         conditions = [changed.get(each["type"], each) for each in self.node["status"]["conditions"]]
         self._write_status({**self.node["status"], "conditions": conditions})
 
-    def _write_status(self, status: Object, retries_left: int = REGISTER_RETRY_MAX) -> None:
+    def _write_status(self, status: Object, retries_left: int = REGISTER_RETRY_MAX, is_trusted: bool = False) -> None:
         """Update the Node's status. After a conflict, read the Node again and retry. After another error, schedule a status update."""
         body = {**self.node, "status": with_stored_volumes(status, self.node["status"])}
 
@@ -416,7 +416,8 @@ class NodeAgent:
             else:
                 on_failed(current)
 
-        self.link.send(Request("update", "nodes", "", self.name, body, "status", user=self.user), on_written)
+        request = Request("update", "nodes", "", self.name, body, "status", user=self.user)
+        self.link.send(request.trusted() if is_trusted else request, on_written)
 
     def _start_lease(self) -> None:
         if not (self.alive and self.connected) or self.is_lease_stopped or self.lease is not None:

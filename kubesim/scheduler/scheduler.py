@@ -145,7 +145,7 @@ class Scheduler(SchedulingLoop):
                 self._add_bound(new)
         elif old is not None and _occupies_node(old):
             self._remove_bound(old)
-        elif old is not None or new is not None:
+        elif old is None or not old["spec"].get("nodeName"):  # otherwise it has ended on its node, and was removed then
             self._on_pending_pod(old, new)
 
     def _add_bound(self, pod: Object) -> None:

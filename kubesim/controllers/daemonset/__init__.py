@@ -46,6 +46,8 @@ from kubesim.controllers.daemonset.state import (
     CANDIDATE,
     FORCED,
     MISPLACED,
+    MISSING,
+    MISSING_WITH_SURGE,
     NO_POD_NEEDED,
     NONE,
     READY,
@@ -206,9 +208,9 @@ def _adopt_and_release(daemon_set: Object, view: View) -> list[Action]:
     uid, namespace = metadata["uid"], metadata["namespace"]
     selector = selector_of(daemon_set)
     owned = view.derived(OwnedPods)
-    own_pods = owned.group(uid)  # ``count_by_labels`` has the distinct label sets of the DaemonSet's Pods, and ``states`` their keys
+    own_pods = owned.group(uid)  # ``states`` has the keys of the DaemonSet's Pods
     candidates = owned.orphans_matching(namespace, selector.matches)
-    if own_pods is not None and any(not selector.matches(dict(labels)) for labels in own_pods.count_by_labels):
+    if own_pods is not None and not own_pods.all_match(selector):
         candidates += _existing_pods(view, own_pods.states)  # some of them no longer match, and must be released
     releases: list[Request] = []
     adoptions: list[Request] = []
@@ -279,9 +281,12 @@ class _Sync:
     def compute_node_state(self, name: str) -> NodeState:
         """Compute the DaemonSet's state on one node."""
         node = self.view.get("nodes", name) if name else None
-        pods = _existing_pods(self.view, self.state.pods_on.get(name, ()))
-        # Ignore the Pods that have finished and are already being deleted.
-        pods = [pod for pod in pods if not (_phase(pod) in ("Succeeded", "Failed") and pod["metadata"].get("deletionTimestamp"))]
+        pods = []
+        for key in self.state.pods_on.get(name, ()):
+            pod = self.view.get("pods", key)
+            # Ignore the Pods that have finished and are already being deleted.
+            if pod is not None and not (pod["metadata"].get("deletionTimestamp") and _phase(pod) in ("Succeeded", "Failed")):
+                pods.append(pod)
         if node is None:  # Pods that wait for a node that does not exist can never be scheduled
             unscheduled_keys = tuple(
                 key_of(pod) for pod in pods if not pod["spec"].get("nodeName") and not pod["metadata"].get("deletionTimestamp")
@@ -291,7 +296,7 @@ class _Sync:
         if not pods:
             if not should_run:
                 return NO_POD_NEEDED
-            return NodeState(desired=True, create=True, rolling=NONE if self.has_surge else UNAVAILABLE)
+            return MISSING_WITH_SURGE if self.has_surge else MISSING
         if len(pods) == 1 and should_run and self.is_decided_by_readiness(pods[0]):
             return READY if is_ready(pods[0]) else STARTING  # constant ``NodeState`` values
         pods.sort(key=_oldest_bound_first)

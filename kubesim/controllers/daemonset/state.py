@@ -4,6 +4,7 @@ Informer events mark a node *dirty* when the node or one of its daemon Pods chan
 nodes, so a Pod event costs the same with 5,000 nodes as with five. A dict whose values are all None serves as an ordered set.
 """
 
+from operator import add, sub
 from typing import NamedTuple
 
 from kubesim.api.meta import controller_of
@@ -44,6 +45,8 @@ class NodeState(NamedTuple):
 
 
 NO_POD_NEEDED = NodeState()
+MISSING = NodeState(desired=True, create=True, rolling=UNAVAILABLE)
+MISSING_WITH_SURGE = NodeState(desired=True, create=True)
 STARTING = NodeState(desired=True, scheduled=True, updated=True, rolling=UNAVAILABLE)  # a single up-to-date Pod that is not ready yet
 READY = NodeState(desired=True, scheduled=True, ready=True, available=True, updated=True)
 
@@ -68,7 +71,7 @@ class DaemonState:
         """Replace a node's state and update the totals. O(1)."""
         old = self.node_states.pop(node, NO_POD_NEEDED)
         if new is not old:
-            self.counts = [count + now - before for count, now, before in zip(self.counts, new.flags, old.flags)]
+            self.counts = [*map(add, self.counts, map(sub, new, old))]  # the flags are the first fields
         if old.rolling:
             self.nodes_by_update_state[old.rolling].pop(node, None)
         if new.rolling:

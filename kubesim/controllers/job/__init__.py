@@ -45,8 +45,9 @@ def pod_to_jobs(view: View, old: Object | None, new: Object | None) -> Iterable[
     keys: list[str] = []
     # ``owned.changed`` lists the groups of Pods that this event has changed.
     if owned.changed and (old is None or new is None or _affects_job(old, new)):
-        groups = [group for group in owned.changed if group.owner["kind"] == "Job"]
-        keys += [group.owner_key for group in groups if _is_unfinished(view.get(RESOURCE, group.owner_key))]
+        for group in owned.changed:
+            if group.owner["kind"] == "Job" and _is_unfinished(view.get(RESOURCE, group.owner_key)):
+                keys.append(group.owner_key)
     if new is not None and is_tracked(new) and _has_no_active_job(view, new):
         keys.append(f"{ORPHAN}{key_of(new)}")
     adoptable_pod = owned.orphan  # the Pod of this event, if it has no controller; unrelated to the "orphan" keys above
@@ -179,10 +180,10 @@ def _pod_index_of(job: Object, view: View) -> PodIndex:
 def _adopt_and_release(job: Object, pod_index: PodIndex, view: View) -> list[Action]:
     """Adopt and release Pods. Before adopting, check with an uncached GET that the Job still exists."""
     metadata = job["metadata"]
-    selector = from_object(job["spec"]["selector"])
     owned = view.derived(OwnedPods)
-    if metadata.get("deletionTimestamp"):
+    if metadata.get("deletionTimestamp") or not (owned.orphans or pod_index.mismatched):
         return []
+    selector = from_object(job["spec"]["selector"])
     orphans = owned.orphans_matching(metadata["namespace"], selector.matches)
     adoptions = [_with_finalizer(adopt_request(job, "pods", pod)) for pod in orphans if not pod["metadata"].get("deletionTimestamp")]
     releases = []

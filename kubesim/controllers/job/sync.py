@@ -15,6 +15,7 @@ Upstream: pkg/controller/job/job_controller.go (syncJob, manageJob, trackJobStat
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 
+from kubesim.api.conditions import get_condition
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request, create, delete, patch, update
 from kubesim.controllers.contract import Action, Attempt, RecordEvent, RequestBatch, Result
@@ -88,6 +89,14 @@ class Sync:
     ``pod_index`` has the Job's Pods. ``backoff`` is the Job's back-off state, and ``save_backoff`` stores the updated state.
     """
 
+    # With this many attributes, a ``__dict__`` makes every access slower.
+    __slots__ = (
+        "active_count", "backoff", "completions", "failed_indexes", "has_per_index_backoff", "indexed", "interim_condition", "job",
+        "last_failed_pods", "namespace", "needs_flush", "now_ns", "pending_creations", "pending_events", "pod_actions", "pod_builder",
+        "pod_index", "pods_to_release", "ready_count", "requeue_ns", "save_backoff", "spec", "status", "succeeded_before",
+        "succeeded_indexes", "suspended", "terminating_count", "terminating_or_uncounted", "uncounted", "undeleted",
+    )  # fmt: skip
+
     def __init__(
         self,
         job: Object,
@@ -104,7 +113,6 @@ class Sync:
         self.save_backoff = save_backoff
         self.pod_builder = pod_builder
         self.now_ns = now_ns
-        self.now = format_time(now_ns)
         self.namespace: str = job["metadata"]["namespace"]
         self.status: Object = {**(job.get("status") or {})}
         self.indexed = self.spec.get("completionMode") == "Indexed"
@@ -112,13 +120,13 @@ class Sync:
         self.has_per_index_backoff = self.spec.get("backoffLimitPerIndex") is not None
         self.suspended = bool(self.spec.get("suspend"))
         uncounted = self.status.get("uncountedTerminatedPods") or {}
-        self.uncounted = {field: list(uncounted.get(field) or ()) for field in ("succeeded", "failed")}  # Pod uids
+        self.uncounted = {"succeeded": [*(uncounted.get("succeeded") or ())], "failed": [*(uncounted.get("failed") or ())]}  # Pod uids
         # The terminating Pods, and the terminal ones that still have the tracking finalizer.
         self.terminating_or_uncounted: list[Object] = list(pod_index.terminating_or_uncounted.values())
         # The Pod counts for the status. They are adjusted as this sync creates and deletes Pods.
         self.active_count = len(pod_index.active)
         self.ready_count = pod_index.ready
-        self.terminating_count = sum(1 for pod in self.terminating_or_uncounted if is_terminating(pod))
+        self.terminating_count = sum(map(is_terminating, self.terminating_or_uncounted))
         self.requeue_ns: int | None = None
         self.interim_condition: Object | None = None  # SuccessCriteriaMet or FailureTarget, once the Job's outcome is decided
         self.needs_flush = False  # whether the status has changed and must be written
@@ -138,11 +146,10 @@ class Sync:
     def result(self) -> Result:
         """Run the sync and return its actions."""
         if "startTime" not in self.status and not self.suspended:
-            self.status["startTime"] = self.now
+            self.status["startTime"] = format_time(self.now_ns)
 
         # Count the finished Pods: those already in the counters, those listed as uncounted, and those seen for the first time.
-        new_succeeded = self.new_finished_pods("succeeded", lambda pod: phase_of(pod) == "Succeeded")
-        new_failed = self.new_finished_pods("failed", lambda pod: is_failed(pod, self.job))
+        new_succeeded, new_failed = self.new_finished_pods()
         succeeded_count = self.status.get("succeeded", 0) + len(self.uncounted["succeeded"]) + len(new_succeeded)
         failed_count = self.status.get("failed", 0) + len(self.uncounted["failed"]) + self.count_failures(new_failed)
         self.update_backoff(new_succeeded, new_failed)
@@ -183,13 +190,18 @@ class Sync:
             self.needs_flush = True
         status.update(active=self.active_count, ready=self.ready_count, terminating=self.terminating_count)
 
-    def new_finished_pods(self, field: str, predicate: Callable[[Object], bool]) -> list[Object]:
-        """Return the finished Pods that satisfy ``predicate`` and are neither counted nor listed in ``uncountedTerminatedPods[field]``."""
-        if not self.terminating_or_uncounted:
-            return []
-        listed_uids = self.uncounted[field]
-        tracked = [pod for pod in self.terminating_or_uncounted if is_tracked(pod) and pod["metadata"]["uid"] not in listed_uids]
-        return [pod for pod in tracked if self.has_valid_index(pod) and predicate(pod)]
+    def new_finished_pods(self) -> tuple[list[Object], list[Object]]:
+        """Return the succeeded and the failed Pods that are neither counted nor listed as such in ``uncountedTerminatedPods``."""
+        succeeded, failed = [], []
+        for pod in self.terminating_or_uncounted:
+            if not is_tracked(pod) or not self.has_valid_index(pod):
+                continue
+            if phase_of(pod) == "Succeeded":
+                if pod["metadata"]["uid"] not in self.uncounted["succeeded"]:
+                    succeeded.append(pod)
+            elif is_failed(pod, self.job) and pod["metadata"]["uid"] not in self.uncounted["failed"]:
+                failed.append(pod)
+        return succeeded, failed
 
     def has_valid_index(self, pod: Object) -> bool:
         """Whether a Pod's completion index is in range. This is always true if the Job is not indexed."""
@@ -202,13 +214,14 @@ class Sync:
 
     def update_backoff(self, succeeded: Sequence[Object], failed: Sequence[Object]) -> None:
         """Update the back-off state, which counts the failures since the last success."""
-        if not succeeded and not failed:
+        if succeeded:
+            self.backoff = NO_BACKOFF
+        if not failed:
             return
         failure_times_ns = [finished_ns(pod) for pod in failed]
         if succeeded:
             last_success_ns = max(finished_ns(pod) for pod in succeeded)
             failure_times_ns = [time_ns for time_ns in failure_times_ns if time_ns >= last_success_ns]
-            self.backoff = NO_BACKOFF
         if failure_times_ns:
             earlier_failures, _ = self.backoff
             self.backoff = (earlier_failures + len(failure_times_ns), max(failure_times_ns))
@@ -315,7 +328,7 @@ class Sync:
 
     def suspend_or_resume(self) -> None:
         """Update the Suspended condition and record an Event when ``spec.suspend`` has changed."""
-        existing = next((each for each in self.status.get("conditions") or () if each["type"] == "Suspended"), None)
+        existing = get_condition(self.job, "Suspended")
         if self.suspended and (existing is None or existing["status"] != "True"):
             self.set_condition(self.new_condition("Suspended", "JobSuspended", "Job suspended"))
             self.status.pop("startTime", None)
@@ -323,7 +336,7 @@ class Sync:
             self.needs_flush = True
         elif not self.suspended and existing is not None and existing["status"] == "True":
             self.set_condition({**self.new_condition("Suspended", "JobResumed", "Job resumed"), "status": "False"})
-            self.status["startTime"] = self.now
+            self.status["startTime"] = format_time(self.now_ns)
             self.pending_events.append(RecordEvent(self.job, "Normal", "Resumed", "Job resumed"))
             self.needs_flush = True
 
@@ -374,7 +387,10 @@ class Sync:
     def has_duplicate_or_invalid_index(self) -> bool:
         """Whether an indexed Job has an active Pod with a duplicate or invalid index."""
         indexes = self.pod_index.active_count_by_index
-        return self.indexed and (len(indexes) < self.active_count or not all(0 <= index < (self.completions or 0) for index in indexes))
+        if not self.indexed:
+            return False
+        is_out_of_range = bool(indexes) and (min(indexes) < 0 or max(indexes) >= (self.completions or 0))
+        return len(indexes) < self.active_count or is_out_of_range
 
     def create_pods(self, count: int) -> None:
         """Create Pods, after the back-off of the Job or of each index."""
@@ -631,8 +647,8 @@ class Sync:
 
     def new_condition(self, type_: str, reason: str, message: str) -> Object:
         """Build a condition with status True, with its fields in upstream's order."""
-        times = {"lastProbeTime": self.now, "lastTransitionTime": self.now}
-        return {"type": type_, "status": "True", **times, "reason": reason, "message": message}
+        now = format_time(self.now_ns)
+        return {"type": type_, "status": "True", "lastProbeTime": now, "lastTransitionTime": now, "reason": reason, "message": message}
 
     def set_condition(self, condition: Object) -> None:
         """Replace the status condition of the same type, or append this one."""

@@ -99,7 +99,12 @@ class StatusWriter(PodContext):
     def _delete(self, call: Call) -> None:
         """Delete the Pod from the API once its final status is written. ``call``, the state machine's command, has no data for this."""
         self.is_delete_pending = True
-        if not self.state.dirty and not self.is_status_in_flight:
+        if self.state.dirty or self.is_status_in_flight:
+            return
+        metadata = self.pod["metadata"]
+        if metadata.get("deletionGracePeriodSeconds") == 0 and not metadata.get("finalizers"):
+            self.node.kubelets.queue(self._retry_delete)  # the next watch event is nearly always its removal
+        else:
             self._send_delete()
 
     def _send_delete(self) -> None:
