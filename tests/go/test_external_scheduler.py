@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import sys
 from pathlib import Path
 from random import Random
@@ -93,6 +94,36 @@ def test_what_it_does_not_enforce_is_a_warning(first_fit):
     assert kubesim.replay([JOB, GANG], 2, external_scheduler=first_fit, queue="fifo").warnings == []
     [warning] = kubesim.replay([JOB], 1, external_scheduler=ExternalScheduler(first_fit, name="other")).warnings
     assert warning == "the external scheduler bound no Pod; the Pods have the schedulerName other"
+
+
+def test_gpu_shares_and_reservations_are_named_as_not_enforced(first_fit):
+    nodes = [{"name": "gpus", "cpu": 8, "memory": "32Gi", "gpu": 2}]
+    warnings = kubesim.replay([{**JOB, "gpu": 0.5}], nodes, external_scheduler=first_fit).warnings
+    assert any("sees only the sum of a node's GPU shares" in each for each in warnings)
+    jobs = [JOB, {**JOB, "duration": 300}, {**JOB, "arrival": 1, "cpu": 8}, {**JOB, "arrival": 2, "cpu": 1, "duration": 600}]
+    warnings = kubesim.replay(jobs, 2, external_scheduler=first_fit, queue="backfill").warnings
+    assert any(each.startswith("the queue chose the nodes of a job") for each in warnings)
+
+
+def test_a_binding_that_comes_long_after_the_queues_release_is_a_warning(first_fit):
+    fault = {"fault": "crash", "component": "kube-scheduler", "at": "5s", "duration": "20s"}
+    warnings = kubesim.replay([{**JOB, "arrival": 10}], 1, external_scheduler=first_fit, faults=[fault], queue="fifo").warnings
+    assert any(each.startswith("the external scheduler bound 1 Pod more than 5ms after") for each in warnings)
+
+
+def test_a_scheduler_that_only_retries_is_stopped(go_build, tmp_path):
+    source = shutil.copytree(EXAMPLES / "go-scheduler", tmp_path / "source")
+    text = (source / "main.go").read_text().replace("!pod.isReported", "true").replace("time.Millisecond", "20 * time.Second")
+    (source / "main.go").write_text(text.replace('"no node has room"}`', '"` + fmt.Sprint(s.seen) + `"}`'))
+    program, _ = go_build(source, ".")
+    results = kubesim.replay([{**JOB, "cpu": 9}], 1, external_scheduler=program)
+    assert times(results) == [None]
+    assert "the run stopped after the external scheduler had retried for 20m0s without a binding" in results.warnings
+
+
+def test_a_comparison_names_the_variant_of_a_warning(first_fit):
+    comparison = kubesim.compare({"own": {}, "real": {"external_scheduler": first_fit}}, trace=[JOB, GANG], nodes=2, seeds=1)
+    assert [each.partition(": ")[0] for each in comparison.warnings if "is a gang" in each] == ["real"]
 
 
 def test_a_misplaced_pod_does_not_count_as_done(first_fit):

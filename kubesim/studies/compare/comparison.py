@@ -176,4 +176,14 @@ def _warnings(runs: Table) -> list[str]:
     covered = max(run.get("slice_share") or 0 for run in runs) * len(set(runs["seed"]))
     if covered > 1:
         found.append(f"the slices add up to {covered:.2g} times the trace, so they overlap, and the intervals hold for this trace only")
-    return [*found, *dict.fromkeys(warning for run in runs for warning in run.get("warnings") or ())]
+    return [*found, *_run_warnings(runs)]
+
+
+def _run_warnings(runs: Table) -> list[str]:
+    """Return each warning of the runs once. One that concerns only some variants begins with their names."""
+    variants_by_warning: dict[str, dict[str, None]] = {}
+    for run in runs:
+        for warning in run.get("warnings") or ():
+            variants_by_warning.setdefault(warning, {})[run["variant"]] = None
+    count = len({run["variant"] for run in runs if not run["error"]})
+    return [text if len(variants) == count else f"{', '.join(variants)}: {text}" for text, variants in variants_by_warning.items()]
