@@ -1,5 +1,6 @@
 """What every test run tells at its end: hypothesis examples, recordings replayed by family, and what was skipped for which reason."""
 
+import gc
 import signal
 from collections import Counter
 from collections.abc import Iterator
@@ -34,6 +35,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     if config.getoption("--quick"):
         config.pluginmanager.register(Quick())
+
+
+def pytest_collection_finish() -> None:
+    """Hide the collected tests and their modules from the garbage collector. With them, each full collection takes a second."""
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.hookimpl(wrapper=True, trylast=True)

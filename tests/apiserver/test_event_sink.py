@@ -97,6 +97,7 @@ def test_filed_and_sent_events_are_equal(options: dict[str, Any]) -> None:
     assert sum(b"/events/" in key for key, _, _ in filed[0]) > 40
 
 
+@pytest.mark.slow
 @given(SAYINGS)
 def test_whatever_is_said_is_filed_as_it_would_be_sent(sayings: Sequence[Saying]) -> None:
     filed, sent = history(True, sayings), history(False, sayings)

@@ -138,6 +138,7 @@ def test_explain_of_a_node_needs_an_autoscaler(capsys):
     assert main(["explain", "node/data-b-1", *DUMP, "--autoscaler", CA]) == 0 and "NotUnderutilized" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_compare_puts_each_autoscaler_beside_fixed_nodes(capsys):
     autoscalers = ["--autoscaler", CA, "--autoscaler", KARPENTER, "--autoscaler-option", "expander=price"]
     assert main(["compare", "examples/trace", "--limit", "10", "--seeds", "1", "--workers", "1", *autoscalers, "--json"]) == 0

@@ -56,6 +56,7 @@ def test_run_and_explain_start_from_a_dump(capsys):
         assert json.loads(capsys.readouterr().out)["now"].startswith("2026-03-02T09:00")
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not REAL.is_dir(), reason="needs the dump of a real control plane in ../shared")
 def test_the_answers_are_those_of_a_real_control_plane():
     cluster, real = Cluster.from_snapshot(REAL / "full.yaml.gz"), json.loads((REAL / "answers.json").read_text())

@@ -179,6 +179,7 @@ def test_the_leader_of_a_lease_is_replaced_when_its_duration_is_over(cluster: Cl
     assert 13 * SECOND <= took_ns <= 17.5 * SECOND, "15 s after the last renewal, found out within a retry of 2 s"
 
 
+@pytest.mark.slow
 def test_a_holder_that_cannot_renew_steps_down_before_another_takes_over(cluster: Cluster) -> None:
     name = "kube-controller-manager"
     old = leaders(cluster)[name]

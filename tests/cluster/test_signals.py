@@ -44,6 +44,7 @@ def rollout(control_planes, interrupted_write):
     return sorted((pod["spec"]["containers"][0]["image"], pod["status"]["phase"]) for pod in cluster.list("Pod")), len(writes)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("control_planes", "stride"), [(1, 5), (3, 40)])
 def test_a_cluster_goes_on_after_a_timeout_in_any_write(control_planes, stride):
     pods, count = rollout(control_planes, interrupted_write=0)

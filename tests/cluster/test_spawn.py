@@ -184,6 +184,7 @@ def test_the_api_service_has_a_name():
         assert cluster.spawn(look_up).join() == {"kubernetes.default.svc.cluster.local"}
 
 
+@pytest.mark.slow
 def test_what_cannot_work_is_refused_by_name():
     with Cluster(nodes=1, control_planes=3) as cluster, pytest.raises(ProcessError, match="control_planes"):
         cluster.spawn(watcher).join()

@@ -231,6 +231,7 @@ CHANGES = st.lists(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(first=st.integers(0, 230), rounds=st.lists(CHANGES, max_size=5))
 def test_after_every_plan_each_pod_is_shown_once(first: int, rounds: list[list[tuple[int, str, PortsKey]]]) -> None:

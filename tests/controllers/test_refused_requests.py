@@ -95,6 +95,7 @@ def test_the_end_state_is_the_same_whichever_request_is_refused_for_a_while(refu
         assert (list(state - states[step]), list(states[step] - state)) == ([], []), request
 
 
+@pytest.mark.slow
 def test_the_scenarios_reach_every_controller(refusing_cluster):
     users = {request[1] for scenario in SCENARIOS for request in run(refusing_cluster, scenario)[1]}
     unreached = {each.name for each in all_controllers(for_clients=True, for_cloud=True)} - users

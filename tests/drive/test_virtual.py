@@ -124,7 +124,9 @@ def collector() -> tuple[tuple[int, int, int], bool, bool]:
 def default_collector():
     before = gc.get_threshold()
     gc.set_threshold(700, 10, 10)
+    gc.unfreeze()
     yield
+    gc.freeze()  # as conftest.py has it
     gc.set_threshold(*before)
     gc.enable()
 

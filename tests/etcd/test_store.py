@@ -277,6 +277,7 @@ def test_many_keys_of_every_shape_are_in_order(is_scattered: bool) -> None:
         assert store.range(ordered[start] + b"\0", b"\0", limit=1).kvs[0].key == ordered[start + 1]
 
 
+@pytest.mark.slow
 def test_a_long_history_is_read_by_skipping_and_freed_without_recursion() -> None:
     store = RevisionStore()
     for i in range(200_000):

@@ -99,6 +99,7 @@ def test_googles_library_reads_and_writes_the_same(name: str) -> None:
     check()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["InternalRaftRequest", *COMPARED])
 def test_the_compiled_codec_and_its_plain_twin_are_one(name: str) -> None:
     message = MESSAGES[name]

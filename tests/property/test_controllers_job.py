@@ -2,6 +2,7 @@
 
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -43,6 +44,7 @@ def pod_of(name: str, given_pod: Any, revision: int) -> Object:
     return {"kind": "Pod", "metadata": metadata, "spec": {}, "status": status}
 
 
+@pytest.mark.slow
 @settings(max_examples=200, deadline=None)
 @given(st.lists(st.lists(st.tuples(st.sampled_from("abcd"), PODS), max_size=6), min_size=1, max_size=5))
 def test_a_roster_kept_is_a_roster_made_anew(rounds: Any) -> None:

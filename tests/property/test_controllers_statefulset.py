@@ -155,6 +155,7 @@ def history_with_claims(seed: int) -> str:
     return cluster.run_for("2m").digest
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(10))
 def test_claims_are_repaired_as_if_every_sync_checked_them_all(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     incremental = history_with_claims(seed)

@@ -70,7 +70,7 @@ class Faults(Rollouts):
         self.cluster.apply([deployment("web", 3), database, workload("DaemonSet", "agent")])
 
 
-TestRollouts, TestFaults = Rollouts.TestCase, Faults.TestCase
+TestRollouts, TestFaults = pytest.mark.slow(Rollouts.TestCase), Faults.TestCase
 TestRollouts.settings, TestFaults.settings = settings(SLOW, max_examples=150), settings(SLOW, max_examples=40)
 
 
@@ -90,6 +90,7 @@ def test_a_known_schedule_converges(steps):
     machine.teardown()
 
 
+@pytest.mark.slow
 @settings(SLOW, max_examples=8)
 @given(st.integers(0, 2**32), st.data())
 def test_faults_of_components_leave_no_trace(seed, data):

@@ -64,7 +64,7 @@ class Everything(QuorumMachine):
         assert self.keys == {each.key: each.value for each in client.range(prefix="key/")}
 
 
-TestEverything = Everything.TestCase
+TestEverything = pytest.mark.slow(Everything.TestCase)
 TestEverything.settings = settings(TestEverything.settings, max_examples=settings().max_examples // 8, stateful_step_count=15)
 
 

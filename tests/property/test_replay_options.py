@@ -222,6 +222,7 @@ def test_the_check_of_time_finds_a_wrong_second(column, error):
         check_time(replace(results, jobs=jobs), options)
 
 
+@pytest.mark.slow
 @settings(max_examples=15, deadline=None, derandomize=True)
 @given(traces, combinations("saturate", "manifests"))
 def test_both_modes_agree(rows, options):
@@ -229,6 +230,7 @@ def test_both_modes_agree(rows, options):
         assert_equal_results(direct, kubesim.replay(rows, NODES, mode="cluster", **options))
 
 
+@pytest.mark.slow
 @settings(max_examples=25, deadline=None, derandomize=True)
 @given(traces, combinations("policy"), st.sampled_from(["node", "job", "both"]))
 def test_a_stepped_replay_that_leaves_each_decision_equals_the_replay(rows, options, decisions):
@@ -264,6 +266,7 @@ def test_an_episode_of_random_actions_keeps_the_invariants(rows, options, decisi
     check_invariants(env.replay.results(), options)
 
 
+@pytest.mark.slow
 @settings(max_examples=5, deadline=None, derandomize=True)
 @given(traces, combinations("window", "warm_start"), queues)
 def test_a_comparison_has_the_metrics_of_its_replays(rows, options, other):

@@ -78,6 +78,7 @@ def house() -> tuple[Door, list[Any]]:
     return door, steps
 
 
+@pytest.mark.slow
 @settings(max_examples=40)
 @given(requests=REQUESTS)
 def test_a17_security(requests: list[tuple[str | None, str, str, bool]]) -> None:

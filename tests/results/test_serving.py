@@ -59,6 +59,7 @@ def check_no_downtime_disappears(seed, control_planes):
     assert with_outage["unserved_demand"] >= without["unserved_demand"] - 3 / 900
 
 
+@pytest.mark.slow
 @settings(max_examples=25, phases=[Phase.generate])
 @given(st.integers(0, 2**32))
 def test_a_control_plane_fault_hides_no_downtime(seed):
@@ -78,6 +79,7 @@ def test_a_container_that_crashes_during_an_outage_is_down_for_as_long_as_withou
     assert downtime > 240 and run_with([crash, outage], replicas=1)["downtime_seconds"] == approx(downtime, abs=0.01)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("control_planes", [1, 3])
 @pytest.mark.parametrize(("again", "back_seconds"), [(None, 600), ("20s", 600), ("500s", 680)])
 def test_a_node_that_boots_during_an_outage_starts_its_pods_when_that_ends(control_planes, again, back_seconds):

@@ -142,6 +142,7 @@ def test_a_forgotten_pod_makes_room_and_forgetting_twice_does_nothing() -> None:
     engine.check()
 
 
+@pytest.mark.slow
 def test_more_signatures_than_are_kept() -> None:
     engine = engine_of(node("n1", cpu="1000", memory="1000Gi", pods="2000"))
     for index in range(STATES_MAX + 50):

@@ -2,6 +2,7 @@
 
 import random
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -22,6 +23,7 @@ def random_pod(rng, name):
     return {"metadata": {"name": name}, "spec": {"containers": [container], **rng.choice(RULES)}}
 
 
+@pytest.mark.slow
 @settings(max_examples=settings.default.max_examples // 4)
 @given(seed=st.integers(0, 2**32))
 def test_a_brief_rejection_equals_the_diagnosed_one_while_nodes_change(seed):

@@ -73,6 +73,7 @@ def test_the_start_rotates() -> None:
 labels = st.sampled_from([{}, {ZONE: "a"}, {ZONE: "b"}])
 
 
+@pytest.mark.slow
 @settings(max_examples=30, deadline=None)
 @given(
     st.lists(st.tuples(labels, st.sampled_from(["500m", "2", "4"]), st.booleans()), min_size=100, max_size=140),

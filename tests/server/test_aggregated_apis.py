@@ -81,6 +81,7 @@ def kubectl(served: Embedded, *args: str) -> tuple[int, str, str]:
     return done.returncode, done.stdout, done.stderr
 
 
+@pytest.mark.slow
 def test_requests_are_handed_on_with_who_asks(served: Embedded, authority: bytes) -> None:
     with backend(served) as server:
         register(served, server.port, caBundle=b64encode(authority).decode())
@@ -159,6 +160,7 @@ def test_a_websocket_is_handed_on(served: Embedded, authority: bytes) -> None:
     assert refused.value.status_code == 503
 
 
+@pytest.mark.slow
 def test_discovery_and_openapi_are_merged(served: Embedded, authority: bytes) -> None:
     client = served.client
     with backend(served) as server:

@@ -49,6 +49,7 @@ def signing_request(group):
     return {"request": text, "signerName": "kubernetes.io/kube-apiserver-client", "usages": ["client auth"]}
 
 
+@pytest.mark.slow
 def test_the_python_client_reads_and_replaces(live):
     client = pytest.importorskip("kubernetes.client")
     core, leases = client.CoreV1Api(live.api_client), client.CoordinationV1Api(live.api_client)

@@ -152,6 +152,7 @@ def test_a_newer_format_is_refused():
         Results.load(".")
 
 
+@pytest.mark.slow
 def test_run_and_compare_fill_a_cluster_alike(capsys):
     node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "own"}, "status": {"capacity": {"cpu": 64, "memory": "256Gi"}}}
     Path("shop.json").write_text(
@@ -166,6 +167,7 @@ def test_run_and_compare_fill_a_cluster_alike(capsys):
     assert {name: compared[name] for name in run.metrics} == approx(run.metrics)
 
 
+@pytest.mark.slow
 def test_compare_warns_of_default_nodes_and_lost_options_as_run_does():
     variants, once = {"seeded": {}, "first": {"tie_break": "first"}}, {"seeds": 1, "executor": 1, "progress": False}
     node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "own"}}

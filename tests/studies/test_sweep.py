@@ -51,6 +51,7 @@ def test_a_failed_run_is_a_row_and_the_others_go_on(serial):
     assert serial["result_pods"][0] >= 12 and serial["result_pods"][4] is None
 
 
+@pytest.mark.slow
 def test_the_pool_and_threads_give_the_serial_table(serial, tmp_path):
     assert sweep(killing_its_worker_once(tmp_path / "killed"), GRID, seeds=2, executor=2) == serial
     assert (tmp_path / "killed").exists()
@@ -58,6 +59,7 @@ def test_the_pool_and_threads_give_the_serial_table(serial, tmp_path):
         assert sweep(study, GRID, seeds=2, executor=threads) == serial
 
 
+@pytest.mark.slow
 def test_a_run_that_always_kills_its_process_fails_alone():
     table = sweep(lambda seed: os._exit(1) if seed == 1 else seed, {}, seeds=3, executor=1)
     assert table["value"] == [0, None, 2] and "died twice" in table["error"][1]

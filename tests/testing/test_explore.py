@@ -37,6 +37,7 @@ def test_a_poll_is_awaited_after_a_held_cache_catches_up():
     assert explore(styles.polls_with_a_heartbeat(True), replay="v1:0+coalesce-events,site-controller,watch,jobs.batch,1,60").unreached == 0
 
 
+@pytest.mark.slow
 def test_a_report_has_faults_differences_timeline_and_exception():
     found = pickle.loads(pickle.dumps(violation(classic.duplicate_from_a_stale_cache(False), faults=["lost-answer", "delay-*"])))
     for text in ("lost-answer at create 1 of jobs", "Job default/build-*: expected 1, found 2", "FAULT", "in reconcile", found.replay):

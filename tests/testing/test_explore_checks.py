@@ -21,6 +21,7 @@ def duplicates(client, obj):
         client.create(make("ConfigMap", "blog-", obj))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pause", [None, "1s"])
 def test_a_final_deletion_does_not_hide_a_duplicate(pause):
     scenario = story(for_site(duplicates), site(), delete, owns=["ConfigMap"], pause=pause)
@@ -77,6 +78,7 @@ def test_a_create_that_is_undone_at_once_is_no_loss():
     assert explore(story(reconcile), faults="internal-error", budget=0).runs == 2
 
 
+@pytest.mark.slow
 def test_copies_of_a_generated_value_stay_equal_also_encoded_and_embedded():
     def scenario(reads_it_back):
         @for_site
@@ -93,6 +95,7 @@ def test_copies_of_a_generated_value_stay_equal_also_encoded_and_embedded():
     explore(scenario(True), faults="crash-after", budget=0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "field"), [("Secret", "data"), ("ConfigMap", "binaryData")])
 def test_base64_is_compared_and_shown_as_text(kind, field):
     def scenario(text_of):

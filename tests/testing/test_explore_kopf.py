@@ -23,6 +23,7 @@ def test_a_failed_read_is_tried():
     assert explore(fixed, faults="*:get", budget=0).reads == 1
 
 
+@pytest.mark.slow
 def test_a_lost_answer_to_kopfs_finalizer_patch_is_a_warning():
     handlers = partial(operators.cleanup_without_a_finalizer, True)
     assert list(explore(partial(scenario, handlers), faults="lost-answer:patch", budget=0).warnings) == ["kopf-lost-finalizer-patch"]

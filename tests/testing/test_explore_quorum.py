@@ -94,6 +94,7 @@ def test_a_right_program_passes(scenario):
     assert not coverage.warnings
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("scenario", "mistake", "kind", "name"),
     [

@@ -51,6 +51,7 @@ def test_the_state_between_two_waits_is_compared():
     assert (covered.runs, covered.uncompared, covered.warnings) == (1, 0, {})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("minutes", "waits"), [(30, ["15m", "1h"]), (30, ["15m"]), (2, ["1m", "5m"]), (2, ["1m"])])
 def test_a_difference_that_a_timer_hides_is_named(minutes, waits):
     covered = explore(scenario_of(night_shift(minutes, True), *waits), **CREATE_FAULTS)

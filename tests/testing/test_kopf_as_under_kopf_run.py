@@ -172,6 +172,7 @@ threading.Thread(target=poll).start()
             os.kill(pid, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("ending", "message"),
     [

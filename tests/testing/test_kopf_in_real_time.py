@@ -47,6 +47,7 @@ def test_a_timer_ticks_while_the_clusters_clock_is_paused(kubesim, operator):
     assert kubesim.cluster.now == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", [ValueError(), kopf.TemporaryError(delay=0.1)], ids=["default back-off", "delay"])
 def test_handlers_and_requests_are_retried(kubesim, operator, error):
     def create(retry, body, **_):
@@ -68,6 +69,7 @@ def test_the_block_begins_after_a_slow_startup(operator):
         assert started
 
 
+@pytest.mark.slow
 def test_a_startup_that_fails_late_is_reported(operator):
     def startup(**_):
         time.sleep(0.05)

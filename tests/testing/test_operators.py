@@ -71,6 +71,7 @@ def test_timers_sleeps_and_daemons_follow_the_clock(cluster):
     assert cluster.run_until_converged().list("Site") == []
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:Kubernetes version")
 def test_concurrent_async_handlers_replay_to_the_same_digest():
     objects = pytest.importorskip("kr8s.asyncio.objects")

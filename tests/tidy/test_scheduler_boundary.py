@@ -14,6 +14,7 @@ RULES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rule", RULES)
 def test_no_outside_file_has(rule):
     pattern, example = RULES[rule]

@@ -3,6 +3,7 @@
 import re
 
 import numpy as np
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -23,6 +24,7 @@ def outcome(split):
     return table.header, table.header_line, table.lines.tolist(), ["\0".join(column.chunks) for column in table.columns]
 
 
+@pytest.mark.slow
 @settings(max_examples=400)
 @given(ROWS, st.sampled_from(",;\t"), st.integers(0, 2), st.sampled_from(["", "\n"]))
 def test_a_table_is_split_as_by_the_csv_module(rows, separator, skipped, end):
@@ -40,6 +42,7 @@ def test_plain_lines_are_regular():
     assert split_columns("a, b,\n,c d ,e", ",") == ["a\0", "b\0c d ", "\0e"]
 
 
+@pytest.mark.slow
 @given(st.lists(st.from_regex(r"(-?[0-9]{1,8}(\.[0-9]{0,7})?)?", fullmatch=True), min_size=1))
 def test_decimals_have_the_bits_of_float(cells):
     assert parse_decimals("\0".join(cells)).tobytes() == np.array([float(cell or "nan") for cell in cells]).tobytes()

@@ -61,6 +61,7 @@ QUICK = {  # bug -> the seed of the first drawn schedule that finds it: one less
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", QUICK)
 def test_a_known_bug_is_found(name: str) -> None:
     bug = next(bug for bug in BUGS if bug.name == name)
@@ -73,6 +74,7 @@ def test_a_known_bug_is_found(name: str) -> None:
     assert run_schedule(schedule), "and silent again"
 
 
+@pytest.mark.slow
 def test_what_is_found_is_shrunk() -> None:
     bug = next(bug for bug in BUGS if bug.name == "commits-older-terms")
     with bug.switched_on():

@@ -72,7 +72,6 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[C
         asyncio.run(main())
 
     yield run
-    gc.unfreeze()
     gc.set_threshold(*threshold)
 
 
