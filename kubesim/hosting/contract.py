@@ -1,5 +1,6 @@
 """The interface of a user's program, and of the simulation that hosts it."""
 
+import math
 from collections import deque
 from collections.abc import Callable, Container
 from enum import Flag, auto
@@ -69,6 +70,7 @@ class Program:
 
     Attributes:
         name: Identifies it in errors and faults, and is the user name of its API requests.
+        timeout: After this many real seconds without becoming idle, it counts as hung.
         last_error: The traceback of its last exception, or its last error output.
         log: What it has logged or printed after its start-up, as pairs of the simulation's time in ns and a line.
         failures: Its work that has failed, and has not succeeded since.
@@ -81,7 +83,10 @@ class Program:
     wall_clock_ns: Callable[[], int] | None = None  # on the real clock, returns its time
     had_multiple_queued = False  # whether several objects were ever queued together, so that their order could have mattered
 
-    def __init__(self, simulation: Simulation, name: str) -> None:
+    def __init__(self, simulation: Simulation, name: str, timeout: float = math.inf) -> None:
+        if not timeout > 0:
+            raise ValueError(f"timeout is {timeout!r}; expected a number of real seconds above 0")
+        self.timeout = timeout
         self.simulation = simulation
         self.kernel = simulation.kernel
         self.name = name
@@ -115,12 +120,17 @@ class Program:
     def pause(self) -> Callable[[], object]:
         """Freeze it while the clock goes on, and return ``resume``."""
         self._pause_count += 1
+        self._on_pause_change()
         return self.resume
 
     def resume(self) -> None:
         """Undo one ``pause``."""
         self._pause_count = max(self._pause_count - 1, 0)
         self.wakeup.set()
+        self._on_pause_change()
+
+    def _on_pause_change(self) -> None:
+        """A hook for subclasses, called when ``is_paused`` may have changed."""
 
     @property
     def is_alive(self) -> bool:

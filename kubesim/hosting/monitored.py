@@ -1,5 +1,7 @@
 """The base of the programs that bring their own main loop and talk to the simulation over sockets: kopf operators and commands."""
 
+from collections import deque
+
 from kubesim.errors import Error
 from kubesim.hosting.contract import HotLoop, OperatorError, Program, Simulation
 
@@ -8,15 +10,13 @@ TURNS_MAX = 5_000  # more turns than this at one virtual time count as a hot loo
 
 
 class MonitoredProgram(Program):
-    """A program that is watched for hot loops and exits. After ``timeout`` real seconds without becoming idle, it counts as hung."""
+    """A program that is watched for hot loops and exits."""
 
     error_type: type[Error] = OperatorError
 
     def __init__(self, simulation: Simulation, name: str, timeout: float) -> None:
-        if not timeout > 0:
-            raise ValueError(f"timeout is {timeout!r}; expected a number of real seconds above 0")
-        super().__init__(simulation, name)
-        self.timeout = timeout
+        super().__init__(simulation, name, timeout)
+        self._last_lines: deque[str] = deque(maxlen=OUTPUT_LINES_MAX)  # of all its output; ``last_error`` has only the important ones
         self._turn_count = self._turns_at_ns = 0
 
     @property
@@ -46,8 +46,9 @@ class MonitoredProgram(Program):
     def failure(self, what: str) -> Error:
         """Kill the program, and return the error to raise. ``what`` completes a sentence that starts with its name."""
         self.kill()
+        self.last_error = "\n".join(self._last_lines)
         return self.error_type(f"{self.name} {what}" + (f"; its output:\n{self.last_error}" if self.last_error else "; it printed nothing"))
 
     def record(self, output: str) -> None:
-        """Keep the last lines of the program's output in ``last_error``, which ``failure`` quotes."""
+        """Keep the last lines of the program's output in ``last_error``."""
         self.last_error = "\n".join([*self.last_error.splitlines(), *output.splitlines()][-OUTPUT_LINES_MAX:])

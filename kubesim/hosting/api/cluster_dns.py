@@ -5,8 +5,7 @@ whether they run in a cluster. The names resolve to the loopback address, where 
 """
 
 import socket
-from contextlib import AbstractContextManager
-from functools import partial
+from collections.abc import Iterator
 from typing import Any
 
 from kubesim.hosting.process.patches.redirect import Function, Redirects, Replacement, SharedPatches
@@ -18,16 +17,14 @@ FULL_NAME = "kubernetes.default.svc.cluster.local"
 NAMES = ("kubernetes", "kubernetes.default", "kubernetes.default.svc", FULL_NAME, f"{FULL_NAME}.")
 
 
-def _is_api_service(host: object) -> bool:
-    name = host.decode("ascii", "replace") if isinstance(host, bytes) else host
-    return isinstance(name, str) and name.lower() in NAMES
+def _name_of(host: object) -> str:
+    return (host.decode("ascii", "replace") if isinstance(host, bytes) else str(host)).lower()
 
 
 def _getaddrinfo(thread: ProcessThread, real: Function, host: Any, port: Any, *arguments: Any, **options: Any) -> Any:
-    name = (host.decode("ascii", "replace") if isinstance(host, bytes) else str(host)).lower().removesuffix(".")
-    if str(port).isdecimal() and (mock := thread.runtime.mock_addresses.get((name, int(port)))):
+    if str(port).isdecimal() and (mock := thread.runtime.mock_addresses.get((_name_of(host).removesuffix("."), int(port)))):
         return real(*mock, *arguments, **options)
-    if not _is_api_service(host):
+    if _name_of(host) not in NAMES:
         return real(host, port, *arguments, **options)
     entries = real(LOOPBACK, port, *arguments, **options)
     # An entry's canonical name is empty unless the caller has asked for it. Replace only a name that is not empty.
@@ -35,12 +32,12 @@ def _getaddrinfo(thread: ProcessThread, real: Function, host: Any, port: Any, *a
 
 
 def _gethostbyname(thread: ProcessThread, real: Function, host: Any) -> Any:
-    return LOOPBACK if _is_api_service(host) else real(host)
+    return LOOPBACK if _name_of(host) in NAMES else real(host)
 
 
 def _host_entry(thread: ProcessThread, real: Function, host: Any) -> Any:
     """Return (host name, aliases, addresses), as ``gethostbyname_ex`` and ``gethostbyaddr`` do."""
-    return (FULL_NAME, [], [LOOPBACK]) if _is_api_service(host) else real(host)
+    return (FULL_NAME, [], [LOOPBACK]) if _name_of(host) in NAMES else real(host)
 
 
 REPLACEMENTS: list[Replacement] = [
@@ -49,9 +46,10 @@ REPLACEMENTS: list[Replacement] = [
     (socket, "gethostbyname_ex", _host_entry),
     (socket, "gethostbyaddr", _host_entry),  # socket.getfqdn calls this too
 ]
-_shared = SharedPatches(partial(Redirects, REPLACEMENTS))
 
 
-def patched() -> AbstractContextManager[None]:
-    """Return a context manager that applies the patches. Several may be active at once, and may exit in any order."""
-    return _shared.use()
+@SharedPatches
+def patched() -> Iterator[None]:
+    """Keep the patches installed in a block."""
+    with Redirects(REPLACEMENTS):
+        yield

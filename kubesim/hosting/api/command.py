@@ -1,6 +1,6 @@
 """Runs a command as an operator of a simulated cluster. It gets a kubeconfig for a loopback server, the ``Gateway``."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 from kubesim.api import meta
 from kubesim.api.problems import Problem
@@ -61,7 +61,7 @@ class CommandOperator(ExternalProgram):
         defaults = {**NO_PINGS, **self.webhooks.certificate_environment(), **self._sandbox.variables}
         env = {**defaults, **self._env, "KUBECONFIG": str(endpoint.kubeconfig)}
         self.gateway.is_open = True
-        self.launch([*self._sandbox.prefix, *self.command], env, endpoint.home / "output")
+        self.launch([*self._sandbox.prefix, *self.command], env)
         if self.is_alive and self.start_count == 1 and not self.kernel.is_running:
             self._run_until_started(deadline)
 
@@ -104,17 +104,12 @@ class CommandOperator(ExternalProgram):
         self.gateway.close()
         self.gateway.endpoint.close()
 
-    def pause(self) -> Callable[[], object]:
-        self.traffic.pause()
-        return super().pause()
-
-    def resume(self) -> None:
-        super().resume()
-        self.disruption_count += 1
+    def _on_pause_change(self) -> None:
+        self.traffic.set_paused(self.is_paused)
         if not self.is_paused:
-            self.traffic.resume()
-        self.supervisor.progress.note(self.kernel.now_ns)
-        self.on_change(is_external=True)
+            self.disruption_count += 1
+            self.supervisor.progress.note(self.kernel.now_ns)
+            self.on_change(is_external=True)
 
     def _on_request(self, request: RequestInfo, fault: str) -> None:
         if request.user != self.name:

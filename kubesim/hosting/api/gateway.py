@@ -30,28 +30,25 @@ from kubesim.server.apiserver.exec.containers import Containers
 from kubesim.server.apiserver.exec.streams import StreamingSubresources
 from kubesim.server.apiserver.pages import NonResourceHandler
 from kubesim.server.apiserver.protocol import Protocol, configuration
+from kubesim.server.apiserver.responses import DroppedConnection
 
 KEEP_ALIVE_SECONDS = 10**8  # in effect, idle connections are never closed
 
 
-def _do_nothing() -> None:
-    """Stand in for a callback that is not needed."""
-
-
 def application(supervisor: Supervisor, rbac: AccountRbac | None = None) -> App:
     """Build the HTTP API of a cluster that is not served yet. Raises ValueError for a multi-host control plane."""
-    server = supervisor.plane.apiserver  # the supervisor runs the user's controllers; ``plane`` is the control plane
+    server = supervisor.plane.apiserver
     if not isinstance(server, ApiServer):
         raise ValueError("add_operator needs a control plane in one process; expected a Cluster without control_planes or etcd_members")
     routes, issuer = Routes(), Issuer(server, "https://kubernetes.default.svc")
     # These two objects attach themselves, and then keep ``routes`` up to date with the custom resources and the API groups.
     CustomRoutes(routes, server.custom_resources)
     Groups(routes, server)
-    app = App(server, wake=_do_nothing, routes=routes, authenticator=Authenticator({}, anonymous=False), authorizer=rbac or AlwaysAllow())
+    app = App(server, wake=lambda: None, routes=routes, authenticator=Authenticator({}, anonymous=False), authorizer=rbac or AlwaysAllow())
     if rbac is not None:
         app.on_forbidden = rbac.on_forbidden
     app.faults, app.on_response = supervisor.faults, supervisor.on_response
-    app.streaming = StreamingSubresources(Containers(server, supervisor.plane.kubelets), wake=_do_nothing, is_stopping=lambda: False)
+    app.streaming = StreamingSubresources(Containers(server, supervisor.plane.kubelets), wake=lambda: None, is_stopping=lambda: False)
     app.streaming.on_exec = supervisor.on_exec
     no_server_address = ""
     app.pages = NonResourceHandler(routes, app.encoder, no_server_address, app.failing_checks, app.metrics, OpenApi(routes), issuer)
@@ -83,7 +80,7 @@ class Gateway:
         self.waiting: list[tuple[tuple[Any, ...], asyncio.Event]] = []
         app.authenticator.tokens[endpoint.token] = authenticated(User(user, ("system:masters",)))
         config = configuration(self, log_config=None, timeout_keep_alive=KEEP_ALIVE_SECONDS)
-        loop.ports.add(endpoint.port)  # the ports that this loop serves
+        loop.ports.add(endpoint.port)
         loop.has_open_requests = lambda: self.is_open and self.open_count > 0
         self._state = ServerState()
         lifespan_state: dict[str, Any] = {}  # uvicorn's protocol requires it; unused here
@@ -100,8 +97,7 @@ class Gateway:
             self.waiting.append(((scope["path"], scope["method"], scope["query_string"], body), released))
             await released.wait()
         if not self.is_open:
-            abort_connection = scope.get("kubesim.abort", _do_nothing)
-            abort_connection()
+            DroppedConnection(scope.get("kubesim.abort")).abort()
             return
         if not is_ordered:
             self.open_count += 1
@@ -136,14 +132,11 @@ class Gateway:
 
     def close(self) -> None:
         """Stop serving. The endpoint stays open."""
-        self.loop.on_work = _do_nothing  # callbacks that are scheduled from now on no longer wake the loop's owner
+        self.loop.on_work = lambda: None  # callbacks that are scheduled from now on no longer wake the loop's owner
         self.is_open = False
         self.release()
         self._server.result().close()
-        self.disconnect()
-        self.loop.run_until_idle()
-        while self.loop.cancel_tasks():
-            self.loop.run_until_idle()
+        self.loop.end_tasks()
         self.loop.close()
         del self.app.authenticator.tokens[self.endpoint.token]
 

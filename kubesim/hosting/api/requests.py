@@ -31,8 +31,8 @@ class RequestMiddleware(Traffic):
         self._progress = progress
         self._seen: set[tuple[str, str]] = set()  # (method, path) of the requests since the last change of the cluster
         self._seen_at_change_count = -1  # ``_seen`` is cleared when ``progress.count``, the number of cluster changes, moves on
-        self._is_paused = False
         self._resumed = asyncio.Event()
+        self._resumed.set()
         self._completion_callbacks: ContextVar[Callbacks | None] = ContextVar("request", default=None)
         self._first_unsent_revisions: dict[str, int] = {}  # a resource's plural name -> its oldest write that no watch has sent yet
         # Within ``events_in_order``: for each watch with unsent events, their first revision and the future that releases the watch.
@@ -56,23 +56,20 @@ class RequestMiddleware(Traffic):
     def disconnect(self) -> None:
         self._gateway.disconnect()
 
-    def pause(self) -> None:
-        """Pause the program: freeze its watches and block its requests. It still renews Leases and serves webhooks, as a second replica
-        would.
-        """
-        if self._is_paused:
-            return
-        self._is_paused = True
-        self._resumed.clear()
-        for stream in self._gateway.app.streams:
-            stream.freeze()
+    def set_paused(self, is_paused: bool) -> None:
+        """Freeze or thaw the program's watches and requests. It still renews Leases and serves webhooks, as a second replica would.
 
-    def resume(self) -> None:
-        """Undo ``pause``. A watch that has missed events expires, so the program lists again and sees only the last state."""
-        self._is_paused = False
-        self._resumed.set()
+        A watch that has missed events expires, so the program lists again and sees only the last state.
+        """
+        if is_paused:
+            self._resumed.clear()
+        else:
+            self._resumed.set()
         for stream in self._gateway.app.streams:
-            stream.thaw()
+            if is_paused:
+                stream.freeze()
+            else:
+                stream.thaw()
 
     def on_write(self, resource: str, revision: int) -> None:
         """Note a write, which watches may have to send."""
@@ -121,7 +118,7 @@ class RequestMiddleware(Traffic):
             send = partial(self._send_in_order, scope["path"].rpartition("/")[2], send)
         # A read during a webhook call may come from the webhook's handler, which must work even while the program is paused.
         is_for_webhook = method == "GET" and not is_watch and self.webhook_count
-        if self._is_paused and not is_lease and not is_for_webhook:
+        if not is_lease and not is_for_webhook:
             await self._resumed.wait()
         callbacks: Callbacks = []
         token = self._completion_callbacks.set(None if method == "GET" and scope["type"] == "http" else callbacks)

@@ -51,30 +51,13 @@ class _Loop(SteppedLoop):
         return future
 
 
-class _Writes(Traffic):
-    """Serves a write only once the test is idle, so that its other goroutines get on meanwhile, as they would on other processors."""
-
-    def __init__(self, loop: SteppedLoop) -> None:
-        super().__init__(loop)
-        self.waiting: list[asyncio.Future[None]] = []
-
-    def send_next_events(self) -> bool:
-        waiting, self.waiting = self.waiting, []
-        for each in waiting:
-            if not each.done():
-                each.set_result(None)
-        return bool(waiting)
-
-
 class Suite(ExternalProgram):
     """A test binary. ``flags_of`` reads the arguments with which it starts a kube-apiserver."""
-
-    traffic: _Writes
 
     def __init__(self, command: Sequence[str], flags_of: Callable[[list[str]], Flags]) -> None:
         kernel = Kernel(0, time.time_ns())
         super().__init__(Simulation(kernel), Path(command[0]).name, command, TIMEOUT_SECONDS, PATIENCE_SECONDS)
-        self.traffic = _Writes(_Loop(lambda: (kernel.now_ns - kernel.start_ns) / SECOND))
+        self.traffic = Traffic(_Loop(lambda: (kernel.now_ns - kernel.start_ns) / SECOND))
         self.status = 1
         self._flags_of = flags_of
         self._stand_ins: set[int] = set()
@@ -89,7 +72,7 @@ class Suite(ExternalProgram):
             listening = loop.create_task(asyncio.start_unix_server(self._serve_stand_in, f"{folder}/host"))
             loop.run_until_idle()
             try:
-                self.launch(self.command, {relay.ADDRESS_VARIABLE: f"{folder}/host"}, log=None)
+                self.launch(self.command, {relay.ADDRESS_VARIABLE: f"{folder}/host"}, captures_output=False)
                 while self.is_alive:
                     if self.kernel.next_time() < 0:  # nothing has a timer, so the test waits for something real
                         self.serve_for(0.01)
@@ -98,8 +81,7 @@ class Suite(ExternalProgram):
             finally:
                 self.kill()
                 listening.result().close()
-                while loop.cancel_tasks():
-                    loop.run_until_idle()
+                loop.end_tasks()
         return self.status
 
     def _forward_signal(self, number: int, frame: object) -> None:
@@ -157,9 +139,10 @@ class Suite(ExternalProgram):
 
         async def counted(scope: Scope, receive: Receive, send: Send) -> None:
             traffic.count = traffic.distinct_count = traffic.count + 1
-            if scope.get("method", "GET") != "GET":
-                traffic.waiting.append(traffic.loop.create_future())
-                await traffic.waiting[-1]
+            if scope.get("method", "GET") != "GET":  # the test's other goroutines get on first, as they would on other processors
+                is_idle = asyncio.Event()
+                traffic.hold(is_idle.set)
+                await is_idle.wait()
             await process.app(scope, receive, send)
 
         assert config.ssl is not None

@@ -1,7 +1,6 @@
 """The controller behind ``Cluster.add_controller``. It runs a user's reconcile function as controller-runtime does.
 
-Watch events add keys to a work queue, an exception requeues the key with back-off, and a returned duration requeues it after that time. The
-controller also detects hot loops, and tracks which requeues the simulation must wait for before the cluster counts as converged.
+It also detects hot loops, and tracks which requeues the simulation must wait for before the cluster counts as converged.
 """
 
 import inspect

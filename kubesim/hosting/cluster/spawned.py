@@ -2,7 +2,7 @@
 
 import traceback
 from collections.abc import Callable
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import nullcontext, suppress
 from typing import Any
 
 from kubesim.apiserver.requests import Request
@@ -61,13 +61,10 @@ class ClusterProcess(Process):
 
         self.is_crashed = False
         self._api = FunctionApi(self._supervisor, self)
+        runtime.activated = self._api.activated
         runtime.on_connect = self._api.on_connect
         runtime.on_real_wait = self._api.start_if_connection_pending
         runtime.after_close.callback(self._api.close)
-
-    def _environment(self) -> AbstractContextManager[object]:
-        """Return a context in which the Kubernetes client libraries point at this process's endpoint."""
-        return self._api.activated()
 
     def _on_exit(self, error: BaseException | None) -> None:
         """Under ``explore``, restart a function whose exception a fault may have caused. A failed check is always raised."""

@@ -3,10 +3,10 @@
 import os
 import signal
 import subprocess
+import tempfile
 import weakref
 from collections.abc import Mapping, Sequence
-from contextlib import nullcontext, suppress
-from pathlib import Path
+from contextlib import suppress
 
 from kubesim.hosting.external.procfs import ProcessTree
 from kubesim.hosting.process.variables import own_variables
@@ -17,33 +17,32 @@ OUTPUT_BYTES_MAX = 8192
 class ChildProcess:
     """Starts ``command`` in a new process group, which is killed by ``kill`` or when this object is collected. Raises OSError.
 
-    ``env`` is added to the inherited environment, and stdout and stderr go to the file ``log``, if there is one.
+    ``env`` is added to the inherited environment, and stdout and stderr are those of this process unless ``captures_output``.
 
     Attributes:
         exit_status: Returns the exit status, or None while the process runs.
         tree: The process and its descendants.
     """
 
-    def __init__(self, command: Sequence[str], env: Mapping[str, str], log: Path | None) -> None:
+    def __init__(self, command: Sequence[str], env: Mapping[str, str], captures_output: bool) -> None:
         variables = {**os.environ, **own_variables(env), "PYTHONUNBUFFERED": "1"}
         environment = {name: value for name, value in variables.items() if value is not None}
-        with nullcontext() if log is None else log.open("wb") as file:
-            process = subprocess.Popen(command, env=environment, start_new_session=True, stdin=subprocess.DEVNULL, stdout=file, stderr=file)
+        file = tempfile.TemporaryFile() if captures_output else None  # noqa: SIM115 (it is read after the process has ended)
+        if file is not None:
+            weakref.finalize(self, file.close)
+        process = subprocess.Popen(command, env=environment, start_new_session=True, stdin=subprocess.DEVNULL, stdout=file, stderr=file)
         self.exit_status = process.poll
         self.tree = ProcessTree(process.pid)
         self.kill = weakref.finalize(self, _kill_group, process, self.tree)
-        self._log = log
+        self._output = file
         self._read_bytes = 0
 
     def new_output(self) -> str:
         """Return what the process has printed since the last call, cut to the last ``OUTPUT_BYTES_MAX`` bytes."""
-        if self._log is None or (size := self._log.stat().st_size) == self._read_bytes:
+        if self._output is None or (size := os.fstat(self._output.fileno()).st_size) <= self._read_bytes:
             return ""
-        with self._log.open("rb") as file:
-            file.seek(max(size - OUTPUT_BYTES_MAX, self._read_bytes))
-            text = file.read(OUTPUT_BYTES_MAX).decode(errors="replace")
-            self._read_bytes = file.tell()
-        return text
+        start, self._read_bytes = max(size - OUTPUT_BYTES_MAX, self._read_bytes), size
+        return os.pread(self._output.fileno(), size - start, start).decode(errors="replace")
 
 
 def _kill_group(process: subprocess.Popen[bytes], tree: ProcessTree) -> None:

@@ -1,5 +1,6 @@
 """The two parts that an ``ExternalProgram`` is composed of: the server that it talks to, and its clock."""
 
+from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from typing import Protocol
 
@@ -21,6 +22,7 @@ class Traffic:
         self.loop = loop
         self.count = self.distinct_count = self.first_count = self.webhook_count = 0
         self.is_lease_contended = False
+        self._held: list[Callable[[], object]] = []
 
     @property
     def has_open_request(self) -> bool:
@@ -36,12 +38,20 @@ class Traffic:
         """Return a context within which events wait for ``send_next_events``."""
         return nullcontext()
 
+    def hold(self, send: Callable[[], object]) -> None:
+        """Call ``send`` once the program is idle in a turn."""
+        self._held.append(send)
+
     def send_next_events(self) -> bool:
         """Send the oldest events that wait; False if there are none."""
-        return False
+        held, self._held = self._held, []
+        for send in held:
+            send()
+        return bool(held)
 
     def disconnect(self) -> None:
         """Drop the connections of a process that has ended."""
+        self._held.clear()
 
 
 class Clock(Protocol):

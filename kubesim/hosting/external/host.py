@@ -3,9 +3,7 @@
 import math
 import os
 import signal
-import tempfile
 from collections.abc import Callable, Mapping, Sequence
-from pathlib import Path
 
 from kubesim.errors import Error
 from kubesim.hosting.external.contract import Clock, Traffic
@@ -25,28 +23,21 @@ class HeldTraffic(Traffic):
     def __init__(self, program: "HostProgram", processes: Processes) -> None:
         super().__init__(processes.server_loop)
         self._program = program
-        self._writes: list[Callable[[], object]] = []
 
     def on_sent(self) -> None:
         """Note that the program has sent bytes."""
         self.count = self.distinct_count = self.count + 1
         self.first_count += 1
 
-    def hold(self, write: Callable[[], object]) -> None:
-        """Call ``write`` in the program's next turn."""
-        self._writes.append(write)
+    def hold(self, send: Callable[[], object]) -> None:
+        super().hold(send)
         self._program.wakeup.set()
 
     def send_next_events(self) -> bool:
-        if self._program.is_paused:
-            return False
-        writes, self._writes = self._writes, []
-        for write in writes:
-            write()
-        return bool(writes)
+        return not self._program.is_paused and super().send_next_events()
 
     def disconnect(self) -> None:
-        self._writes.clear()
+        super().disconnect()
         self.loop.on_work()  # the server has to notice that the connections have ended
 
 
@@ -76,11 +67,10 @@ class HostProgram(ExternalProgram):
         self.kill()
         self.result = self.error = None
         self.patience_seconds, endpoints = PATIENCE_SECONDS, self._endpoints()
-        self._folder = tempfile.TemporaryDirectory(prefix="kubesim-")
         command = [each.replace(PLACEHOLDER, endpoints) for each in self.command]
         env = {"ETCD_ENDPOINTS": endpoints} | {name: str(value).replace(PLACEHOLDER, endpoints) for name, value in self._env.items()}
         with outside_process():  # a spawned function may be the caller
-            self.launch(command, env, Path(self._folder.name, "output"))
+            self.launch(command, env)
 
     def restart(self) -> None:
         """Kill the process if it is alive, and start the command again."""
@@ -96,22 +86,12 @@ class HostProgram(ExternalProgram):
     def kill(self) -> None:
         super().kill()
         self._pause_count = 0
-        if folder := vars(self).pop("_folder", None):
-            folder.cleanup()
 
-    def pause(self) -> Callable[[], object]:
-        self._signal(signal.SIGSTOP)
-        return super().pause()
-
-    def resume(self) -> None:
-        super().resume()
-        if not self.is_paused:
-            self._signal(signal.SIGCONT)
-            self.on_change(is_external=True)
-
-    def _signal(self, number: int) -> None:
+    def _on_pause_change(self) -> None:
         if self.child is not None and self.wall_clock_ns is not None:  # on the virtual clock, it stands still without its turns
-            os.killpg(self.child.tree.pids[0], number)
+            os.killpg(self.child.tree.pids[0], signal.SIGSTOP if self.is_paused else signal.SIGCONT)
+        if not self.is_paused:
+            self.on_change(is_external=True)
 
     def on_process_exit(self, status: int) -> None:
         """End without an error if the status is 0."""

@@ -75,11 +75,10 @@ class ProcessTree:
     def waits_without_timeout(self) -> bool:
         """Whether every thread is blocked in a system call that only another process can end. False if in doubt."""
         for pid in self.pids:
-            descriptors = {_link_target(path) for path in _list_paths(f"/proc/{pid}/fd")}
             # SigCgt is the bit mask of the signals that have a handler. A SIGALRM handler or a POSIX timer could wake the process.
             caught = re.search(rb"SigCgt:\s*(\w+)", _read(f"/proc/{pid}/status"))
             may_catch_alarm = caught is None or int(caught[1], 16) & SIGALRM_BIT
-            if may_catch_alarm or _read(f"/proc/{pid}/timers") or descriptors & WAKING_DESCRIPTORS:
+            if may_catch_alarm or _read(f"/proc/{pid}/timers") or _open_files([pid]) & WAKING_DESCRIPTORS:
                 return False
             if not all(_has_no_timeout(_read(f"{task}/syscall").split()) for task in _list_paths(f"/proc/{pid}/task")):
                 return False
@@ -87,9 +86,7 @@ class ProcessTree:
 
     def socket_count(self) -> int:
         """The number of open sockets."""
-        return len(
-            {target for pid in self.pids for path in _list_paths(f"/proc/{pid}/fd") if (target := _link_target(path)).startswith("socket:")}
-        )
+        return sum(each.startswith("socket:") for each in _open_files(self.pids))
 
     def find_pids(self) -> list[int]:
         """Bring ``pids`` up to date."""
@@ -109,7 +106,7 @@ class ProcessTree:
 
     def listening_ports(self) -> set[int]:
         """The TCP ports on which the processes listen. O(sockets of the machine)."""
-        targets = {_link_target(path) for pid in self.find_pids() for path in _list_paths(f"/proc/{pid}/fd")}
+        targets = _open_files(self.find_pids())
         # In a row of /proc/net/tcp, column 1 is the local address and port, 3 is the state, and 9 is the socket's inode.
         return {int(row[1].rpartition(":")[2], 16) for row in _tcp_rows() if row[3] == TCP_LISTEN_STATE and f"socket:[{row[9]}]" in targets}
 
@@ -135,21 +132,15 @@ def _list_paths(folder: str) -> list[str]:
         return []
 
 
-def _link_target(path: str) -> str:
-    try:
-        return os.readlink(path)
-    except OSError:
-        return ""
+def _open_files(pids: list[int]) -> set[str]:
+    targets = set()
+    for path in (path for pid in pids for path in _list_paths(f"/proc/{pid}/fd")):
+        with suppress(OSError):
+            targets.add(os.readlink(path))
+    return targets
 
 
 def _read(path: str) -> bytes:
-    try:
-        descriptor = os.open(path, os.O_RDONLY)
-    except OSError:
-        return b""
-    try:
-        return os.read(descriptor, 4096)
-    except OSError:
-        return b""
-    finally:
-        os.close(descriptor)
+    with suppress(OSError), open(path, "rb", buffering=0) as file:
+        return file.read(4096)
+    return b""

@@ -2,9 +2,7 @@
 
 import shlex
 import time
-from collections import deque
 from collections.abc import Mapping, Sequence
-from pathlib import Path
 
 from kubesim.errors import Error
 from kubesim.hosting.contract import Capability, Simulation
@@ -14,7 +12,7 @@ from kubesim.hosting.external.clock_link import ClockSocket
 from kubesim.hosting.external.contract import Clock, Traffic
 from kubesim.hosting.external.real_clock import RealClock
 from kubesim.hosting.external.virtual_clock import VirtualClock
-from kubesim.hosting.monitored import OUTPUT_LINES_MAX, MonitoredProgram
+from kubesim.hosting.monitored import MonitoredProgram
 from kubesim.hosting.process.clock import real_seconds
 from kubesim.kernel.time import MINUTE, SECOND
 
@@ -48,7 +46,6 @@ class ExternalProgram(MonitoredProgram):
         self.child: ChildProcess | None = None
         self.clock: Clock = RealClock(self)
         self._clock_socket = ClockSocket(timeout)
-        self._last_lines: deque[str] = deque(maxlen=OUTPUT_LINES_MAX)  # unlike ``last_error``, these include debug lines
 
     @property
     def is_alive(self) -> bool:
@@ -61,13 +58,13 @@ class ExternalProgram(MonitoredProgram):
 
     # -- start and end --
 
-    def launch(self, command: Sequence[str], env: Mapping[str, str], log: Path | None) -> None:
-        """Start a process, and choose its clock. Its output goes to the file ``log``, or else to that of this process."""
+    def launch(self, command: Sequence[str], env: Mapping[str, str], captures_output: bool = True) -> None:
+        """Start a process, and choose its clock."""
         self.start_count += 1
         start_seconds = real_seconds()
         clock_variables = self._clock_socket.listen(self.kernel.now_ns)
         try:
-            self.child = ChildProcess(command, {**clock_variables, **env}, log)
+            self.child = ChildProcess(command, {**clock_variables, **env}, captures_output)
         except OSError as error:
             self._clock_socket.close()
             raise self.error_type(f"{self.name} did not start: {shlex.join(self.command)}: {error.strerror}") from None
@@ -104,12 +101,6 @@ class ExternalProgram(MonitoredProgram):
     def startup_timeout_error(self) -> Error:
         """Kill a program that has not begun its work in time, and return the error to raise."""
         return self.failure(f"did not start, or hangs: it {self.first_request} within {self.timeout:g} s (timeout=, --timeout)")
-
-    def failure(self, what: str) -> Error:
-        """Kill the program, and return the error to raise, with the rest of its output."""
-        self.kill()
-        self.last_error = "\n".join(self._last_lines)
-        return super().failure(what)
 
     def on_clock_lost(self) -> None:
         """Handle a process that no longer responds on the clock's socket. If the program is a script, it may start another process."""

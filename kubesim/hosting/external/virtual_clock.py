@@ -24,7 +24,6 @@ HORIZON_NS = 100 * 365 * 24 * HOUR  # a later timer is never scheduled
 class VirtualClock(Clock):
     """Sets the program's clock before each turn, and reads its pending timers afterwards. ``Clock`` documents the public methods.
 
-    ``clock_socket`` sends the time to the program, which replies with its timers.
     Timers fire with a resolution of one millisecond, so a time that must be past a timer has ``MILLISECOND`` added.
     """
 

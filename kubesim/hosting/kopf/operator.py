@@ -7,12 +7,10 @@ deterministic, because nothing else runs meanwhile.
 
 import logging
 import traceback
-from collections.abc import Callable
 from contextlib import ExitStack
 
 import kopf
 
-from kubesim.errors import Error
 from kubesim.hosting.api.endpoint import reused_endpoint
 from kubesim.hosting.api.gateway import Gateway, application
 from kubesim.hosting.api.surroundings import Surroundings
@@ -107,16 +105,11 @@ class KopfOperator(MonitoredProgram):
 
     def _on_output(self, text: str, level: int) -> None:
         for line in text.splitlines():
+            self._last_lines.append(line)
             self.log.append((self.kernel.now_ns, line))
             self.failures.read_kopf_line(line)
         if level >= logging.ERROR:
             self.record(text)  # appends to ``last_error``
-
-    def failure(self, what: str) -> Error:
-        """Kill the operator, and return the error to raise. The error includes the operator's recent output."""
-        self.last_error = ""
-        self.record("\n".join(line for _, line in self.log))
-        return super().failure(what)
 
     def turn(self) -> None:
         """Serve the requests of the last round, run the next round, and schedule the one after it."""
@@ -174,13 +167,7 @@ class KopfOperator(MonitoredProgram):
             self.runtime.is_dead = True
             self.runtime.release_ports()
 
-    def pause(self) -> Callable[[], object]:
-        if self.runtime is not None:
-            self.runtime.is_suspended = True
-        return super().pause()
-
-    def resume(self) -> None:
-        super().resume()
+    def _on_pause_change(self) -> None:
         if self.runtime is not None:
             self.runtime.is_suspended = self.is_paused
 

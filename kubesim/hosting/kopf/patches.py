@@ -1,64 +1,43 @@
-"""Monkeypatches that kopf operators need to run in virtual time, in addition to those of ``kubesim.hosting.process``.
-
-The replacements apply only in an operator's threads. Each receives the calling thread and the ``real`` function, followed by the original
-arguments.
-"""
+"""Monkeypatches that kopf operators need to run in virtual time, in addition to those of ``kubesim.hosting.process``."""
 
 import asyncio
 import builtins
 import inspect
 import io
-import logging
 import os
-import sys
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager
 from importlib import import_module
 from importlib.util import find_spec
 from typing import Any
 
 from kubesim.hosting.api import cluster_dns
 from kubesim.hosting.api.surroundings import SECRETS
-from kubesim.hosting.kopf.output import captured_log
+from kubesim.hosting.kopf import output
 from kubesim.hosting.kopf.runtime import KopfRuntime
 from kubesim.hosting.process.patches.redirect import Function, Redirects, Replacement, SharedPatches
 from kubesim.hosting.process.process_loop import ProcessLoop
 from kubesim.hosting.process.thread import ProcessThread
-from kubesim.hosting.process.variables import IN_CLUSTER_VARIABLES
 from kubesim.server.apiserver.discovery.groups import built_in
 
 _discovery_cache: dict[tuple[str, str], Any] = {}  # by API group and version
 
 
-@contextmanager
-def _installed() -> Iterator[None]:
+@SharedPatches
+def patched() -> Iterator[None]:
+    """Keep the patches installed in a block. They apply only in an operator's threads."""
     replacements: list[Replacement] = [
-        (builtins, "print", _print),
+        *output.REPLACEMENTS,
         (builtins, "open", _with_secrets),
         (io, "open", _with_secrets),
         (os, "stat", _with_secrets),
-        (logging.Logger, "isEnabledFor", _is_enabled_for),
         (import_module("kopf._cogs.aiokits.aioenums").SyncFlagWaiter, "wait", _wait_until_stopped),
         (import_module("kopf._cogs.aiokits.aiotasks").Scheduler, "spawn", _spawn),
         (import_module("kopf._cogs.clients.scanning"), "_read_version", _discover),
     ]
     if find_spec("anyio"):  # kr8s and httpx use anyio's thread pool, which the virtual clock would not wait for
         replacements.append((import_module("anyio.to_thread"), "run_sync", _run_in_worker))
-    # Hide the environment variables that would make a client connect to a real cluster that this interpreter runs in.
-    hidden_variables = {name: os.environ.pop(name) for name in IN_CLUSTER_VARIABLES if name in os.environ}
-    try:
-        with captured_log(), cluster_dns.patched(), Redirects(replacements, KopfRuntime):
-            yield
-    finally:
-        os.environ.update(hidden_variables)
-
-
-_shared = SharedPatches(_installed)
-
-
-def patched() -> AbstractContextManager[None]:
-    """Return a context manager that applies the patches. Several may be active at once, and may exit in any order."""
-    return _shared.use()
+    with cluster_dns.patched(), Redirects(replacements, KopfRuntime):
+        yield
 
 
 def _wait_until_stopped(thread: ProcessThread, real: Function, stopped: Any, timeout: float | None = None) -> Any:
@@ -91,22 +70,6 @@ def _with_secrets(thread: ProcessThread, real: Function, *arguments: Any, **opti
             if f"{path}/".startswith(f"{folder}/"):
                 return real(f"{thread.runtime.secrets}{path.removeprefix(folder)}", *arguments[1:], **options)
     return real(*arguments, **options)
-
-
-def _print(thread: ProcessThread, real: Function, *values: object, **options: Any) -> None:
-    """Print, and also record the text as the operator's output."""
-    real(*values, **options)
-    if options.get("file") in (None, sys.stdout, sys.stderr) and not thread.runtime.is_dead:
-        thread.runtime.on_output((options.get("sep") or " ").join(map(str, values)), logging.NOTSET)
-
-
-def _is_enabled_for(thread: ProcessThread, real: Function, logger: logging.Logger, level: int) -> bool:
-    """Treat the root logger's default level, WARNING, as INFO, like ``kopf run``."""
-    level_source = logger
-    while not level_source.level and level_source.parent is not None:
-        level_source = level_source.parent
-    is_info_at_default_level = level_source is logging.root and logging.INFO <= level < level_source.level == logging.WARNING
-    return bool(real(logger, logging.WARNING if is_info_at_default_level else level))
 
 
 def _spawn(thread: ProcessThread, real: Function, scheduler: Any, coro: Any, **options: Any) -> Any:

@@ -46,11 +46,6 @@ def check_kopf() -> None:
 class KopfRuntime(Runtime):
     """Runs ``kopf.operator`` in its main thread, and each synchronous handler in a separate thread.
 
-    Args:
-        kernel: The simulation's event loop.
-        clock: The operator's virtual clock.
-        on_wake: Called when a thread may be able to run again, so that the owner schedules a round.
-
     Attributes:
         ready: kopf sets this event once the operator has started.
         stopping: Setting this event asks kopf to shut down.
@@ -73,7 +68,7 @@ class KopfRuntime(Runtime):
         settings: kopf.OperatorSettings,
     ) -> None:
         super().__init__(kernel, name, clock, environment.seed, on_wake)
-        self.environment = environment
+        self.environment, self.activated = environment, environment.activated
         self.exit: BaseException | None = None
         self.on_output: Callable[[str, int], object] = lambda text, level: None
         self.is_stalled: Callable[[], bool] = lambda: False
@@ -98,11 +93,6 @@ class KopfRuntime(Runtime):
             raise
         except BaseException as error:
             self.exit = self.exit or error
-
-    def run_round(self, timeout: float) -> None:
-        """Run a round with the operator's own modules and variables."""
-        with self.environment.activated():
-            super().run_round(timeout)
 
     def should_stop_waiting(self, thread: ProcessThread) -> bool:
         """Return whether to stop waiting for a busy ``thread``. A stalled synchronous handler is detached: later rounds skip it too."""

@@ -26,10 +26,7 @@ if TYPE_CHECKING:
 
 
 class OperatorWebhooks(OutboundInterceptor):
-    """Handles the webhook calls that are addressed to a port of the operator.
-
-    All other calls are passed on to ``self.next_client``, the webhook client that the apiserver used before this one was installed.
-    """
+    """Handles the webhook calls that are addressed to a port of the operator. All others are passed on to ``next_client``."""
 
     def __init__(self, server: ApiServer, operator: "KopfOperator") -> None:
         super().__init__(server)

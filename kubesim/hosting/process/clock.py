@@ -1,7 +1,4 @@
-"""The virtual clock of a simulated process, which is user code that runs inside the simulation.
-
-In such a process, ``time.time()``, ``time.monotonic()`` and timeouts are redirected to a ``Clock``, so that they follow virtual time.
-"""
+"""The virtual clock of a simulated process, to which its ``time.time()``, ``time.monotonic()`` and timeouts are redirected."""
 
 import math
 import time

@@ -1,7 +1,6 @@
 """Tracks which simulated process, if any, the calling thread belongs to, and defines the exceptions of processes.
 
-A simulated process is user code that runs in real threads on the simulation's virtual clock. The patched standard library functions check
-``current.thread`` to choose between virtual and real behaviour.
+The patched standard library functions check ``current.thread`` to choose between virtual and real behaviour.
 """
 
 import threading

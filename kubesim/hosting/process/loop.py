@@ -18,10 +18,6 @@ RESOLUTION_SECONDS = 1e-6
 SELECT_DESCRIPTORS_MAX = 1024  # FD_SETSIZE: select() accepts only file descriptors below this
 
 
-def _return_false() -> bool:
-    return False
-
-
 class _Selector(selectors.DefaultSelector):
     """A selector that lets its loop decide whether and how long to wait."""
 
@@ -45,14 +41,14 @@ class SteppedLoop(asyncio.SelectorEventLoop):
 
     orders_events_by_kernel = True  # whether the kernel, and not the server, decides when watch events are sent
 
-    def __init__(self, clock: Callable[[], float], on_work: Callable[[], object] = _return_false) -> None:
+    def __init__(self, clock: Callable[[], float], on_work: Callable[[], object] = lambda: None) -> None:
         selector = _Selector()
         selector.loop = self
         self.clock = clock
         self.on_work = on_work
         self.ports: set[int] = set()
         self.links = Links()
-        self.has_open_requests: Callable[[], bool] = _return_false
+        self.has_open_requests: Callable[[], bool] = lambda: False
         self.wait_seconds = self.deadline = 0.0  # see ``run_until_idle``
         self._time_floor = 0.0  # ``time()`` returns at least this
         self._keeps_waiting: Callable[[], bool] | None = None
@@ -149,3 +145,10 @@ class SteppedLoop(asyncio.SelectorEventLoop):
     def cancel_tasks(self) -> bool:
         """Cancel all tasks; return whether there were any."""
         return bool([task.cancel() for task in asyncio.all_tasks(self)])
+
+    def end_tasks(self) -> None:
+        """Close the connections, and run until all tasks have been cancelled."""
+        self.abort_connections()
+        self.run_until_idle()
+        while self.cancel_tasks():
+            self.run_until_idle()

@@ -5,7 +5,6 @@ A turn of a process is one round of its ``Runtime``, in which its threads execut
 
 import inspect
 from collections.abc import Callable
-from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -38,10 +37,7 @@ class Process(Program):
     """
 
     def __init__(self, simulation: Simulation, function: Callable[[], Any], name: str, timeout: float = TIMEOUT_SECONDS) -> None:
-        if not timeout > 0:
-            raise ValueError(f"timeout is {timeout!r}; expected a number of real seconds above 0")
-        super().__init__(simulation, name)
-        self.timeout = timeout
+        super().__init__(simulation, name, timeout)
         self.result: Any = None
         self.error: BaseException | None = None
         self.runtime: Runtime | None = None  # None unless the process is alive
@@ -100,10 +96,6 @@ class Process(Program):
             current.thread.block(lambda: True)  # the process has paused itself: stop its thread until the next round
         return self.resume
 
-    def resume(self) -> None:
-        """Undo one ``pause``."""
-        super().resume()
-
     def join(self, timeout: Duration = "1h") -> Any:
         """Let virtual time pass until the process has ended. Return the function's result, or None if it was killed.
 
@@ -160,10 +152,6 @@ class Process(Program):
     def _prepare(self, runtime: "Runtime") -> None:
         """A hook for subclasses, called at each start or restart before the function runs."""
 
-    def _environment(self) -> AbstractContextManager[object]:
-        """A hook for subclasses: return a context manager that is entered around each round."""
-        return nullcontext()
-
     def turn(self) -> None:
         """Run the process's threads until all are blocked. Then handle its exit, or set a timer for its next timeout."""
         from kubesim.hosting.process.runtime import Hang
@@ -173,8 +161,7 @@ class Process(Program):
             return
         runtime.is_suspended = False
         try:
-            with self._environment():
-                runtime.run_round(self.timeout)
+            runtime.run_round(self.timeout)
         except Hang as hang:
             advice = "if it is only slow, raise timeout="
             runtime.error = ProcessError(f"{self.name} hangs: it has kept running for {self.timeout:g} s of real time ({advice})\n{hang}")

@@ -1,4 +1,4 @@
-"""The cooperative thread scheduler of a simulated process, which is user code (such as an operator) that runs on the virtual clock.
+"""The cooperative thread scheduler of a simulated process.
 
 The process's threads are real threads, but only one of them runs at a time, and the simulation waits while it does. That keeps runs
 deterministic. The simulation calls ``run_round``, which alternates between two steps until every thread is blocked:
@@ -15,7 +15,7 @@ import random
 import socket
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from queue import Empty, SimpleQueue  # imported now, before ``patched`` replaces it with a virtual-time version
 from typing import Any
 
@@ -32,10 +32,6 @@ ASSUME_BLOCKED_SECONDS = 0.25
 EXIT_SECONDS = 1.0  # how long to wait for a killed thread to unwind, and again after interrupting it
 
 
-def _do_nothing(*_arguments: object) -> None:
-    pass
-
-
 class Hang(ProcessError):
     """A round has exceeded its real-time limit. The message is the stack of the thread that was running."""
 
@@ -48,16 +44,17 @@ class Runtime:
     poll_seconds = 0.05  # the real time between two calls of ``should_stop_waiting``
 
     def __init__(self, kernel: Kernel, name: str, clock: Clock, seed: int, on_wake: Callable[[], object]) -> None:
-        self.kernel = kernel  # the simulation's event loop
+        self.kernel = kernel
         self.name = name
         self.clock = clock
         self.pid = os.getpid()  # to detect a fork
 
         # Callbacks for the owner of this runtime.
         self.on_wake = on_wake  # a thread may be able to run again, so the owner should schedule a round
-        self.on_connect: Callable[[int], object] = _do_nothing  # the process is about to connect to this loopback port
-        self.on_real_wait: Callable[[], object] = _do_nothing  # called periodically while a thread waits in real time
-        self.on_logged_error: Callable[[str, str], object] = _do_nothing  # gets the template and the text of a log record
+        self.on_connect: Callable[[int], object] = lambda port: None  # the process is about to connect to this loopback port
+        self.on_real_wait: Callable[[], object] = lambda: None  # called periodically while a thread waits in real time
+        self.on_logged_error: Callable[[str, str], object] = lambda *_: None  # gets the template and the text of a log record
+        self.activated: Callable[[], AbstractContextManager[object]] = nullcontext  # swaps in its variables and modules for a round
 
         # Threads and connections.
         self.threads: list[ProcessThread] = []
@@ -123,7 +120,7 @@ class Runtime:
         if self._is_serving_concurrently:
             for server in self.servers:
                 with suppress(RuntimeError):  # a thread that hung may outlive the loop
-                    server.call_soon_threadsafe(_do_nothing)  # wakes the server's loop
+                    server.call_soon_threadsafe(lambda: None)  # wakes the server's loop
         elif not self.is_in_round and not self.is_dead:
             self.on_wake()
 
@@ -144,7 +141,7 @@ class Runtime:
         if self.pid != os.getpid():
             raise ProcessError(f"{self.name} cannot run in a forked process, which has none of its threads")
         try:
-            with self._round():
+            with self.activated(), self._round():
                 self._run_until_blocked(real_seconds() + timeout)
         finally:
             if self._must_close:

@@ -26,7 +26,6 @@ class ServerLoop(SteppedLoop):
     def __init__(self, kernel: Kernel, wake_clients: Callable[[], object]) -> None:
         self._kernel = kernel
         self._wake_clients = wake_clients
-        # Any number of ``_wakeup.set()`` calls schedule one call of ``_on_wakeup``, after the normal events of the current instant.
         self._wakeup = Wakeup(kernel, self._on_wakeup, delay_ns=0, priority=PRIORITY_LATE)
         self._timer = 0  # the handle of the kernel timer for the loop's next timer, or 0
         self._timer_ns: int | None = None
@@ -73,10 +72,7 @@ class ServerLoop(SteppedLoop):
             return
         for server in self._servers:
             server.close()
-        self.abort_connections()
-        self.run_until_idle()
-        while self.cancel_tasks():
-            self.run_until_idle()
+        self.end_tasks()
         self._kernel.cancel(self._timer)
         self._wakeup.cancel()
         self.ports.clear()

@@ -1,8 +1,4 @@
-"""One thread of a simulated process.
-
-The thread and the simulation's main thread run alternately, like coroutines. The process's scheduler, ``Runtime``, calls ``resume`` and
-waits; the thread runs until it calls ``block``, which yields control back. To kill a process, ``Killed`` is raised in its threads.
-"""
+"""One thread of a simulated process. ``Runtime`` calls ``resume`` and waits until the thread calls ``block``."""
 
 import _thread
 import ctypes
@@ -12,17 +8,13 @@ import threading
 import traceback
 from collections.abc import Callable
 from types import FrameType
-from typing import Any, NoReturn
+from typing import Any
 
 from kubesim.hosting.process.current import Killed, current
 
 # Limits on how often a killed thread may catch ``Killed`` before stronger measures are taken; see ``check_alive``.
 KILLS_BEFORE_TRACING = 200  # well above what finally blocks and the cancellation of tasks need
 KILLS_MAX = 1_000
-
-
-def _never_ready() -> bool:
-    return False
 
 
 class ProcessThread:
@@ -65,7 +57,7 @@ class ProcessThread:
             self.is_finished = True
             self._yield_to_scheduler()
 
-    def block(self, is_ready: Callable[[], object] = _never_ready, deadline_ns: int | None = None) -> None:
+    def block(self, is_ready: Callable[[], object] = lambda: False, deadline_ns: int | None = None) -> None:
         """Yield to the scheduler until ``is_ready()`` is true or the virtual time is ``deadline_ns``.
 
         Code outside the process that makes ``is_ready()`` true must call ``runtime.wake``.
@@ -135,16 +127,14 @@ def _raise_in_next_handler() -> None:
     """Install a trace function that raises Killed at the next line of user code, which is normally the exception handler."""
 
     def trace(frame: FrameType, event: str, argument: object) -> Any:
-        return _raise_killed() if event == "line" else trace
+        if event == "line":
+            raise Killed
+        return trace
 
     for frame, _ in traceback.walk_stack(sys._getframe()):
         if not frame.f_globals.get("__name__", "").startswith(("kubesim.", "threading")):
             frame.f_trace = trace
     sys.settrace(lambda *_: None)  # Python calls a frame's ``f_trace`` only while the thread has a global trace function
-
-
-def _raise_killed() -> NoReturn:
-    raise Killed
 
 
 def runs_socketserver(thread: threading.Thread) -> bool:

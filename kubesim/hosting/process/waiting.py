@@ -1,7 +1,5 @@
 """Blocking calls that wait in virtual time.
 
-The kernel is the simulation's event loop, and virtual time passes only while it runs.
-
 These calls work for two kinds of callers. A simulated process (a spawned function in its own thread) yields to the kernel and is
 resumed later. Any other caller, such as a test, runs the kernel's events itself until the wait is over.
 """

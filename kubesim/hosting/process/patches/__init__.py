@@ -5,27 +5,22 @@ The patches are installed while any such process is alive. Threads that belong t
 
 import atexit
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager
 
 from kubesim.hosting.process.patches import cleanup, clocks, locks, randomness, sockets
-from kubesim.hosting.process.patches.redirect import Redirects, SharedPatches
+from kubesim.hosting.process.patches.redirect import Redirects, SharedPatches, patched_attributes
 
 _redirects = Redirects(each for module in (clocks, locks, randomness, sockets, cleanup) for each in module.REPLACEMENTS)
 
 
-@contextmanager
-def _installed() -> Iterator[None]:
-    with clocks.installed(), locks.installed(), randomness.installed(), cleanup.ports_recorded(), _redirects:
+@SharedPatches
+def patched() -> Iterator[None]:
+    """Keep the patches installed in a block."""
+    with clocks.installed(), patched_attributes(locks.CLASSES), randomness.installed(), cleanup.ports_recorded(), _redirects:
         yield
 
 
-_shared = SharedPatches(_installed)
-atexit.register(_shared.remove)  # the patches would fail once interpreter shutdown has cleared their modules
-
-
-def patched() -> AbstractContextManager[None]:
-    """Return a context manager that keeps the patches installed. Several may be open at once, and may exit in any order."""
-    return _shared.use()
+atexit.register(patched.remove)  # the patches would fail once interpreter shutdown has cleared their modules
 
 
 def for_round() -> AbstractContextManager[None]:

@@ -1,8 +1,7 @@
 """Patches that make a simulated process end like a real one, although it is only a group of threads in this interpreter.
 
 Exiting or signalling itself ends only the simulated process. Its subprocesses, listening sockets, log handlers and Prometheus metrics are
-registered in ``runtime.cleanups``, and are removed when it ends. Each function in ``REPLACEMENTS`` receives the calling ``ProcessThread``
-and the original function (``real``), followed by the call's arguments. ``thread.runtime`` is the state of the thread's simulated process.
+registered in ``runtime.cleanups``, and are removed when it ends.
 """
 
 import logging

@@ -2,10 +2,6 @@
 
 ``Condition``, ``Event``, ``Semaphore``, ``Queue`` and ``Future`` all wait on a lock that ``Condition.wait`` allocates for that one wait.
 Replacing that lock therefore covers them all, wherever they were created.
-
-A process's *runtime* schedules its threads in virtual time. New threads are *adopted* into it if ``runtime.adopts_threads`` is true;
-otherwise they run freely in real time. ``thread.begin_real_wait()`` announces a wait in real time, so that the simulated servers keep
-running meanwhile.
 """
 
 import _queue
@@ -15,14 +11,13 @@ import queue
 import sys
 import threading
 import traceback
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
 from kubesim.hosting.process.clock import real_seconds
 from kubesim.hosting.process.current import Killed, current, open_runtimes, outside_process
-from kubesim.hosting.process.patches.redirect import Function, Replacement, patched_attributes
+from kubesim.hosting.process.patches.redirect import Function, Replacement
 from kubesim.hosting.process.thread import ProcessThread, runs_socketserver
 
 WAIT_SLICE_SECONDS = 0.1
@@ -177,7 +172,7 @@ def _join_thread(thread: ProcessThread, original: Function, other: threading.Thr
         original(other)
 
 
-REPLACEMENTS: list[Replacement] = [  # (module or class, attribute name, replacement)
+REPLACEMENTS: list[Replacement] = [
     (threading, "_allocate_lock", lambda thread, original: ProcessLock()),
     (threading, "RLock", _new_reentrant_lock),
     (threading, "_time", _timeout_clock),
@@ -185,10 +180,4 @@ REPLACEMENTS: list[Replacement] = [  # (module or class, attribute name, replace
     (threading.Thread, "start", _start_thread),
     (threading.Thread, "join", _join_thread),
 ]
-
-
-@contextmanager
-def installed() -> Iterator[None]:
-    """Replace the classes for the duration of a ``with`` block."""
-    with patched_attributes([(threading, "Lock", Lock), (queue, "SimpleQueue", SimpleQueue)]):
-        yield
+CLASSES = [(threading, "Lock", Lock), (queue, "SimpleQueue", SimpleQueue)]

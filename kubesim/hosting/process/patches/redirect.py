@@ -4,7 +4,7 @@ The replacement is installed globally, but checks the calling thread and calls t
 """
 
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager
 from functools import wraps
 from types import FunctionType
 from typing import Any
@@ -18,15 +18,15 @@ _INHERITED = object()  # marks an attribute that was not in its owner's own ``__
 
 
 class SharedPatches:
-    """A reference-counted set of patches: the first user enters the context manager ``install()``, and the last exits it."""
+    """Decorates a generator that installs patches. Several of its contexts may be open, and exit in any order; the last removes them."""
 
-    def __init__(self, install: Callable[[], AbstractContextManager[object]]) -> None:
-        self._install = install
+    def __init__(self, install: Callable[[], Iterator[None]]) -> None:
+        self._install = contextmanager(install)
         self._installed = ExitStack()
         self._user_count = 0
 
     @contextmanager
-    def use(self) -> Iterator[None]:
+    def __call__(self) -> Iterator[None]:
         """Keep the patches installed during this block."""
         self._user_count += 1
         try:
