@@ -38,6 +38,8 @@ class ApiError(PicklableError):
         status (Object): The Status object that an HTTP client would receive.
     """
 
+    problem_code = ""  # the ``code`` of the ``Problem`` that ``apply`` reports for it
+
     def __init__(self, code: int, reason: str, message: str, details: dict[str, Any] | None = None) -> None:
         super().__init__(message)
         self.code = code
@@ -59,6 +61,12 @@ class ApiError(PicklableError):
 
     def __repr__(self) -> str:
         return f"ApiError({self.code} {self.reason}: {self.message})"
+
+
+class WebhookFailed(ApiError):
+    """An admission or conversion webhook gave no usable response. A denial is a plain ``ApiError``."""
+
+    problem_code = "webhook-failed"
 
 
 def _details(resource: str, name: str) -> dict[str, Any]:

@@ -15,7 +15,7 @@ from kubesim.api import conditions
 from kubesim.api.crd import conversion
 from kubesim.api.crd.custom_kind import kind_of
 from kubesim.api.crd.definitions import FINALIZER
-from kubesim.api.errors import ApiError
+from kubesim.api.errors import ApiError, WebhookFailed
 from kubesim.apiserver.dynamic.webhooks import CallFailed, document_of, webhook_request
 from kubesim.apiserver.outbound import is_skipped
 from kubesim.apiserver.reflector import Loopback, Reflector
@@ -106,7 +106,7 @@ class CustomResources:
         try:
             return conversion.converted(review, document_of(call, reply))
         except (conversion.ConversionFailed, CallFailed) as failure:
-            raise ApiError(500, "", f"conversion webhook for {kind} failed: {failure}") from None
+            raise WebhookFailed(500, "", f"conversion webhook for {kind} failed: {failure}") from None
 
     def _notify(self) -> None:
         for observer in self.observers:

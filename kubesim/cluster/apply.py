@@ -235,4 +235,4 @@ def _problems_from_error(item: Item, error: ApiError) -> list[Problem]:
         return [item.problem("", f"{error.message}; add the Namespace to the input (`kubesim run` has --create-namespaces)")]
     if error.reason == "Conflict":
         return [item.problem("", f"{error.message}: get the object again, or remove metadata.resourceVersion")]
-    return [item.problem("", error.message)]
+    return [item.problem("", error.message, error.problem_code)]

@@ -51,7 +51,7 @@ class Decoder:
             except ManifestError as error:
                 problems += error.problems
             except ApiError as error:
-                problems.append(self._items[position].problem("", error.message))
+                problems.append(self._items[position].problem("", error.message, error.problem_code))
             if len(problems) >= PROBLEMS_MAX:
                 break
         if problems:

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from kubesim.api import schema
 from kubesim.api.crd import conversion
 from kubesim.api.crd.custom_kind import kind_of, served_versions
-from kubesim.api.errors import ApiError
+from kubesim.api.errors import WebhookFailed
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.problems import Problem
 from kubesim.api.views import view_of
@@ -108,7 +108,7 @@ class Versions:
                 try:
                     (converted,) = conversion.converted(review, document_of(request, reply))
                 except (conversion.ConversionFailed, CallFailed) as failure:
-                    raise ApiError(500, "", f"conversion webhook for {stored.kind} failed: {failure}") from None
+                    raise WebhookFailed(500, "", f"conversion webhook for {stored.kind} failed: {failure}") from None
             else:
                 text = f"its conversion webhook is not called; objects keep only the fields that {stored.version} has too"
                 self.warnings.append(Problem(f"CustomResourceDefinition {stored.resource}", text, code="webhooks-not-called"))

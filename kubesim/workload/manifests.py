@@ -45,12 +45,12 @@ class Item:
             return ""
         return f'{kind} "{metadata.get("name") or metadata.get("generateName") or ""}"'
 
-    def problem(self, path: str, message: str) -> Problem:
+    def problem(self, path: str, message: str, code: str = "") -> Problem:
         """Return an error about the field at ``path`` (or about the whole object, if that is empty), with the file and line."""
         at = self.prefix + path
         number = self.document.number if self.document else 0
         line = self.document.line_of(at) if self.document else 0
-        return Problem(self.source, f"{at.rstrip('.')}: {message}" if at else message, number, self.label, line)
+        return Problem(self.source, f"{at.rstrip('.')}: {message}" if at else message, number, self.label, line, code=code)
 
     def warning(self, message: str) -> Problem:
         """Return a warning about this object as a whole."""

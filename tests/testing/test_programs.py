@@ -106,8 +106,9 @@ def test_its_webhook_admits_the_writes_of_the_user_and_its_own(way):
         scenario(cluster, "correct", port)
         cluster.run_for("1m")
         assert [cluster.get(kind, "web")["metadata"]["labels"] for kind in ("Secret", "ConfigMap")] == [{"admitted": "yes"}] * 2
-        with pytest.raises(ValueError, match="connection refused"):
+        with pytest.raises(ValueError, match="connection refused") as refusal:
             cluster.apply({**SECRET, "metadata": {"name": "while-it-is-down"}})
+        assert [each.code for each in refusal.value.problems] == ["webhook-failed"]
         assert cluster.warnings == []
 
 

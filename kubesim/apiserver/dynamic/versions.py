@@ -17,7 +17,7 @@ from kubesim.api import schema
 from kubesim.api.always import complete
 from kubesim.api.crd.conversion import webhook_client_config
 from kubesim.api.crd.custom_kind import kind_of
-from kubesim.api.errors import ApiError
+from kubesim.api.errors import ApiError, WebhookFailed
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.views import view_of_stored
 from kubesim.apiserver.dynamic.operation import Operation
@@ -26,7 +26,7 @@ from kubesim.types import Object
 Convert = Callable[[Object, Sequence[Object], str], Generator[Any, Any, list[Object]]]  # takes a CRD, objects and the wanted apiVersion
 
 
-class ConversionError(ApiError):
+class ConversionError(WebhookFailed):
     """A conversion webhook has failed during admission. ``cause`` is the message without upstream's prefix for internal errors."""
 
     def __init__(self, cause: str) -> None:

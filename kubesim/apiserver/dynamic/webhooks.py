@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import orjson
 
-from kubesim.api.errors import ApiError, bad_request, forbidden
+from kubesim.api.errors import ApiError, WebhookFailed, bad_request, forbidden
 from kubesim.api.patch import PatchFailed, apply_operations
 from kubesim.apiserver.dynamic.matching import Namespaces, namespace_matches, object_matches, version_of
 from kubesim.apiserver.dynamic.operation import Operation
@@ -264,7 +264,7 @@ def denial_error(hook: Hook, result: Mapping[str, Any]) -> ApiError:
 def call_failure_error(hook: Hook, why: str) -> ApiError:
     """The error for a failed call of a webhook whose ``failurePolicy`` is Fail."""
     message = f'failed calling webhook "{hook.name}": {why}'
-    return ApiError(500, "InternalError", f"Internal error occurred: {message}", {"causes": [{"message": message}]})
+    return WebhookFailed(500, "InternalError", f"Internal error occurred: {message}", {"causes": [{"message": message}]})
 
 
 class PreparedCall(NamedTuple):

@@ -3,20 +3,15 @@
 Calls of the form ``Cluster.run_for(cluster, ...)`` bypass the overrides of ``ExploredCluster``, so they do not count as steps.
 """
 
-import re
 import traceback
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from functools import partial
-from typing import Any, Self, TypeVar
 
 from kubesim.api.errors import ApiError
-from kubesim.api.problems import ManifestError
 from kubesim.apiserver.requests import Request
-from kubesim.apiserver.server import ApiServer
 from kubesim.cluster.cluster import Cluster, NotConverged
-from kubesim.cluster.config import ClusterConfig, Duration, duration_ns
+from kubesim.cluster.config import ClusterConfig
 from kubesim.drive.child_process import finish_detour, is_in_detour
 from kubesim.faults.api import Fault
 from kubesim.faults.contract import Undo
@@ -25,9 +20,10 @@ from kubesim.hosting.cluster.progress import NOISY_RESOURCES
 from kubesim.hosting.contract import Capability, OperatorError, Program
 from kubesim.hosting.process import in_process
 from kubesim.kernel.durations import Nanoseconds
-from kubesim.kernel.time import EPOCH_NS, HOUR, MINUTE, SECOND
+from kubesim.kernel.time import SECOND
 from kubesim.testing.exploration import timeline
 from kubesim.testing.exploration.causes import likely_cause
+from kubesim.testing.exploration.explored_cluster import ExploredCluster
 from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.plan import Injection, Plan
 from kubesim.testing.exploration.report import Finding, ReportData, Violation
@@ -35,15 +31,10 @@ from kubesim.testing.exploration.selection import Selection
 from kubesim.testing.exploration.state import State
 from kubesim.testing.exploration.trace import Trace, display_name
 from kubesim.types import Object
-from kubesim.workload.manifests import Manifest
 
 Scenario = Callable[[Cluster], object]
 Invariant = Callable[[Cluster], object]
 VARIATION_NS = 17 * SECOND  # each variation starts this much later than the previous one
-RECOVERY_NS = 20 * MINUTE  # added to the scenario's timeouts in a run with faults: more than the longest back-off
-WEBHOOK_RETRY_DELAYS = ("3s", "10s", "30s", "1m")  # together, they outlast a crash and the restarts that may follow it
-WEBHOOK_DOWN = re.compile("failed calling webhook|conversion webhook for .* failed")  # the apiserver's messages
-Result = TypeVar("Result")
 STEADY_NS = 10 * SECOND  # a state that has lasted this long is more than a passing phase of a reconcile
 
 
@@ -65,72 +56,8 @@ class Setup:
     accepts_idle: bool = False  # if True, an operator may act only outside the cluster
 
 
-class NeedsWallClock(BaseException):
-    """Raised to repeat a run at today's date, because the scenario started an external controller that uses the real clock.
-
-    Its argument is a function that reads the wall clock.
-    """
-
-
 class _StopScenario(BaseException):
     """Ends the scenario. The scenario's ``except Exception`` does not catch it."""
-
-
-class ExploredCluster(Cluster):
-    """The cluster that is passed to a scenario. It reports the start and end of each step to its ``Run``."""
-
-    _exploration_run: "Run"
-
-    def add_operator(self, *arguments: Any, **options: Any) -> Program:
-        """See ``Cluster.add_operator``."""
-        controller = super().add_operator(*arguments, **options)
-        if Capability.OS_PROCESS in controller.capabilities:
-            if isinstance(self.apiserver, ApiServer):  # delay compaction: a stale-restart fault needs revisions from minutes ago
-                self.apiserver.compactor.interval_ns = 1000 * HOUR
-            if controller.wall_clock_ns is not None and self.config.start_ns == EPOCH_NS and self.config.snapshot is None:
-                raise NeedsWallClock(controller.wall_clock_ns)
-        return controller
-
-    def run_for(self, duration: Duration, progress: Callable[[], object] | None = None) -> Self:
-        """See ``Cluster.run_for``."""
-        with self._exploration_run.step():
-            return super().run_for(duration, progress)
-
-    def run_until(self, condition: Any, timeout: Duration = "1h", progress: Callable[[], object] | None = None) -> Self:
-        """See ``Cluster.run_until``."""
-        with self._exploration_run.step():
-            return super().run_until(condition, self._with_recovery_time(timeout), progress)
-
-    def run_until_converged(self, timeout: Duration = "1h", progress: Callable[[], object] | None = None) -> Self:
-        """See ``Cluster.run_until_converged``."""
-        run = self._exploration_run
-        with run.step():
-            if any(each.verb == "watch" and each.through > run.trace.step for each in run.plan):
-                with suppress(NotConverged):
-                    super().run_until(lambda _: run.is_watch_stalled or self.converged, timeout)
-                if run.is_watch_stalled:
-                    return super().run_for("1s")  # the cluster cannot converge while a fault stalls the watch
-            return super().run_until_converged(self._with_recovery_time(timeout), progress)
-
-    def _apply(self, manifest: Manifest) -> list[Object]:
-        return self._retrying(partial(super()._apply, manifest))
-
-    def _call(self, verb: str, kind: str, namespace: str, name: str = "", **request_fields: Any) -> Any:
-        return self._retrying(partial(super()._call, verb, kind, namespace, name, **request_fields))
-
-    def _retrying(self, send: Callable[[], Result]) -> Result:
-        """Send a request of the scenario again, as a user would, while a fault keeps the operator from serving its webhook."""
-        for delay in WEBHOOK_RETRY_DELAYS:
-            try:
-                return send()
-            except (ApiError, ManifestError) as error:
-                if not self._exploration_run.may_recover or self.kernel.is_running or not WEBHOOK_DOWN.search(str(error)):
-                    raise
-            Cluster.run_for(self, delay)
-        return send()
-
-    def _with_recovery_time(self, timeout: Duration) -> int:
-        return Nanoseconds(duration_ns("timeout", timeout) + (RECOVERY_NS if self._exploration_run.expects_faults else 0))
 
 
 class Run:

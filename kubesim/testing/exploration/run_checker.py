@@ -13,13 +13,14 @@ from kubesim.kernel.time import HOUR
 from kubesim.testing.exploration import oracles, programs
 from kubesim.testing.exploration.causes import likely_cause
 from kubesim.testing.exploration.difference import Difference
+from kubesim.testing.exploration.explored_cluster import NeedsWallClock
 from kubesim.testing.exploration.generated import name_patterns
 from kubesim.testing.exploration.health import HealthCheck
 from kubesim.testing.exploration.naming import symptom_of
 from kubesim.testing.exploration.plan import Plan
 from kubesim.testing.exploration.reference import Reference, end_state
 from kubesim.testing.exploration.report import Finding, Violation
-from kubesim.testing.exploration.run import NeedsWallClock, Run, Setup
+from kubesim.testing.exploration.run import Run, Setup
 from kubesim.testing.exploration.state import State
 from kubesim.testing.exploration.trace import display_name
 

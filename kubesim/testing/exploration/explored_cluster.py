@@ -1,0 +1,94 @@
+"""The ``Cluster`` that a scenario of ``explore`` gets: its ``run_*`` calls are steps, and it allows for recovery from faults."""
+
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any, Self, TypeVar
+
+from kubesim.api.errors import ApiError, WebhookFailed
+from kubesim.api.problems import ManifestError
+from kubesim.apiserver.server import ApiServer
+from kubesim.cluster.cluster import Cluster, NotConverged
+from kubesim.cluster.config import Duration, duration_ns
+from kubesim.hosting.contract import Capability, Program
+from kubesim.kernel.durations import Nanoseconds
+from kubesim.kernel.time import EPOCH_NS, HOUR, MINUTE
+from kubesim.types import Object
+from kubesim.workload.manifests import Manifest
+
+if TYPE_CHECKING:
+    from kubesim.testing.exploration.run import Run
+
+RECOVERY_NS = 20 * MINUTE  # added to the scenario's timeouts in a run with faults: more than the longest back-off
+WEBHOOK_RETRY_DELAYS = ("3s", "10s", "30s", "1m")  # together, they outlast a crash and the restarts that may follow it
+Result = TypeVar("Result")
+
+
+class NeedsWallClock(BaseException):
+    """Raised to repeat a run at today's date, because the scenario started an external controller that uses the real clock.
+
+    Its argument is a function that reads the wall clock.
+    """
+
+
+class ExploredCluster(Cluster):
+    """The cluster that is passed to a scenario. It reports the start and end of each step to its ``Run``."""
+
+    _exploration_run: "Run"
+
+    def add_operator(self, *arguments: Any, **options: Any) -> Program:
+        """See ``Cluster.add_operator``."""
+        controller = super().add_operator(*arguments, **options)
+        if Capability.OS_PROCESS in controller.capabilities:
+            if isinstance(self.apiserver, ApiServer):  # delay compaction: a stale-restart fault needs revisions from minutes ago
+                self.apiserver.compactor.interval_ns = 1000 * HOUR
+            if controller.wall_clock_ns is not None and self.config.start_ns == EPOCH_NS and self.config.snapshot is None:
+                raise NeedsWallClock(controller.wall_clock_ns)
+        return controller
+
+    def run_for(self, duration: Duration, progress: Callable[[], object] | None = None) -> Self:
+        """See ``Cluster.run_for``."""
+        with self._exploration_run.step():
+            return super().run_for(duration, progress)
+
+    def run_until(self, condition: Any, timeout: Duration = "1h", progress: Callable[[], object] | None = None) -> Self:
+        """See ``Cluster.run_until``."""
+        with self._exploration_run.step():
+            return super().run_until(condition, self._with_recovery_time(timeout), progress)
+
+    def run_until_converged(self, timeout: Duration = "1h", progress: Callable[[], object] | None = None) -> Self:
+        """See ``Cluster.run_until_converged``."""
+        run = self._exploration_run
+        with run.step():
+            if any(each.verb == "watch" and each.through > run.trace.step for each in run.plan):
+                with suppress(NotConverged):
+                    super().run_until(lambda _: run.is_watch_stalled or self.converged, timeout)
+                if run.is_watch_stalled:
+                    return super().run_for("1s")  # the cluster cannot converge while a fault stalls the watch
+            return super().run_until_converged(self._with_recovery_time(timeout), progress)
+
+    def _apply(self, manifest: Manifest) -> list[Object]:
+        return self._retrying(partial(super()._apply, manifest))
+
+    def _call(self, verb: str, kind: str, namespace: str, name: str = "", **request_fields: Any) -> Any:
+        return self._retrying(partial(super()._call, verb, kind, namespace, name, **request_fields))
+
+    def _retrying(self, send: Callable[[], Result]) -> Result:
+        """Send a request of the scenario again, as a user would, while a fault keeps the operator from serving its webhook."""
+        for delay in WEBHOOK_RETRY_DELAYS:
+            try:
+                return send()
+            except (ApiError, ManifestError) as error:
+                if not self._exploration_run.may_recover or self.kernel.is_running or not _is_webhook_failure(error):
+                    raise
+            Cluster.run_for(self, delay)
+        return send()
+
+    def _with_recovery_time(self, timeout: Duration) -> int:
+        return Nanoseconds(duration_ns("timeout", timeout) + (RECOVERY_NS if self._exploration_run.expects_faults else 0))
+
+
+def _is_webhook_failure(error: ApiError | ManifestError) -> bool:
+    if isinstance(error, ApiError):
+        return isinstance(error, WebhookFailed)
+    return any(each.code == WebhookFailed.problem_code for each in error.problems)
