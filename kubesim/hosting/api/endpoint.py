@@ -24,6 +24,8 @@ class Endpoint:
     Go programs need ``uses_tls``, because client-go sends a token only over TLS. Python's clients also send it over plain HTTP.
     """
 
+    tls: ssl.SSLContext | None
+
     def __init__(self, uses_tls: bool, namespace: str = "default") -> None:
         # asyncio sets TCP_NODELAY only if the protocol is given explicitly.
         self.socket = socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP)
