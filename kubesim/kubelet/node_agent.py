@@ -20,6 +20,7 @@ from kubesim.api.resources import EPHEMERAL_STORAGE, amount_of
 from kubesim.apiserver.requests import Request, get
 from kubesim.client.contract import LazyLeaseHandle
 from kubesim.client.events import EventRecorder
+from kubesim.kernel.time import SECOND
 from kubesim.kubelet.admission import NodeResources, Rejection, admit, tolerates
 from kubesim.kubelet.contract import Worker
 from kubesim.kubelet.eviction.monitor import NodeMonitor
@@ -51,6 +52,7 @@ from kubesim.types import Object
 
 TERMINAL = ("Succeeded", "Failed")
 REGISTER_RETRY_MAX = 5  # how often a write of the Node or its status is retried after a conflict
+REGISTER_RETRY_NS = 7 * SECOND  # the longest wait of upstream's kubelet after a refused registration
 
 
 def _has_unknown_readiness(conditions: Sequence[Object]) -> bool:
@@ -321,7 +323,17 @@ class NodeAgent:
         elif outcome.reason == "AlreadyExists":
             self._adopt_existing_node(desired_node, REGISTER_RETRY_MAX)
         else:
-            raise ValueError(f"node {self.name!r} cannot be registered: {outcome}")
+            self._on_registration_refused(outcome)
+
+    def _on_registration_refused(self, error: ApiError) -> None:
+        """Try again later, as upstream does. Raises ValueError for a new node, since whoever added it relies on its Node."""
+        if "uid" not in self.node["metadata"]:
+            raise ValueError(f"node {self.name!r} cannot be registered: {error}")
+        self.kernel.after(REGISTER_RETRY_NS, self._retry_registration)
+
+    def _retry_registration(self) -> None:
+        if self.alive and self.connected:  # otherwise it registers when it is back
+            self._register_as_ready()
 
     def _is_removed(self, outcome: Object | ApiError) -> bool:
         """Whether this kubelet or its Node was removed while a request was in flight."""
@@ -337,7 +349,8 @@ class NodeAgent:
             if self._is_removed(outcome):
                 return
             if isinstance(outcome, ApiError):
-                raise ValueError(f"node {self.name!r} cannot be registered: {outcome}")
+                self._on_registration_refused(outcome)
+                return
             merged = merge_registration(outcome, desired_node)
             self.link.send(Request("update", "nodes", "", self.name, merged, user=self.user), on_updated)
 
@@ -347,8 +360,9 @@ class NodeAgent:
             if isinstance(outcome, ApiError):
                 if retries_left and outcome.reason == "Conflict":
                     self._adopt_existing_node(desired_node, retries_left - 1)
-                    return
-                raise ValueError(f"node {self.name!r} cannot be registered: {outcome}")
+                else:
+                    self._on_registration_refused(outcome)
+                return
             self.observe_node(outcome)
             self._write_status(status)
             self._start_lease()

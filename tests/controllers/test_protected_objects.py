@@ -6,6 +6,7 @@ The cases down to the CronJob that replaces its Job have the results of kube-con
 import pytest
 
 from kubesim import Cluster
+from kubesim.api.conditions import is_true
 from kubesim.testing import builders
 from tests.controllers.refusal_scenarios import claim_spec, job_spec, make, workload
 
@@ -185,3 +186,19 @@ def test_a_detached_volume_is_staged_again_whatever_its_handle():
         assert cluster.run_until("Pod db Running").virtual_seconds - start >= 60
         cluster.delete("Pod", "db")
         cluster.run_for("10m")
+
+
+def test_a_rebooted_node_whose_registration_is_refused_tries_again():
+    cluster = refusing("CREATE", "nodes", unless="false")
+    cluster.fail_node("node-1")
+    cluster.run_for("2m").restore_node("node-1")
+    assert not is_true(cluster.run_for("1m").get("Node", "node-1"), "Ready")
+    cluster.delete("ValidatingAdmissionPolicyBinding", "keep")
+    assert is_true(cluster.run_for("8s").get("Node", "node-1"), "Ready")
+    cluster.apply(builders.deployment("web", 1))
+    assert cluster.run_until_converged().get("Deployment", "web")["status"]["availableReplicas"] == 1
+
+
+def test_a_new_node_that_is_refused_is_an_error():
+    with pytest.raises(ValueError, match=r"node 'new' cannot be registered: .*denied"):
+        refusing("CREATE", "nodes", unless="false").parts.kubelets.add_node({"metadata": {"name": "new"}})
