@@ -20,15 +20,10 @@ from kubesim.hosting.process.loop import SteppedLoop
 from kubesim.server.apiserver.app import App, Receive, Scope, Send
 from kubesim.server.apiserver.auth.issuer import Issuer
 from kubesim.server.apiserver.auth.rbac import AlwaysAllow
-from kubesim.server.apiserver.auth.reviews import Reviews
 from kubesim.server.apiserver.auth.users import Authenticator, User, authenticated
 from kubesim.server.apiserver.discovery.custom_routes import CustomRoutes
 from kubesim.server.apiserver.discovery.groups import Groups
-from kubesim.server.apiserver.discovery.openapi import OpenApi
 from kubesim.server.apiserver.discovery.routes import Routes
-from kubesim.server.apiserver.exec.containers import Containers
-from kubesim.server.apiserver.exec.streams import StreamingSubresources
-from kubesim.server.apiserver.pages import NonResourceHandler
 from kubesim.server.apiserver.protocol import Protocol, configuration
 from kubesim.server.apiserver.responses import DroppedConnection
 
@@ -40,7 +35,7 @@ def application(supervisor: Supervisor, rbac: AccountRbac | None = None) -> App:
     server = supervisor.plane.apiserver
     if not isinstance(server, ApiServer):
         raise ValueError("add_operator needs a control plane in one process; expected a Cluster without control_planes or etcd_members")
-    routes, issuer = Routes(), Issuer(server, "https://kubernetes.default.svc")
+    routes = Routes()
     # These two objects attach themselves, and then keep ``routes`` up to date with the custom resources and the API groups.
     CustomRoutes(routes, server.custom_resources)
     Groups(routes, server)
@@ -48,11 +43,8 @@ def application(supervisor: Supervisor, rbac: AccountRbac | None = None) -> App:
     if rbac is not None:
         app.on_forbidden = rbac.on_forbidden
     app.faults, app.on_response = supervisor.faults, supervisor.on_response
-    app.streaming = StreamingSubresources(Containers(server, supervisor.plane.kubelets), wake=lambda: None, is_stopping=lambda: False)
+    app.add_handlers(Issuer(server, "https://kubernetes.default.svc"), supervisor.plane.kubelets)
     app.streaming.on_exec = supervisor.on_exec
-    no_server_address = ""
-    app.pages = NonResourceHandler(routes, app.encoder, no_server_address, app.failing_checks, app.metrics, OpenApi(routes), issuer)
-    app.reviews = Reviews(server, app.encoder, app.authenticator, app.authorizer, issuer)
     return app
 
 
@@ -83,8 +75,7 @@ class Gateway:
         loop.ports.add(endpoint.port)
         loop.has_open_requests = lambda: self.is_open and self.open_count > 0
         self._state = ServerState()
-        lifespan_state: dict[str, Any] = {}  # uvicorn's protocol requires it; unused here
-        protocol = partial(_Connection, config, self._state, lifespan_state, loop)
+        protocol = partial(_Connection, config, self._state, app_state={}, _loop=loop)
         self._server = loop.create_task(loop.create_server(protocol, sock=loop.links.listener(endpoint.socket), ssl=endpoint.tls))
         loop.run_until_idle()
 

@@ -5,7 +5,6 @@ This process does nothing else, so its own clocks are simply set to the virtual 
 
 import asyncio
 import json
-import math
 import os
 import signal
 import tempfile
@@ -20,7 +19,7 @@ import time_machine
 
 from kubesim._core.kernel import clock_hooks
 from kubesim.hosting.contract import Simulation
-from kubesim.hosting.external.contract import Clock, Traffic
+from kubesim.hosting.external.contract import Traffic
 from kubesim.hosting.external.program import ExternalProgram
 from kubesim.hosting.process.clock import whole_microseconds_ns
 from kubesim.hosting.process.loop import SteppedLoop
@@ -53,6 +52,8 @@ class _Loop(SteppedLoop):
 
 class Suite(ExternalProgram):
     """A test binary. ``flags_of`` reads the arguments with which it starts a kube-apiserver."""
+
+    keeps_real_time = True
 
     def __init__(self, command: Sequence[str], flags_of: Callable[[list[str]], Flags]) -> None:
         kernel = Kernel(0, time.time_ns())
@@ -92,11 +93,6 @@ class Suite(ExternalProgram):
         """Keep the status, in the shell's form if a signal has ended the test."""
         self.status = status if status >= 0 else 128 - status
         self.kill()
-
-    def _use_clock(self, clock: Clock, is_virtual: bool) -> None:
-        super()._use_clock(clock, is_virtual)
-        if not is_virtual:
-            self.patience_seconds = math.inf
 
     @property
     def process_ids(self) -> frozenset[int]:

@@ -21,13 +21,9 @@ class Crashed(BaseException):
 class Connection:
     """Sends a controller's requests synchronously, and runs its informers, until ``close``.
 
-    Args:
-        supervisor: Runs the user's controllers. It supplies the control plane and the active API faults.
-        user: The Kubernetes user name of the controller.
-        start_count: How many times the controller has started. Each start gets its own client on the simulated network.
+    ``user`` is the controller's name. Each ``start_count`` gets its own client on the simulated network.
 
     Attributes:
-        plane: The control plane.
         is_remote: Whether requests cross the simulated network of a multi-host control plane.
         transient_error_count: How many requests have failed with an error that a retry may fix.
         delivered_count: How many changes have reached the caches. Only deletions count, and changes up to the revision of the last write
@@ -75,14 +71,6 @@ class Connection:
 
         Raises ApiError, or Crashed if the controller has been killed by the time of the response.
         """
-        try:
-            return self._call(request, version)
-        except ApiError as error:
-            if error.reason == "Conflict" or error.code == 429 or error.code >= 500:
-                self.transient_error_count += 1
-            raise
-
-    def _call(self, request: Request, version: str) -> Any:
         if self.is_closed:
             raise Crashed
         request.user = self.user
@@ -103,8 +91,9 @@ class Connection:
         if self.is_closed:
             raise Crashed
         if outcome is None or injected.loses_response:  # no response was sent, or a fault has dropped it
-            raise ApiError(504, "Timeout", "no response arrived; the request may or may not have been handled")
+            outcome = ApiError(504, "Timeout", "no response arrived; the request may or may not have been handled")
         if isinstance(outcome, ApiError):
+            self.transient_error_count += outcome.reason == "Conflict" or outcome.code == 429 or outcome.code >= 500
             raise outcome
         return outcome
 

@@ -21,12 +21,7 @@ RunUntil = Callable[[Callable[[Any], bool], int], object]  # ``Cluster.run_until
 class ClusterProcess(Process):
     """A process whose Kubernetes clients and ``Cluster`` methods make requests under its own name.
 
-    Args:
-        supervisor: The cluster's supervisor.
-        function: The user's function.
-        name: The name of the process.
-        timeout: How many real seconds the function may run without waiting for the simulation, before it counts as hung.
-        run_until: Runs the cluster while a caller waits for the function to end.
+    ``run_until`` runs the cluster while a caller waits for the function to end.
 
     Attributes:
         is_crashed: A fault has killed it, and it will be started again.

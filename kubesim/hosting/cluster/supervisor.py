@@ -26,10 +26,6 @@ GC_DELETIONS_MAX = 20  # controllers are throttled once the garbage collector de
 class Supervisor(Simulation):
     """Manages the user's controllers in one cluster, and the API faults that are injected into their requests.
 
-    Args:
-        plane: The cluster's control plane.
-        faults: The rules that inject faults into API requests. By default a new, empty set is created.
-
     Attributes:
         progress: Counts the real changes to the cluster, ignoring heartbeats. ``progress.note`` counts a start or a fault as one too.
         blocking: Work that waits for responses from the simulated network. It must run between kernel events, not inside one.

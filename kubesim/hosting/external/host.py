@@ -1,12 +1,11 @@
 """Runs a command as a host of a simulated network, such as a Go program that uses clientv3 on a ``Quorum``."""
 
-import math
 import os
 import signal
 from collections.abc import Callable, Mapping, Sequence
 
 from kubesim.errors import Error
-from kubesim.hosting.external.contract import Clock, Traffic
+from kubesim.hosting.external.contract import Traffic
 from kubesim.hosting.external.program import ExternalProgram
 from kubesim.hosting.process.current import ProcessError, outside_process
 from kubesim.hosting.process.process import Processes
@@ -51,6 +50,7 @@ class HostProgram(ExternalProgram):
 
     error_type = ProcessError
     logs_start_up = True
+    keeps_real_time = True  # a jump would end its leases
     traffic: HeldTraffic
 
     def __init__(
@@ -75,13 +75,6 @@ class HostProgram(ExternalProgram):
     def restart(self) -> None:
         """Kill the process if it is alive, and start the command again."""
         self.start()
-
-    def _use_clock(self, clock: Clock, is_virtual: bool) -> None:
-        super()._use_clock(clock, is_virtual)
-        if not is_virtual:  # a jump would end its leases, so the simulation keeps to real time for as long as it lives
-            self.patience_seconds = math.inf
-            self._problems.clear()
-            self.warn("real-clock", f"{self.name} runs on the real clock, and so does the simulation; for Go, use `kubesim go build`")
 
     def kill(self) -> None:
         super().kill()

@@ -1,5 +1,6 @@
 """``ExternalProgram`` runs a command in any simulation. In its turn, its requests are served until all its threads sleep."""
 
+import math
 import shlex
 import time
 from collections.abc import Mapping, Sequence
@@ -35,6 +36,7 @@ class ExternalProgram(MonitoredProgram):
     combinations = 2
     first_request = "sent no request"  # what a program that did not start has failed to do
     logs_start_up = False  # whether ``log`` has the output before its first request
+    keeps_real_time = False  # whether, on the real clock, the simulation may never jump ahead of it
     traffic: Traffic
 
     def __init__(self, simulation: Simulation, name: str, command: Sequence[object], timeout: float, patience: float) -> None:
@@ -97,6 +99,10 @@ class ExternalProgram(MonitoredProgram):
         self.capabilities = type(self).capabilities | (Capability.VIRTUAL_CLOCK if is_virtual else Capability(0))
         self.patience, self.wall_clock_ns = (0, None) if is_virtual else (self.patience_seconds, time.time_ns)
         self.failures.lasting_ns = MINUTE if is_virtual else int(min(MINUTE, self.patience * SECOND / 4))
+        if self.keeps_real_time and not is_virtual:
+            self.patience_seconds = math.inf
+            self._problems.clear()
+            self.warn("real-clock", f"{self.name} runs on the real clock, and so does the simulation; for Go, use `kubesim go build`")
 
     def startup_timeout_error(self) -> Error:
         """Kill a program that has not begun its work in time, and return the error to raise."""

@@ -31,7 +31,6 @@ class RealClock(Clock):
     """Paces the cluster with a background timer, whose ticks serve the program and wait for real time.
 
     Args:
-        program: The program.
         start_seconds: The ``real_seconds()`` that corresponds to the simulation's current time; by default, now.
         fallback_reason: Why the program's virtual clock is off; empty if the program was built without one.
     """

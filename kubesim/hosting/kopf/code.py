@@ -17,8 +17,6 @@ class Code:
     Attributes:
         sources: The operator's code. A ``Path`` is a file to execute, a ``str`` is a module to import, and a function is called so that it
             can register kopf handlers.
-        namespaces: The namespaces that the operator watches.
-        env: The environment variables that the operator sees.
         directories: The folders of the files in ``sources``, for ``sys.path``.
         packages: The top-level packages of the modules in ``sources``.
     """

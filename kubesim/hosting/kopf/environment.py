@@ -23,13 +23,7 @@ from kubesim.hosting.process.runtime import Runtime
 
 
 class Environment(Login):
-    """The interpreter state of one run of a kopf operator.
-
-    Args:
-        code: The operator's scripts or modules, and its environment variables.
-        endpoint: The address and credentials of the simulated API server.
-        seed: Seeds the random numbers that the operator draws.
-    """
+    """The interpreter state of one run of a kopf operator. ``seed`` seeds the random numbers that it draws."""
 
     def __init__(self, code: Code, endpoint: Endpoint, seed: int, variables: Mapping[str, str]) -> None:
         super().__init__(endpoint, {**variables, **code.env})

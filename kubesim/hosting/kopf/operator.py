@@ -33,15 +33,7 @@ WEBHOOK_POLL_SECONDS = 0.005
 
 
 class KopfOperator(MonitoredProgram):
-    """Runs a kopf operator.
-
-    Args:
-        supervisor: Manages the operators of the cluster.
-        name: The operator's name, or None for a generated one.
-        code: The operator's code and arguments.
-        timeout: The real seconds after which a round counts as hung.
-        app: The cluster's HTTP API, if it already serves one; otherwise one is created.
-    """
+    """Runs a kopf operator. ``app`` is the cluster's HTTP API, if it already serves one."""
 
     capabilities = Capability.DETERMINISTIC | Capability.VIRTUAL_CLOCK
     combinations = 10

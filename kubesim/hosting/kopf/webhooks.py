@@ -3,8 +3,7 @@
 The calls use TLS and HTTP, but over a socket pair and on the operator's event loop. They therefore take no virtual time, need no DNS
 lookup, and cannot reach another test's operator on the same port.
 
-The operator does not run by itself: ``run_round`` runs it until it blocks. Its *gateway*, the HTTP server that serves its API requests,
-also runs only on demand. So a synchronous webhook call must run both in turn, because the webhook's handler may call the API.
+A synchronous call must run the operator and its gateway in turn, because the webhook's handler may call the API.
 """
 
 import asyncio

@@ -238,18 +238,7 @@ class Processes(Simulation):
                 process.wakeup.set()
 
     def spawn(self, function: Callable[..., Any], *arguments: Any, name: str | None = None, timeout: float = TIMEOUT_SECONDS) -> Process:
-        """Call ``function(*arguments)`` as a process, once the kernel runs.
-
-        Args:
-            function: A regular or ``async`` function.
-            *arguments: Its arguments.
-            name: Defaults to the function's name, with a number appended if that name is in use.
-            timeout: The process counts as hung if it runs for this many real seconds without waiting for the simulation.
-
-        Raises:
-            TypeError: ``function`` is not callable.
-            ValueError: A live process has that name.
-        """
+        """Call ``function(*arguments)`` as a process, once the kernel runs. ``Quorum.spawn`` documents the arguments."""
         call = bind(function, arguments)
         process = Process(self, call, self.unused_name(name, default_name(function)), timeout)
         process.servers = self._servers

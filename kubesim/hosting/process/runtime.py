@@ -150,14 +150,12 @@ class Runtime:
     @contextmanager
     def _round(self) -> Iterator[None]:
         """Clear ``current.thread``: the caller may be a thread of another process, and the scheduler needs the unpatched functions."""
-        caller, current.thread = current.thread, None
         self.is_in_round = True
         try:
-            with for_round():
+            with outside_process(), for_round():
                 yield
         finally:
             self.is_in_round = False
-            current.thread = caller
 
     def _run_until_blocked(self, deadline: float) -> None:
         # First wait for threads that are still running from an earlier round. A detached thread waits in real time, and is not waited for.

@@ -26,8 +26,10 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.faults.api import EXEC
 from kubesim.faults.interceptor import Hit, RequestInfo
 from kubesim.hosting.process.loop import SteppedLoop
+from kubesim.kubelet.kubelets import Kubelets
 from kubesim.server.apiserver.admitting import CONNECTIONS, admit_connection
 from kubesim.server.apiserver.audit import Audit
+from kubesim.server.apiserver.auth.issuer import Issuer
 from kubesim.server.apiserver.auth.rbac import AlwaysAllow, Attributes, Rbac, forbidden_message
 from kubesim.server.apiserver.auth.reviews import Reviews
 from kubesim.server.apiserver.auth.users import Authenticator, User, impersonated_user
@@ -36,6 +38,7 @@ from kubesim.server.apiserver.control import PREFIX as CONTROL_PREFIX
 from kubesim.server.apiserver.control import Control
 from kubesim.server.apiserver.discovery.aggregated_openapi import fetch_backend_documents
 from kubesim.server.apiserver.discovery.custom_routes import WebhookView
+from kubesim.server.apiserver.discovery.openapi import OpenApi
 from kubesim.server.apiserver.discovery.routes import Routes
 from kubesim.server.apiserver.encoding import media
 from kubesim.server.apiserver.encoding.encoder import Encoder
@@ -69,7 +72,7 @@ DEPRECATION_WARNINGS = {  # every request for these kinds gets a Warning header
 
 
 class App:
-    """The ASGI application. The code that builds it must also set ``pages`` and ``reviews``.
+    """The ASGI application. The code that builds it must also call ``add_handlers``.
 
     ``wake`` lets the simulation's event loop (the kernel) catch up with its clock and run the events that are due. It is called before each
     request is handled, and after each wait.
@@ -107,6 +110,13 @@ class App:
         self.deletion_gap_seconds = 0.0  # real time by which a watch delays a DELETED event that directly follows a MODIFIED
         self.is_stopping = False
         self.is_handling = False  # True while a handler runs, so that a webhook call can be suspended instead of blocking the loop
+
+    def add_handlers(self, issuer: Issuer, kubelets: Kubelets | None, server_address: str = "") -> None:
+        """Serve non-resource URLs, reviews and the containers of ``kubelets``."""
+        routes, encoder = self.routes, self.encoder
+        self.streaming = StreamingSubresources(Containers(self.server, kubelets), self.wake, lambda: self.is_stopping)
+        self.pages = NonResourceHandler(routes, encoder, server_address, self.failing_checks, self.metrics, OpenApi(routes), issuer)
+        self.reviews = Reviews(self.server, encoder, self.authenticator, self.authorizer, issuer)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""

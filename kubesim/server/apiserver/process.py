@@ -36,7 +36,6 @@ from kubesim.server.apiserver.auth import certificates
 from kubesim.server.apiserver.auth.expression_authorizer import cel_authorizer
 from kubesim.server.apiserver.auth.issuer import Issuer
 from kubesim.server.apiserver.auth.rbac import Rbac
-from kubesim.server.apiserver.auth.reviews import Reviews
 from kubesim.server.apiserver.auth.users import Authenticator, User, read_token_file
 from kubesim.server.apiserver.bootstrap import USER
 from kubesim.server.apiserver.clock import Clock, Driver
@@ -44,10 +43,7 @@ from kubesim.server.apiserver.control import Control
 from kubesim.server.apiserver.discovery.aggregation import CrdApiServices
 from kubesim.server.apiserver.discovery.custom_routes import CustomRoutes
 from kubesim.server.apiserver.discovery.groups import Groups
-from kubesim.server.apiserver.discovery.openapi import OpenApi
 from kubesim.server.apiserver.discovery.routes import Routes
-from kubesim.server.apiserver.exec.containers import Containers
-from kubesim.server.apiserver.exec.streams import StreamingSubresources
 from kubesim.server.apiserver.faults import Faults
 from kubesim.server.apiserver.files import CannotStart, ServerFiles
 from kubesim.server.apiserver.flags import BadFlags, Flags
@@ -56,7 +52,6 @@ from kubesim.server.apiserver.ha import FrontServer, ServedPlane
 from kubesim.server.apiserver.listener import BACKLOG, Listener, bound_socket
 from kubesim.server.apiserver.outbound.dialer import Dialer
 from kubesim.server.apiserver.outbound.hooks import HttpOutboundClient
-from kubesim.server.apiserver.pages import NonResourceHandler
 from kubesim.server.apiserver.served_faults import ServedFaults
 from kubesim.server.apiserver.startup import RESUME_NS, Authorizer, Startup, warn
 from kubesim.server.apiserver.storage.remote import ExternalEtcd, ReplicaServer
@@ -233,10 +228,7 @@ class Process:
         self.clock.is_watched = lambda: bool(app.streams)
         app.operations.components = flags.chosen_components()
         app.operations.writes.disabled_plugins = flags.disabled_plugins()
-        app.streaming = StreamingSubresources(Containers(server, kubelets), self.clock.wake, lambda: app.is_stopping)
-        server_address = f"{flags.advertise_address}:{flags.advertise_port}"
-        app.pages = NonResourceHandler(routes, app.encoder, server_address, app.failing_checks, app.metrics, OpenApi(routes), issuer)
-        app.reviews = Reviews(server, app.encoder, authenticator, authorizer, issuer)
+        app.add_handlers(issuer, kubelets, f"{flags.advertise_address}:{flags.advertise_port}")
 
     def _exit_after_compaction(self) -> None:
         print("kubesim serve: exiting because etcd compacted revisions that this server had not read; restart it", file=sys.stderr)

@@ -26,17 +26,6 @@ _UNMOCKED = vars(module_from_spec(time.__spec__))
 _CLOCK_FUNCTIONS = ("time", "time_ns", "monotonic", "monotonic_ns", "perf_counter", "perf_counter_ns", "sleep")
 
 
-@contextmanager
-def installed() -> Iterator[None]:
-    """Redirect the clocks and ``time.sleep``."""
-    with _wall_clock_redirected():
-        clock_hooks.install(_sleep, _monotonic, _monotonic_ns)
-        try:
-            yield
-        finally:
-            clock_hooks.uninstall()
-
-
 def without_mocks() -> AbstractContextManager[None]:
     """Return a context in which processes do not see the test's mocks of ``time.sleep`` and the clocks."""
     mocked = [name for name in _CLOCK_FUNCTIONS if type(getattr(time, name)) is not BuiltinFunctionType]
@@ -48,8 +37,8 @@ def _call_unmocked(name: str, thread: ProcessThread, mock: Function, *arguments:
 
 
 @contextmanager
-def _wall_clock_redirected() -> Iterator[None]:
-    """Make the wall clock virtual for the threads of processes.
+def installed() -> Iterator[None]:
+    """Make the clocks and ``time.sleep`` virtual for the threads of processes.
 
     While its stack of travellers is not empty, the time-machine library routes every reader of the wall clock, however it was imported, to
     the top one's ``time_ns``. Ours goes to the bottom, so that the test's travels can begin and end in any order.
@@ -70,10 +59,12 @@ def _wall_clock_redirected() -> Iterator[None]:
                 return original_time_ns(traveller)
         return int(time_machine.escape_hatch.time.time_ns() if runtime is None else runtime.clock.read_ns())
 
+    clock_hooks.install(_sleep, _monotonic, _monotonic_ns)
     try:
         with patched_attributes([(time_machine.Traveller, "time_ns", time_ns), (time_machine.Traveller, "__init__", init)]):
             yield
     finally:
+        clock_hooks.uninstall()
         stack.remove(ours)
         stack.append(ours)
         travel.stop()
@@ -107,7 +98,6 @@ def _monotonic_ns() -> Any:
 
 def _new_event_loop(thread: ProcessThread, real: Function) -> Any:
     """Return an event loop that runs in virtual time, unless the process lets its threads run freely in real time."""
-    # The runtime schedules the process's threads in virtual time. With ``adopts_threads``, that includes the threads that they start.
     return ProcessLoop(thread.runtime) if thread.runtime.adopts_threads else real()
 
 
