@@ -1,6 +1,5 @@
 """``kubesim explore``: inject faults into an operator that runs as a process."""
 
-import signal
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -11,7 +10,7 @@ from typing import Any
 
 import click
 
-from kubesim.cli.errors import BadInput
+from kubesim.cli.errors import BadInput, termination_as_interrupt
 from kubesim.cli.reporting import print_json, print_text
 from kubesim.kernel.time import HOUR, SECOND, read_duration
 
@@ -59,10 +58,11 @@ def explore(scenario: str, command: tuple[str, ...], timeout: float, patience: f
 
     try:
         file = read_scenario_file(scenario)
+        _check_surroundings(scenario, file.operator_options)
         start_operator = methodcaller("add_operator", command, timeout=timeout, patience=patience, **file.operator_options)
         options |= {name: [*getattr(file, name), *options[name]] for name in ("ignore", "accept", "skip_faults")}
         options["faults"] = options["faults"] or file.faults
-        with _interrupted_by(signal.SIGTERM, signal.SIGHUP), _progress_reporter() as progress:
+        with termination_as_interrupt(), _progress_reporter() as progress:
             play = partial(file.play, start_operator)
             coverage = testing.explore(play, nodes=file.nodes, progress=progress, on_finding=_announce, **options)
     except (ValueError, testing.OperatorError) as error:
@@ -84,6 +84,18 @@ def explore(scenario: str, command: tuple[str, ...], timeout: float, patience: f
     return 0
 
 
+def _check_surroundings(path: str, options: dict[str, Any]) -> None:
+    """Refuse a bad account or Service before the first run, in which it would count as a failure of the scenario."""
+    try:
+        from kubesim.hosting.api.surroundings import Surroundings
+
+        Surroundings(options.get("service_account"), options.get("services"))
+    except ModuleNotFoundError:  # ``add_operator`` will name the extra to install
+        pass
+    except ValueError as error:
+        raise BadInput(f"{path}: {str(error).replace('service_account', 'serviceAccount', 1)}") from None
+
+
 def _announce(violation: Any) -> None:
     """Tell a finding at once, since the full report comes only when the search has ended."""
     print(f"kubesim: found {violation.name} (--replay {violation.replay})", file=sys.stderr)
@@ -94,19 +106,6 @@ def describe_error(error: BaseException | None) -> str:
     # The advice for a missing namespace is worded for ``kubesim run``. In a scenario, the Namespace belongs in ``setup``.
     message = str(error).replace("to the input (`kubesim run` has --create-namespaces)", "to setup")
     return "\n".join([message, *getattr(error, "__notes__", ())])
-
-
-@contextmanager
-def _interrupted_by(*signal_numbers: int) -> Iterator[None]:
-    """Treat signals as Ctrl-C, so that the operator's process group is killed on the way out."""
-    previous_handlers = {
-        number: signal.signal(number, signal.default_int_handler) for number in signal_numbers if signal.getsignal(number) != signal.SIG_IGN
-    }
-    try:
-        yield
-    finally:
-        for number, handler in previous_handlers.items():
-            signal.signal(number, handler)
 
 
 @contextmanager

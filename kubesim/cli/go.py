@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import click
 
 from kubesim.cli.envtest import garbage_collection_option, nodes_option, serve_arguments, write_stand_ins
-from kubesim.cli.errors import BadInput
+from kubesim.cli.errors import BadInput, termination_as_interrupt
 from kubesim.cli.reporting import print_error
 
 if TYPE_CHECKING:
@@ -66,7 +66,8 @@ def test(garbage_collection: bool, nodes: int | None, arguments: tuple[str, ...]
 
     host = shlex.join([sys.executable, "-P", "-m", __name__])
     try:
-        return run_tests(arguments, host, assets, lambda text: print_error(f"warning: {text}"))
+        with termination_as_interrupt():
+            return run_tests(arguments, host, assets, lambda text: print_error(f"warning: {text}"))
     except FileNotFoundError as error:
         raise BadInput(f"{error.filename} was not found; kubesim go test needs Go on the PATH") from None
     except ValueError as error:

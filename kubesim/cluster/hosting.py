@@ -131,6 +131,8 @@ class UserCodeMixin:
             from kubesim.hosting.api.surroundings import Surroundings
 
             surroundings = Surroundings(service_account or (None if role is None else name or "operator"), services)
+            if surroundings.account and not any(each["metadata"]["name"] == surroundings.namespace for each in self.objects("namespaces")):
+                self.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": surroundings.namespace}})
             if role is not None:
                 self._grant(role, surroundings.subject)
             if isinstance(operator, str | Path) or callable(operator):

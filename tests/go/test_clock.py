@@ -1,8 +1,11 @@
 """kubesim go build, and the clock of the programs that it builds."""
 
+import os
 import shutil
+import signal
 import socket
 import subprocess
+import sys
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -138,3 +141,31 @@ def test_a_program_that_an_earlier_release_has_built_gets_one_port():
         assert clock.set(6, {443, 2379}).timers_ns == [7]
         assert program.recv(100) == b"5 0\n6 443\n"
         clock.close()
+
+
+STUCK_TEST = """package stuck
+
+import ("os"; "os/signal"; "strconv"; "syscall"; "testing")
+
+func TestStuck(t *testing.T) {
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGTERM)
+	os.WriteFile("pid", []byte(strconv.Itoa(os.Getpid())), 0o600)
+	select {}
+}
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("kill", "number"), [(os.kill, signal.SIGTERM), (os.killpg, signal.SIGINT)])
+def test_an_interrupted_go_test_leaves_no_process_and_no_file(tmp_path, kill, number):
+    (tmp_path / "go.mod").write_text("module example.com/stuck\n\ngo 1.23\n")
+    (tmp_path / "stuck_test.go").write_text(STUCK_TEST)
+    temporary, pid_file = tmp_path / "tmp", tmp_path / "pid"
+    temporary.mkdir()
+    command = ["env", "--default-signal=INT", f"TMPDIR={temporary}", sys.executable, "-m", "kubesim", "go", "test", "."]
+    with subprocess.Popen(command, cwd=tmp_path, start_new_session=True) as process:
+        while process.poll() is None and not (pid_file.exists() and pid_file.read_text()):
+            time.sleep(0.05)
+        kill(process.pid, number)
+    assert process.returncode == 130 and not os.path.exists(f"/proc/{pid_file.read_text()}")
+    assert [*temporary.iterdir()] == []

@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import logging
 import os
 import queue
 import random
@@ -201,3 +202,20 @@ def create(name, **_):
         explore(scenario, faults="crash-after:create:configmaps", budget=0)
     with socket.socket() as again:
         again.bind(("127.0.0.1", port))
+
+
+def test_a_kopf_operators_log_is_captured_without_a_change_to_the_hosts_loggers():
+    pytest.importorskip("kopf")
+
+    def operator():
+        logging.basicConfig(level=logging.DEBUG)
+        logging.getLogger("shop").info("loaded")
+
+    def settings():
+        return [(each.level, [*each.handlers], [*each.filters]) for each in (logging.root, logging.getLogger("kopf.objects"))]
+
+    before = settings()
+    with Cluster(nodes=0) as cluster:
+        program = cluster.add_operator(operator)
+        logging.getLogger("shop").error("the host's")
+        assert [line for _, line in program.log] == ["loaded"] and settings() == before

@@ -17,7 +17,7 @@ from kubesim.hosting.api import sandbox
 ROLE = {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": "manager"}}
 ROLE["rules"] = [{"apiGroups": [""], "resources": ["configmaps"], "verbs": ["create"]}]
 WORK = """
-import os, pathlib, urllib.request
+import os, pathlib, urllib.request, urllib3
 from kubernetes import client, config
 def work(**_):
     config.load_incluster_config()
@@ -28,6 +28,11 @@ def work(**_):
         client.CoreV1Api().list_namespaced_secret(namespace)
     except client.ApiException as error:
         data["secrets"] = str(error.status)
+    settings = client.Configuration.get_default_copy()
+    headers = {"Authorization": "Bearer " + pathlib.Path("/var/run/secrets/kubernetes.io/serviceaccount/token").read_text()}
+    for path in ("metrics", "version"):
+        response = urllib3.PoolManager(ca_certs=settings.ssl_ca_cert).request("GET", f"{settings.host}/{path}", headers=headers)
+        data[path] = str(response.status)
     client.CoreV1Api().create_namespaced_config_map(namespace, {"metadata": {"name": "seen"}, "data": data})
 """
 
@@ -59,8 +64,22 @@ def test_an_operator_has_its_files_its_role_and_its_services(tmp_path, mock_port
         services = {"zk.shop:2181": mock_port}
         program = cluster.add_operator(operator, service_account="shop/manager", role=ROLE, services=services, timeout=120)
         cluster.run_until(lambda _: cluster.apiserver.peek("configmaps", "shop", "seen"), "1m")
-        assert cluster.get("ConfigMap", "seen", "shop")["data"] == {"zk": "imok", "zk.shop.svc.cluster.local": "imok", "secrets": "403"}
-        assert "forbidden/list-secrets" in program.caveats()
+        seen = cluster.get("ConfigMap", "seen", "shop")["data"]
+        assert seen == {"zk": "imok", "zk.shop.svc.cluster.local": "imok", "secrets": "403", "metrics": "403", "version": "200"}
+        assert "may not list secrets in the namespace shop" in program.caveats()["forbidden/list-secrets"]
+
+
+def test_the_accounts_namespace_exists_without_a_role():
+    with Cluster(nodes=0) as cluster:
+        cluster.add_operator(lambda: None, service_account="shop/manager")
+        assert cluster.get("Namespace", "shop")
+
+
+def test_a_bad_service_in_a_scenario_file_is_refused_before_any_run(tmp_path, capsys):
+    scenario = {"apiVersion": "kubesim.dev/v1alpha1", "kind": "Exploration", "steps": [{"runFor": "1s"}], "services": {"db": 1}}
+    (tmp_path / "scenario.yaml").write_text(json.dumps(scenario))
+    assert main(["explore", str(tmp_path / "scenario.yaml"), "--", "true"]) == 2
+    assert "scenario.yaml: services has 'db'" in capsys.readouterr().err
 
 
 @pytest.mark.slow

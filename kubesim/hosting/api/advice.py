@@ -3,8 +3,9 @@
 import re
 
 NO_POD_ADVICE = (
-    "It expects to run in a Pod. For the ServiceAccount's files and in-cluster configuration, give it service_account= (serviceAccount in "
-    "a scenario file). Or let it read the file that KUBECONFIG names; if it takes that file only as a flag, start it through a shell: "
+    "It expects to run in a Pod. For the ServiceAccount's files and KUBERNETES_SERVICE_HOST, give it service_account= (serviceAccount in "
+    "a scenario file); the name kubernetes.default.svc is not resolved. Or let it read the file that KUBECONFIG names; if it takes that "
+    "file only as a flag, start it through a shell: "
     "sh -c 'exec ./manager -kubeconfig \"$KUBECONFIG\"'"
 )
 ADVICE = {  # a regular expression for the operator's output -> what to do

@@ -86,8 +86,8 @@ class Suite(ExternalProgram):
         return self.status
 
     def _forward_signal(self, number: int, frame: object) -> None:
-        if self.child is not None:
-            os.kill(self.child.tree.pids[0], number)
+        if self.child is not None:  # a suite with controller-runtime's signal handler would go on after SIGTERM
+            os.kill(self.child.tree.pids[0], signal.SIGKILL if number == signal.SIGTERM else number)
 
     def on_process_exit(self, status: int) -> None:
         """Keep the status, in the shell's form if a signal has ended the test."""

@@ -11,13 +11,16 @@ from kubesim.cluster.api_client import ApiClient
 from kubesim.hosting.api.endpoint import Endpoint
 from kubesim.hosting.contract import Program
 from kubesim.hosting.process.variables import LOOPBACK
-from kubesim.server.apiserver.auth.rbac import Attributes, Decision, Rbac
+from kubesim.server.apiserver.auth.policy import CLUSTER_ROLE_RULES, parse_rules
+from kubesim.server.apiserver.auth.rbac import Attributes, Decision, Rbac, allows
 from kubesim.server.apiserver.auth.users import User, authenticated
 from kubesim.types import Object
 
 SECRETS = "/var/run/secrets"
 ACCOUNT_FOLDER = "kubernetes.io/serviceaccount"
 BINDINGS = ("rolebindings.rbac.authorization.k8s.io", "clusterrolebindings.rbac.authorization.k8s.io")
+DEFAULT_ROLES = ("system:discovery", "system:basic-user", "system:service-account-issuer-discovery")  # bound to every ServiceAccount
+DEFAULT_RULES = [rule for name in DEFAULT_ROLES for rule in parse_rules(CLUSTER_ROLE_RULES[name])]
 LABEL = "[a-z0-9](?:[-a-z0-9]*[a-z0-9])?"
 
 
@@ -80,10 +83,11 @@ class AccountRbac(Rbac):
         groups = ("system:serviceaccounts", f"system:serviceaccounts:{surroundings.namespace}")
         self._account = authenticated(User(f"system:serviceaccount:{surroundings.namespace}:{surroundings.account}", groups))
         self._program = program
+        self._refused: set[str] = set()
 
     def decide(self, user: User, attributes: Attributes) -> Decision:
         """Decide as RBAC does. Discovery and a user's reviews of itself are allowed, as by the default roles."""
-        is_public = attributes.resource.startswith("selfsubject") if attributes.is_resource else attributes.verb == "get"
+        is_public = any(allows(rule, attributes) for rule in DEFAULT_RULES)
         return Decision(True) if is_public else super().decide(self._identity(user), attributes)
 
     def rules_of(self, user: User, namespace: str) -> tuple[list[Object], list[str]]:
@@ -94,10 +98,15 @@ class AccountRbac(Rbac):
         return self._account if user.name == self._program.name else user
 
     def on_forbidden(self, attributes: Attributes) -> None:
-        """Record a request that was refused."""
+        """Record a request that was refused. Of several with the same verb and resource, the warning names the first."""
         resource = ".".join(filter(None, (attributes.resource, attributes.group))) + f"/{attributes.subresource}".rstrip("/")
-        name, request = self._program.name, f"{attributes.verb} {resource}"
-        self._program.warn("forbidden", f"{name} may not {request}: no role of {self._account.name} allows it", request.replace(" ", "-"))
+        request = f"{attributes.verb} {resource or attributes.path}"
+        if request not in self._refused:
+            self._refused.add(request)
+            scope = f" in the namespace {attributes.namespace}" if attributes.namespace else " cluster-wide" if resource else ""
+            what = f"{request} {attributes.name}".rstrip() + scope
+            message = f"{self._program.name} may not {what}: no role of {self._account.name} allows it"
+            self._program.warn("forbidden", message, request.replace(" ", "-"))
         self._program.failures.fail(request, "", "was forbidden by RBAC", f"forbidden-{attributes.resource}", ends_silently=True)
 
 

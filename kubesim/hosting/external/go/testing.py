@@ -1,12 +1,15 @@
 """Runs ``go test`` for ``kubesim go test``: links the virtual clock into each test binary, and has a host process start it."""
 
 import os
+import signal
 import subprocess
 import tempfile
 from collections.abc import Callable, Sequence
+from contextlib import closing, suppress
 from pathlib import Path
 
 from kubesim.hosting.external.go.build import Unsupported, arguments_with_clock
+from kubesim.hosting.external.procfs import ProcessTree
 
 SELECTING_FLAGS = ("tags", "mod", "modfile")  # they decide which packages and files there are
 VALUE_FLAGS = (
@@ -16,6 +19,7 @@ VALUE_FLAGS = (
 )  # fmt: skip
 # go vet cannot enter a folder that exists only in an overlay. The timeout counts virtual time, of which ten minutes are soon over.
 DEFAULTS = ("-vet=off", "-timeout=24h")
+INTERRUPT_SECONDS = 3  # in which interrupted tests may end by themselves
 
 
 def run_tests(arguments: Sequence[str], host: str, assets: Callable[[bool], str], warn: Callable[[str], object]) -> int:
@@ -31,7 +35,25 @@ def run_tests(arguments: Sequence[str], host: str, assets: Callable[[bool], str]
         except Unsupported as reason:
             warn(f"the tests run without the virtual clock, because {reason}")
             command, has_clock = [*arguments], False
-        return subprocess.run(["go", "test", *command], env={**os.environ, "KUBEBUILDER_ASSETS": assets(has_clock)}, check=False).returncode
+        with subprocess.Popen(["go", "test", *command], env={**os.environ, "KUBEBUILDER_ASSETS": assets(has_clock)}) as go:
+            try:
+                return go.wait()
+            except KeyboardInterrupt:
+                _end(go)
+                raise
+
+
+def _end(go: subprocess.Popen[bytes]) -> None:
+    """Let ``go test`` clean up. A terminal has interrupted it and its tests too, but a signal to this process alone has not."""
+    with suppress(subprocess.TimeoutExpired):
+        go.wait(INTERRUPT_SECONDS)
+        return
+    go.send_signal(signal.SIGINT)  # it starts no further test
+    with closing(ProcessTree(go.pid)) as tree:
+        for pid in tree.find_pids()[1:]:
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGTERM)
+    go.wait()
 
 
 def _selection(arguments: Sequence[str]) -> list[str]:
