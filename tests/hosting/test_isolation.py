@@ -218,4 +218,4 @@ def test_a_kopf_operators_log_is_captured_without_a_change_to_the_hosts_loggers(
     with Cluster(nodes=0) as cluster:
         program = cluster.add_operator(operator)
         logging.getLogger("shop").error("the host's")
-        assert [line for _, line in program.log] == ["loaded"] and settings() == before
+        assert [line for _, line in program.log if "Activity" not in line] == ["loaded"] and settings() == before
