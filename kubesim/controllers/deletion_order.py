@@ -16,6 +16,7 @@ The durations in 6 and 8 are compared on a logarithmic scale. If two differ but 
 Upstream: pkg/controller/controller_utils.go (ActivePodsWithRanks), pkg/controller/replicaset/replica_set.go (getPodsToDelete).
 """
 
+from bisect import insort
 from collections.abc import Mapping, Sequence
 from functools import cmp_to_key
 from typing import NamedTuple
@@ -44,8 +45,10 @@ def pods_to_delete(pods: Sequence[Object], count: int, on_node: Mapping[str, int
     """Choose ``count`` of a ReplicaSet's active Pods; ``on_node`` counts the owner's active Pods per node. O(n log n)."""
     if count >= len(pods):
         return list(pods)
-    criteria = [criteria_of(pod, on_node, now_ns) for pod in pods]
-    criteria.sort(key=cmp_to_key(_compare))
+    # As upstream's, the comparison is not transitive. With ``sorted``, the result would then depend on the version of Python.
+    criteria: list[_Criteria] = []
+    for pod in pods:
+        insort(criteria, criteria_of(pod, on_node, now_ns), key=_sort_key)
     return [each.pod for each in criteria[:count]]
 
 
@@ -100,6 +103,9 @@ def _compare(one: _Criteria, other: _Criteria) -> int:
     if one.age != other.age:
         return _compare_ages(one.age, other.age, one.uid < other.uid)
     return 0
+
+
+_sort_key = cmp_to_key(_compare)
 
 
 def _compare_ages(age: tuple[int, int], other_age: tuple[int, int], has_lower_uid: bool) -> int:

@@ -91,6 +91,7 @@ def ask_all(cluster, name):
 
 
 @pytest.mark.shared
+@pytest.mark.skipif(not BUNDLES.exists(), reason="the support bundles are not beside the checkout")
 @pytest.mark.parametrize("name", ["k3s", "kurl-longhorn"])
 def test_a_real_bundle_stays_as_it_is_and_answers(name):
     cluster = Cluster.from_snapshot(BUNDLES / f"{name}-support-bundle.tar.gz")
