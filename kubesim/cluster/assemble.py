@@ -6,6 +6,7 @@ client, called a link, so that the audit hook, the trace and the timeline can na
 
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
 from kubesim._core.store.revision_store import RevisionStore
 from kubesim.apiserver.admission import DEFAULT_PROFILE
@@ -13,6 +14,7 @@ from kubesim.apiserver.admission.contract import Plugin
 from kubesim.apiserver.allocators import SERVICE_CIDR
 from kubesim.apiserver.requests import Request, create
 from kubesim.apiserver.server import ApiServer, Audit
+from kubesim.client.leader_election import ElectionSettings
 from kubesim.client.link import DirectLink
 from kubesim.cluster import metrics_api
 from kubesim.cluster.config import ClusterConfig, configure
@@ -39,7 +41,8 @@ class LocalControlPlane:
     """A ``ControlPlane`` in one process, without a network or Raft.
 
     A crashed component is disconnected permanently, and a new instance replaces it on restart. An apiserver or etcd outage is modelled by
-    pausing every client, because real clients retry until the outage ends. ``crash`` and ``pause`` ignore ``host``, as there are no hosts.
+    pausing every client, because real clients retry until the outage ends. The controller manager loses its leadership in a long outage,
+    and restarts after it; ``new_controllers``, if set, starts it. ``crash`` and ``pause`` ignore ``host``, as there are no hosts.
     """
 
     kernel: Kernel
@@ -50,11 +53,13 @@ class LocalControlPlane:
     kubelets: Kubelets
     links: list[DirectLink] = field(default_factory=list)
     config: ClusterConfig = field(default_factory=lambda: configure(nodes=0, seed=0))  # for restarted components
+    new_controllers: Callable[[], ControllerManager] | None = field(default=None, init=False)
     hosts: None = None  # only a multi-host control plane has hosts
     is_serving: bool = True
     usage: KubeletUsage = field(init=False)
     _active_faults: ActiveEffects = field(default_factory=ActiveEffects)  # keyed by (CRASHED or PAUSED, component)
     _awaiting_restart: list[str] = field(default_factory=list)  # the names of crashed components
+    _outage_since_ns: int | None = None
 
     def __post_init__(self) -> None:
         self.usage = KubeletUsage(self.kubelets)
@@ -110,7 +115,8 @@ class LocalControlPlane:
         self._awaiting_restart.remove(component)
         if component == CONTROLLER_MANAGER:
             observers = self.controllers.observers
-            self.controllers = start_controllers(self.config, self.kernel, self.apiserver, links=self.links)
+            start = self.new_controllers or partial(start_controllers, self.config, self.kernel, self.apiserver, links=self.links)
+            self.controllers = start()
             self.controllers.observers.extend(observers)
             self.usage.connect(self.controllers)
         else:
@@ -125,6 +131,7 @@ class LocalControlPlane:
 
     def _sync_with_faults(self) -> None:
         """Pause or resume each client to match the active faults, and restart crashed components whose faults have ended."""
+        self._follow_outage()
         for link in [link for link in self.links if not link.is_disconnected]:
             if self._is_paused(link.user):
                 link.pause()
@@ -133,6 +140,16 @@ class LocalControlPlane:
         for component in list(self._awaiting_restart):
             if (CRASHED, component) not in self._active_faults and not self._is_paused(component):
                 self._restart(component)
+
+    def _follow_outage(self) -> None:
+        """Kill the controller manager at the end of an outage that was too long to renew its Lease. Its timers thus start again."""
+        since_ns, now_ns = self._outage_since_ns, self.kernel.now_ns
+        if any((PAUSED, server) in self._active_faults for server in SERVERS):
+            self._outage_since_ns = now_ns if since_ns is None else since_ns
+        elif since_ns is not None:
+            self._outage_since_ns = None
+            if now_ns - since_ns > ElectionSettings().renew_ns:
+                self._kill(CONTROLLER_MANAGER)
 
     def link(self, user: str) -> DirectLink:
         """Create an API client for the named user. During an outage the client starts paused.

@@ -130,6 +130,7 @@ class NodeLifecycleController(ControllerBase):
 
     def __init__(self) -> None:
         self._zones = Zones()
+        self._first_deadline_ns: int | None = None  # as upstream, a new controller gives every node a whole grace period
         self._ready: dict[str, str] = {}  # node -> last observed status of Ready
         self._unmarked: set[str] = set()  # nodes that are not Ready, with a Pod that could not be marked unready
         self._last_seen: dict[str, Object] = {}  # node -> last observed object
@@ -155,8 +156,12 @@ class NodeLifecycleController(ControllerBase):
         health = health_of(node)
         status = health.status
         deadline_ns = heartbeat_deadline_ns(node, view.get(LEASES, f"{LEASE_NAMESPACE}/{key}")) if health.known_conditions else None
-        if deadline_ns is not None and now_ns >= deadline_ns:
-            return Result([_mark_unknown_request(node, health.known_conditions, now_ns)])
+        if self._first_deadline_ns is None:
+            self._first_deadline_ns = _next_tick(now_ns + GRACE_NS)
+        if deadline_ns is not None:
+            deadline_ns = max(deadline_ns, self._first_deadline_ns)
+            if now_ns >= deadline_ns:
+                return Result([_mark_unknown_request(node, health.known_conditions, now_ns)])
         actions = self._on_ready_status(key, node, status, view, now_ns)
         self._zones.update_node(key, node, status == "True")
         taints, wait_ns = self._desired_taints(key, node, health, now_ns)

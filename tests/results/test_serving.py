@@ -72,6 +72,31 @@ def test_a_fault_of_all_three_control_planes_hides_no_downtime(seed):
     check_no_downtime_disappears(seed, control_planes=3)
 
 
+@pytest.mark.parametrize(("component", "control_planes"), [("kube-apiserver", 1), ("kube-controller-manager", 1), ("etcd", 3)])
+def test_a_new_controller_manager_gives_a_dead_node_a_whole_grace_period(component, control_planes):
+    """kube-controller-manager 1.34.3 tainted the node after 65 s, of which it waited 15 s for its Lease."""
+    cluster = Cluster(nodes=3, control_planes=control_planes).run_for("1m")
+    for host in [{}] if control_planes == 1 else [{"host": f"master-{number}"} for number in (1, 2, 3)]:
+        cluster.inject("crash", component=component, duration="70s", **host)
+    cluster.run_for("5s").fail_node("node-1")
+    assert "taints" not in cluster.run_for("115s").get("Node", "node-1")["spec"]
+    assert "taints" in cluster.run_for("6s" if control_planes == 1 else "30s").get("Node", "node-1")["spec"]
+
+
+@pytest.mark.parametrize(("outage", "extra_seconds"), [("5s", 0), ("60s", 200)])
+def test_a_long_outage_starts_the_toleration_of_a_dead_node_again(outage, extra_seconds):
+    def evicted_at(faults):
+        cluster = Cluster(nodes=2)
+        cluster.apply(builders.deployment("web", 1))
+        [pod] = cluster.run_until_converged().list("Pod")
+        cluster.fail_node(pod["spec"]["nodeName"])
+        for fault in faults:
+            cluster.inject("crash", component="kube-apiserver", **fault)
+        return cluster.run_until(lambda cluster: len(cluster.list("Pod")) == 2).virtual_seconds
+
+    assert evicted_at([{"at": "200s", "duration": outage}]) - evicted_at([]) == approx(extra_seconds, abs=10 * bool(extra_seconds))
+
+
 def test_a_container_that_crashes_during_an_outage_is_down_for_as_long_as_without():
     crash = ("crash-loop", {"selector": "app=web", "at": "1m", "duration": "3m"})
     outage = ("crash", {"component": "kube-apiserver", "duration": "10m"})

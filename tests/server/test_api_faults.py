@@ -258,3 +258,15 @@ def test_the_past_ends_at_the_last_compaction() -> None:
     assert [faults.stale_read_revision(fault) for fault in (near, far, frozen)] == [95, 90, 100]
     with pytest.raises(ValueError, match="faults are 1003; expected at most 1000"):
         faults.add([Fault("slow")] * 1000)
+
+
+@pytest.mark.parametrize("component", ["kube-controller-manager", "kube-apiserver"])
+def test_a_restarted_controller_manager_has_the_servers_controllers_and_its_authority(kubesim_factory, component):
+    server = kubesim_factory(controllers="*,-deployment-controller")
+    server.cluster.inject("crash", component=component, duration="30s")
+    server.cluster.run_for("1m")
+    server.cluster.apply(builders.namespace("shop"), builders.deployment("web", 1))
+    server.cluster.run_for("1m")
+    assert server.cluster.list("ReplicaSet") == []
+    [before, after] = (server.cluster.get("ConfigMap", "kube-root-ca.crt", namespace)["data"] for namespace in ("default", "shop"))
+    assert before == after and "BEGIN CERTIFICATE" in after["ca.crt"]

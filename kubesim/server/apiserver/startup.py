@@ -23,6 +23,7 @@ from kubesim.cluster.config import SEED_MAX, ClusterConfig
 from kubesim.cluster.control_plane import ControlPlane
 from kubesim.controllers.certificate_requests import set_authority
 from kubesim.controllers.root_ca_publisher import RootCaPublisher
+from kubesim.controllers.runner import ControllerManager
 from kubesim.controllers.service_account_tokens import TokensController
 from kubesim.drive import virtual
 from kubesim.etcd.errors import EtcdError
@@ -192,16 +193,20 @@ class Startup:
         flags, kernel, remote = self.flags, server.kernel, self.remote
         chosen = flags.chosen_components()
         links: list[DirectLink] = []  # collects the components' in-process API clients
-        controllers = None
-        if "controller-manager" in chosen:
-            controllers = start_controllers(config, kernel, server, flags.chosen_controllers(), links=links)
-            self._give_credentials([worker.controller for worker in controllers.workers], authorizer)
+
+        def new_controllers() -> ControllerManager:
+            manager = start_controllers(config, kernel, server, flags.chosen_controllers(), links=links)
+            self._give_credentials([worker.controller for worker in manager.workers], authorizer)
+            return manager
+
+        controllers = new_controllers() if "controller-manager" in chosen else None
         scheduler = start_scheduler(config, kernel, server, links) if "scheduler" in chosen else None
         kubelets = self._start_kubelets(config, server, links) if "kubelet" in chosen else None
         if kubelets is not None:
             kubelets.on_warning.append(lambda warning: warn([str(warning)]))
         if controllers is not None and scheduler is not None and kubelets is not None and remote is None:
             plane = LocalControlPlane(kernel, etcd, server, controllers, scheduler, kubelets, links, config)
+            plane.new_controllers = new_controllers
             self.config_and_plane = config, plane
         return kubelets
 
