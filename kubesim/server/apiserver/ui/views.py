@@ -152,7 +152,8 @@ def _host(plane: HAControlPlane, name: str) -> Object:
         detail = f"term {member.node.raft.term}, revision {member.state.store.revision:,}" if member.is_running else ""
         processes.append({"name": "etcd", "state": state, "detail": detail})
     if process := plane.apiservers.get(name):
-        processes.append({"name": "kube-apiserver", "state": "serving" if process.server else "starting" if process.is_running else "down"})
+        state = "unready" if plane.etcd_cluster.leader is None else "serving"
+        processes.append({"name": "kube-apiserver", "state": state if process.server else "starting" if process.is_running else "down"})
     for each in plane.candidates:
         if each.host_name == name:
             processes.append({"name": each.name, "state": "leader" if each.is_leader else "standby" if each.link else "down"})
