@@ -2,6 +2,8 @@
 
 import random
 
+import pytest
+
 from kubesim.api import schema
 from kubesim.api.kinds import KINDS
 
@@ -29,6 +31,7 @@ def decoded(obj, name):
     return repr(cleaned), cleaned is obj
 
 
+@pytest.mark.slow
 def test_decoding_gives_the_same_with_and_without_skipping(monkeypatch):
     rng = random.Random(0)
     names = [kind.schema for kind in KINDS] + ["io.k8s.api.core.v1.Container", "io.k8s.api.core.v1.ResourceRequirements"] * 10

@@ -148,6 +148,7 @@ def test_an_integer_beyond_int64_becomes_a_float_as_in_go():
     assert [repr(each.value["a"]) for each in read_documents(f"a: {2**63 + 1}")] == [repr(2.0**63)]
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.text("abcxz", min_size=1), st.integers(-(2**63), 2**63 - 1) | st.text("abcxz .:-#", min_size=2), min_size=1))
 def test_what_a_yaml_dumper_writes_is_read_back(value: dict) -> None:
     (document,) = read_documents(yaml.safe_dump(value, allow_unicode=True))

@@ -62,6 +62,7 @@ def twin(target: Any, patch: Any) -> Any:
     return result
 
 
+@pytest.mark.slow
 @given(maps, patches)
 def test_merge_is_the_pseudocode_and_writes_into_nothing(obj: dict, patch: dict) -> None:
     before = copy.deepcopy((obj, patch))
@@ -77,6 +78,7 @@ def test_merging_an_object_into_itself_is_itself(obj: dict) -> None:
     assert obj == apply_merge_patch(obj, obj)
 
 
+@pytest.mark.slow
 @given(maps, maps)
 def test_a_json_patch_can_make_any_map_of_any_other(old: dict, new: dict) -> None:
     operations: list[dict] = [{"op": "remove", "path": f"/{key}"} for key in old if key not in new]

@@ -27,6 +27,7 @@ def identities(value):
     return {id(part) for part in containers(value)}
 
 
+@pytest.mark.slow
 @settings(max_examples=150, derandomize=True, deadline=None)
 @given(st.lists(VALUES, max_size=5))
 def test_parts_are_shared_exactly_when_their_json_is_equal(value):

@@ -93,6 +93,7 @@ def test_known_bytes() -> None:
     }
 
 
+@pytest.mark.slow
 @given(
     st.integers(-(2**31), 2**31 - 1), st.floats(allow_nan=False), st.dictionaries(st.text(), st.text()), st.lists(st.integers(-9, 2**62))
 )

@@ -137,6 +137,7 @@ def available(cluster: Cluster) -> tuple[str, str]:
     return condition["status"], condition["reason"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("masters", [1, 3])
 def test_a_backend_comes_answers_and_goes(masters: int) -> None:
     with Cluster(nodes=1, control_planes=masters) as cluster:

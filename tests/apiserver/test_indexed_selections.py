@@ -1,5 +1,6 @@
 """Watches by name and by node see what a watch of everything, filtered afterwards, sees: hypothesis against that plain model."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -38,6 +39,7 @@ def matches(selector: str, obj: Object | None) -> bool:
     return obj is not None
 
 
+@pytest.mark.slow
 @given(STEPS, st.permutations(SELECTORS))
 def test_a_looked_up_watch_sees_what_a_filter_sees(steps: list[tuple[str, str, str]], selectors: list[str]) -> None:
     kernel = Kernel(seed=1)

@@ -3,6 +3,7 @@
 from typing import Any
 
 import orjson
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -60,6 +61,7 @@ def test_the_oldest_goes_first() -> None:
     assert ("s", b"0") not in known._entries
 
 
+@pytest.mark.slow
 @given(st.lists(PODS, min_size=1, max_size=8))
 def test_a_remembered_body_is_decoded_as_a_new_one(pods: list[dict[str, Any]]) -> None:
     known = DecodeCache()
@@ -80,6 +82,7 @@ def tracking_server() -> ApiServer:
 SERVER = tracking_server()
 
 
+@pytest.mark.slow
 @given(st.lists(PODS, min_size=1, max_size=8))
 def test_remembered_managers_are_those_of_the_full_comparison(pods: list[dict[str, Any]]) -> None:
     fields, resource = SERVER.fields, SERVER.registry.resource("pods")

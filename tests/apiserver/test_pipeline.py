@@ -89,6 +89,7 @@ CHANGES = {
 }
 
 
+@pytest.mark.slow
 @given(st.lists(st.sampled_from(sorted(CHANGES)), min_size=1, max_size=6), st.booleans())
 def test_a_status_update_is_stored_like_its_copy(changes: list[str], is_dying: bool) -> None:
     sides = Side(True), Side(False)
@@ -133,6 +134,7 @@ EVENTS_BETWEEN = {
 }  # fmt: skip
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.sampled_from(sorted(BODIES) + sorted(EVENTS_BETWEEN)), st.integers(1, 4)), min_size=1, max_size=8))
 def test_a_body_that_comes_again_is_created_like_its_copy(steps: list[tuple[str, int]]) -> None:
     sides = Side(True), Side(False)
@@ -164,6 +166,7 @@ DAEMONS = {
 }  # fmt: skip
 
 
+@pytest.mark.slow
 @given(st.lists(st.sampled_from(sorted(DAEMONS)), min_size=3, max_size=12))
 def test_a_body_with_fields_of_its_own_is_created_like_its_copy(steps: list[str]) -> None:
     sides = Side(True), Side(False)

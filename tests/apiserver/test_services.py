@@ -101,6 +101,7 @@ def test_node_ports(api) -> None:
     assert ports(api) == {}
 
 
+@pytest.mark.slow
 def test_all_node_ports_can_be_had_and_no_more(api) -> None:
     count = PORT_MAX - PORT_MIN + 1
     for start in range(0, count, 692):

@@ -41,6 +41,7 @@ def test_a_job_that_outlives_its_nodes_is_named_and_the_replay_ends(job, attempt
     assert len(results.warnings) == 1 and "job long takes" in results.warnings[0] and "expireAfter" in results.warnings[0]
 
 
+@pytest.mark.slow
 def test_a_job_that_is_preempted_after_each_expiry_does_not_keep_the_replay_going():
     rng = random.Random(7)
     results = in_both_modes(list(random_trace(rng, 12)), seed=7, pools=trace_pools(rng), **expiring("20m"))

@@ -30,6 +30,7 @@ def part(obj: Any, path: tuple[str, ...]) -> Any:
     return obj
 
 
+@pytest.mark.slow
 @given(objects, objects, st.booleans(), paths)
 def test_a_part_has_changed_when_it_is_another_object(old: Any, new: Any, shared: bool, parts: tuple[tuple[str, ...], ...]) -> None:
     if shared:

@@ -2,6 +2,8 @@
 
 import gc
 
+import pytest
+
 from bench.month import JOB
 from kubesim import Cluster
 from kubesim._core.support.events import LazyEvent
@@ -14,6 +16,7 @@ def hourly(**options):
     return cluster
 
 
+@pytest.mark.slow
 def test_expectations_and_event_history_do_not_pile_up():
     cluster = hourly().run_for("150h")
     assert max(len(worker.expectations) for worker in cluster.parts.controllers.workers) <= 64

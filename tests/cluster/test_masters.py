@@ -115,6 +115,7 @@ def test_every_write_of_every_master_is_counted(cluster: Cluster) -> None:
     assert cluster.metrics.writes()["events"]["create"] == len(cluster.list("Event")) > 20
 
 
+@pytest.mark.slow
 def test_equal_seeds_give_equal_digests() -> None:
     def digest(seed: int) -> str:
         with Cluster(nodes=1, control_planes=3, seed=seed) as cluster:
@@ -265,6 +266,7 @@ def test_a_cluster_is_not_idle_while_its_controllers_watch_an_apiserver_that_lag
     assert running(cluster.run_until_converged()) == 2
 
 
+@pytest.mark.slow
 def test_a_link_that_is_cut_or_slow(cluster: Cluster) -> None:
     cluster.hosts["master-1"].cut("master-2")
     cluster.hosts["master-3"].slow("30ms")

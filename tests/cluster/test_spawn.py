@@ -64,6 +64,7 @@ def watcher():
             api.create_namespaced_config_map("default", config_map(event["object"].metadata.name))
 
 
+@pytest.mark.slow
 def test_a_blocking_watch_is_deterministic_and_leaves_the_callers_configuration_alone():
     def run():
         with Cluster(nodes=1) as cluster:

@@ -139,6 +139,7 @@ def test_a_job_managed_by_somebody_else_is_left_alone() -> None:
     assert not lab.get("jobs.batch", "other").get("status")
 
 
+@pytest.mark.slow
 def test_a_parallel_job_is_not_counted_twice_when_its_controller_restarts() -> None:
     """uncountedTerminatedPods: the controller dies after every sync."""
     lab = Lab()
@@ -222,6 +223,7 @@ def test_a_budget_that_cannot_be_counted_says_so() -> None:
     assert condition == {"type": "DisruptionAllowed", "status": "False", "reason": "SyncFailed", "message": why}
 
 
+@pytest.mark.slow
 def test_a_pod_of_a_job_is_written_down_before_it_loses_its_finalizer() -> None:
     """trackJobStatusAndRemoveFinalizers: also when more Pods end at once than one sync takes (maxUncountedPods)."""
     lab = Lab()

@@ -256,6 +256,7 @@ def test_after_every_plan_each_pod_is_shown_once(first: int, rounds: list[list[t
         assert (again.create, again.update, again.delete) == ([], [], [])
 
 
+@pytest.mark.slow
 @settings(max_examples=100, deadline=None)
 @given(st.lists(st.tuples(st.sampled_from("xy"), st.none() | st.lists(st.integers(0, 8), max_size=4), st.sampled_from([HTTP, HTTP, GRPC]))))
 def test_indexing_the_difference_of_a_slice_equals_indexing_it_whole(versions) -> None:

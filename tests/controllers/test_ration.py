@@ -22,6 +22,7 @@ def test_a_ration_of_nothing_is_refused(per_second: int, burst: int) -> None:
         RateLimiter(per_second, burst)
 
 
+@pytest.mark.slow
 def test_under_load_the_status_lags_and_the_pods_do_not() -> None:
     world = World([ReplicaSetController()])
     account = {"kind": "ServiceAccount", "apiVersion": "v1", "metadata": {"name": "default", "namespace": "default"}}
@@ -36,6 +37,7 @@ def test_under_load_the_status_lags_and_the_pods_do_not() -> None:
     assert len(times) <= 100 + 100 * (times[-1] - times[0]) // SECOND + 1
 
 
+@pytest.mark.slow
 def test_a_status_beyond_the_limit_is_written_once_and_fresh():
     world = World([ReplicaSetController()])
     world.create("serviceaccounts", {"kind": "ServiceAccount", "apiVersion": "v1", "metadata": {"name": "default", "namespace": "default"}})

@@ -22,6 +22,7 @@ def digest_of(records: list[list[Any]], repeat: int = 1) -> str:
     return trace.digest()
 
 
+@pytest.mark.slow
 @given(RECORDS, RECORDS)
 def test_equal_digests_are_equal_records(one: list[list[Any]], other: list[list[Any]]) -> None:
     def exact(records: list[list[Any]]) -> list[list[tuple[type, Any]]]:

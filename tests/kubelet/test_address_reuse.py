@@ -1,5 +1,7 @@
 """Nodes may come and go for ever: only so many exist at one time."""
 
+import pytest
+
 import kubesim
 
 
@@ -15,6 +17,7 @@ def test_the_ranges_of_removed_nodes_are_given_out_again_when_all_were_used(monk
     assert len(seen) == 4
 
 
+@pytest.mark.slow
 def test_a_direct_replay_launches_more_nodes_than_there_are_ranges(monkeypatch):
     for module in ("kubelet.interfaces.cni", "studies.replay.direct.player"):
         monkeypatch.setattr(f"kubesim.{module}.NODE_COUNT_MAX", 256)

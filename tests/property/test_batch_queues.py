@@ -62,6 +62,7 @@ def test_jobs_end_as_in_the_plain_loop(jobs, layout, name, backfill, blocking, i
     assert replayed(jobs, layout, queue)["ended"] == textbook.ends(jobs, CAPACITY, key, backfill, blocking, interval)
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None, derandomize=True)
 @given(traces(1), layouts, st.sampled_from(list(KEYS)), st.sampled_from([0, 2]), intervals)
 def test_jobs_are_suspended_as_in_the_plain_loop(jobs, layout, name, cost, interval):

@@ -194,6 +194,7 @@ def test_faults_compose(setup, seed):
     run(setup, seed)
 
 
+@pytest.mark.slow
 @example(seed=8229)  # a report of disk pressure is lost in an outage
 @settings(max_examples=2, phases=[Phase.generate])
 @given(seed=st.integers(0, 2**32))

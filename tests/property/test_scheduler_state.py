@@ -130,6 +130,7 @@ def test_pods_at_once_go_where_they_go_one_by_one(cluster: Any, templates: Any, 
     assert outcomes[0] == outcomes[1]
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(
     rooms=st.lists(st.integers(1, 3), min_size=1, max_size=5),

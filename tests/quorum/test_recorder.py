@@ -153,6 +153,7 @@ def random_events(draw):
         started.add(client)
 
 
+@pytest.mark.slow
 def test_the_verdict_is_that_of_trying_every_order():
     draw, verdicts = random.Random(1), []
     for number in range(300):

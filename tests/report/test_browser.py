@@ -82,6 +82,7 @@ def test_eight_variants_fit_the_page_and_a_figure_downloads_as_svg(browser, tmp_
     browser.get_log("performance")
 
 
+@pytest.mark.slow
 def test_the_size_is_bounded_at_5000_nodes_and_a_long_series(results):
     nodes = {name: values * 2500 for name, values in results.nodes.columns.items()}
     nodes |= {"name": [f"{index:063}" for index in range(5000)], "pool": [f"pool-{index % 40}" for index in range(5000)]}

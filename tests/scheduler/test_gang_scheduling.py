@@ -136,6 +136,7 @@ def test_room_that_appears_lets_the_whole_gang_in() -> None:
     assert world.bound() == ["a", "b"]
 
 
+@pytest.mark.slow
 @settings(max_examples=15, deadline=None)
 @given(st.lists(st.tuples(st.integers(1, 4), st.integers(1, 5)), min_size=1, max_size=3), st.randoms(use_true_random=False))
 def test_all_or_nothing(sizes: list[tuple[int, int]], random: Any) -> None:

@@ -69,6 +69,7 @@ def test_damage_is_refused(tmp_path: Path) -> None:
         _read(tmp_path)
 
 
+@pytest.mark.slow
 def test_one_server_at_a_time(tmp_path: Path) -> None:
     journal = Journal(tmp_path)
     with pytest.raises(BadJournal, match="in use by another process"):

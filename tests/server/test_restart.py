@@ -48,6 +48,7 @@ def test_objects_addresses_timers_and_the_clock_survive_a_crash(tmp_path):
         assert live.ok("GET", f"{JOBS}/job")["status"]["succeeded"] == 1
 
 
+@pytest.mark.slow
 def test_changed_flags_take_effect_and_a_second_server_changes_nothing(tmp_path):
     flags = {"nodes": 0, "data_dir": str(tmp_path / "data"), "home": tmp_path, "components": "apiserver"}
     with Live(**flags) as live:

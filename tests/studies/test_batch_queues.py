@@ -256,6 +256,7 @@ def test_a_run_that_reaches_the_end_of_time_says_so():
     assert results.warnings == ["the run stopped at its limit of 100 years, and 2 jobs had not ended"]
 
 
+@pytest.mark.slow
 def test_the_command_compares_queues(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "jobs.csv").write_text("arrival,duration,cpu,owner\n0,100,8,a\n1,100,8,a\n2,1,8,a\n")

@@ -40,6 +40,7 @@ def test_a_variant_runs_as_replay_does_with_its_options(tmp_path):
     assert len(set(zip(runs[COMPLETION], runs["makespan_seconds"]))) == len(variants)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("length", "count"), [("10jobs", 10), ("100s", 5)])
 def test_a_seed_draws_the_same_slice_for_all_variants(length, count):
     first = {"first": lambda results: int(results.jobs["name"][0][1:]), "start": lambda results: results.jobs["arrival"][0]}
@@ -70,6 +71,7 @@ def test_a_metric_that_no_seed_varies_says_so_and_the_headline_leads_with_comple
     assert rows(comparison)["las"]["varies"] is False and "no spread" in " ".join(text.split()) and "±" not in text
 
 
+@pytest.mark.slow
 def test_the_figures_show_the_runs_and_survive_saving(tmp_path):
     compare(QUEUES, vary={"load": [2, 1]}, trace=JOBS, nodes=1, slice="20jobs", seeds=3, output=tmp_path / "study", **QUICK)
     comparison = Comparison.load(tmp_path / "study")

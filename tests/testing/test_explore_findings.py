@@ -34,6 +34,7 @@ def test_findings_are_grouped_by_cause_and_each_replays(found):
         assert each.replay in str(found) and violation(SCENARIO, replay=each.replay).name == each.name
 
 
+@pytest.mark.slow
 def test_workers_give_the_same_report(found):
     assert str(violation(SCENARIO, keep_going=True, workers=2, **ERRORS)) == str(found)
 

@@ -15,6 +15,7 @@ def scenario(handlers, cluster):
     cluster.apply(kit.site())
 
 
+@pytest.mark.slow
 def test_a_failed_read_is_tried():
     buggy, fixed = (partial(scenario, partial(operators.failed_read_taken_for_not_found, each)) for each in (False, True))
     found = kit.violation(buggy, faults="*:get")

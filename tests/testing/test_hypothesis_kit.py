@@ -106,6 +106,7 @@ def test_the_machine_finds_a_scheduler_plugin_that_misses_new_nodes():
         run_state_machine_as_test(Pods, settings=UNTIL_FOUND)
 
 
+@pytest.mark.slow
 @settings(max_examples=3)
 @given(value=st.text("ab"))
 def test_each_example_gets_a_new_served_cluster(kubesim, value):

@@ -40,6 +40,7 @@ def is_handled(cluster):
     return "last-handled" in str(cluster.get("Site", "blog")["metadata"].get("annotations"))
 
 
+@pytest.mark.slow
 def test_a_timer_ticks_while_the_clusters_clock_is_paused(kubesim, operator):
     ticks, before = [], kubesim.cluster.now
     with operator(lambda: kopf.timer("sites", id="a", interval=0.3)(lambda **_: ticks.append(1))):
@@ -79,6 +80,7 @@ def test_a_startup_that_fails_late_is_reported(operator):
         pass
 
 
+@pytest.mark.slow
 def test_a_handler_may_wait_for_the_test(kubesim, operator):
     gate = threading.Event()
     with operator(lambda: kopf.on.create("sites", id="a")(lambda **_: gate.wait(60) and None)):

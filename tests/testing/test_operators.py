@@ -198,6 +198,7 @@ def test_a_timer_that_waits_for_an_idle_object_fires_whenever_the_last_change_wa
     assert len(fired) == 20
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:Kubernetes version")
 def test_an_exec_of_a_handler_takes_none_of_the_clusters_time():
     objects = pytest.importorskip("kr8s.asyncio.objects")

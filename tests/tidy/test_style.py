@@ -5,6 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from kubesim.collector import GC_POSTPONEMENT
+
 PACKAGE = Path(__file__).resolve().parents[2] / "kubesim"
 IO_LAYER = ("hosting/process/", "hosting/external/", "hosting/api/", "hosting/kopf/",
             "drive/", "cli/", "server/", "studies/", "output.py", "filesystem.py", "collector.py", "__main__.py")
@@ -15,7 +17,8 @@ WITHOUT_NUMPY = ("kernel/", "api/", "etcd/", "apiserver/", "client/", "controlle
 @pytest.fixture(scope="module")
 def modules():
     paths = (path for path in sorted(PACKAGE.rglob("*.py")) if path.stat().st_size)
-    return {path.relative_to(PACKAGE).as_posix(): ast.parse(path.read_text(encoding="utf-8")) for path in paths}
+    with GC_POSTPONEMENT.during_import():  # collections would take most of the time
+        return {path.relative_to(PACKAGE).as_posix(): ast.parse(path.read_text(encoding="utf-8")) for path in paths}
 
 
 def imports(tree):

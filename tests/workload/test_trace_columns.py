@@ -31,6 +31,7 @@ columns = st.one_of(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=100)
 @given(columns)
 def test_a_whole_column_reads_like_each_of_its_cells(column):

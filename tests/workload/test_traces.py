@@ -120,6 +120,7 @@ def gpu_node(name: str, gpus: int) -> Object:
 demands = st.one_of(st.tuples(st.integers(1, 3), st.just(0)), st.tuples(st.just(0), st.sampled_from([100, 300, 500, 700])))
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(st.lists(st.integers(0, 4), min_size=1, max_size=4), st.lists(st.tuples(demands, st.booleans()), max_size=25))
 def test_gpus_are_never_shared_beyond_their_whole(gpus: list[int], steps: list[tuple[tuple[int, int], bool]]) -> None:
