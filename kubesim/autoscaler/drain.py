@@ -52,12 +52,15 @@ class Drain:
         self._alarm = Alarm(environment.kernel, self._poll)  # calls ``_poll`` at the earliest of the times that are set
         self._uids: set[str] | None = None  # the Pods at the start; replacements that land on this node are not evicted
         self._last_attempt_ns = -NEVER_NS
+        self._is_woken = False  # a further change cannot bring the next poll forward
         self.evicted: dict[str, Pod] = {}
         self._alarm.set(self._start_ns)
 
     def wake(self) -> None:
         """Schedule a retry after a change in the cluster, since a refused eviction may be accepted now."""
-        self._alarm.set(max(self._start_ns, self._last_attempt_ns + RETRY_NS, self._environment.kernel.now_ns + POLL_NS))
+        if not self._is_woken:
+            self._is_woken = True
+            self._alarm.set(max(self._start_ns, self._last_attempt_ns + RETRY_NS, self._environment.kernel.now_ns + POLL_NS))
 
     def cancel(self) -> None:
         """Stop the drain without calling ``done``."""
@@ -66,6 +69,7 @@ class Drain:
     def _poll(self) -> None:
         """Finish the drain if the node is empty or the time is up. Otherwise evict what can be evicted, and schedule the next poll."""
         now_ns, policy = self._environment.kernel.now_ns, self._policy
+        self._is_woken = False
         if self._uids is None:
             self._uids = {pod.uid for pod in self._node.pods.values() if not pod.is_daemon and not pod.is_mirror}
         pods = [pod for pod in self._node.pods.values() if pod.uid in self._uids and not _is_stuck(pod, now_ns)]

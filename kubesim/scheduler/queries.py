@@ -76,6 +76,11 @@ class FilterQueries:
         """Return the labels that namespace selectors see."""
         return self._objects.namespace_labels(namespace)
 
+    @property
+    def namespace_version(self) -> int:
+        """A number that grows when a namespace comes, goes or changes its labels."""
+        return self._objects.version("namespaces")
+
     def incoming_term(self, term: AffinityTerm) -> IncomingTerm:
         """Return an affinity term with its namespace selector expanded to the namespaces that exist."""
         return as_incoming_term(term, self._objects)

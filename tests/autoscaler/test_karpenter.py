@@ -101,6 +101,15 @@ def test_pod_affinity_and_anti_affinity_shape_the_claims():
     assert label_values(apart, ZONE) == ["a", "b"] and len(pending(apart)) == 1
 
 
+def test_a_rule_follows_the_labels_of_namespaces():
+    affinity = pod_term("podAffinity", "db", ZONE)
+    affinity["podAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"][0]["namespaceSelector"] = {"matchLabels": {"team": "data"}}
+    cluster = run(KARPENTER, TYPES, deployment("db", 1, cpu="1"), deployment("web", 1, cpu="3", affinity=affinity))
+    assert len(pending(cluster)) == 1 and len(node_names(cluster)) == 1
+    cluster.patch("Namespace", "default", {"metadata": {"labels": {"team": "data"}}})
+    assert pending(cluster.run_for("5m")) == []
+
+
 def test_a_replacement_comes_to_the_zone_of_its_pods_volume():
     cluster = run(KARPENTER, TYPES, stateful_set("data", 1))
     volume = cluster.list("PersistentVolume")[0]

@@ -136,7 +136,8 @@ class Batch:
         untolerated_rows = [row for row, taints in self.supply.soft_taints.items() if not attempt.variant.tolerates(taints)]
         if mask is None or untolerated_rows or attempt.constraints:
             open_N = self._allowed_N(attempt).copy()
-            open_N[untolerated_rows] = False
+            for row in untolerated_rows:
+                open_N[row] = False
             # A topology group tracks the domains of one spread or affinity rule. ``incoming_pod`` is what it needs to know of this Pod.
             for topology_group, incoming_pod in attempt.constraints:
                 allowed_N = topology_group.open_N(incoming_pod)

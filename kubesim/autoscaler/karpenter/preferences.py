@@ -9,6 +9,7 @@ Upstream: pkg/controllers/provisioning/scheduling/preferences.go.
 
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from typing import Any
 
 from kubesim.api.memo import evict_if_full
 from kubesim.autoscaler.karpenter.requirements import Requirements
@@ -82,6 +83,8 @@ class Relaxations:
     def __init__(self, view: View, respects_preferences: bool, has_soft_taints: bool) -> None:
         self._view, self._respects_preferences, self._has_soft_taints = view, respects_preferences, has_soft_taints
         self._variants: dict[Hashable, list[Variant]] = {}
+        self._for_filters: dict[tuple[Pod, Variant], Pod] = {}
+        self.known_rules: dict[Hashable, list[Any]] = {}  # what ``Topology`` has derived from the variants, for later batches
 
     def of(self, pod: Pod) -> list[Variant]:
         """Return the Pod's variants, the strictest first."""
@@ -101,7 +104,12 @@ class Relaxations:
 
     def for_filters(self, pod: Pod, variant: Variant) -> Pod:
         """Return the Pod to give to the scheduler's filters for this variant."""
-        return pod if variant.spec is None else self._view.make_pod({**pod.obj, "spec": variant.spec})
+        if variant.spec is None:
+            return pod
+        if (rewritten := self._for_filters.get((pod, variant))) is None:
+            evict_if_full(self._for_filters, SPEC_CACHE_ENTRIES_MAX)
+            rewritten = self._for_filters[pod, variant] = self._view.make_pod({**pod.obj, "spec": variant.spec})
+        return rewritten
 
 
 def _required_only_variant(rules: NodeRules, dropped_term_count: int = 0) -> Variant:

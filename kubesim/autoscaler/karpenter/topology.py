@@ -12,12 +12,13 @@ Upstream: provisioning/scheduling/topology.go.
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import NamedTuple
 
 import numpy as np
 
+from kubesim.api.memo import evict_if_full
 from kubesim.api.node_labels import HOSTNAME
 from kubesim.api.selectors import selector_of
 from kubesim.autoscaler.karpenter.catalogue import Catalogue
@@ -32,6 +33,7 @@ from kubesim.kernel.rng import Stream
 from kubesim.scheduler.state import (
     HARD,
     REQUIRED_ANTI_AFFINITY,
+    SPEC_CACHE_ENTRIES_MAX,
     AffinityTerm,
     GroupKey,
     PodQuery,
@@ -39,6 +41,7 @@ from kubesim.scheduler.state import (
     compile_constraints,
     namespace_set,
 )
+from kubesim.types import Object
 
 
 class Constraint(NamedTuple):
@@ -46,6 +49,20 @@ class Constraint(NamedTuple):
 
     group: Group
     incoming: IncomingPod
+
+
+class _Alike:
+    """The Pods of a batch that selectors cannot tell apart, and the groups that concern them."""
+
+    __slots__ = ("constraints", "inverse_groups", "key", "labels", "own_groups", "pods", "selecting_groups")
+
+    def __init__(self, key: GroupKey, labels: Mapping[str, str]) -> None:
+        self.key, self.labels = key, labels  # the key is (namespace, label pairs, is terminating)
+        self.pods: list[Pod] = []
+        self.selecting_groups: list[Group] = []
+        self.inverse_groups: list[Group] = []  # those that select these Pods
+        self.own_groups: dict[Variant, list[Group]] = {}
+        self.constraints: dict[Variant, list[Constraint]] = {}
 
 
 class Topology:
@@ -78,35 +95,35 @@ class Topology:
         make_stream: Callable[[], Stream],
     ) -> None:
         self._view, self._catalogues, self._make_stream = view, catalogues, make_stream
+        self._known_rules = relaxations.known_rules
         self._row_count = view.table.row_count
         self.has_broken_tie = False
         phase_N = view.columns.phase_N[: self._row_count]
-        self._exists_N = phase_N >= READY  # ready, unready or being deleted; not a node that is only planned or still starting
+        self._exists_N = (phase_N >= READY).astype(np.int64)  # ready, unready or being deleted; not only planned or still starting
         self._is_active_N = (phase_N == READY) | (phase_N == UNREADY)
         self._is_active_N[list(leaving)] = False
-        # Selectors cannot tell apart Pods with the same ``GroupKey`` (namespace, labels, is terminating), so results are cached by it.
-        self._pods_by_key: dict[GroupKey, list[Pod]] = {}
+        self._alikes: dict[GroupKey, _Alike] = {}
+        self._alike_of: dict[Pod, _Alike] = {}
+        self._alikes_by_label: defaultdict[tuple[str, str], list[_Alike]] = defaultdict(list)
         for pod in pods:
-            self._pods_by_key.setdefault(pod.info.group_key(), []).append(pod)
-        self._keys_by_label: defaultdict[tuple[str, str], list[GroupKey]] = defaultdict(list)
-        for key in self._pods_by_key:
-            for pair in key[1]:
-                self._keys_by_label[pair].append(key)
+            if (alike := self._alikes.get(key := pod.info.group_key())) is None:
+                alike = self._alikes[key] = _Alike(key, pod.info.labels)
+                for pair in key[1]:
+                    self._alikes_by_label[pair].append(alike)
+            alike.pods.append(pod)
+            self._alike_of[pod] = alike
+        self._selected: dict[PodSelector, list[_Alike]] = {}
         self._counts: dict[PodSelector, Counts] = {}
         self._groups: dict[Rule, Group] = {}
         self._counted: dict[object, Flags] = {}  # this and the next are the same for most rules
         self._domains: dict[object, set[str]] = {}
         self._inverse_groups = {term: self._inverse_group(term, owners) for term, owners in self._anti_affinity_terms(pods).items()}
-        self._constraints: dict[tuple[Variant, GroupKey], list[Constraint]] = {}
-        self._groups_selecting: defaultdict[GroupKey, list[Group]] = defaultdict(list)
-        self._inverse_groups_selecting: defaultdict[GroupKey, list[Group]] = defaultdict(list)
         for group in self._inverse_groups.values():
-            for key in self._selected_keys(group.rule.selector):
-                self._inverse_groups_selecting[key].append(group)
-        self._own_groups: dict[tuple[Variant, GroupKey], list[Group]] = {}
-        for pod in pods:  # create the groups now, so that they count all placements
-            if (strictest_variant := relaxations.of(pod)[0]).topology is not None:
-                self._groups_of(pod, strictest_variant)
+            for alike in self._selected_by(group.rule.selector):
+                alike.inverse_groups.append(group)
+        for pod, alike in self._alike_of.items():  # create the groups now, so that they count all placements
+            if not pod.has_simple_constraints:
+                self._groups_of(alike, relaxations.of(pod)[0])
 
     @property
     def is_empty(self) -> bool:
@@ -117,16 +134,16 @@ class Topology:
 
     def constraints(self, pod: Pod, variant: Variant) -> list[Constraint]:
         """Return a Pod's constraints: the groups of its own rules, and the inverse groups that select it."""
-        key = (variant, pod.info.group_key())
-        if key not in self._constraints:
-            namespace, labels = pod.info.namespace, pod.info.labels
-            inverse_groups = self._inverse_groups_selecting[pod.info.group_key()]
+        alike = self._alike_of[pod]
+        if variant.topology is None and not alike.inverse_groups:
+            return []
+        if variant not in alike.constraints:
             # ``variant.strict`` has the node labels that the Pod requires, without those that it only prefers.
-            self._constraints[key] = [
-                Constraint(group, IncomingPod(is_selected=group.rule.selector.matches(namespace, labels), strict=variant.strict))
-                for group in self._groups_of(pod, variant) + inverse_groups
+            alike.constraints[variant] = [
+                Constraint(group, IncomingPod(group.rule.selector.matches(alike.key[0], alike.labels), variant.strict))
+                for group in self._groups_of(alike, variant) + alike.inverse_groups
             ]
-        return self._constraints[key]
+        return alike.constraints[variant]
 
     def narrowed(self, claim: Claim, requirements: Requirements, constraints: Sequence[Constraint]) -> Requirements | Constraint:
         """Return a claim's requirements plus the domains that a Pod needs, or else the constraint that rejects the claim.
@@ -167,34 +184,42 @@ class Topology:
 
     def _groups_counting(self, pod: Pod) -> list[Group]:
         """Return the groups that count a Pod: those that select it, and the inverse groups of its own anti-affinity terms."""
-        return self._groups_selecting[pod.info.group_key()] + [self._inverse_groups[term] for term in _required_anti_terms(pod)]
+        groups = self._alike_of[pod].selecting_groups
+        return groups + [self._inverse_groups[term] for term in _required_anti_terms(pod)] if pod.facts.has_pod_terms else groups
 
-    def _selected_keys(self, selector: PodSelector) -> list[GroupKey]:
-        """Return the keys of the batch's Pods that a selector matches. Only those with its rarest required label are tried."""
-        labelled = (self._keys_by_label[pair] for pair in selector_of(selector.requirements).pairs)
-        return [key for key in min(labelled, key=len, default=self._pods_by_key) if selector.matches(key[0], dict(key[1]))]
+    def _selected_by(self, selector: PodSelector) -> list[_Alike]:
+        """Return the batch's Pods that a selector matches. Only those with its rarest required label are tried."""
+        if (selected := self._selected.get(selector)) is None:
+            labelled = (self._alikes_by_label[pair] for pair in selector_of(selector.requirements).pairs)
+            candidates = min(labelled, key=len, default=self._alikes.values())
+            selected = self._selected[selector] = [each for each in candidates if selector.matches(each.key[0], each.labels)]
+        return selected
 
     # ---- making groups -------------------------------------------------------------------------------------------------------
 
-    def _groups_of(self, pod: Pod, variant: Variant) -> list[Group]:
+    def _groups_of(self, alike: _Alike, variant: Variant) -> list[Group]:
         """Return the groups of a Pod's own rules."""
-        if (key := (variant, pod.info.group_key())) not in self._own_groups:
-            self._own_groups[key] = [self._group(rule, variant.tolerations) for rule in self._rules(pod, variant)]
-        return self._own_groups[key]
-
-    def _rules(self, pod: Pod, variant: Variant) -> Iterator[Rule]:
-        """Yield a Pod's spread constraints, then its affinity and anti-affinity terms, as far as the variant requires them."""
         if variant.topology is None:
-            return
-        namespace = pod.info.namespace
-        for each in compile_constraints(variant.topology[SPREADS], HARD, pod.info.labels):
+            return []
+        if variant not in alike.own_groups:
+            key = variant, alike.key, self._view.engine.filters.namespace_version  # namespace selectors are expanded in a rule
+            if (rules := self._known_rules.get(key)) is None:
+                evict_if_full(self._known_rules, SPEC_CACHE_ENTRIES_MAX)
+                rules = self._known_rules[key] = list(self._rules(alike, variant, variant.topology))
+            alike.own_groups[variant] = [self._group(rule, variant.tolerations) for rule in rules]
+        return alike.own_groups[variant]
+
+    def _rules(self, alike: _Alike, variant: Variant, spec: Object) -> Iterator[Rule]:
+        """Yield a Pod's spread constraints, then its affinity and anti-affinity terms, as far as the variant requires them."""
+        namespace = alike.key[0]
+        for each in compile_constraints(spec[SPREADS], HARD, alike.labels):
             selector = PodSelector(namespace_set(namespace), each.requirements)
             node_filter = variant.node_filter if each.honors_affinity else None  # nodeAffinityPolicy
             tolerations = variant.tolerations if each.honors_taints else None  # nodeTaintsPolicy
             key = current_key(each.key)  # replaces a deprecated label key
             yield Rule(Kind.SPREAD, key, selector, each.max_skew, each.domain_count_min, node_filter, tolerations)
         for kind, field in ((Kind.AFFINITY, "podAffinity"), (Kind.ANTI_AFFINITY, "podAntiAffinity")):
-            for term in self._view.engine.filters.required_terms(variant.topology, namespace, field):
+            for term in self._view.engine.filters.required_terms(spec, namespace, field):
                 yield Rule(kind, current_key(term.topology_key), term.selector)
 
     def _group(self, rule: Rule, tolerations: Tolerations) -> Group:
@@ -202,16 +227,16 @@ class Topology:
 
         As upstream, a group that is first needed for a later variant starts from the cluster's counts and misses this batch's placements.
         """
-        if rule not in self._groups:
+        if (group := self._groups.get(rule)) is None:
             if (filters := (rule.node_filter, rule.tolerations)) not in self._counted:
                 self._counted[filters] = self._counted_N(rule)
             is_counted_N = self._counted[filters]
             count_N = self._count_N(rule.selector) * is_counted_N
             domain_tolerations = rule.tolerations if rule.kind is Kind.SPREAD else tolerations
-            self._groups[rule] = self._make_group(rule, count_N, is_counted_N, domain_tolerations)
-            for key in self._selected_keys(rule.selector):
-                self._groups_selecting[key].append(self._groups[rule])
-        return self._groups[rule]
+            group = self._groups[rule] = self._make_group(rule, count_N, is_counted_N, domain_tolerations)
+            for alike in self._selected_by(rule.selector):
+                alike.selecting_groups.append(group)
+        return group
 
     def _make_group(
         self, rule: Rule, count_N: Counts, is_counted_N: Flags, tolerations: Tolerations | None, includes_nodes: bool = True
@@ -243,14 +268,14 @@ class Topology:
         """Return the number of selected Pods on each node, excluding terminating Pods and the Pods of the batch."""
         if selector not in self._counts:
             query = PodQuery((selector,), counts_terminating=False)
-            batch_pods = (pod for key in self._selected_keys(selector) if query.matches(key) for pod in self._pods_by_key[key])
+            batch_pods = (pod for alike in self._selected_by(selector) if not alike.key[2] for pod in alike.pods)
             selected_N = self._view.table.index_of_pods.counter(query).dense(self._row_count)
             self._counts[selector] = self._subtract_pods(selected_N, batch_pods)
         return self._counts[selector]
 
     def _subtract_pods(self, count_N: Counts, batch_pods: Iterable[Pod]) -> Counts:
         """Return the counts per node without the bound Pods among ``batch_pods``, and with 0 for nodes that do not exist yet."""
-        left_N: Counts = (count_N * self._exists_N).astype(np.int64)
+        left_N: Counts = count_N * self._exists_N
         for pod in batch_pods:
             if pod.node is not None:
                 left_N[pod.node.row] -= 1
@@ -264,11 +289,12 @@ class Topology:
         index, queries = self._view.table.index_of_pods, self._view.engine.filters
         terms: dict[AffinityTerm, list[Pod]] = {}
         if index.counts_by_term:  # for each affinity term in the cluster, the per-node counts of the Pods that have it
-            for namespace, labels, _ in self._pods_by_key:
-                term_counts = index.terms_selecting(namespace, dict(labels), queries.namespace_labels(namespace))
-                terms |= {each.term: [] for each in term_counts if each.size and each.term.kind == REQUIRED_ANTI_AFFINITY}
+            for (namespace, _, _), alike in self._alikes.items():
+                for each in index.terms_selecting(namespace, alike.labels, queries.namespace_labels(namespace)):
+                    if each.size and each.term.kind == REQUIRED_ANTI_AFFINITY:
+                        terms[each.term] = []
         for pod in pods:
-            for term in _required_anti_terms(pod):
+            for term in _required_anti_terms(pod) if pod.facts.has_pod_terms else ():
                 terms.setdefault(term, []).append(pod)
         return terms
 

@@ -12,7 +12,7 @@ Upstream: provisioning/scheduling/topologygroup.go.
 
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Sequence
-from enum import Enum
+from enum import StrEnum
 from typing import NamedTuple
 
 import numpy as np
@@ -27,7 +27,7 @@ Counts = NDArray[np.int64]
 TieBreaker = Callable[[Sequence[str]], str]  # picks one of the domains at random
 
 
-class Kind(Enum):
+class Kind(StrEnum):
     """The kinds of rule, with upstream's names."""
 
     SPREAD = "topology spread"
@@ -81,7 +81,7 @@ class HostGroup:
     def open_N(self, incoming: IncomingPod) -> Flags:
         """Return a mask of the nodes that may take the Pod."""
         low, high = self._allowed_counts(incoming)
-        return (low <= self._count_N) & (self._count_N <= high)
+        return self._count_N >= low if low else self._count_N <= high  # a rule has only one of the bounds
 
     def requirements_for_claim(
         self, incoming: IncomingPod, claim: Hashable, requirements: Requirements, break_tie: TieBreaker
