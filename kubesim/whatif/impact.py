@@ -17,6 +17,7 @@ from kubesim.autoscaler.summary import as_dict, changes_section
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.draining import is_daemon_or_mirror
 from kubesim.kernel.time import SECOND, format_duration
+from kubesim.observe.listener import WriteListener
 from kubesim.report import Section
 from kubesim.report.units import format_count
 from kubesim.types import Object
@@ -93,7 +94,7 @@ class ImpactTracker:
         for uid, pod in self._initial_pods.items():
             self._update_ready(uid, pod)
         self._initially_ready_uids = set(self._ready_uids)
-        cluster.apiserver.audit.append(self._on_write)  # the API server calls it after each write
+        cluster.apiserver.audit.append(WriteListener(self._on_write, "pods"))
 
     def mark_nodes_down(self, nodes: Iterable[str]) -> None:
         """Record that nodes have stopped. Their Pods count as gone at once, before the API reflects the failure."""
@@ -108,16 +109,15 @@ class ImpactTracker:
         return sorted((pod for name in nodes for pod in self._pods_by_node[name].values()), key=key_of)
 
     def _on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
-        if request.resource == "pods":
-            uid = uid_of(obj)
-            if obj["status"].get("phase") == "Succeeded" and not is_terminating(obj):  # a completed Pod is not a loss
-                self._initial_pods.pop(uid, None)
-            self._changed_pods[uid] = None if is_removal(request, obj, revision) else obj
-            self._update_ready(uid, self._changed_pods[uid])
-            if self._changed_pods[uid] is None:
-                self._pods_by_node[node_of(obj)].pop(uid, None)
-            elif node_of(obj):
-                self._pods_by_node[node_of(obj)][uid] = obj
+        uid = uid_of(obj)
+        if obj["status"].get("phase") == "Succeeded" and not is_terminating(obj):  # a completed Pod is not a loss
+            self._initial_pods.pop(uid, None)
+        self._changed_pods[uid] = None if is_removal(request, obj, revision) else obj
+        self._update_ready(uid, self._changed_pods[uid])
+        if self._changed_pods[uid] is None:
+            self._pods_by_node[node_of(obj)].pop(uid, None)
+        elif node_of(obj):
+            self._pods_by_node[node_of(obj)][uid] = obj
 
     def _is_alive(self, pod: Object) -> bool:
         return is_active(pod) and node_of(pod) not in self._down_nodes

@@ -14,6 +14,7 @@ from kubesim.apiserver.dynamic.matching import matched_version
 from kubesim.apiserver.dynamic.operation import Operation
 from kubesim.apiserver.requests import Request, create
 from kubesim.cluster.cluster import USER, Cluster
+from kubesim.observe.listener import WriteListener
 from kubesim.observe.replicas import SERVICE
 from kubesim.snapshot.model import Snapshot
 from kubesim.types import Object
@@ -40,7 +41,7 @@ class Outsiders:
         for number, (name, hook, review) in enumerate([*self._webhooks(), *self._policies()]):
             self._register(f"dumped-{number}.kubesim.dev", name, hook, review)
         if self._snapshot.replaced_owners:
-            cluster.apiserver.audit.append(self._on_write)
+            cluster.apiserver.audit.append(WriteListener(self._on_write, "pods"))
 
     def blocking(self, pod: str) -> list[str]:
         """Return the webhook that has failed the eviction of a Pod and is still down, or nothing."""
@@ -117,7 +118,7 @@ class Outsiders:
         self.unchecked.setdefault(name, f"it may refuse or change a request to {_described(request)}, which the simulation admitted")
 
     def _on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
-        owner = controller_of(obj) if request.resource == "pods" and request.verb == "create" and not request.subresource else None
+        owner = controller_of(obj) if request.verb == "create" and not request.subresource else None
         if owner is not None and owner["uid"] in self._snapshot.replaced_owners:
             name = f"controller of {owner['kind']} {namespace_of(obj)}/{owner['name']}"
             self.unchecked[name] = "it is not simulated, and its deleted Pods were replaced by copies"

@@ -7,6 +7,7 @@ from itertools import combinations
 import pytest
 
 from kubesim import Cluster, whatif
+from kubesim.whatif import isolation
 from tests.snapshot.objects import budget, daemon_set, deployment, dump, node, placements, pod, service, stateful_set
 
 ZONE = "topology.kubernetes.io/zone"
@@ -69,3 +70,13 @@ def test_a_volume_follows_a_drain_but_stays_attached_to_a_lost_node():
     assert whatif.drain(cluster, where).services["default/db"] < 20
     (found,) = whatif.outage(cluster, where).scenarios
     assert found.services == {"default/db": None} and "Multi-Attach" in found.reasons["default/Deployment/db"]
+
+
+@pytest.mark.parametrize("question", [whatif.drain, whatif.outage])
+def test_state_that_is_built_before_the_branches_changes_no_answer(question, monkeypatch):
+    web = deployment("web", 4, cpu="2")
+    cluster = loaded(3, web, service("web"), budget("web", maxUnavailable=1), daemon_set("logs"), stateful_set("db", 1), service("db"))
+    alone = question(cluster, each="node").as_dict()
+    monkeypatch.setattr(isolation, "SHARING_TRIALS_MIN", 1)
+    assert question(cluster, each="node").as_dict() == alone
+    assert any(each["moved"] for each in alone["scenarios"])

@@ -6,7 +6,6 @@ trace's arrays says what it has one entry for: ``_J`` jobs, ``_P`` Pods, ``_PR``
 
 from collections.abc import Callable, Iterable, Mapping
 
-from kubesim._core.observe.tally import WriteObserver
 from kubesim._core.replay.progress import Progress
 from kubesim._core.replay.steps import Steps
 from kubesim.api.meta import labels_of
@@ -14,6 +13,7 @@ from kubesim.apiserver.requests import Request
 from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.faults.injector import Injector
 from kubesim.kernel.durations import Nanoseconds
+from kubesim.observe.listener import WriteListener
 from kubesim.report.units import format_count
 from kubesim.results import Results
 from kubesim.results.attempts import Submitted, Times
@@ -29,17 +29,6 @@ from kubesim.types import Object
 from kubesim.workload.traces.reading import Trace
 
 
-class _WriteListener(WriteObserver):
-    """Passes on the writes that concern a player. A plain audit hook would have every Event built."""
-
-    def __init__(self, listener: Callable[[int, Request, Object, int], None]) -> None:
-        self.resources = frozenset(("pods", "nodes", "resourcequotas"))
-        self._listener = listener
-
-    def on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
-        self._listener(time_ns, request, obj, revision)
-
-
 class ClusterPlayer(Player):
     """Replays a trace through the apiserver of a simulated cluster."""
 
@@ -52,7 +41,7 @@ class ClusterPlayer(Player):
         self._recorder = cluster.recorder  # keeps the history of every Pod and node
         self._store = self._new_store(trace)
         self._containers = ClusterContainers(cluster.parts.kubelets, progress, self._store.existing)
-        cluster.apiserver.audit.append(_WriteListener(self._on_write))
+        cluster.apiserver.audit.append(WriteListener(self._on_write, "pods", "nodes", "resourcequotas"))
         super().__init__(trace, progress, self._store, cluster.config.watch_latency_ns)
         if self.faults is not None:
             self.faults.on_begin.append(self._on_fault)
