@@ -65,10 +65,10 @@ $(STAMPS)/debian: tools/debian_packages.sh
 	@touch $@
 
 quick: $(STAMPS)/test   ## set up and run the tests that are short and start no process
-	@$(BIN)/python -m pytest -n logical --dist worksteal --quick $(or $(TESTS),tests --ignore tests/docs --ignore tests/go)
+	@$(BIN)/python -m pytest -n logical --dist worksteal --infrequent-gc --quick $(or $(TESTS),tests --ignore tests/docs --ignore tests/go)
 
 test: $(STAMPS)/dev $(STAMPS)/debian   ## set up and run all tests; TESTS="PATH... -k WORD" selects
-	@$(BIN)/python -m pytest -n $(JOBS) --dist worksteal --durations 15 $(TESTS)
+	@$(BIN)/python -m pytest -n $(JOBS) --dist worksteal --infrequent-gc --durations 15 $(TESTS)
 
 soak: $(STAMPS)/dev   ## the long tests, SOAK seconds each: fault schedules, properties, fuzzers, kill -9, the scheduler's reference; then debug
 	@$(BIN)/python -m tools.soak --seconds $(SOAK)
@@ -87,9 +87,9 @@ soak: $(STAMPS)/dev   ## the long tests, SOAK seconds each: fault schedules, pro
 	@$(BIN)/python -m tests.scheduler.twins --pairs 20000 --recordings
 	@$(MAKE) debug
 
-check: check-python check-go check-debug  ## ruff, mypy, import layers, compiler warnings, go vet, the manual, and the checked build's translation
+check: check-python check-go check-debug docs  ## ruff, mypy, import layers, compiler warnings, go vet, the manual, and the checked build's translation
 
-check-python: $(STAMPS)/dev docs
+check-python: $(STAMPS)/dev
 	@$(BIN)/ruff check kubesim tests bench examples tools setup.py
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports --no-logo 2>/dev/null || $(BIN)/lint-imports

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from hypothesis import HealthCheck, settings, statistics
 
+from kubesim.drive.session import GC_THRESHOLDS
 from tests import tally
 from tests.quick import Quick
 
@@ -30,6 +31,7 @@ TOLD = ("api", "kubectl", "schemathesis")  # properties of tests whose value is 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--rewrite-scripts", action="store_true", help="write what came out into tests/scripts/*.txt")
     parser.addoption("--quick", action="store_true", help="leave out the tests that are marked slow or start a process")
+    parser.addoption("--infrequent-gc", action="store_true", help="collect garbage as rarely as the kubesim command does, to save time")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -37,10 +39,12 @@ def pytest_configure(config: pytest.Config) -> None:
         config.pluginmanager.register(Quick())
 
 
-def pytest_collection_finish() -> None:
+def pytest_collection_finish(session: pytest.Session) -> None:
     """Hide the collected tests and their modules from the garbage collector. With them, each full collection takes a second."""
     gc.collect()
     gc.freeze()
+    if session.config.getoption("--infrequent-gc"):
+        gc.set_threshold(*GC_THRESHOLDS)
 
 
 @pytest.hookimpl(wrapper=True, trylast=True)
