@@ -4,7 +4,7 @@ A condition's ``lastTransitionTime`` moves only when its status changes; reason 
 (apimachinery/pkg/api/meta/conditions.go). Kinds with a probe or update time pass it among the fields.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from kubesim._core.api import objects
@@ -36,12 +36,11 @@ def set_condition(conditions: Sequence[Condition] | None, condition: Condition, 
     return [*current, {**condition, "lastTransitionTime": condition.get("lastTransitionTime", now)}]
 
 
-def types_of(conditions: Iterable[Condition] | None) -> list[str]:
-    """Return the ``type`` of each condition, in order."""
-    return [condition["type"] for condition in conditions or ()]
+def conditions_of(obj: Object) -> Sequence[Condition]:
+    """Return ``status.conditions``, empty if there are none; read-only."""
+    return (obj.get("status") or {}).get("conditions") or ()
 
 
 def is_down(node: Object) -> bool:
     """Whether a Node has a Ready condition that is not True."""
-    conditions = (node.get("status") or {}).get("conditions") or ()
-    return any(each.get("type") == "Ready" and each.get("status") in ("False", "Unknown") for each in conditions)
+    return any(each.get("type") == "Ready" and each.get("status") in ("False", "Unknown") for each in conditions_of(node))

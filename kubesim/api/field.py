@@ -12,9 +12,6 @@ import orjson
 from kubesim.api import errors
 from kubesim.api.errors import FieldError
 
-Errors = list[FieldError]
-
-
 _ESCAPES = {'"': '\\"', "\\": "\\\\", "\a": "\\a", "\b": "\\b", "\f": "\\f", "\n": "\\n", "\r": "\\r", "\t": "\\t", "\v": "\\v"}
 
 
@@ -95,3 +92,14 @@ def too_long(path: str, size_max: int) -> FieldError:
 def too_many(path: str, count: int, count_max: int) -> FieldError:
     """A list of ``count`` items where ``count_max`` are allowed."""
     return FieldError(path, errors.TOO_MANY, f"Too many: {count}: must have at most {count_max} item{'' if count_max == 1 else 's'}")
+
+
+def json_kind(value: Any) -> str:
+    """The JSON type of a value as Go's decoder names it."""
+    if isinstance(value, bool):
+        return "bool"
+    if isinstance(value, (int, float)):
+        return "number"
+    if isinstance(value, str):
+        return "string"
+    return "array" if isinstance(value, list) else "object"

@@ -12,6 +12,7 @@ from typing import Any
 
 import orjson
 
+from kubesim.api.field import json_kind
 from kubesim.api.go_regexp import BadPattern, compile_pattern
 
 Filter = Callable[[Any], Iterator[Any]]
@@ -281,13 +282,7 @@ def type_of(value: Any) -> str:
     """jq's name of a value's type."""
     if value is None:
         return "null"
-    if isinstance(value, bool):
-        return "boolean"
-    if isinstance(value, int | float):
-        return "number"
-    if isinstance(value, str):
-        return "string"
-    return "array" if isinstance(value, list) else "object"
+    return "boolean" if isinstance(value, bool) else json_kind(value)
 
 
 def _index(value: Any, key: Any) -> Any:

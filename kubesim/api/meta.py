@@ -3,7 +3,7 @@
 Objects are read-only once sent or stored, so nothing here modifies an argument. A copy shares its unchanged parts with the original.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from kubesim._core.api import objects
@@ -70,6 +70,17 @@ def generation_of(obj: Object) -> int:
 def owner_references_of(obj: Object) -> list[Object]:
     """``metadata.ownerReferences``, read-only."""
     return obj["metadata"].get("ownerReferences") or []
+
+
+def finalizers_of(obj: Object) -> Sequence[str]:
+    """``metadata.finalizers``, read-only."""
+    return obj["metadata"].get("finalizers") or ()
+
+
+def phase_of(obj: Object) -> str:
+    """``status.phase``, empty if there is none yet."""
+    phase: str = (obj.get("status") or {}).get("phase", "")
+    return phase
 
 
 def is_controlled_by(obj: Object, owner: Object) -> bool:

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from kubesim.api.documents import value_at
-from kubesim.api.meta import annotations_of, labels_of, name_of
+from kubesim.api.meta import annotations_of, finalizers_of, labels_of, name_of
 from kubesim.types import Object
 
 HOSTNAME, ZONE, OLD_ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone", "failure-domain.beta.kubernetes.io/zone"
@@ -66,7 +66,7 @@ def permanent_taints(node: Object) -> list[Object]:
 
 def finalizer_removal_patch(node: Object) -> Object | None:
     """Return a merge patch that removes Karpenter's finalizer so that the Node can be deleted, or None if the Node does not have it."""
-    finalizers = node["metadata"].get("finalizers") or ()
+    finalizers = finalizers_of(node)
     if KARPENTER_FINALIZER not in finalizers:
         return None
     remaining = [each for each in finalizers if each != KARPENTER_FINALIZER]

@@ -29,6 +29,7 @@ from weakref import WeakValueDictionary, finalize
 
 from kubesim.api import data, field, quantity
 from kubesim.api.errors import ApiError, bad_request
+from kubesim.api.field import json_kind
 from kubesim.api.memo import NAMES_CACHED
 from kubesim.api.pointers import omitted_zeros, pointers
 from kubesim.kernel.time import SECOND, SECOND_MAX, SECOND_MIN, format_micro_time, format_time, parse_time
@@ -217,16 +218,6 @@ def values_of(name: str, field_name: str) -> tuple[str, ...]:
     return tuple(data.load("documentation")["enums"].get(f"{name}.{field_name}", ()))
 
 
-def _json_kind(value: Any) -> str:
-    if isinstance(value, bool):
-        return "bool"
-    if isinstance(value, (int, float)):
-        return "number"
-    if isinstance(value, str):
-        return "string"
-    return "array" if isinstance(value, list) else "object"
-
-
 def go_type(field_type: Field) -> str:
     """Return the name of a field's Go type, as it appears in upstream's decoding errors."""
     if field_type.code == "@":
@@ -262,7 +253,7 @@ def _go_location(location: _LinkedPath) -> str:
 
 
 def _type_problem(value: Any, field_type: Field, location: _LinkedPath) -> Problem:
-    kind = _json_kind(value)
+    kind = json_kind(value)
     if kind == "number" and (field_type.code in _INTEGER_BOUNDS or field_type.code == "x"):
         kind = f"number {value}"
     message = f"json: cannot unmarshal {kind} into {_go_location(location)} of type {go_type(field_type)}"

@@ -12,11 +12,11 @@ from typing import Any
 from kubesim.api import schema
 from kubesim.api.documents import TextError, read_documents
 from kubesim.api.errors import ApiError, bad_request
+from kubesim.api.field import json_kind
 from kubesim.api.json_text import JsonError, Pairs, loads, pairs
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.limits import TOO_DEEP, is_too_deep
-from kubesim.api.patch.go_text import json_kind
 from kubesim.api.plain import Interner, NotJson
 from kubesim.api.schema import Field, definition
 from kubesim.api.verbatim import with_raw_json

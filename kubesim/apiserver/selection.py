@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from kubesim.api import selectors
 from kubesim.api.errors import bad_request
-from kubesim.api.meta import labels_of
+from kubesim.api.meta import labels_of, namespace_of
 from kubesim.apiserver.registry import Resource
 from kubesim.types import Object
 
@@ -17,11 +17,6 @@ Matches = Callable[[Object], bool]
 def _name(obj: Object) -> str:
     name: str = obj["metadata"]["name"]
     return name
-
-
-def _namespace(obj: Object) -> str:
-    namespace: str = obj["metadata"].get("namespace", "")
-    return namespace
 
 
 def compile_selection(resource: Resource, namespace: str, label_selector: str, field_selector: str) -> Matches | None:
@@ -51,7 +46,7 @@ def _label_check(text: str) -> Matches:
 def _field_check(resource: Resource, text: str) -> Matches:
     getters = {"metadata.name": _name, **resource.kind.selectable_fields}
     if resource.namespaced:
-        getters["metadata.namespace"] = _namespace
+        getters["metadata.namespace"] = namespace_of
     try:
         terms = tuple(term for term in selectors.parse_fields(text) if term.field or term.value)
     except ValueError as error:

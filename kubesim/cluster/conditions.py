@@ -3,6 +3,8 @@
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
+from kubesim.api.conditions import conditions_of
+from kubesim.api.meta import generation_of, phase_of
 from kubesim.callables import check_sync_function, check_sync_result
 from kubesim.cluster.api_client import ApiClient
 from kubesim.cluster.names import resource_of
@@ -50,7 +52,7 @@ def state_hint(state: str, obj: Object | None) -> str:
     """Return a line for a timeout's message if the object is missing or does not report ``state`` at all; otherwise ""."""
     if obj is None:
         return "\n  The object does not exist"
-    states = {each["type"].lower() for each in (obj.get("status") or {}).get("conditions") or ()}
+    states = {each["type"].lower() for each in conditions_of(obj)}
     states |= {_phase(obj), *(name for kind, name in _WORKLOAD_STATE_TESTS if kind == obj.get("kind"))} - {""}
     if not states or state in (*states, "deleted"):
         return ""
@@ -58,12 +60,12 @@ def state_hint(state: str, obj: Object | None) -> str:
 
 
 def _has_condition(obj: Object, state: str) -> bool:
-    conditions = (obj.get("status") or {}).get("conditions") or ()
+    conditions = conditions_of(obj)
     return any(each["type"].lower() == state and each["status"] == "True" for each in conditions)
 
 
 def _phase(obj: Object) -> str:
-    return str((obj.get("status") or {}).get("phase", "")).lower()
+    return str(phase_of(obj)).lower()
 
 
 def _is_rolled_out(obj: Object) -> bool:
@@ -75,7 +77,7 @@ def _is_rolled_out(obj: Object) -> bool:
 
 def _is_available(obj: Object) -> bool:
     status = obj.get("status") or {}
-    observed = status.get("observedGeneration", 0) >= obj["metadata"].get("generation", 0)
+    observed = status.get("observedGeneration", 0) >= generation_of(obj)
     if obj["kind"] == "DaemonSet":
         return observed and status.get("numberAvailable", 0) >= status.get("desiredNumberScheduled", 0)
     return observed and status.get("availableReplicas", 0) >= obj["spec"].get("replicas", 1)

@@ -11,7 +11,7 @@ from typing import Any, Protocol
 
 from kubesim.api import selectors
 from kubesim.api.errors import not_found
-from kubesim.api.meta import labels_of
+from kubesim.api.meta import labels_of, phase_of
 from kubesim.apiserver.registry import no_such_method, no_such_resource
 from kubesim.controllers.horizontal_pod_autoscaler.usage import Usage
 from kubesim.kernel.loop import Kernel
@@ -105,7 +105,7 @@ class MetricsApi:
 
 
 def _is_running(pod: Object) -> bool:
-    return (pod.get("status") or {}).get("phase") == "Running"
+    return phase_of(pod) == "Running"
 
 
 def quantities(usage: Mapping[str, int]) -> Object:

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from kubesim.api.conditions import is_true
 from kubesim.api.csi import ATTACHMENTS, CsiVolume, attachment_name, csi_volume, needs_attachment, unique_name
 from kubesim.api.errors import ApiError
-from kubesim.api.meta import key_of
+from kubesim.api.meta import is_terminating, key_of, phase_of
 from kubesim.api.storage_driver import DRIVERS
 from kubesim.apiserver.requests import Request, create, delete, patch
 from kubesim.client.informer import IndexFunction, only_while_any, reads_fields, requires_spec_field
@@ -52,7 +52,7 @@ def needs_volumes(pod: Object) -> bool:
     spec = pod["spec"]
     if not (spec.get("volumes") and spec.get("nodeName")):
         return False
-    return (pod.get("status") or {}).get("phase") not in TERMINAL_PHASES
+    return phase_of(pod) not in TERMINAL_PHASES
 
 
 @requires_spec_field("volumes")
@@ -74,7 +74,7 @@ def node_of_attachment(attachment: Object) -> tuple[str, ...]:
 @reads_fields("spec.nodeName", "status.phase")
 def pod_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a Pod when it starts to need its volumes, and its node's attachments when it stops."""
-    pod = new if new is not None else old or {}
+    pod = new or old or {}
     if not pod["spec"].get("volumes"):  # a Pod's volumes are immutable
         return ()
     keys: list[str] = []
@@ -95,7 +95,7 @@ def claim_to_pods(view: View, old: Object | None, new: Object | None) -> Iterabl
 
 def attachment_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the attachment's node, and also the attachment (on add or status change) or the Pods that use its volume (on delete)."""
-    attachment = new if new is not None else old
+    attachment = new or old
     assert attachment is not None
     keys = [f"{NODE_PREFIX}{attachment['spec']['nodeName']}"]
     if new is None:
@@ -197,7 +197,7 @@ class AttachDetachController(ControllerBase):
 
     def _detach(self, name: str, view: View, now_ns: int) -> Result:
         attachment = view.get(ATTACHMENTS, name)
-        if attachment is None or attachment["metadata"].get("deletionTimestamp") or _is_used(attachment, view):
+        if attachment is None or is_terminating(attachment) or _is_used(attachment, view):
             self._unused_since.pop(name, None)
             return DONE
         if not name.startswith("csi-"):  # not named by ``attachment_name``: another client manages it

@@ -5,7 +5,7 @@ member of all of them, but as upstream its changes enqueue only the first.
 """
 
 from kubesim._core.controllers.owned_pods import state_of
-from kubesim.api.meta import labels_of
+from kubesim.api.meta import is_terminating, labels_of
 from kubesim.api.selector_index import SelectorIndex
 from kubesim.api.selectors import from_object
 from kubesim.client.informer import reads_fields
@@ -34,7 +34,7 @@ class Members:
             self.remove(key)
         self.owners[key] = owner
         self.by_owner.setdefault(owner, {})[key] = None
-        if is_ready(pod) and not pod["metadata"].get("deletionTimestamp"):
+        if is_ready(pod) and not is_terminating(pod):
             self.healthy.add(key)
         else:
             self.healthy.discard(key)

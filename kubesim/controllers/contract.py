@@ -171,4 +171,4 @@ def enqueue_nothing(view: View, old: Object | None, new: Object | None) -> Itera
 
 def enqueue_own_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """A mapper that enqueues the changed object's own key."""
-    return (key_of(new if new is not None else old),)  # type: ignore[arg-type]
+    return (key_of(new or old),)  # type: ignore[arg-type]

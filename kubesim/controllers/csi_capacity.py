@@ -15,11 +15,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from hashlib import blake2b
 
 from kubesim.api import quantity
+from kubesim.api.meta import annotations_of, labels_of
 from kubesim.api.storage_driver import CAPACITIES, DRIVERS, TOTAL, storage_driver
 from kubesim.apiserver.requests import create, delete, update
 from kubesim.client.informer import reads_fields
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RequestBatch, Result, View, enqueue_nothing
-from kubesim.controllers.volume import CLASSES, PROVISIONED_BY, VOLUMES, annotations_of
+from kubesim.controllers.volume import CLASSES, PROVISIONED_BY, VOLUMES
 from kubesim.controllers.volume.drivers import ProvisionedStorage, TopologySegments
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
@@ -38,7 +39,7 @@ def driver_to_key(view: View, old: Object | None, new: Object | None) -> Iterabl
 @reads_fields("spec.capacity")
 def volume_to_driver(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the driver of a PersistentVolume that was created, deleted or resized."""
-    volume = new if new is not None else old
+    volume = new or old
     name = annotations_of(volume or {"metadata": {}}).get(PROVISIONED_BY, "")
     driver = view.get(DRIVERS, name)
     return (name,) if driver is not None and (driver.get("spec") or {}).get("storageCapacity") else ()
@@ -46,7 +47,7 @@ def volume_to_driver(view: View, old: Object | None, new: Object | None) -> Iter
 
 def class_to_driver(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the driver of a changed StorageClass."""
-    storage_class = new if new is not None else old
+    storage_class = new or old
     return driver_to_key(view, None, view.get(DRIVERS, storage_class["provisioner"])) if storage_class is not None else ()
 
 
@@ -82,11 +83,7 @@ class CsiCapacity(ControllerBase):
                 if free_bytes != quantity.value(capacity["capacity"]):
                     updates.append(update(CAPACITIES, _with_capacity(capacity, free_bytes)))
             return Result([RequestBatch(updates, slow_start=False)]) if updates else DONE
-        existing = {
-            each["metadata"]["name"]: each
-            for each in view.list(CAPACITIES)
-            if (each["metadata"].get("labels") or {}).get(DRIVER_LABEL) == key
-        }
+        existing = {each["metadata"]["name"]: each for each in view.list(CAPACITIES) if labels_of(each).get(DRIVER_LABEL) == key}
         desired = {each["metadata"]["name"]: each for each in _desired_capacities(key, view)}
         requests = [delete(CAPACITIES, NAMESPACE, name) for name in existing if name not in desired]
         creates = [create(CAPACITIES, NAMESPACE, each) for name, each in desired.items() if name not in existing]

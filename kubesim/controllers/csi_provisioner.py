@@ -16,7 +16,7 @@ from zlib import crc32
 
 from kubesim.api import quantity
 from kubesim.api.errors import ApiError
-from kubesim.api.meta import key_of
+from kubesim.api.meta import annotations_of, is_terminating, key_of, labels_of, phase_of
 from kubesim.api.storage_driver import (
     CAPACITIES,
     CSI_NODES,
@@ -38,7 +38,6 @@ from kubesim.controllers.volume import (
     SELECTED_NODE,
     STORAGE_PROVISIONER,
     VOLUMES,
-    annotations_of,
     class_of,
     size_of,
     waits_for_consumer,
@@ -93,7 +92,7 @@ def volume_to_key(view: View, old: Object | None, new: Object | None) -> Iterabl
     if new is None:
         driver = annotations_of(old or {"metadata": {}}).get(PROVISIONED_BY, "")
         return [f"{CLAIM_KEY_PREFIX}{key}" for key in view.indexed(CLAIMS, "provisioner", driver)]
-    if (new.get("status") or {}).get("phase") != "Released" or PROVISIONED_BY not in annotations_of(new):
+    if phase_of(new) != "Released" or PROVISIONED_BY not in annotations_of(new):
         return ()
     return (f"{VOLUME_KEY_PREFIX}{new['metadata']['name']}",)
 
@@ -143,7 +142,7 @@ class CsiProvisioner(ControllerBase):
             volume = view.get(VOLUMES, key.removeprefix(VOLUME_KEY_PREFIX))
             if volume is None or volume["spec"].get("persistentVolumeReclaimPolicy") != "Delete":
                 return DONE
-            if (volume.get("status") or {}).get("phase") != "Released" or volume["metadata"].get("deletionTimestamp"):
+            if phase_of(volume) != "Released" or is_terminating(volume):
                 return DONE
             return Result([delete(VOLUMES, "", volume["metadata"]["name"])])
         claim = view.get(CLAIMS, key.removeprefix(CLAIM_KEY_PREFIX))
@@ -186,7 +185,7 @@ class CsiProvisioner(ControllerBase):
 
 def _class_to_serve(claim: Object | None, view: View) -> Object | None:
     """Return the PVC's StorageClass if the PVC is ready to be provisioned, else None."""
-    if claim is None or claim["spec"].get("volumeName") or claim["metadata"].get("deletionTimestamp"):
+    if claim is None or claim["spec"].get("volumeName") or is_terminating(claim):
         return None
     storage_class = view.get(CLASSES, class_of(claim))
     provisioner = annotations_of(claim).get(STORAGE_PROVISIONER)
@@ -237,7 +236,7 @@ def _choose_segment(claim: Object, storage_class: Object, driver: StorageDriver,
     node = view.get("nodes", annotations_of(claim).get(SELECTED_NODE, ""))
     allowed = _allowed_segments(storage_class, driver.topology_key)
     if driver.topology_key and node is not None:
-        candidates = [value for key, value in (node["metadata"].get("labels") or {}).items() if key == driver.topology_key]
+        candidates = [value for key, value in labels_of(node).items() if key == driver.topology_key]
     candidates = [segment for segment in candidates if allowed is None or segment in allowed]
     if not candidates:
         raise CannotProvision("ResourceExhausted", f"no node has the topology {driver.topology_key} that the class allows")
@@ -280,7 +279,7 @@ def _check_source(claim: Object, storage_class: Object, view: View) -> None:
             )
     elif kind == "PersistentVolumeClaim":
         original = view.get(CLAIMS, f"{namespace}/{name}")
-        if original is None or (original.get("status") or {}).get("phase") != "Bound":
+        if original is None or phase_of(original) != "Bound":
             raise CannotProvision("Unavailable", f"the PVC data source {name} is not bound")
         volume = view.get(VOLUMES, original["spec"]["volumeName"])
         if volume is None or annotations_of(volume).get(PROVISIONED_BY) != storage_class["provisioner"]:

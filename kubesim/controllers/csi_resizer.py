@@ -13,7 +13,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from kubesim.api import quantity
 from kubesim.api.csi import csi_volume
-from kubesim.api.meta import key_of
+from kubesim.api.meta import key_of, phase_of
 from kubesim.api.storage_driver import DRIVERS, StorageDriver, storage_driver
 from kubesim.apiserver.requests import update
 from kubesim.client.informer import reads_fields
@@ -32,7 +32,7 @@ NODE_RESIZE_STATUSES = ("NodeResizePending", "NodeResizeInProgress")
 @reads_fields("spec.resources", "status.allocatedResourceStatuses")
 def enqueue_if_expanding(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a bound PVC that requests more than its capacity."""
-    if new is None or (new.get("status") or {}).get("phase") != "Bound" or size_of(new) <= capacity_bytes_of(new):
+    if new is None or phase_of(new) != "Bound" or size_of(new) <= capacity_bytes_of(new):
         return ()
     return (key_of(new),)
 

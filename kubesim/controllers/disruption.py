@@ -14,7 +14,7 @@ from typing import Any
 
 from kubesim.api.conditions import set_condition
 from kubesim.api.crd import paths
-from kubesim.api.meta import controller_of, key_of
+from kubesim.api.meta import controller_of, generation_of, is_terminating, key_of
 from kubesim.api.selectors import as_go_prints
 from kubesim.apiserver.requests import update
 from kubesim.client.informer import triggered_by
@@ -35,7 +35,7 @@ def pod_to_budget(view: View, old: Object | None, new: Object | None) -> Iterabl
     affected_keys = view.derived(BudgetMembers).affected_keys  # the keys of the PDBs that this event affects
     if len(affected_keys) < 2:
         return affected_keys
-    pod = new if new is not None else old
+    pod = new or old
     return (affected_keys[0], f"{MULTI_PDB_POD}{key_of(pod)}") if pod is not None else affected_keys[:1]
 
 
@@ -177,7 +177,7 @@ def _prune_disrupted_pods(
     recheck_ns: int | None = None
     for pod in pods:
         name = pod["metadata"]["name"]
-        if pod["metadata"].get("deletionTimestamp"):
+        if is_terminating(pod):
             continue
         left_ns = parse_time(eviction_times[name]) + DELETION_TIMEOUT_NS - now_ns
         if left_ns < 0:
@@ -191,7 +191,7 @@ def _prune_disrupted_pods(
 def build_status(budget: Object, healthy: int, desired: int, expected: int, disrupted: Mapping[str, str], now_ns: int) -> Object:
     """Build a PDB's status from the counts, with its fields in upstream's order."""
     allowed = healthy - desired if expected > 0 and healthy > desired else 0
-    generation = budget["metadata"].get("generation", 0)
+    generation = generation_of(budget)
     reason = "SufficientPods" if allowed else "InsufficientPods"
     status: Object = {"observedGeneration": generation}
     if disrupted:

@@ -9,7 +9,7 @@ Upstream: pkg/controller/endpointslicemirroring (endpointslicemirroring_controll
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from kubesim.api.meta import controller_reference, key_of
+from kubesim.api.meta import controller_reference, is_terminating, key_of, labels_of
 from kubesim.apiserver.requests import Request, create, delete, update
 from kubesim.client.informer import IndexFunction, reads_fields
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RequestBatch, Result, View, enqueue_own_key
@@ -31,7 +31,7 @@ SliceGroup = tuple[str, tuple[Port, ...]]  # (address type, ports): endpoints th
 @reads_fields("metadata.labels")
 def mirrored_endpoints_key(slice_: Object) -> tuple[str, ...]:
     """Index function: the key of the Endpoints that a slice managed by this controller mirrors."""
-    labels = slice_["metadata"].get("labels") or {}
+    labels = labels_of(slice_)
     if labels.get(MANAGED_BY) != MANAGER:
         return ()
     return (f"{slice_['metadata']['namespace']}/{labels.get(SERVICE_LABEL, '')}",)
@@ -83,7 +83,7 @@ class MirroringController(ControllerBase):
             if reusable is not None:
                 unused_slices.remove(reusable)
                 requests.append(update(SLICES, _build_slice(endpoints, reusable["metadata"], group, slice_endpoints)))
-            elif not endpoints["metadata"].get("deletionTimestamp"):
+            elif not is_terminating(endpoints):
                 metadata = {"generateName": f"{endpoints['metadata']['name']}-", "namespace": endpoints["metadata"]["namespace"]}
                 requests.append(create(SLICES, metadata["namespace"], _build_slice(endpoints, metadata, group, slice_endpoints)))
         requests += [_delete(slice_) for slice_ in unused_slices]

@@ -13,7 +13,7 @@ from operator import itemgetter
 from typing import Any
 
 from kubesim.api.memo import IdentityMemo
-from kubesim.api.meta import controller_reference
+from kubesim.api.meta import controller_reference, is_terminating, labels_of, owner_references_of
 from kubesim.apiserver.requests import Request, create, delete, update
 from kubesim.client.informer import triggered_by
 from kubesim.controllers.contract import DONE, Attempt, ControllerBase, Mapper, Result, View
@@ -70,7 +70,7 @@ class EndpointSliceController(ControllerBase):
         groups = [_family_requests(state, family, trigger_time) for family in state.families.values()]
         for slice_key in state.unsupported_slice_keys:  # slices whose address type is not one of the Service's IP families
             groups.append([delete(SLICES, service["metadata"]["namespace"], slice_key.partition("/")[2])])
-        if service["metadata"].get("deletionTimestamp"):
+        if is_terminating(service):
             groups = [[request for request in requests if request.verb != "create"] for requests in groups]
         # A failure ends the writes of its own address type only.
         return Result(groups[0] if len(groups) == 1 else [Attempt(requests) for requests in groups if requests])
@@ -82,7 +82,7 @@ def _family_requests(state: ServiceState, family: FamilyEndpoints, trigger_time:
     uid, namespace, labels = service["metadata"]["uid"], service["metadata"]["namespace"], slice_labels(service)
     stale_owner_slices, relabelled = set(), []
     for key, slice_ in family.slices.items():
-        if uid not in map(_uid_of, slice_["metadata"].get("ownerReferences") or ()):
+        if uid not in map(_uid_of, owner_references_of(slice_)):
             stale_owner_slices.add(key)
         elif slice_["metadata"].get("labels") != labels:
             relabelled.append(key)
@@ -110,7 +110,7 @@ def _family_requests(state: ServiceState, family: FamilyEndpoints, trigger_time:
 @IdentityMemo  # a Service's slices then share their labels, so that an update needs no new label index entries
 def slice_labels(service: Object) -> dict[str, str]:
     """Return the labels of a Service's slices: its own labels plus service-name, managed-by and headless."""
-    service_labels = service["metadata"].get("labels") or {}
+    service_labels = labels_of(service)
     labels = {key: value for key, value in service_labels.items() if key not in RESERVED_LABELS}
     if service["spec"].get("clusterIP") == "None":
         labels[HEADLESS_LABEL] = ""

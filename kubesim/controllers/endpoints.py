@@ -17,7 +17,7 @@ from itertools import chain
 from typing import Any
 
 from kubesim.api.memo import IdentityMemo
-from kubesim.api.meta import key_of
+from kubesim.api.meta import is_terminating, key_of
 from kubesim.apiserver.requests import create, delete, update
 from kubesim.client.informer import triggered_by
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View
@@ -138,7 +138,7 @@ class AddressIndex:
             pod = view.get("pods", key) if key in family.desired else None
             if pod is not None:
                 self._add(key, family.desired[key], state.service["spec"])
-            if pod is None or pod["metadata"].get("deletionTimestamp"):
+            if pod is None or is_terminating(pod):
                 self._change_times.pop(key, None)
             else:
                 times[key] = (ready_condition(pod) or {}).get("lastTransitionTime") or pod["metadata"].get("creationTimestamp", "")

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from functools import partial
 
 from kubesim.api.errors import ApiError
-from kubesim.api.meta import controller_reference, is_controlled_by, key_of
+from kubesim.api.meta import controller_reference, is_controlled_by, is_terminating, key_of
 from kubesim.apiserver.requests import Request, create
 from kubesim.client.informer import IndexFunction, reads_fields, requires_spec_field
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View
@@ -41,7 +41,7 @@ class EphemeralVolumeController(ControllerBase):
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Create the claims that are missing."""
         pod = view.get("pods", key)
-        if pod is None or pod["metadata"].get("deletionTimestamp"):
+        if pod is None or is_terminating(pod):
             return DONE
         namespace = pod["metadata"]["namespace"]
         actions: list[Action] = []

@@ -15,6 +15,7 @@ from typing import Any
 
 from kubesim.api.errors import ApiError
 from kubesim.api.memo import evict_if_full
+from kubesim.api.meta import is_terminating, namespace_of, owner_references_of
 from kubesim.api.release import Release
 from kubesim.apiserver.requests import Request, delete, patch
 from kubesim.client.informer import triggered_by
@@ -74,18 +75,18 @@ class GarbageCollector(ControllerBase):
             return _orphan(resource, obj, graph, view)
         if is_waiting_for_dependents(obj):
             return _wait_for_dependents(resource, obj, graph, view)
-        if obj["metadata"].get("deletionTimestamp"):
+        if is_terminating(obj):
             return DONE
         return self._collect(resource, obj, graph, view)
 
     def _collect(self, resource: str, obj: Object, graph: OwnerGraph, view: View) -> Result:
         """Classify the owners as live, waiting for dependents, or gone. GET those that are missing from the cache."""
-        namespace = obj["metadata"].get("namespace", "")
+        namespace = namespace_of(obj)
         live: list[Object] = []
         waiting: list[Object] = []
         dangling: list[Object] = []
         unknown: list[Owner] = []
-        for reference in obj["metadata"].get("ownerReferences") or ():
+        for reference in owner_references_of(obj):
             location = graph.owner_of(reference, namespace)
             if location is None:
                 return DONE  # an unresolvable owner reference blocks collection
@@ -188,7 +189,7 @@ def _wait_for_dependents(resource: str, obj: Object, graph: OwnerGraph, view: Vi
 
 def _orphan(resource: str, obj: Object, graph: OwnerGraph, view: View) -> Result:
     """Remove the owner reference from all dependents, then remove the orphan finalizer."""
-    if not obj["metadata"].get("deletionTimestamp") or not has_finalizer(obj, ORPHAN):
+    if not is_terminating(obj) or not has_finalizer(obj, ORPHAN):
         return DONE
     locations = graph.dependents.get(obj["metadata"]["uid"], {})
     dependents = [(dependent_resource, view.get(dependent_resource, key)) for dependent_resource, key in locations]

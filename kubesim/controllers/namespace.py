@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
+from kubesim.api.meta import finalizers_of, is_terminating, phase_of
 from kubesim.apiserver.requests import Request, list_, update
 from kubesim.controllers.contract import DONE, Action, Attempt, ControllerBase, Mapper, RequestBatch, Requeue, Result, View, enqueue_own_key
 from kubesim.controllers.discovery import Discovery, ServedKind
@@ -64,7 +65,7 @@ class NamespaceController(ControllerBase):
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Run a deletion pass when it is due: five seconds after a namespace event, or at the time set by the previous pass."""
         namespace = view.get("namespaces", key)
-        if namespace is None or not namespace["metadata"].get("deletionTimestamp") or not (namespace.get("spec") or {}).get("finalizers"):
+        if namespace is None or not is_terminating(namespace) or not (namespace.get("spec") or {}).get("finalizers"):
             self._seen.pop(key, None)
             return DONE
         version = namespace["metadata"]["resourceVersion"]
@@ -164,7 +165,7 @@ class _DeletionPass:
 
 def _grace_seconds(pods: Sequence[Object]) -> int:
     """Return the longest termination grace period among the Pods that are not terminal."""
-    running = (pod for pod in pods if (pod.get("status") or {}).get("phase") not in TERMINAL_PHASES)
+    running = (pod for pod in pods if phase_of(pod) not in TERMINAL_PHASES)
     return max((pod["spec"].get("terminationGracePeriodSeconds") or 0 for pod in running), default=0)
 
 
@@ -177,7 +178,7 @@ def _count_remaining(lists: Sequence[tuple[Kind | ServedKind, list[Object]]], na
     finalizers: dict[str, int] = {}
     errors = []
     for kind, items in lists:
-        item_finalizers = [finalizer for item in items for finalizer in item["metadata"].get("finalizers") or ()]
+        item_finalizers = [finalizer for item in items for finalizer in finalizers_of(item)]
         if items and not wait_seconds and not item_finalizers:
             gvr = f"{kind.group}/{kind.version}, Resource={kind.plural}"
             errors.append(f"unexpected items still remain in namespace: {namespace} for gvr: {gvr}")

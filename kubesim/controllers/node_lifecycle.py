@@ -13,8 +13,10 @@ Upstream: pkg/controller/nodelifecycle/node_lifecycle_controller.go.
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from kubesim.api.conditions import conditions_of
 from kubesim.api.errors import ApiError
 from kubesim.api.memo import IdentityMemo
+from kubesim.api.meta import annotations_of, labels_of
 from kubesim.api.node_labels import BETA_LABELS
 from kubesim.apiserver.requests import Request, patch, update
 from kubesim.client.informer import reads_fields
@@ -65,7 +67,7 @@ UNHEALTHY_NODES_MIN, UNHEALTHY_PERCENT = 3, 55
 
 def lease_to_node(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the node of a Lease in kube-node-lease."""
-    lease = new if new is not None else old
+    lease = new or old
     return (lease["metadata"]["name"],) if lease is not None and lease["metadata"]["namespace"] == LEASE_NAMESPACE else ()
 
 
@@ -94,7 +96,7 @@ _health: IdentityMemo[Health] = IdentityMemo(_summarize)  # nodes that register 
 
 def health_of(node: Object) -> Health:
     """Return the summary of a node's conditions."""
-    return _health((node.get("status") or {}).get("conditions") or ())
+    return _health(conditions_of(node))
 
 
 def heartbeat_deadline_ns(node: Object, lease: Object | None) -> int | None:
@@ -102,7 +104,7 @@ def heartbeat_deadline_ns(node: Object, lease: Object | None) -> int | None:
 
     As upstream, a heartbeat is noticed only at the next 5 s tick. The deadline is the first tick more than 50 s after that one.
     """
-    if lease is not None and (lease["metadata"].get("annotations") or {}).get(LAZY_RENEWAL_ANNOTATION):
+    if lease is not None and annotations_of(lease).get(LAZY_RENEWAL_ANNOTATION):
         return None
     ready = health_of(node).ready
     if ready is None and lease is None:
@@ -240,7 +242,7 @@ class NodeLifecycleController(ControllerBase):
 
 def beta_label_updates(node: Object) -> dict[str, str]:
     """Return the beta OS and architecture labels that are missing or differ from the stable ones."""
-    labels = node["metadata"].get("labels") or {}
+    labels = labels_of(node)
     return {old: labels[new] for new, old in BETA_LABELS.items() if new in labels and labels.get(old) != labels[new]}
 
 
@@ -257,7 +259,7 @@ def _mark_unknown_request(node: Object, condition_types: Sequence[str], now_ns: 
     """Return the status update that sets the node's health conditions to Unknown."""
     now = format_time(now_ns)
     conditions = []
-    for condition in (node.get("status") or {}).get("conditions") or ():
+    for condition in conditions_of(node):
         if condition["type"] in condition_types:
             message = "Kubelet stopped posting node status."
             condition = {**condition, "status": "Unknown", "lastTransitionTime": now, "reason": "NodeStatusUnknown", "message": message}
@@ -273,7 +275,7 @@ def _mark_unknown_request(node: Object, condition_types: Sequence[str], now_ns: 
 
 def _mark_unready_request(pod: Object, now_ns: int) -> Request | None:
     """Return the status update that sets a Pod's Ready condition to False, or None if it is not True."""
-    conditions = (pod.get("status") or {}).get("conditions") or []
+    conditions = conditions_of(pod)
     for index, condition in enumerate(conditions):
         if condition["type"] == "Ready" and condition["status"] == "True":
             changed = {**condition, "status": "False", "lastTransitionTime": format_time(now_ns)}
@@ -300,7 +302,7 @@ class Zones:
 
     def update_node(self, name: str, node: Object, ready: bool) -> None:
         """Add a node to the counts, or update its zone and readiness."""
-        labels = node["metadata"].get("labels") or {}
+        labels = labels_of(node)
         zone = f"{labels.get('topology.kubernetes.io/region', '')}:{labels.get('topology.kubernetes.io/zone', '')}"
         entry = (zone, None if EXCLUDED_FROM_ZONE in labels else ready)
         if self._nodes.get(name) != entry:

@@ -18,6 +18,7 @@ from functools import lru_cache
 
 from kubesim.api.kinds import kinds_of
 from kubesim.api.memo import RELEASES_CACHED
+from kubesim.api.meta import finalizers_of, is_terminating, owner_references_of
 from kubesim.api.release import Release
 from kubesim.client.informer import Informer, KeyedHandler, reads_fields
 from kubesim.controllers.discovery import Discovery
@@ -38,12 +39,12 @@ def watched_resources(release: Release) -> tuple[str, ...]:
 
 def has_finalizer(obj: Object, finalizer: str) -> bool:
     """Whether the object has the finalizer."""
-    return finalizer in (obj["metadata"].get("finalizers") or ())
+    return finalizer in finalizers_of(obj)
 
 
 def is_waiting_for_dependents(obj: Object) -> bool:
     """Whether the object is being deleted in the foreground."""
-    return bool(obj["metadata"].get("deletionTimestamp")) and has_finalizer(obj, FOREGROUND)
+    return is_terminating(obj) and has_finalizer(obj, FOREGROUND)
 
 
 class OwnerGraph:
@@ -94,7 +95,7 @@ class OwnerGraph:
                 self._update_edges(resource, key, old, new)
             if new is None:
                 self._on_deleted(resource, key, old)
-            elif "finalizers" in new["metadata"] and new["metadata"].get("deletionTimestamp"):
+            elif "finalizers" in new["metadata"] and is_terminating(new):
                 self._live_owners.pop(new["metadata"]["uid"], None)
                 self._on_deletion_started(resource, key, old, new)
             if self.affected_keys:
@@ -104,8 +105,8 @@ class OwnerGraph:
 
     def _update_edges(self, resource: str, key: str, old: Object | None, new: Object | None) -> None:
         """Update the graph after an object's owner references changed."""
-        before: Sequence[Object] = (old["metadata"].get("ownerReferences") or ()) if old is not None else ()
-        after: Sequence[Object] = (new["metadata"].get("ownerReferences") or ()) if new is not None else ()
+        before: Sequence[Object] = owner_references_of(old) if old is not None else ()
+        after: Sequence[Object] = owner_references_of(new) if new is not None else ()
         if not before and not after:
             return
         dependent = (resource, key)
@@ -168,7 +169,7 @@ class OwnerGraph:
 
     def _on_deletion_started(self, resource: str, key: str, old: Object | None, new: Object) -> None:
         """Enqueue the work for an object whose foreground or orphan deletion has just begun."""
-        before = old if old is not None and old["metadata"].get("deletionTimestamp") else None
+        before = old if old is not None and is_terminating(old) else None
         if has_finalizer(new, FOREGROUND) and (before is None or not has_finalizer(before, FOREGROUND)):
             self.affected_keys.append(f"delete {resource} {key}")
             for dependent_resource, dependent in self.dependents.get(new["metadata"]["uid"], ()):

@@ -3,10 +3,10 @@
 Upstream: pkg/controller/controller_ref_manager.go.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
-from kubesim.apiserver.requests import Request, get
-from kubesim.controllers.contract import Action, Attempt, RequestBatch
+from kubesim.apiserver.requests import Request, delete, get
+from kubesim.controllers.contract import Action, Attempt, RequestBatch, View
 from kubesim.types import Object
 
 
@@ -23,3 +23,14 @@ def ownership_actions(resource: str, owner: Object, releases: Sequence[Request],
         return [RequestBatch(adoptions, slow_start=False)]
 
     return [*actions, RequestBatch([get(resource, metadata["namespace"], metadata["name"])], on_success=adopt)]
+
+
+def delete_pod_request(pod: Object) -> Request:
+    """Return the request that deletes this Pod, and not a later one of the same name."""
+    metadata = pod["metadata"]
+    return delete("pods", metadata["namespace"], metadata["name"], preconditions={"uid": metadata["uid"]})
+
+
+def cached_pods(view: View, keys: Iterable[str]) -> list[Object]:
+    """Return the Pods with these keys that are in the informer cache."""
+    return [pod for key in keys if (pod := view.get("pods", key)) is not None]

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from kubesim.api.conditions import is_true
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds.storageclass import default_storage_class, is_default
-from kubesim.api.meta import key_of
+from kubesim.api.meta import annotations_of, key_of, phase_of
 from kubesim.apiserver.requests import Request, delete, update
 from kubesim.client.informer import IndexFunction
 from kubesim.client.workqueue import RETRY_NS_MIN
@@ -34,7 +34,6 @@ from kubesim.controllers.volume import (
     SELECTED_NODE,
     STORAGE_PROVISIONER,
     VOLUMES,
-    annotations_of,
     best_match,
     claims_of_pod,
     class_of,
@@ -67,7 +66,7 @@ def claim_of_volume(volume: Object) -> tuple[str, ...]:
 
 def claim_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a PVC and the PV that it names or, once it is deleted, the PVs that name it."""
-    claim = new if new is not None else old
+    claim = new or old
     if claim is None:
         return ()
     name = claim["spec"].get("volumeName")
@@ -77,14 +76,14 @@ def claim_to_keys(view: View, old: Object | None, new: Object | None) -> Iterabl
 
 def volume_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a PV and its claim or, if it is Available, the unbound claims of its class."""
-    volume = new if new is not None else old
+    volume = new or old
     if volume is None:
         return ()
     keys = [f"{VOLUME}{volume['metadata']['name']}"] if new is not None else []
     reference = volume["spec"].get("claimRef")
     if reference is not None:
         keys.append(f"{CLAIM}{reference.get('namespace', '')}/{reference.get('name', '')}")
-    elif new is not None and (new.get("status") or {}).get("phase") == "Available":
+    elif new is not None and phase_of(new) == "Available":
         keys += [f"{CLAIM}{key}" for key in view.indexed(CLAIMS, "unbound", class_of(new))]
     return keys
 
@@ -285,7 +284,7 @@ def _set_claim_phase(claim: Object, phase: str, volume: Object | None) -> list[A
             status.pop(field, None)
     else:
         status["accessModes"] = volume["spec"].get("accessModes")
-        if (claim.get("status") or {}).get("phase") != phase:  # once bound, capacity may lag behind the PV's during a resize
+        if phase_of(claim) != phase:  # once bound, capacity may lag behind the PV's during a resize
             status["capacity"] = volume["spec"].get("capacity")
             if volume["spec"].get("volumeAttributesClassName"):
                 status["currentVolumeAttributesClassName"] = volume["spec"]["volumeAttributesClassName"]

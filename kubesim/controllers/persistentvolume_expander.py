@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 
 from kubesim.api import quantity
 from kubesim.api.csi import MIGRATED
-from kubesim.api.meta import key_of
+from kubesim.api.meta import key_of, phase_of
 from kubesim.client.informer import reads_fields
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RecordEvent, Result, View, enqueue_nothing
 from kubesim.controllers.volume import CLAIMS, VOLUMES, size_of
@@ -22,7 +22,7 @@ def capacity_bytes_of(claim: Object) -> int:
 @reads_fields("spec.resources")  # an update calls this only if that field has changed
 def enqueue_if_expanding(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a bound PVC that requests more than its capacity."""
-    if new is None or (new.get("status") or {}).get("phase") != "Bound" or size_of(new) <= capacity_bytes_of(new):
+    if new is None or phase_of(new) != "Bound" or size_of(new) <= capacity_bytes_of(new):
         return ()
     return (key_of(new),)
 

@@ -41,7 +41,7 @@ def node_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[
     """Return the work queue key for a node that was added, deleted or marked out of service. ``PodGarbageCollector`` lists the keys."""
     if old is not None and new is not None:
         return (f"service {new['metadata']['name']}",) if is_out_of_service(new) else ()
-    name = (new if new is not None else old or {})["metadata"]["name"]
+    name = (new or old or {})["metadata"]["name"]
     return (f"node {name}",) if new is None or old is None else ()
 
 

@@ -18,7 +18,7 @@ from typing import Any
 from kubesim._core.controllers.owned_pods import state_of
 from kubesim.api.errors import ApiError
 from kubesim.api.memo import evict_if_full
-from kubesim.api.meta import controller_reference, key_of
+from kubesim.api.meta import controller_reference, generation_of, is_terminating, key_of, labels_of
 from kubesim.api.selectors import Selector, from_object
 from kubesim.apiserver.requests import Request, create, delete, update
 from kubesim.client.informer import IndexFunction, reads_fields, triggered_by
@@ -60,7 +60,7 @@ def pod_mapper(kind: str, resource: str, selector_of: SelectorOf) -> Mapper:
                 keys.append(group.owner_key)
         orphan = owned.orphan
         if orphan is not None:
-            labels = orphan["metadata"].get("labels") or {}
+            labels = labels_of(orphan)
             for owner in view.list(resource, orphan["metadata"]["namespace"]):
                 if selector_of(owner).matches(labels):
                     keys.append(key_of(owner))
@@ -69,9 +69,9 @@ def pod_mapper(kind: str, resource: str, selector_of: SelectorOf) -> Mapper:
     return to_owners
 
 
-def selector_of(replica_set: Object) -> Selector:
-    """The selector of a ReplicaSet."""
-    return from_object(replica_set["spec"]["selector"])
+def selector_of(owner: Object) -> Selector:
+    """The selector of a ReplicaSet, a DaemonSet or a StatefulSet."""
+    return from_object(owner["spec"]["selector"])
 
 
 class ReplicaSetController(ControllerBase):
@@ -98,7 +98,7 @@ class ReplicaSetController(ControllerBase):
         selector = self.selector_of(replica_set)
         owned = view.derived(OwnedPods)
         group = owned.group(replica_set["metadata"]["uid"])
-        terminating = bool(replica_set["metadata"].get("deletionTimestamp"))
+        terminating = is_terminating(replica_set)
         ownership_changes = [] if terminating else _adopt_and_release(self.resource, replica_set, selector, owned, group, view)
         if ownership_changes:
             return Result(ownership_changes)
@@ -156,7 +156,7 @@ def _adopt_and_release(
     if group is not None and not group.all_match(selector):
         for key, state in group.states.items():
             pod = view.get("pods", key)
-            if pod is not None and state in ACTIVE and not selector.matches(pod["metadata"].get("labels") or {}):
+            if pod is not None and state in ACTIVE and not selector.matches(labels_of(pod)):
                 releases.append(release_request(replica_set, "pods", pod))
     return ownership_actions(resource, replica_set, releases, adoptions) if releases or adoptions else []
 
@@ -220,7 +220,7 @@ def _status_update(
 ) -> Sequence[Action]:
     """Return the status update, if the status changed. An ``error`` from creating or deleting Pods sets ReplicaFailure."""
     old = replica_set.get("status") or {}
-    new = {**status, "observedGeneration": replica_set["metadata"].get("generation", 0)}
+    new = {**status, "observedGeneration": generation_of(replica_set)}
     conditions = old.get("conditions") or []
     has_failure_condition = bool(conditions) and any(condition["type"] == "ReplicaFailure" for condition in conditions)
     if error is not None and not has_failure_condition:

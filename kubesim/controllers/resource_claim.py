@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from functools import partial
 
 from kubesim.api.errors import ApiError
-from kubesim.api.meta import controller_reference, is_controlled_by, key_of
+from kubesim.api.meta import annotations_of, controller_reference, is_controlled_by, is_terminating, key_of, owner_references_of, phase_of
 from kubesim.apiserver.requests import Request, create, update
 from kubesim.client.informer import IndexFunction, reads_fields, requires_spec_field
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View
@@ -36,7 +36,7 @@ def templates_of_pod(pod: Object) -> tuple[str, ...]:
 @reads_fields("metadata.ownerReferences")
 def pod_of_claim(claim: Object) -> tuple[str, ...]:
     """Index function: the Pod that a claim was made for."""
-    for owner in claim["metadata"].get("ownerReferences") or ():
+    for owner in owner_references_of(claim):
         if owner.get("controller") and owner["kind"] == "Pod":
             return (f"{claim['metadata']['namespace']}/{owner['name']}",)
     return ()
@@ -57,7 +57,7 @@ def template_to_pods(view: View, old: Object | None, new: Object | None) -> Iter
 @reads_fields()
 def claim_to_pods(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the owning Pod when a claim is created or deleted."""
-    obj = new if new is not None else old
+    obj = new or old
     return pod_of_claim(obj) if obj is not None and (old is None or new is None) else ()
 
 
@@ -73,12 +73,12 @@ class ResourceClaimController(ControllerBase):
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Create the Pod's missing claims, and record existing ones in ``status.resourceClaimStatuses``."""
         pod = view.get("pods", key)
-        if pod is None or pod["metadata"].get("deletionTimestamp") or (pod.get("status") or {}).get("phase") in TERMINAL_PHASES:
+        if pod is None or is_terminating(pod) or phase_of(pod) in TERMINAL_PHASES:
             return DONE
         status = pod.get("status") or {}
         recorded = {each["name"]: each for each in status.get("resourceClaimStatuses") or ()}
         owned_claims = {
-            (claim["metadata"].get("annotations") or {}).get(POD_CLAIM_NAME_ANNOTATION): claim
+            annotations_of(claim).get(POD_CLAIM_NAME_ANNOTATION): claim
             for claim in view.indexed(CLAIMS, "pod", key).values()
             if is_controlled_by(claim, pod) and not claim["metadata"].get("deletionTimestamp")
         }

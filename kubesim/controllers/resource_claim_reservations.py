@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 
 from kubesim.api.memo import evict_if_full
-from kubesim.api.meta import key_of
+from kubesim.api.meta import is_terminating, key_of, phase_of
 from kubesim.apiserver.requests import delete, update
 from kubesim.client.informer import IndexFunction, reads_fields
 from kubesim.controllers.confirm import if_gone
@@ -36,7 +36,7 @@ def reserved_for(claim: Object) -> tuple[str, ...]:
 @reads_fields("status.phase", "metadata.deletionTimestamp")
 def ended_pod_to_claims(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the claims of a Pod that is done or has been deleted."""
-    pod = new if new is not None else old
+    pod = new or old
     if pod is None or (new is not None and not is_pod_done(new)):
         return ()
     key = key_of(pod)
@@ -45,8 +45,8 @@ def ended_pod_to_claims(view: View, old: Object | None, new: Object | None) -> I
 
 def is_pod_done(pod: Object) -> bool:
     """Whether a Pod no longer needs its claims: it is terminal, or it is terminating and was never scheduled."""
-    will_never_run = bool(pod["metadata"].get("deletionTimestamp")) and not pod["spec"].get("nodeName")
-    return (pod.get("status") or {}).get("phase") in TERMINAL_PHASES or will_never_run
+    will_never_run = is_terminating(pod) and not pod["spec"].get("nodeName")
+    return phase_of(pod) in TERMINAL_PHASES or will_never_run
 
 
 class ResourceClaimReservations(ControllerBase):

@@ -20,7 +20,7 @@ from typing import Any
 
 from kubesim.api import quantity
 from kubesim.api.kinds import kinds_of
-from kubesim.api.meta import key_of
+from kubesim.api.meta import is_terminating, key_of
 from kubesim.api.release import Release
 from kubesim.apiserver.quota import (
     CLAIM_CLASS_FIELDS,
@@ -59,7 +59,7 @@ def mapper_of(resource: str) -> Mapper:
             return ()
         prefix = ""
         if new is not None and not _changes_usage(resource, old, new):
-            if resource != "pods" or not new["metadata"].get("deletionTimestamp"):
+            if resource != "pods" or not is_terminating(new):
                 return ()
             prefix = DELAYED_PREFIX
         return [prefix + key_of(quota) for quota in view.list(RESOURCE, old["metadata"]["namespace"])]

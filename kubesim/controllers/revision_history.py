@@ -15,7 +15,7 @@ from kubesim._core.kernel.fingerprint import fnv32a
 from kubesim.api import equality
 from kubesim.api.always import complete
 from kubesim.api.errors import ApiError
-from kubesim.api.meta import controller_reference
+from kubesim.api.meta import controller_reference, is_terminating
 from kubesim.apiserver.requests import create, get, update
 from kubesim.client.informer import reads_fields
 from kubesim.client.owners import controller_uid_of
@@ -100,7 +100,7 @@ def create_revision(resource: str, owner: Object, revision: Object, status: Obje
         return [RequestBatch([get(RESOURCE, namespace, name)], on_existing)] if error.reason == "AlreadyExists" else ()
 
     # A terminating owner is not requeued, since the garbage collector would delete the revision again.
-    requeue = [] if owner["metadata"].get("deletionTimestamp") else [Requeue(delay_ns=0)]
+    requeue = [] if is_terminating(owner) else [Requeue(delay_ns=0)]
     return RequestBatch([create(RESOURCE, namespace, revision)], lambda _: requeue, on_error, expected=("AlreadyExists",))
 
 
@@ -140,3 +140,9 @@ class CurrentRevisionCache:
 
 def _is_same_object(one: Object, other: Object) -> bool:
     return one is other
+
+
+def newest_matching_revision(owner: Object, revisions: Sequence[Object]) -> Object | None:
+    """Return the newest of the sorted revisions that has the owner's current template, or None."""
+    matching = with_equal_data(revisions, patch_of(owner))
+    return matching[-1] if matching else None

@@ -21,7 +21,7 @@ ROOT_CA = "-----BEGIN CERTIFICATE-----\na2luZCBvZiBhIGNlcnRpZmljYXRl\n-----END C
 
 def config_map_to_namespace(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a namespace whose kube-root-ca.crt ConfigMap was changed or deleted."""
-    obj = new if new is not None else old
+    obj = new or old
     if obj is None or old is None or obj["metadata"]["name"] != NAME:
         return ()
     return (obj["metadata"]["namespace"],)

@@ -12,7 +12,7 @@ from hashlib import blake2b
 
 import orjson
 
-from kubesim.api.meta import key_of
+from kubesim.api.meta import annotations_of, is_terminating, key_of
 from kubesim.apiserver.requests import delete, update
 from kubesim.client.informer import IndexFunction
 from kubesim.controllers.confirm import if_gone
@@ -29,7 +29,7 @@ def account_of(secret: Object) -> tuple[str, ...]:
     """Index function: the key of the ServiceAccount that a token Secret belongs to."""
     if secret.get("type") != TYPE:
         return ()
-    name = (secret["metadata"].get("annotations") or {}).get(ACCOUNT_NAME, "")
+    name = annotations_of(secret).get(ACCOUNT_NAME, "")
     return (f"{secret['metadata']['namespace']}/{name}",)
 
 
@@ -37,7 +37,7 @@ def account_to_secrets(view: View, old: Object | None, new: Object | None) -> It
     """Enqueue the token Secrets of a ServiceAccount that was created or deleted."""
     if old is not None and new is not None:
         return ()
-    account = new if new is not None else old
+    account = new or old
     return () if account is None else tuple(view.indexed("secrets", "account", key_of(account)))
 
 
@@ -57,7 +57,7 @@ class TokensController(ControllerBase):
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Delete a token Secret whose ServiceAccount is missing or has another uid; else fill in its missing data."""
         secret = view.get("secrets", key)
-        if secret is None or secret.get("type") != TYPE or secret["metadata"].get("deletionTimestamp"):
+        if secret is None or secret.get("type") != TYPE or is_terminating(secret):
             return DONE
         metadata = secret["metadata"]
         annotations = metadata.get("annotations") or {}

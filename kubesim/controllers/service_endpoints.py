@@ -16,6 +16,7 @@ from operator import itemgetter
 from typing import Any, NamedTuple
 
 from kubesim.api import names
+from kubesim.api.meta import annotations_of, labels_of, namespace_of
 from kubesim.api.selector_index import SelectorIndex
 from kubesim.api.selectors import Selector, from_labels
 from kubesim.client.informer import reads_fields
@@ -97,7 +98,7 @@ def _port_number(target: Any, protocol: str, pod: Object) -> int | None:
 
 def is_managed(slice_: Object) -> bool:
     """Whether the EndpointSlice controller manages the slice."""
-    return (slice_["metadata"].get("labels") or {}).get(MANAGED_BY) == MANAGER
+    return labels_of(slice_).get(MANAGED_BY) == MANAGER
 
 
 def service_key_of(slice_: Object) -> str:
@@ -344,7 +345,7 @@ class ServiceEndpoints:
 
     def _refresh(self, key: str, pod: Object) -> None:
         """Find out which Services select a Pod, and bring all its endpoints up to date."""
-        services = self._selectors.selecting(pod["metadata"].get("namespace", ""), pod["metadata"].get("labels") or {})
+        services = self._selectors.selecting(namespace_of(pod), labels_of(pod))
         self._remove_pod(key, keep=services)
         if services:
             fields = endpoint_fields_of(pod)
@@ -451,7 +452,7 @@ def _hints(service: Object, node: str, zone: str) -> Object:
 
     There are no hints if the Service's topology mode annotation is Auto.
     """
-    annotations = service["metadata"].get("annotations") or {}
+    annotations = annotations_of(service)
     if next((annotations[name] for name in TOPOLOGY_ANNOTATIONS if name in annotations), "") in ("Auto", "auto"):
         return {}
     hints: Object = {"forZones": [{"name": zone}]} if zone else {}
@@ -461,5 +462,5 @@ def _hints(service: Object, node: str, zone: str) -> Object:
 
 
 def _zone_of(node: Object) -> str:
-    zone: str = (node["metadata"].get("labels") or {}).get(ZONE_LABEL, "")
+    zone: str = labels_of(node).get(ZONE_LABEL, "")
     return zone

@@ -7,7 +7,7 @@ Upstream: k8s.io/cloud-provider/controllers/service/controller.go, which runs in
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from kubesim.api.meta import key_of
+from kubesim.api.meta import finalizers_of, key_of
 from kubesim.api.names import network_of
 from kubesim.apiserver.requests import update
 from kubesim.client.informer import reads_fields
@@ -28,7 +28,7 @@ def wants_balancer(service: Object) -> bool:
 
 def has_cleanup_finalizer(service: Object) -> bool:
     """Whether a Service has the load balancer clean-up finalizer."""
-    return FINALIZER in (service["metadata"].get("finalizers") or ())
+    return FINALIZER in finalizers_of(service)
 
 
 def addresses_of(service: Object) -> list[str]:

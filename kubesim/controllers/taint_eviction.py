@@ -41,7 +41,7 @@ def pod_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[s
 
     Also enqueue a deleted Pod whose node no longer exists.
     """
-    pod = new if new is not None else old
+    pod = new or old
     node = view.get("nodes", pod["spec"].get("nodeName", "")) if pod is not None else None
     if pod is None or not (no_execute_taints(node) or (new is None and node is None)):
         return ()

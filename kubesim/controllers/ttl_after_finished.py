@@ -8,7 +8,7 @@ Upstream: pkg/controller/ttlafterfinished/ttlafterfinished_controller.go.
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from kubesim.api.meta import key_of
+from kubesim.api.meta import is_terminating, key_of
 from kubesim.apiserver.requests import delete, get
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RequestBatch, Requeue, Result, View
 from kubesim.kernel.time import SECOND, parse_time
@@ -20,7 +20,7 @@ RESOURCE = "jobs.batch"
 def time_left_ns(job: Object, now_ns: int) -> int | None:
     """Return the ns until a Job expires, or None if it has no TTL, is unfinished or is terminating already."""
     seconds = job["spec"].get("ttlSecondsAfterFinished")
-    if seconds is None or job["metadata"].get("deletionTimestamp"):
+    if seconds is None or is_terminating(job):
         return None
     for condition in (job.get("status") or {}).get("conditions") or ():
         if condition["type"] in ("Complete", "Failed") and condition["status"] == "True":

@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
 
 from kubesim._core.apiserver.delivery import CacheReader
-from kubesim.api.meta import labels_of
+from kubesim.api.meta import labels_of, namespace_of
 from kubesim.api.release import DEFAULT_RELEASE, Release
 from kubesim.api.selectors import Selector
 from kubesim.client.informer import FIRST_SIGNAL, Informer, SetUp, reads_fields
@@ -28,13 +28,13 @@ OWNED_PODS = {
 # The informer skips updates that change none of the declared fields. The name and namespace need not be declared.
 @reads_fields()
 def _namespace_of(obj: Object) -> tuple[str]:
-    return (obj["metadata"].get("namespace", ""),)
+    return (namespace_of(obj),)
 
 
 @reads_fields("metadata.labels")
 def _label_index_values(obj: Object) -> list[str]:
     """Index function: the object's namespace, and "<namespace> <key>=<value>" for each label."""
-    namespace = obj["metadata"].get("namespace", "")
+    namespace = namespace_of(obj)
     return [namespace, *[f"{namespace} {key}={value}" for key, value in labels_of(obj).items()]]
 
 

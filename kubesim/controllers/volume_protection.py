@@ -7,7 +7,7 @@ Upstream: pkg/controller/volume/pvcprotection (pvc_protection_controller.go), pv
 
 from collections.abc import Iterable, Mapping
 
-from kubesim.api.meta import is_controlled_by
+from kubesim.api.meta import finalizers_of, is_controlled_by, is_terminating
 from kubesim.apiserver.requests import update
 from kubesim.client.informer import IndexFunction, reads_fields, requires_spec_field
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, enqueue_own_key
@@ -41,7 +41,7 @@ def _protects(pod: Object, claim: Object) -> bool:
 
 def with_finalizer(obj: Object, finalizer: str, present: bool) -> Object | None:
     """Return a copy of the object with the finalizer added (if ``present``) or removed. Return None if that changes nothing."""
-    finalizers = obj["metadata"].get("finalizers") or []
+    finalizers = finalizers_of(obj)
     if (finalizer in finalizers) == present:
         return None
     new_finalizers = [*finalizers, finalizer] if present else [each for each in finalizers if each != finalizer]
@@ -65,7 +65,7 @@ class ClaimProtectionController(ControllerBase):
         claim = view.get(CLAIMS, key)
         if claim is None:
             return DONE
-        terminating = bool(claim["metadata"].get("deletionTimestamp"))
+        terminating = is_terminating(claim)
         if terminating and any(_protects(pod, claim) for pod in view.indexed("pods", "claim", key).values()):
             return DONE
         updated = with_finalizer(claim, CLAIM_FINALIZER, present=not terminating)

@@ -14,13 +14,13 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from kubesim.api import quantity
 from kubesim.api.csi import csi_volume
-from kubesim.api.meta import key_of
+from kubesim.api.meta import annotations_of, finalizers_of, is_terminating, key_of, phase_of
 from kubesim.api.storage_driver import DRIVERS, storage_driver
 from kubesim.apiserver.requests import create, delete, update
 from kubesim.client.informer import reads_fields
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_nothing
 from kubesim.controllers.discovery import Discovery
-from kubesim.controllers.volume import CLAIMS, VOLUMES, annotations_of
+from kubesim.controllers.volume import CLAIMS, VOLUMES
 from kubesim.controllers.volume.drivers import PendingOperations
 from kubesim.controllers.volume.snapshots import CLASSES, CONTENTS, GROUP, SNAPSHOTS
 from kubesim.kernel.time import format_time
@@ -38,7 +38,7 @@ def snapshot_to_keys(view: View, old: Object | None, new: Object | None) -> Iter
 
 def content_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a VolumeSnapshotContent and the snapshot that it belongs to."""
-    content = new if new is not None else old
+    content = new or old
     assert content is not None
     reference = content["spec"]["volumeSnapshotRef"]
     keys = [f"{SNAPSHOT}{reference.get('namespace', '')}/{reference.get('name', '')}"]
@@ -48,7 +48,7 @@ def content_to_keys(view: View, old: Object | None, new: Object | None) -> Itera
 @reads_fields("status.phase")
 def claim_to_snapshots(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the unbound snapshots of a PVC when that PVC becomes bound."""
-    if new is None or (new.get("status") or {}).get("phase") != "Bound" or SNAPSHOTS not in view.derived(Discovery).custom:
+    if new is None or phase_of(new) != "Bound" or SNAPSHOTS not in view.derived(Discovery).custom:
         return ()
     namespace, name = new["metadata"]["namespace"], new["metadata"]["name"]
     waiting = [each for each in view.list(SNAPSHOTS, namespace) if each["spec"]["source"].get("persistentVolumeClaimName") == name]
@@ -98,10 +98,10 @@ class SnapshotController(ControllerBase):
             return DONE
         name = snapshot["spec"]["source"].get("volumeSnapshotContentName") or f"snapcontent-{snapshot['metadata']['uid']}"
         content = view.get(CONTENTS, name)
-        if snapshot["metadata"].get("deletionTimestamp"):
+        if is_terminating(snapshot):
             return Result(_finalize(snapshot, content))
-        if not {*FINALIZERS} <= {*(snapshot["metadata"].get("finalizers") or ())}:
-            metadata = {**snapshot["metadata"], "finalizers": [*(snapshot["metadata"].get("finalizers") or ()), *FINALIZERS]}
+        if not {*FINALIZERS} <= {*finalizers_of(snapshot)}:
+            metadata = {**snapshot["metadata"], "finalizers": [*finalizers_of(snapshot), *FINALIZERS]}
             return Result([update(SNAPSHOTS, {**snapshot, "metadata": metadata})])
         if content is not None:
             return Result(_sync_snapshot_status(snapshot, content, now_ns))
@@ -110,7 +110,7 @@ class SnapshotController(ControllerBase):
     def _take_snapshot(self, key: str, content: Object, view: View, now_ns: int) -> Result:
         """Act as the driver's sidecar: take the snapshot, or report the injected error."""
         status = content.get("status") or {}
-        if status.get("readyToUse") or content["metadata"].get("deletionTimestamp"):
+        if status.get("readyToUse") or is_terminating(content):
             return DONE
         driver = storage_driver(view.get(DRIVERS, content["spec"]["driver"]))
         if "snapshot" in driver.errors:
@@ -218,11 +218,11 @@ def _sync_snapshot_status(snapshot: Object, content: Object, now_ns: int) -> Seq
 
 def _finalize(snapshot: Object, content: Object | None) -> Sequence[Action]:
     """Finalize a terminating snapshot. With deletionPolicy Delete, delete its content first."""
-    finalizers = [each for each in snapshot["metadata"].get("finalizers") or () if each not in FINALIZERS]
+    finalizers = [each for each in finalizers_of(snapshot) if each not in FINALIZERS]
     is_bound_to_snapshot = content is not None and content["spec"]["volumeSnapshotRef"].get("uid") == snapshot["metadata"]["uid"]
     if content is not None and is_bound_to_snapshot and content["spec"]["deletionPolicy"] == "Delete":
-        return () if content["metadata"].get("deletionTimestamp") else [delete(CONTENTS, "", content["metadata"]["name"])]
-    if finalizers == (snapshot["metadata"].get("finalizers") or []):
+        return () if is_terminating(content) else [delete(CONTENTS, "", content["metadata"]["name"])]
+    if finalizers == finalizers_of(snapshot):
         return ()
     return [update(SNAPSHOTS, {**snapshot, "metadata": {**snapshot["metadata"], "finalizers": finalizers}})]
 

@@ -13,7 +13,7 @@ Upstream: pkg/kubelet/kubelet.go (HandlePodAdditions and its siblings), kubelet_
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from kubesim.api.conditions import is_true
+from kubesim.api.conditions import conditions_of, is_true
 from kubesim.api.errors import ApiError
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.resources import EPHEMERAL_STORAGE, amount_of
@@ -388,7 +388,7 @@ class NodeAgent:
 
     def _is_status_outdated(self) -> bool:
         """Whether the stored Node has Ready=Unknown, or pressure conditions that differ from the actual ones."""
-        if _has_unknown_readiness_cached((self.node.get("status") or {}).get("conditions") or ()):
+        if _has_unknown_readiness_cached(conditions_of(self.node)):
             return True
         monitor = self.monitor
         if monitor is None:

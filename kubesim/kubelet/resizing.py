@@ -16,6 +16,7 @@ from typing import Any
 
 import orjson
 
+from kubesim.api.meta import generation_of
 from kubesim.kernel.time import SECOND, format_time
 from kubesim.kubelet.admission import check_resources
 from kubesim.kubelet.facts import EPHEMERAL, ParsedContainerSpec, ParsedPodSpec
@@ -59,7 +60,7 @@ def allocate(worker: PodContext, wanted: ParsedPodSpec) -> ParsedPodSpec:
     node.resources.allocate(wanted)
     worker.allocated = wanted
     node.resizes.pop(worker.uid, None)
-    generation = worker.pod["metadata"].get("generation", 0)
+    generation = generation_of(worker.pod)
     worker.state.resizes = {IN_PROGRESS: _condition(worker, IN_PROGRESS, reason="", message="")}
     worker.state.dirty = True
     worker.record("Normal", "ResizeStarted", f"Pod resize started: {_summary(wanted, generation)}", index=None)
@@ -88,7 +89,7 @@ def _retry_order(worker: PodContext) -> tuple[Any, ...]:
 
 
 def _defer(worker: PodContext, wanted: ParsedPodSpec, reason: str, message: str) -> None:
-    generation = worker.pod["metadata"].get("generation", 0)
+    generation = generation_of(worker.pod)
     previous = worker.state.resizes.get(PENDING)
     worker.node.resizes[worker.uid] = worker
     if previous is not None and (previous["message"], previous["observedGeneration"]) == (message, generation):
@@ -118,7 +119,7 @@ def _condition(worker: PodContext, type_: str, reason: str, message: str) -> Obj
     now = format_time(worker.node.kernel.now_ns)
     previous = worker.state.resizes.get(type_)
     since = now if previous is None or previous.get("reason", "") != reason else previous["lastTransitionTime"]
-    generation = worker.pod["metadata"].get("generation", 0)
+    generation = generation_of(worker.pod)
     condition = {"type": type_, "observedGeneration": generation, "status": "True", "lastProbeTime": now, "lastTransitionTime": since}
     return condition | ({"reason": reason} if reason else {}) | ({"message": message} if message else {})
 

@@ -19,6 +19,7 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import Final
 
+from kubesim.api.conditions import conditions_of
 from kubesim.api.memo import evict_if_full
 from kubesim.kernel.time import format_time
 from kubesim.kubelet.facts import APP, EPHEMERAL, INIT
@@ -97,7 +98,7 @@ def render(state: PodState, pod: Object, host: HostAddresses, now_ns: int) -> Ob
 def _rejected_status(state: PodState, pod: Object) -> Object:
     """Return the status of a Pod that the kubelet has refused to admit."""
     return {
-        "observedGeneration": state.generation, "phase": state.phase, "conditions": (pod.get("status") or {}).get("conditions") or [],
+        "observedGeneration": state.generation, "phase": state.phase, "conditions": conditions_of(pod),
         "message": state.message, "reason": state.reason, "startTime": state.started, "qosClass": state.parsed.qos,
     }  # fmt: skip
 
@@ -126,7 +127,7 @@ def _is_running(state: PodState) -> bool:
 
 def _conditions(state: PodState, pod: Object, stage: str, now: str) -> list[Object]:
     """All conditions, in order: those of other components, the kubelet's four, PodScheduled, and AllContainersRestarting if it applies."""
-    stored = (pod.get("status") or {}).get("conditions") or ()
+    stored = conditions_of(pod)
     if stage and state.parsed.has_cacheable_conditions and not state.disruption and not state.resizes:
         return _cached_conditions(state, stored, stage, now)
     state.conditions = _kubelet_conditions(state, pod, now)
@@ -260,7 +261,7 @@ def _containers_ready(state: PodState) -> tuple[str, str, str]:
 
 def _readiness_by_gates(gates: tuple[str, ...], pod: Object) -> tuple[str, str, str]:
     """The status, reason and message of Ready as the readiness gates decide it."""
-    stored = {condition["type"]: condition["status"] for condition in (pod.get("status") or {}).get("conditions") or ()}
+    stored = {condition["type"]: condition["status"] for condition in conditions_of(pod)}
     messages = []
     for gate in gates:
         if gate not in stored:

@@ -6,7 +6,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE, devices_of, share_of
-from kubesim.api.meta import controller_of
+from kubesim.api.meta import controller_of, labels_of
 from kubesim.api.resources import PODS, pod_requests
 from kubesim.types import Object
 
@@ -43,7 +43,7 @@ def amounts(resources: Mapping[str, int], gpu_share: int = 0) -> dict[str, int]:
 
 def pod_amounts(pod: Object) -> dict[str, int]:
     """Return the resources that a Pod occupies on its node, including one Pod slot."""
-    return {**amounts(pod_requests(pod["spec"]), share_of(pod["metadata"].get("labels") or {})), PODS: 1}
+    return {**amounts(pod_requests(pod["spec"]), share_of(labels_of(pod))), PODS: 1}
 
 
 def outcome_of(pod: Object, unbound_status: Object | None, ended: bool) -> PodOutcome:

@@ -10,7 +10,7 @@ from typing import Any
 
 from kubesim.api import schema
 from kubesim.api.checker import Record, check, whole
-from kubesim.api.conditions import is_down
+from kubesim.api.conditions import conditions_of, is_down
 from kubesim.api.problems import ManifestError, Problem
 from kubesim.kubelet.interfaces.cni import NODE_COUNT_MAX
 from kubesim.types import Object
@@ -113,7 +113,7 @@ def _health_warning(node: Object) -> str:
 
 def _cleared_problems(node: Object) -> Iterable[str]:
     """The conditions that a new kubelet resets, and the taints that go with them."""
-    for condition in (node.get("status") or {}).get("conditions") or ():
+    for condition in conditions_of(node):
         if condition.get("status") == "True" and condition.get("type", "").endswith(("Pressure", "NetworkUnavailable")):
             yield condition["type"]
     for taint in (node.get("spec") or {}).get("taints") or ():

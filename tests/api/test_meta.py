@@ -64,7 +64,7 @@ def test_a_condition_moves_its_time_only_with_its_status() -> None:
     moved = conditions.set_condition(same, {"type": "Ready", "status": "True"}, "t3")
     assert moved == [{"type": "Ready", "status": "True", "lastTransitionTime": "t3"}]
     two = conditions.set_condition(moved, {"type": "X", "status": "Unknown"}, "t4")
-    assert conditions.types_of(two) == ["Ready", "X"]
+    assert [condition["type"] for condition in two] == ["Ready", "X"]
     obj = {"status": {"conditions": two}}
     assert conditions.is_true(obj, "Ready") and not conditions.is_true(obj, "nope")
     assert conditions.status_of(obj, "nope") == "Unknown" == conditions.status_of({}, "Ready")

@@ -16,6 +16,7 @@ from kubesim.api.crd.definitions import define
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.columns import NAME
+from kubesim.api.kinds.parts.copy_on_write import without_status
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.table import UNKNOWN, age_cell, human_duration
 from kubesim.kernel.time import SECOND, parse_time
@@ -67,7 +68,7 @@ def kind_of(definition: Object, version: Object | None = None) -> Kind:
         schema_owner=schema_owner,
         subresources=tuple(name for name in ("status", "scale") if subresources.get(name) is not None),
         default=lambda obj: defaults.default(obj, version_schema),
-        prepare_create=_without_status if has_status else _keep_created,
+        prepare_create=without_status if has_status else _keep_created,
         prepare_update=_prepare_update if has_status else _keep_updated,
         prepare_status=_prepare_status,
         validate=lambda obj: metadata_errors(obj, namespaced=namespaced, allows_bare_finalizers=True),
@@ -90,12 +91,8 @@ def _keep_updated(new: Object, old: Object) -> Object:
     return new
 
 
-def _without_status(obj: Object) -> Object:
-    return {key: value for key, value in obj.items() if key != "status"} if "status" in obj else obj
-
-
 def _prepare_update(new: Object, old: Object) -> Object:
-    kept = _without_status(new)
+    kept = without_status(new)
     return {**kept, "status": old["status"]} if "status" in old else kept
 
 

@@ -9,7 +9,7 @@ Upstream: kube-aggregator/pkg/apis/apiregistration/validation and pkg/registry/a
 from collections.abc import Sequence
 
 from kubesim.api import field, names
-from kubesim.api.conditions import get_condition
+from kubesim.api.conditions import conditions_of, get_condition
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.checks import syntax_errors
@@ -86,7 +86,7 @@ def _available_cell(service: Object, now_ns: int) -> str:
 
 
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
-    states = [condition.get("status", "") for condition in get_in(new, "status", "conditions") or ()]
+    states = [condition.get("status", "") for condition in conditions_of(new)]
     return metadata_update_errors(new, old) + [
         field.not_supported(f"status.conditions[{index}].status", state, CONDITION_STATES)
         for index, state in enumerate(states)
@@ -98,7 +98,6 @@ KIND = Kind(
     # The groups of validation errors that a rejected update reports, in upstream's order.
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
     group="apiregistration.k8s.io",
-    version="v1",
     kind="APIService",
     plural="apiservices",
     namespaced=False,
@@ -110,7 +109,6 @@ KIND = Kind(
     prepare_update=keep_status,
     prepare_status=keep_all_but_status,
     validate=_validate,
-    validate_update=metadata_update_errors,
     validate_status=_validate_status,
     columns=(NAME, Column("Service", "string", _service_cell), Column("Available", "string", _available_cell), AGE),
     has_generation=False,

@@ -10,6 +10,7 @@ import re
 from collections.abc import Sequence
 
 from kubesim.api import field, names
+from kubesim.api.conditions import conditions_of
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.cells import field_cell
@@ -61,7 +62,7 @@ def _decode_base64(text: str | None) -> bytes:
 def _condition_errors(request: Object) -> list[FieldError]:
     errs: list[FieldError] = []
     seen: set[str] = set()
-    for index, condition in enumerate(get_in(request, "status", "conditions") or ()):
+    for index, condition in enumerate(conditions_of(request)):
         path = f"status.conditions[{index}]"
         name = condition.get("type", "")
         if not name:
@@ -96,7 +97,7 @@ def with_condition_timestamps(request: Object, old: Object, now: str) -> Object:
     if not conditions:
         return request
     # The old conditions by (type, status). They are reversed so that the first of any duplicates wins.
-    before = {(entry.get("type"), entry.get("status")): entry for entry in reversed(get_in(old, "status", "conditions") or ())}
+    before = {(entry.get("type"), entry.get("status")): entry for entry in reversed(conditions_of(old))}
     with_timestamps = []
     for condition in conditions:
         old_condition = before.get((condition.get("type"), condition.get("status")), {})
@@ -125,7 +126,7 @@ def _prepare_status(new: Object, old: Object) -> Object:
 
 
 def _conditions_of_type(request: Object, name: str) -> list[Object]:
-    return [condition for condition in get_in(request, "status", "conditions") or () if condition.get("type") == name]
+    return [condition for condition in conditions_of(request) if condition.get("type") == name]
 
 
 def _removal_errors(new: Object, old: Object) -> list[FieldError]:
@@ -167,7 +168,7 @@ def _certificate_problem(text: bytes) -> str:
 
 
 def _condition_cell(request: Object, now_ns: int) -> str:
-    types = [condition.get("type") for condition in get_in(request, "status", "conditions") or ()]
+    types = [condition.get("type") for condition in conditions_of(request)]
     if "Denied" in types:
         text = "Denied"
     elif "Approved" in types:
@@ -186,7 +187,6 @@ def _duration_cell(request: Object, now_ns: int) -> str:
 
 KIND = Kind(
     group="certificates.k8s.io",
-    version="v1",
     kind="CertificateSigningRequest",
     plural="certificatesigningrequests",
     namespaced=False,
@@ -197,7 +197,6 @@ KIND = Kind(
     prepare_update=_prepare_update,
     prepare_status=_prepare_status,
     validate=_validate,
-    validate_update=metadata_update_errors,
     validate_status=_validate_status,
     columns=(
         NAME,

@@ -36,7 +36,6 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
 
 KIND = Kind(
     group="certificates.k8s.io",
-    version="v1",
     kind="ClusterTrustBundle",
     plural="clustertrustbundles",
     namespaced=False,

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.types import Object
@@ -22,12 +23,12 @@ def _validate(config: Object) -> Sequence[FieldError]:
     errs = metadata_errors(config)
     size = 0
     for key, value in data.items():
-        errs += [field.invalid(f"data[{key}]", key, message) for message in names.check_config_key(key)]
+        errs += syntax_errors(key, f"data[{key}]", names.check_config_key)
         if key in binary:
             errs.append(field.invalid(f"data[{key}]", key, "duplicate of key present in binaryData"))
         size += len(value.encode())
     for key, value in binary.items():
-        errs += [field.invalid(f"binaryData[{key}]", key, message) for message in names.check_config_key(key)]
+        errs += syntax_errors(key, f"binaryData[{key}]", names.check_config_key)
         size += len(value) * 3 // 4  # the size after base64 decoding
     if size > SIZE_MAX:
         errs.append(field.too_long("[]", SIZE_MAX))  # "[]" is how upstream prints the empty field path, which means the whole object
@@ -48,8 +49,6 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
 
 KIND = Kind(
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
-    group="",
-    version="v1",
     kind="ConfigMap",
     plural="configmaps",
     short_names=("cm",),

@@ -14,6 +14,7 @@ from enum import Enum, auto
 from typing import Any, NamedTuple
 
 from kubesim.api.errors import FieldError
+from kubesim.api.kinds.parts.metadata import metadata_update_errors
 from kubesim.types import Object
 
 
@@ -51,12 +52,12 @@ class ErrorGroup(Enum):
     CHANGED_FIELDS = auto()  # what it finds in the other fields
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Kind:
     """One kind of the API, at its storage version. Each module api/kinds/<kind>.py exports an instance as ``KIND``."""
 
-    group: str
-    version: str
+    group: str = ""  # empty for the core group
+    version: str = "v1"
     kind: str
     plural: str
     singular: str = ""
@@ -71,7 +72,7 @@ class Kind:
     prepare_status: Callable[[Object, Object], Object] = _keep_new  # (new, old) for the status subresource: returns a new object
     validate: Callable[[Object], Sequence[FieldError]] = _no_errors
     validate_create: Callable[[Object], Sequence[FieldError]] | None = None  # runs on create, in addition to ``validate``
-    validate_update: Callable[[Object, Object], Sequence[FieldError]] = _no_errors
+    validate_update: Callable[[Object, Object], Sequence[FieldError]] = metadata_update_errors
     validate_status: Callable[[Object, Object], Sequence[FieldError]] = _no_errors
     # Extra checks of a status update that comes from an API client. The simulated components skip them.
     validate_client_status: Callable[[Object, Object], Sequence[FieldError]] = _no_errors

@@ -49,7 +49,6 @@ def _controller_cell(revision: Object, now_ns: int) -> str:
 KIND = Kind(
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
     group="apps",
-    version="v1",
     kind="ControllerRevision",
     plural="controllerrevisions",
     schema="io.k8s.api.apps.v1.ControllerRevision",

@@ -101,7 +101,6 @@ def _containers(cron_job: Object) -> list[Object]:
 KIND = Kind(
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
     group="batch",
-    version="v1",
     kind="CronJob",
     plural="cronjobs",
     short_names=("cj",),
@@ -113,7 +112,6 @@ KIND = Kind(
     prepare_update=keep_status,
     prepare_status=keep_all_but_status,
     validate=_validate,
-    validate_update=metadata_update_errors,
     validate_status=metadata_update_errors,
     columns=(
         NAME,

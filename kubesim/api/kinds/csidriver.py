@@ -87,7 +87,6 @@ def _tokens_cell(driver: Object, now_ns: int) -> str:
 KIND = Kind(
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
     group="storage.k8s.io",
-    version="v1",
     kind="CSIDriver",
     plural="csidrivers",
     namespaced=False,

@@ -62,7 +62,6 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
 KIND = Kind(
     update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
     group="storage.k8s.io",
-    version="v1",
     kind="CSINode",
     plural="csinodes",
     namespaced=False,

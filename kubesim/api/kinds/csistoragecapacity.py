@@ -33,7 +33,6 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
 
 KIND = Kind(
     group="storage.k8s.io",
-    version="v1",
     kind="CSIStorageCapacity",
     plural="csistoragecapacities",
     schema="io.k8s.api.storage.v1.CSIStorageCapacity",

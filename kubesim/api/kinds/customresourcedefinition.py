@@ -18,7 +18,7 @@ from kubesim.api.kinds.parts.columns import NAME_AND_AGE
 from kubesim.api.kinds.parts.copy_on_write import keep_all_but_status, without_key
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.webhook_clients import client_config_errors
-from kubesim.api.meta import with_metadata
+from kubesim.api.meta import annotations_of, with_metadata
 from kubesim.types import Object
 
 APPROVAL_ANNOTATION = "api-approved.kubernetes.io"
@@ -115,7 +115,7 @@ def _validate(definition: Object) -> Sequence[FieldError]:
     errs += _spec_errors(spec)
     errs += _stored_versions_errors(spec, (definition.get("status") or {}).get("storedVersions"))
     is_protected_group = group in ("k8s.io", "kubernetes.io") or group.endswith((".k8s.io", ".kubernetes.io"))
-    if is_protected_group and not (definition["metadata"].get("annotations") or {}).get(APPROVAL_ANNOTATION):
+    if is_protected_group and not annotations_of(definition).get(APPROVAL_ANNOTATION):
         errs.append(field.required(f"metadata.annotations[{APPROVAL_ANNOTATION}]", APPROVAL_TEXT))
     if spec.get("preserveUnknownFields"):
         if any(_has_default(version.get("schema")) for version in spec.get("versions") or ()):
@@ -386,7 +386,6 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
 
 KIND = Kind(
     group="apiextensions.k8s.io",
-    version="v1",
     kind="CustomResourceDefinition",
     plural="customresourcedefinitions",
     namespaced=False,

@@ -14,10 +14,16 @@ from kubesim.api.kinds.parts.cells import TEMPLATE_COLUMNS, count_cell, selector
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, keep_status, map_field, map_spec, with_defaults
 from kubesim.api.kinds.parts.counts import int_or_percent_errors, is_zero, over_100_percent_errors
-from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors, negative_value_errors
+from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors, negative_value_errors
 from kubesim.api.kinds.parts.pod_spec import default_template
 from kubesim.api.kinds.parts.table import labels_text
-from kubesim.api.kinds.parts.workload import collision_count_errors, selector_errors, status_count_errors, template_errors
+from kubesim.api.kinds.parts.workload import (
+    collision_count_errors,
+    selector_errors,
+    selector_update_errors,
+    status_count_errors,
+    template_errors,
+)
 from kubesim.types import Object
 
 ROLLING_UPDATE, ON_DELETE = "RollingUpdate", "OnDelete"
@@ -95,11 +101,6 @@ def _validate(daemon_set: Object) -> Sequence[FieldError]:
     return metadata_errors(daemon_set) + _spec_errors(daemon_set["spec"])
 
 
-def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    errs = metadata_update_errors(new, old)
-    return errs + immutable_errors(new["spec"].get("selector"), old["spec"].get("selector"), "spec.selector")
-
-
 _STATUS_COUNT_FIELDS = (
     "currentNumberScheduled",
     "numberMisscheduled",
@@ -126,7 +127,6 @@ def _node_selector_cell(daemon_set: Object, now_ns: int) -> str:
 KIND = Kind(
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS, ErrorGroup.INVALID_FIELDS),
     group="apps",
-    version="v1",
     kind="DaemonSet",
     plural="daemonsets",
     short_names=("ds",),
@@ -138,7 +138,7 @@ KIND = Kind(
     prepare_update=_prepare_update,
     prepare_status=keep_all_but_status,
     validate=_validate,
-    validate_update=_validate_update,
+    validate_update=selector_update_errors,
     validate_status=_validate_status,
     # Upstream's internal Go type keeps this annotation as a field, so metadata-only responses lack it.
     field_annotations=(TEMPLATE_GENERATION,),

@@ -22,12 +22,13 @@ from kubesim.api.kinds.parts.copy_on_write import (
     without_key,
 )
 from kubesim.api.kinds.parts.counts import int_or_percent_errors, is_zero, over_100_percent_errors
-from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors, negative_value_errors
+from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors, negative_value_errors
 from kubesim.api.kinds.parts.pod_spec import default_template
 from kubesim.api.kinds.parts.workload import (
     available_replicas_errors,
     collision_count_errors,
     selector_errors,
+    selector_update_errors,
     status_count_errors,
     template_errors,
 )
@@ -113,11 +114,6 @@ def _validate(deployment: Object) -> Sequence[FieldError]:
     return metadata_errors(deployment) + _spec_errors(deployment["spec"])
 
 
-def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    errs = metadata_update_errors(new, old)
-    return errs + immutable_errors(new["spec"].get("selector"), old["spec"].get("selector"), "spec.selector")
-
-
 _STATUS_COUNT_FIELDS = (
     "observedGeneration",
     "replicas",
@@ -147,7 +143,6 @@ def _ready_cell(deployment: Object, now_ns: int) -> str:
 KIND = Kind(
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
     group="apps",
-    version="v1",
     kind="Deployment",
     plural="deployments",
     short_names=("deploy",),
@@ -161,7 +156,7 @@ KIND = Kind(
     # Upstream's internal Go type keeps this annotation as a field, so metadata-only responses lack it.
     field_annotations=("deprecated.deployment.rollback.to",),
     validate=_validate,
-    validate_update=_validate_update,
+    validate_update=selector_update_errors,
     validate_status=_validate_status,
     columns=(
         NAME,

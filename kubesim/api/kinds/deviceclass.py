@@ -9,7 +9,7 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import ErrorGroup, Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.device_rules import configuration_errors, list_item_errors, selector_errors
-from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
+from kubesim.api.kinds.parts.metadata import metadata_errors
 from kubesim.types import Object
 
 
@@ -23,12 +23,10 @@ def _validate(device_class: Object) -> Sequence[FieldError]:
 KIND = Kind(
     update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS),
     group="resource.k8s.io",
-    version="v1",
     kind="DeviceClass",
     plural="deviceclasses",
     namespaced=False,
     schema="io.k8s.api.resource.v1.DeviceClass",
     validate=_validate,
-    validate_update=metadata_update_errors,
     columns=(NAME, AGE),
 )

@@ -20,7 +20,7 @@ from kubesim.api.kinds.parts.copy_on_write import (
     with_defaults,
     without_status,
 )
-from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
+from kubesim.api.kinds.parts.metadata import metadata_errors
 from kubesim.api.kinds.resourceslice import pool_name_errors, taint_errors
 from kubesim.types import Object
 
@@ -51,7 +51,6 @@ def _validate(rule: Object) -> Sequence[FieldError]:
 
 KIND = Kind(
     group="resource.k8s.io",
-    version="v1",
     kind="DeviceTaintRule",
     plural="devicetaintrules",
     namespaced=False,
@@ -61,7 +60,6 @@ KIND = Kind(
     prepare_update=_prepare_update,
     prepare_status=keep_all_but_status_and_reset_metadata,
     validate=_validate,
-    validate_update=metadata_update_errors,
     validate_status=status_conditions_errors,
     columns=NAME_AND_AGE,
     allow_unconditional_update=False,

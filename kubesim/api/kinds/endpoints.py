@@ -13,7 +13,7 @@ from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import map_field_items, with_defaults
-from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
+from kubesim.api.kinds.parts.metadata import metadata_errors
 from kubesim.api.kinds.parts.table import NONE
 from kubesim.api.memo import IdentityMemo
 from kubesim.types import Object
@@ -66,7 +66,7 @@ def _port_errors(port: Object, needs_name: bool, path: str) -> list[FieldError]:
     elif needs_name:
         errs.append(field.required(f"{path}.name"))
     number = port.get("port", 0)
-    errs += [field.invalid(f"{path}.port", number, message) for message in names.check_port_number(number)]
+    errs += syntax_errors(number, f"{path}.port", names.check_port_number)
     errs += enum_errors(port.get("protocol"), f"{path}.protocol", ("SCTP", "TCP", "UDP"), is_required=True)
     if port.get("appProtocol") is not None:
         errs += syntax_errors(port["appProtocol"], f"{path}.appProtocol", names.check_qualified_name)
@@ -91,8 +91,6 @@ def _endpoints_cell(endpoints: Object, now_ns: int) -> str:
 KIND = Kind(
     # The groups of errors that upstream reports for an invalid update, in its order.
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
-    group="",
-    version="v1",
     kind="Endpoints",
     plural="endpoints",
     singular="endpoints",
@@ -100,7 +98,6 @@ KIND = Kind(
     schema="io.k8s.api.core.v1.Endpoints",
     default=_default,
     validate=_validate,
-    validate_update=metadata_update_errors,
     columns=(NAME, Column("Endpoints", "string", _endpoints_cell), AGE),
     has_generation=False,
     allow_create_on_update=True,

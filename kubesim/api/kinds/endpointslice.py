@@ -15,7 +15,7 @@ from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import map_field, map_field_items, map_items, with_defaults, without_key
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.memo import IdentityMemo
-from kubesim.api.meta import with_metadata
+from kubesim.api.meta import generation_of, with_metadata
 from kubesim.types import Object
 
 ADDRESS_TYPES = ("FQDN", "IPv4", "IPv6")
@@ -47,7 +47,7 @@ def _drop_deprecated_topology(endpoint_slice: Object) -> Object:
 def _prepare_update(new: Object, old: Object) -> Object:
     prepared = _drop_deprecated_topology(new)
     # Upstream compares the slices before it drops the topology.
-    return prepared if prepared is new else with_metadata(prepared, generation=old["metadata"].get("generation", 0) + 1)
+    return prepared if prepared is new else with_metadata(prepared, generation=generation_of(old) + 1)
 
 
 def _endpoint_errors(endpoint: Object, address_type: str, path: str, old_addresses: Sequence[Any]) -> list[FieldError]:
@@ -70,7 +70,7 @@ def _endpoint_errors(endpoint: Object, address_type: str, path: str, old_address
                 errs += [field.invalid(at, address, message) for message in names.check_ip(address) or names.check_endpoint_ip(address)]
     hostname = endpoint.get("hostname")
     if hostname is not None:
-        errs += [field.invalid(f"{path}.hostname", hostname, message) for message in names.check_dns_label(hostname)]
+        errs += syntax_errors(hostname, f"{path}.hostname", names.check_dns_label)
     node = endpoint.get("nodeName")
     if node is not None:
         errs += syntax_errors(node, f"{path}.nodeName", names.check_dns_subdomain)
@@ -117,7 +117,7 @@ def _port_errors(ports: Sequence[Object]) -> list[FieldError]:
         at = f"ports[{index}]"
         name = port.get("name") or ""
         if name:
-            errs += [field.invalid(f"{at}.name", name, message) for message in names.check_dns_label(name)]
+            errs += syntax_errors(name, f"{at}.name", names.check_dns_label)
         if name in seen:
             errs.append(field.duplicate(f"{at}.name", name))
         seen.add(name)
@@ -173,7 +173,6 @@ KIND = Kind(
     # The groups of validation errors that a rejected update reports, in upstream's order.
     update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.CHANGED_FIELDS),
     group="discovery.k8s.io",
-    version="v1",
     kind="EndpointSlice",
     plural="endpointslices",
     schema="io.k8s.api.discovery.v1.EndpointSlice",

@@ -12,7 +12,7 @@ from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, text_at, with_defaults
-from kubesim.api.kinds.parts.metadata import IMMUTABLE, finalizer_errors, metadata_errors, metadata_update_errors
+from kubesim.api.kinds.parts.metadata import IMMUTABLE, finalizer_errors, metadata_errors
 from kubesim.api.kinds.parts.table import UNKNOWN, human_duration
 from kubesim.kernel.time import parse_time
 from kubesim.types import Object
@@ -74,7 +74,7 @@ def _validate(event: Object) -> Sequence[FieldError]:
         errs += _reporter_errors(event)
     # Upstream checks the namespace again, as a DNS subdomain. That cannot fail unless the stricter DNS label check above failed.
     if errs:
-        errs += [field.invalid("metadata.namespace", event_namespace, message) for message in _check_dns_subdomain_cached(event_namespace)]
+        errs += syntax_errors(event_namespace, "metadata.namespace", _check_dns_subdomain_cached)
     return errs
 
 
@@ -156,15 +156,12 @@ def _source_component(event: Object) -> str:
 
 
 KIND = Kind(
-    group="",
-    version="v1",
     kind="Event",
     plural="events",
     short_names=("ev",),
     schema="io.k8s.api.core.v1.Event",
     default=_default,
     validate=_validate,
-    validate_update=metadata_update_errors,
     columns=(
         Column("Last Seen", "string", _last_seen_cell),
         Column("Type", "string", lambda event, now_ns: event.get("type", "")),

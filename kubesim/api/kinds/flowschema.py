@@ -77,7 +77,6 @@ def _missing_priority_level_cell(schema: Object, now_ns: int) -> str:
 KIND = Kind(
     update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
     group="flowcontrol.apiserver.k8s.io",
-    version="v1",
     kind="FlowSchema",
     plural="flowschemas",
     namespaced=False,

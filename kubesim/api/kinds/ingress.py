@@ -172,7 +172,6 @@ def _ports_cell(ingress: Object, now_ns: int) -> str:
 KIND = Kind(
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
     group="networking.k8s.io",
-    version="v1",
     kind="Ingress",
     plural="ingresses",
     short_names=("ing",),
@@ -183,7 +182,6 @@ KIND = Kind(
     prepare_status=keep_all_but_status,
     validate=_validate,
     validate_create=_validate_create,
-    validate_update=metadata_update_errors,
     validate_status=_validate_status,
     columns=(
         NAME,

@@ -82,7 +82,6 @@ def _parameters_cell(ingress_class: Object, now_ns: int) -> str:
 KIND = Kind(
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
     group="networking.k8s.io",
-    version="v1",
     kind="IngressClass",
     plural="ingressclasses",
     namespaced=False,

@@ -59,7 +59,6 @@ def _parent_cell(address: Object, now_ns: int) -> str:
 
 KIND = Kind(
     group="networking.k8s.io",
-    version="v1",
     kind="IPAddress",
     plural="ipaddresses",
     namespaced=False,

@@ -224,7 +224,6 @@ def _duration_cell(job: Object, now_ns: int) -> str:
 
 KIND = Kind(
     group="batch",
-    version="v1",
     kind="Job",
     plural="jobs",
     categories=("all",),

@@ -38,7 +38,6 @@ KIND = Kind(
     # The groups of validation errors that a rejected update reports, in upstream's order.
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
     group="coordination.k8s.io",
-    version="v1",
     kind="Lease",
     plural="leases",
     schema="io.k8s.api.coordination.v1.Lease",

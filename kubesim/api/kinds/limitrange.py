@@ -12,7 +12,7 @@ from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import NAME_AND_AGE
 from kubesim.api.kinds.parts.containers import canonical_amounts
 from kubesim.api.kinds.parts.copy_on_write import map_field, map_field_items, map_spec, with_defaults
-from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
+from kubesim.api.kinds.parts.metadata import metadata_errors
 from kubesim.api.kinds.parts.resource_validation import container_resource_name_errors, may_overcommit, resource_name_errors
 from kubesim.api.meta import with_metadata
 from kubesim.types import Object
@@ -143,8 +143,6 @@ def _validate(limit_range: Object) -> Sequence[FieldError]:
 
 KIND = Kind(
     update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
-    group="",
-    version="v1",
     kind="LimitRange",
     plural="limitranges",
     short_names=("limits",),
@@ -152,7 +150,6 @@ KIND = Kind(
     default=_default,
     prepare_create=_prepare_create,
     validate=_validate,
-    validate_update=metadata_update_errors,
     columns=NAME_AND_AGE,
     has_generation=False,
     allow_create_on_update=True,

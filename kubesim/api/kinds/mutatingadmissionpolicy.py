@@ -14,7 +14,6 @@ from kubesim.api.kinds.parts.cells import length_cell
 from kubesim.api.kinds.parts.checks import enum_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import map_spec, with_defaults
-from kubesim.api.kinds.parts.metadata import metadata_update_errors
 from kubesim.api.kinds.parts.policy_expressions import APPLY_CONFIGURATION_TYPE, JSON_PATCH_LIST_TYPE, Environment, mutation_errors
 from kubesim.types import Object
 
@@ -58,7 +57,6 @@ def _mutation_entry_errors(mutation: Object, environment: Environment, path: str
 KIND = Kind(
     update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
     group="admissionregistration.k8s.io",
-    version="v1",
     kind="MutatingAdmissionPolicy",
     plural="mutatingadmissionpolicies",
     namespaced=False,
@@ -66,7 +64,6 @@ KIND = Kind(
     schema="io.k8s.api.admissionregistration.v1.MutatingAdmissionPolicy",
     default=_default,
     validate=_validate,
-    validate_update=metadata_update_errors,
     columns=(NAME, Column("Mutations", "integer", length_cell("spec", "mutations")), PARAMETER_KIND, AGE),
     allow_unconditional_update=False,
 )

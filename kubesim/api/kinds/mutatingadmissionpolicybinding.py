@@ -10,7 +10,6 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import ErrorGroup, Kind
 from kubesim.api.kinds.parts.admission_policies import BINDING_COLUMNS, binding_errors, default_binding, operation_errors
 from kubesim.api.kinds.parts.copy_on_write import get_in
-from kubesim.api.kinds.parts.metadata import metadata_update_errors
 from kubesim.types import Object
 
 
@@ -22,7 +21,6 @@ def _validate(binding: Object) -> Sequence[FieldError]:
 KIND = Kind(
     update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
     group="admissionregistration.k8s.io",
-    version="v1",
     kind="MutatingAdmissionPolicyBinding",
     plural="mutatingadmissionpolicybindings",
     namespaced=False,
@@ -30,7 +28,6 @@ KIND = Kind(
     schema="io.k8s.api.admissionregistration.v1.MutatingAdmissionPolicyBinding",
     default=default_binding,
     validate=_validate,
-    validate_update=metadata_update_errors,
     columns=BINDING_COLUMNS,
     allow_unconditional_update=False,
 )

@@ -73,8 +73,6 @@ def _phase(namespace: Object) -> str:
 
 
 KIND = Kind(
-    group="",
-    version="v1",
     kind="Namespace",
     plural="namespaces",
     namespaced=False,
@@ -87,7 +85,6 @@ KIND = Kind(
     prepare_status=status_update_with_default_phase("Active"),
     validate=_validate,
     validate_create=lambda namespace: finalizer_errors(namespace, "spec.finalizers"),
-    validate_update=metadata_update_errors,
     validate_status=_validate_status,
     columns=(NAME, Column("Status", "string", lambda obj, now_ns: _phase(obj)), AGE),
     selectable_fields={"status.phase": _phase},

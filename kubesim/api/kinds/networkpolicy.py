@@ -10,11 +10,11 @@ from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import selector_cell
-from kubesim.api.kinds.parts.checks import enum_errors
+from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import map_field_items, map_spec, with_defaults
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
-from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
+from kubesim.api.kinds.parts.metadata import metadata_errors
 from kubesim.api.kinds.parts.validation import tolerating
 from kubesim.api.release import Release
 from kubesim.types import Object
@@ -63,16 +63,16 @@ def _port_errors(port: Object, path: str) -> list[FieldError]:
     if isinstance(number, str):
         if end_port is not None:
             errs.append(field.invalid(f"{path}.endPort", end_port, "may not be specified when `port` is non-numeric"))
-        return errs + [field.invalid(f"{path}.port", number, message) for message in names.check_port_name(number)]
+        return errs + syntax_errors(number, f"{path}.port", names.check_port_name)
     if number is None:
         if end_port is not None:
             errs.append(field.invalid(f"{path}.endPort", end_port, "may not be specified when `port` is not specified"))
         return errs
-    errs += [field.invalid(f"{path}.port", number, message) for message in names.check_port_number(number)]
+    errs += syntax_errors(number, f"{path}.port", names.check_port_number)
     if end_port is not None:
         if end_port < number:
             errs.append(field.invalid(f"{path}.endPort", number, "must be greater than or equal to `port`"))
-        errs += [field.invalid(f"{path}.endPort", end_port, message) for message in names.check_port_number(end_port)]
+        errs += syntax_errors(end_port, f"{path}.endPort", names.check_port_number)
     return errs
 
 
@@ -100,13 +100,13 @@ def _ip_block_errors(block: Object, path: str) -> list[FieldError]:
     cidr = block.get("cidr", "")
     if not cidr:
         return [field.required(f"{path}.cidr")]
-    errs = [field.invalid(f"{path}.cidr", cidr, message) for message in names.check_cidr(cidr)]
+    errs = syntax_errors(cidr, f"{path}.cidr", names.check_cidr)
     if not _is_network(cidr):
         return errs
     outer = ipaddress.ip_interface(cidr).network
     for index, text in enumerate(block.get("except") or ()):
         at = f"{path}.except[{index}]"
-        errs += [field.invalid(at, text, message) for message in names.check_cidr(text)]
+        errs += syntax_errors(text, at, names.check_cidr)
         if not _is_network(text):
             continue
         inner = ipaddress.ip_interface(text)
@@ -119,14 +119,12 @@ KIND = Kind(
     # Upstream validates twice, and so reports some errors twice.
     update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS),
     group="networking.k8s.io",
-    version="v1",
     kind="NetworkPolicy",
     plural="networkpolicies",
     short_names=("netpol",),
     schema="io.k8s.api.networking.v1.NetworkPolicy",
     default=_default,
     validate=_validate,
-    validate_update=metadata_update_errors,
     columns=(NAME, Column("Pod-Selector", "string", selector_cell("spec", "podSelector")), AGE),
 )
 

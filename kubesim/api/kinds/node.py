@@ -9,6 +9,7 @@ from typing import Any
 from kubesim.api import conditions, field, names, quantity
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.containers import canonical_amounts
 from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, keep_status, map_field, with_defaults, without_key
@@ -91,8 +92,8 @@ def taint_errors(taints: Sequence[Object], path: str) -> list[FieldError]:
         key = taint.get("key", "")
         value = taint.get("value", "")
         effect = taint.get("effect", "")
-        errs += [field.invalid(f"{at}.key", key, message) for message in names.check_qualified_name(key)]
-        errs += [field.invalid(f"{at}.value", value, message) for message in names.check_label_value(value)]
+        errs += syntax_errors(key, f"{at}.key", names.check_qualified_name)
+        errs += syntax_errors(value, f"{at}.value", names.check_label_value)
         if not effect:
             errs.append(field.required(f"{at}.effect"))
         elif effect not in EFFECTS:
@@ -202,8 +203,6 @@ def _unschedulable(node: Object) -> str:
 
 
 KIND = Kind(
-    group="",
-    version="v1",
     kind="Node",
     plural="nodes",
     namespaced=False,

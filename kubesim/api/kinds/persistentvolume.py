@@ -139,8 +139,6 @@ KIND = Kind(
         ErrorGroup.CHANGED_METADATA,
         ErrorGroup.CHANGED_FIELDS,
     ),
-    group="",
-    version="v1",
     kind="PersistentVolume",
     plural="persistentvolumes",
     namespaced=False,

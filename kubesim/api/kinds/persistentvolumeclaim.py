@@ -16,7 +16,7 @@ from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.containers import canonical_amounts
 from kubesim.api.kinds.parts.copy_on_write import get_in, keep_status, map_field, status_update_with_default_phase, without_key
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
-from kubesim.api.meta import annotations_of
+from kubesim.api.meta import annotations_of, is_terminating
 from kubesim.types import Object
 
 _SUPPORTED_DATA_SOURCES = (("", "PersistentVolumeClaim"), ("snapshot.storage.k8s.io", "VolumeSnapshot"))
@@ -118,7 +118,7 @@ def _shrink_errors(new_spec: Object, old_spec: Object, capacity: str | None) -> 
 
 
 def _phase_cell(claim: Object, now_ns: int) -> str:
-    return "Terminating" if claim["metadata"].get("deletionTimestamp") else get_in(claim, "status", "phase") or ""
+    return "Terminating" if is_terminating(claim) else get_in(claim, "status", "phase") or ""
 
 
 def _capacity_cell(claim: Object, now_ns: int) -> str:
@@ -157,8 +157,6 @@ def _resource_key_errors(name: str, path: str) -> list[FieldError]:
 
 
 KIND = Kind(
-    group="",
-    version="v1",
     kind="PersistentVolumeClaim",
     plural="persistentvolumeclaims",
     short_names=("pvc",),

@@ -189,8 +189,6 @@ def _validate_create(pod: Object) -> Sequence[FieldError]:
 
 KIND = Kind(
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
-    group="",
-    version="v1",
     kind="Pod",
     plural="pods",
     short_names=("po",),

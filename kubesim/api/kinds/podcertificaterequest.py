@@ -40,7 +40,6 @@ def _validate(request: Object) -> Sequence[FieldError]:
 
 KIND = Kind(
     group="certificates.k8s.io",
-    version="v1",
     kind="PodCertificateRequest",
     plural="podcertificaterequests",
     schema="io.k8s.api.certificates.v1.PodCertificateRequest",

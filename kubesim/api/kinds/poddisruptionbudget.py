@@ -65,7 +65,6 @@ KIND = Kind(
     # The groups of errors that upstream reports for an invalid update.
     update_error_order=(ErrorGroup.INVALID_FIELDS,),
     group="policy",
-    version="v1",
     kind="PodDisruptionBudget",
     plural="poddisruptionbudgets",
     short_names=("pdb",),
@@ -76,7 +75,6 @@ KIND = Kind(
     prepare_update=keep_status,
     prepare_status=keep_all_but_status,
     validate=_validate,
-    validate_update=metadata_update_errors,
     validate_status=_validate_status,
     allow_unconditional_update=False,
     columns=(

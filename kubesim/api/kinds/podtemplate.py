@@ -6,7 +6,7 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.columns import NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, map_field
-from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
+from kubesim.api.kinds.parts.metadata import metadata_errors
 from kubesim.api.kinds.parts.pod_spec import default_template
 from kubesim.api.kinds.parts.table import labels_text
 from kubesim.api.kinds.parts.workload import pod_template_errors
@@ -27,14 +27,11 @@ def _join_container_field(template: Object, name: str) -> str:
 
 KIND = Kind(
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
-    group="",
-    version="v1",
     kind="PodTemplate",
     plural="podtemplates",
     schema="io.k8s.api.core.v1.PodTemplate",
     default=_default,
     validate=_validate,
-    validate_update=metadata_update_errors,
     columns=(
         NAME,
         Column("Containers", "string", lambda template, now_ns: _join_container_field(template, "name")),

@@ -64,7 +64,6 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
 KIND = Kind(
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS),
     group="scheduling.k8s.io",
-    version="v1",
     kind="PriorityClass",
     plural="priorityclasses",
     namespaced=False,

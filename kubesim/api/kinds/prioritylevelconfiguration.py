@@ -132,7 +132,6 @@ def _limit_response_errors(response: Object, path: str) -> list[FieldError]:
 KIND = Kind(
     update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
     group="flowcontrol.apiserver.k8s.io",
-    version="v1",
     kind="PriorityLevelConfiguration",
     plural="prioritylevelconfigurations",
     namespaced=False,

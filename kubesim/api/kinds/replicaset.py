@@ -10,9 +10,9 @@ from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import TEMPLATE_COLUMNS, count_cell, selector_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import keep_all_but_status, keep_status, map_field, map_spec, with_defaults
-from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors, negative_value_errors
+from kubesim.api.kinds.parts.metadata import metadata_errors, negative_value_errors
 from kubesim.api.kinds.parts.pod_spec import default_template
-from kubesim.api.kinds.parts.workload import replica_status_errors, selector_errors, template_errors
+from kubesim.api.kinds.parts.workload import replica_status_errors, selector_errors, selector_update_errors, template_errors
 from kubesim.types import Object
 
 
@@ -39,19 +39,9 @@ def _validate(replica_set: Object) -> Sequence[FieldError]:
     return metadata_errors(replica_set) + _spec_errors(replica_set["spec"])
 
 
-def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    errs = metadata_update_errors(new, old)
-    return errs + immutable_errors(new["spec"].get("selector"), old["spec"].get("selector"), "spec.selector")
-
-
-def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
-    return [*metadata_update_errors(new, old), *replica_status_errors(new.get("status") or {})]
-
-
 KIND = Kind(
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
     group="apps",
-    version="v1",
     kind="ReplicaSet",
     plural="replicasets",
     short_names=("rs",),
@@ -63,8 +53,8 @@ KIND = Kind(
     prepare_update=keep_status,
     prepare_status=keep_all_but_status,
     validate=_validate,
-    validate_update=_validate_update,
-    validate_status=_validate_status,
+    validate_update=selector_update_errors,
+    validate_status=replica_status_errors,
     columns=(
         NAME,
         Column("Desired", "integer", count_cell("spec", "replicas")),

@@ -13,7 +13,7 @@ from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import TEMPLATE_COLUMNS, count_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, keep_status, map_field, map_spec, with_defaults
-from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors, negative_value_errors
+from kubesim.api.kinds.parts.metadata import metadata_errors, negative_value_errors
 from kubesim.api.kinds.parts.pod_spec import default_template
 from kubesim.api.kinds.parts.table import labels_text
 from kubesim.api.kinds.parts.workload import pod_template_errors, replica_status_errors, restart_policy_errors
@@ -52,15 +52,9 @@ def _validate(controller: Object) -> Sequence[FieldError]:
     return errs + pod_template_errors(template, "spec.template") + restart_policy_errors(template, "spec.template")
 
 
-def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
-    return [*metadata_update_errors(new, old), *replica_status_errors(new.get("status") or {})]
-
-
 KIND = Kind(
     # Upstream validates twice, and so reports some errors twice.
     update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS),
-    group="",
-    version="v1",
     kind="ReplicationController",
     plural="replicationcontrollers",
     short_names=("rc",),
@@ -72,8 +66,7 @@ KIND = Kind(
     prepare_update=keep_status,
     prepare_status=keep_all_but_status,
     validate=_validate,
-    validate_update=metadata_update_errors,
-    validate_status=_validate_status,
+    validate_status=replica_status_errors,
     columns=(
         NAME,
         Column("Desired", "integer", count_cell("spec", "replicas")),

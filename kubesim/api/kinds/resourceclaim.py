@@ -42,7 +42,6 @@ def _state_cell(claim: Object, now_ns: int) -> str:
 KIND = Kind(
     update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS),
     group="resource.k8s.io",
-    version="v1",
     kind="ResourceClaim",
     plural="resourceclaims",
     schema="io.k8s.api.resource.v1.ResourceClaim",

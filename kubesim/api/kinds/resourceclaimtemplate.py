@@ -34,7 +34,6 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
 KIND = Kind(
     update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS),
     group="resource.k8s.io",
-    version="v1",
     kind="ResourceClaimTemplate",
     plural="resourceclaimtemplates",
     schema="io.k8s.api.resource.v1.ResourceClaimTemplate",

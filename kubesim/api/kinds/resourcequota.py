@@ -144,8 +144,6 @@ def _usage_cell(limits: bool) -> Any:
 
 KIND = Kind(
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
-    group="",
-    version="v1",
     kind="ResourceQuota",
     plural="resourcequotas",
     short_names=("quota",),

@@ -123,7 +123,6 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
 KIND = Kind(
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
     group="resource.k8s.io",
-    version="v1",
     kind="ResourceSlice",
     plural="resourceslices",
     namespaced=False,

@@ -8,7 +8,6 @@ from kubesim.api.kinds.parts.rbac import BINDING_COLUMNS, GROUP, binding_errors,
 
 KIND = Kind(
     group=GROUP,
-    version="v1",
     kind="RoleBinding",
     plural="rolebindings",
     namespaced=True,

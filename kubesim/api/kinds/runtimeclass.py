@@ -37,7 +37,6 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
 
 KIND = Kind(
     group="node.k8s.io",
-    version="v1",
     kind="RuntimeClass",
     plural="runtimeclasses",
     namespaced=False,

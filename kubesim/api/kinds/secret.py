@@ -86,8 +86,6 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
 
 KIND = Kind(
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
-    group="",
-    version="v1",
     kind="Secret",
     plural="secrets",
     schema="io.k8s.api.core.v1.Secret",

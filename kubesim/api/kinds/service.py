@@ -122,8 +122,6 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
 KIND = Kind(
     # The groups of validation errors that a rejected update reports, in upstream's order.
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS, ErrorGroup.INVALID_FIELDS),
-    group="",
-    version="v1",
     kind="Service",
     plural="services",
     short_names=("svc",),

@@ -3,7 +3,7 @@
 from kubesim.api.kinds.contract import ErrorGroup, Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import map_field_items
-from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
+from kubesim.api.kinds.parts.metadata import metadata_errors
 from kubesim.types import Object
 
 
@@ -14,8 +14,6 @@ def _clean_secret_references(account: Object) -> Object:
 
 KIND = Kind(
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
-    group="",
-    version="v1",
     kind="ServiceAccount",
     plural="serviceaccounts",
     short_names=("sa",),
@@ -24,7 +22,6 @@ KIND = Kind(
     prepare_create=_clean_secret_references,
     prepare_update=lambda new, old: _clean_secret_references(new),
     validate=metadata_errors,
-    validate_update=metadata_update_errors,
     columns=(NAME, AGE),
     has_generation=False,
 )

@@ -194,7 +194,6 @@ def _ready_cell(stateful_set: Object, now_ns: int) -> str:
 KIND = Kind(
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
     group="apps",
-    version="v1",
     kind="StatefulSet",
     plural="statefulsets",
     short_names=("sts",),

@@ -102,7 +102,6 @@ def _name_cell(storage_class: Object, now_ns: int) -> str:
 
 KIND = Kind(
     group="storage.k8s.io",
-    version="v1",
     kind="StorageClass",
     plural="storageclasses",
     namespaced=False,

@@ -32,7 +32,6 @@ def _validate(migration: Object) -> Sequence[FieldError]:
 
 KIND = Kind(
     group="storagemigration.k8s.io",
-    version="v1",
     kind="StorageVersionMigration",
     plural="storageversionmigrations",
     namespaced=False,

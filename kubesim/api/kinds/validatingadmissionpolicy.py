@@ -58,7 +58,6 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
 KIND = Kind(
     update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
     group="admissionregistration.k8s.io",
-    version="v1",
     kind="ValidatingAdmissionPolicy",
     plural="validatingadmissionpolicies",
     namespaced=False,
@@ -71,7 +70,6 @@ KIND = Kind(
     validate_status=_validate_status,
     default=_default,
     validate=_validate,
-    validate_update=metadata_update_errors,
     columns=(NAME, Column("Validations", "integer", length_cell("spec", "validations")), PARAMETER_KIND, AGE),
     allow_unconditional_update=False,
 )

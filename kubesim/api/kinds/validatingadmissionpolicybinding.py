@@ -12,7 +12,6 @@ from kubesim.api.kinds.contract import ErrorGroup, Kind
 from kubesim.api.kinds.parts.admission_policies import BINDING_COLUMNS, binding_errors, default_binding
 from kubesim.api.kinds.parts.checks import enum_errors
 from kubesim.api.kinds.parts.copy_on_write import get_in
-from kubesim.api.kinds.parts.metadata import metadata_update_errors
 from kubesim.types import Object
 
 
@@ -35,7 +34,6 @@ def _validate(binding: Object) -> Sequence[FieldError]:
 KIND = Kind(
     update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
     group="admissionregistration.k8s.io",
-    version="v1",
     kind="ValidatingAdmissionPolicyBinding",
     plural="validatingadmissionpolicybindings",
     namespaced=False,
@@ -43,7 +41,6 @@ KIND = Kind(
     schema="io.k8s.api.admissionregistration.v1.ValidatingAdmissionPolicyBinding",
     default=default_binding,
     validate=_validate,
-    validate_update=metadata_update_errors,
     columns=BINDING_COLUMNS,
     allow_unconditional_update=False,
 )

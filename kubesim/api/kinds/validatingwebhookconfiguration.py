@@ -6,7 +6,6 @@ Upstream: pkg/apis/admissionregistration/validation/validation.go and its defaul
 
 from kubesim.api.kinds.contract import ErrorGroup, Kind
 from kubesim.api.kinds.parts.copy_on_write import map_field_items
-from kubesim.api.kinds.parts.metadata import metadata_update_errors
 from kubesim.api.kinds.parts.webhooks import COLUMNS, configuration_errors, default_webhook
 from kubesim.types import Object
 
@@ -18,7 +17,6 @@ def _default(configuration: Object) -> Object:
 KIND = Kind(
     update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
     group="admissionregistration.k8s.io",
-    version="v1",
     kind="ValidatingWebhookConfiguration",
     plural="validatingwebhookconfigurations",
     namespaced=False,
@@ -26,7 +24,6 @@ KIND = Kind(
     schema="io.k8s.api.admissionregistration.v1.ValidatingWebhookConfiguration",
     default=_default,
     validate=configuration_errors,
-    validate_update=metadata_update_errors,
     columns=COLUMNS,
     allow_unconditional_update=False,
 )

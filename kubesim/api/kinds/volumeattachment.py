@@ -72,7 +72,6 @@ def _prepare_create(attachment: Object) -> Object:
 KIND = Kind(
     update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
     group="storage.k8s.io",
-    version="v1",
     kind="VolumeAttachment",
     plural="volumeattachments",
     namespaced=False,

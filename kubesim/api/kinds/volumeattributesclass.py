@@ -34,7 +34,6 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
 KIND = Kind(
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
     group="storage.k8s.io",
-    version="v1",
     kind="VolumeAttributesClass",
     plural="volumeattributesclasses",
     namespaced=False,

@@ -23,14 +23,3 @@ def _float_text(value: float) -> str:
     text = f"{value:.{places}e}"
     exponent = int(text.partition("e")[2])
     return f"{value:.{max(places - exponent, 0)}f}" if -4 <= exponent < 6 else text
-
-
-def json_kind(value: Any) -> str:
-    """The JSON type of a value as Go's decoder names it."""
-    if isinstance(value, bool):
-        return "bool"
-    if isinstance(value, (int, float)):
-        return "number"
-    if isinstance(value, str):
-        return "string"
-    return "array" if isinstance(value, list) else "object"

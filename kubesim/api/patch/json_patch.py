@@ -10,8 +10,8 @@ from typing import Any
 import orjson
 
 from kubesim.api.errors import bad_request, too_large, unprocessable
+from kubesim.api.field import json_kind
 from kubesim.api.limits import BODY_BYTES_MAX, FIELDS_DEPTH_MAX, TOO_DEEP, is_too_deep
-from kubesim.api.patch.go_text import json_kind
 from kubesim.types import Object
 
 OPERATIONS_MAX = 10_000

@@ -3,7 +3,7 @@
 from typing import Any
 
 from kubesim.api.errors import ApiError, bad_request
-from kubesim.api.patch.go_text import json_kind
+from kubesim.api.field import json_kind
 from kubesim.types import Object
 
 

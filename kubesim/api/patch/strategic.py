@@ -21,7 +21,8 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from kubesim.api.errors import ApiError, bad_request, internal, unprocessable
-from kubesim.api.patch.go_text import go_text, json_kind
+from kubesim.api.field import json_kind
+from kubesim.api.patch.go_text import go_text
 from kubesim.api.schema import Field, definition
 from kubesim.types import Object
 

@@ -15,7 +15,7 @@ from typing import Any
 from kubesim.api import selectors
 from kubesim.api.conditions import is_true, set_condition
 from kubesim.api.errors import ApiError, bad_request, conflict, not_found
-from kubesim.api.meta import labels_of
+from kubesim.api.meta import generation_of, labels_of, phase_of
 from kubesim.apiserver.admission.contract import CREATE
 from kubesim.apiserver.deletion import check_preconditions
 from kubesim.apiserver.dynamic.operation import Operation
@@ -56,7 +56,7 @@ def evict(api: Pipeline, resource: Resource, request: Request) -> Generator[Any,
         pod = stored_object(record)
         if _ignores_budget(pod):
             return (yield from _delete_pod(api, resource, request, options))
-        is_pending = (pod.get("status") or {}).get("phase") == "Pending"
+        is_pending = phase_of(pod) == "Pending"
         # A Pending Pod uses no disruption. If a budget waives the disruption because the Pod is unready, this is the budget's name.
         waived_budget = "" if is_pending else (yield from _use_disruption(api, pod, request, bool(options.get("dryRun"))))
         preconditions = options.get("preconditions") or {}
@@ -110,7 +110,7 @@ def _add_disruption_target(
 
 def _ignores_budget(pod: Object) -> bool:
     """Whether the Pod has finished or is terminating, so that its eviction disrupts nothing."""
-    return (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed") or "deletionTimestamp" in pod["metadata"]
+    return phase_of(pod) in ("Succeeded", "Failed") or "deletionTimestamp" in pod["metadata"]
 
 
 def _use_disruption(api: Pipeline, pod: Object, request: Request, dry_run: bool) -> Generator[Any, Any, str]:
@@ -154,7 +154,7 @@ def _may_evict_unready(budget: Object, pod: Object) -> bool:
 def _decremented(budget: Object, pod: Object, now: str) -> Object:
     """The budget with one disruption fewer, and the Pod in ``disruptedPods``. Raises 429 with upstream's cause."""
     name, status = budget["metadata"]["name"], budget.get("status") or {}
-    if status.get("observedGeneration", 0) < budget["metadata"].get("generation", 0):
+    if status.get("observedGeneration", 0) < generation_of(budget):
         raise _too_many_requests(BEING_PROCESSED_MESSAGE.format(name), retry_seconds=10)
     allowed, disrupted = status.get("disruptionsAllowed", 0), status.get("disruptedPods") or {}
     if allowed < 0 or len(disrupted) > DISRUPTED_PODS_MAX:
@@ -167,7 +167,7 @@ def _decremented(budget: Object, pod: Object, now: str) -> Object:
     updated = {**status, "disruptionsAllowed": allowed - 1, "disruptedPods": {**disrupted, pod["metadata"]["name"]: now}}
     if not updated["disruptionsAllowed"]:
         condition = {"type": "DisruptionAllowed", "status": "False", "reason": "InsufficientPods", "message": ""}
-        generation = budget["metadata"].get("generation", 0)
+        generation = generation_of(budget)
         updated["conditions"] = set_condition(status.get("conditions"), {**condition, "observedGeneration": generation}, now)
     return {**budget, "metadata": {**budget["metadata"], "resourceVersion": ""}, "status": updated}
 

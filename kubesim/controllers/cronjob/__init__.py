@@ -15,7 +15,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds.parts.cron import Schedule, parse
-from kubesim.api.meta import controller_of, controller_reference
+from kubesim.api.meta import controller_of, controller_reference, is_terminating
 from kubesim.api.zones import Zone, rfc1123, rfc3339, zone
 from kubesim.apiserver.requests import Request, create, delete, get, update
 from kubesim.client.informer import IndexFunction, reads_fields
@@ -46,7 +46,7 @@ SCHEDULED_AT_ANNOTATION = "batch.kubernetes.io/cronjob-scheduled-timestamp"
 @reads_fields("status.conditions", "metadata.ownerReferences")
 def job_to_cronjobs(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the owning CronJob when a Job is created, deleted, finished or changes its controller."""
-    job = new if new is not None else old
+    job = new or old
     if old is not None and new is not None and finished_type(old) == finished_type(new) and controller_of(old) == controller_of(new):
         return ()
     reference = controller_of(job) if job is not None else None
@@ -116,7 +116,7 @@ class _Sync:
 
     def plan(self) -> list[Action]:
         """Trim the history, and return the actions that start the due Job, if there is one."""
-        start_actions = None if self.cronjob["metadata"].get("deletionTimestamp") else self.schedule_next_job()
+        start_actions = None if is_terminating(self.cronjob) else self.schedule_next_job()
         self.trim_history()
         return start_actions or []
 

@@ -23,8 +23,7 @@ from itertools import islice
 from typing import Any, cast
 
 from kubesim.api.errors import ApiError
-from kubesim.api.meta import key_of
-from kubesim.api.selectors import Selector, from_object
+from kubesim.api.meta import generation_of, is_terminating, key_of, labels_of, phase_of
 from kubesim.apiserver.requests import Request, create, delete, update
 from kubesim.client.informer import DELETED, IndexFunction, only_while_any, triggered_by
 from kubesim.client.owners import adopt_request, claim, release_request
@@ -60,8 +59,8 @@ from kubesim.controllers.daemonset.state import (
 )
 from kubesim.controllers.daemonset.template import TEMPLATE_GENERATION_LABEL, Template
 from kubesim.controllers.owned_pods import OwnedPods, is_ready, ready_since_ns
-from kubesim.controllers.ownership import ownership_actions
-from kubesim.controllers.replicaset import by_controller, pod_mapper
+from kubesim.controllers.ownership import cached_pods, delete_pod_request, ownership_actions
+from kubesim.controllers.replicaset import by_controller, pod_mapper, selector_of
 from kubesim.controllers.revision_history import RESOURCE as REVISIONS
 from kubesim.controllers.revision_history import (
     REVISION_HASH_LABEL,
@@ -69,10 +68,9 @@ from kubesim.controllers.revision_history import (
     by_revision,
     create_revision,
     data_of,
+    newest_matching_revision,
     next_number,
     orphans_by_namespace,
-    patch_of,
-    with_equal_data,
 )
 from kubesim.controllers.template_hash import template_hash
 from kubesim.controllers.view import DAEMON_NODES
@@ -83,11 +81,6 @@ RESOURCE = "daemonsets.apps"
 BURST_REPLICAS = 250  # the most Pods that one sync creates, and the most that it deletes
 BACKOFF_NS, BACKOFF_NS_MAX = SECOND, 15 * MINUTE
 CACHED_TEMPLATES_MAX = 1024
-
-
-def selector_of(daemon_set: Object) -> Selector:
-    """The selector of a DaemonSet."""
-    return from_object(daemon_set["spec"]["selector"])
 
 
 # The decorators skip this function while there are no DaemonSets, and for Node events that cannot affect a DaemonSet.
@@ -145,7 +138,7 @@ class DaemonSetController(ControllerBase):
         if ownership_changes:
             return Result(ownership_changes)
         revisions = by_revision(view.indexed(REVISIONS, "controller", metadata["uid"]).values())
-        current = self._revision_cache.current(daemon_set, revisions, lambda: _newest_matching_revision(daemon_set, revisions))
+        current = self._revision_cache.current(daemon_set, revisions, lambda: newest_matching_revision(daemon_set, revisions))
         if current is None or current is not revisions[-1]:
             return Result(_revision_actions(daemon_set, revisions, current))
         return _Sync(self, daemon_set, revisions, view, now_ns).result()
@@ -173,12 +166,6 @@ class DaemonSetController(ControllerBase):
             return since_ns + wait_ns
         self.backoff[uid, node] = (generation, min(wait_ns * 2, BACKOFF_NS_MAX) if wait_ns else BACKOFF_NS, now_ns)
         return 0
-
-
-def _newest_matching_revision(daemon_set: Object, revisions: Sequence[Object]) -> Object | None:
-    """Return the newest revision that has the DaemonSet's current template, or None."""
-    matching = with_equal_data(revisions, patch_of(daemon_set))
-    return matching[-1] if matching else None
 
 
 def _revision_actions(daemon_set: Object, revisions: Sequence[Object], equal_revision: Object | None) -> list[Action]:
@@ -213,7 +200,7 @@ def _adopt_and_release(daemon_set: Object, view: View) -> list[Action]:
     own_pods = owned.group(uid)  # ``states`` has the keys of the DaemonSet's Pods
     candidates = owned.orphans_matching(namespace, selector.matches)
     if own_pods is not None and not own_pods.all_match(selector):
-        candidates += _existing_pods(view, own_pods.states)  # some of them no longer match, and must be released
+        candidates += cached_pods(view, own_pods.states)  # some of them no longer match, and must be released
     releases: list[Request] = []
     adoptions: list[Request] = []
     if candidates:
@@ -221,7 +208,7 @@ def _adopt_and_release(daemon_set: Object, view: View) -> list[Action]:
         releases += [release_request(daemon_set, "pods", pod) for pod in claim_result.release]
         adoptions += [adopt_request(daemon_set, "pods", pod) for pod in claim_result.adopt]
     for revision in view.indexed(REVISIONS, "orphan", namespace).values():
-        if selector.matches(revision["metadata"].get("labels") or {}) and not revision["metadata"].get("deletionTimestamp"):
+        if selector.matches(labels_of(revision)) and not is_terminating(revision):
             adoptions.append(adopt_request(daemon_set, REVISIONS, revision))
     return ownership_actions(RESOURCE, daemon_set, releases, adoptions)
 
@@ -287,7 +274,7 @@ class _Sync:
         for key in self.state.pods_on.get(name, ()):
             pod = self.view.get("pods", key)
             # Ignore the Pods that have finished and are already being deleted.
-            if pod is not None and not (pod["metadata"].get("deletionTimestamp") and _phase(pod) in ("Succeeded", "Failed")):
+            if pod is not None and not (pod["metadata"].get("deletionTimestamp") and phase_of(pod) in ("Succeeded", "Failed")):
                 pods.append(pod)
         if node is None:  # Pods that wait for a node that does not exist can never be scheduled
             unscheduled_keys = tuple(
@@ -328,7 +315,7 @@ class _Sync:
     def is_decided_by_readiness(self, pod: Object) -> bool:
         """Whether a node's only Pod is up to date and its readiness alone decides the node's state. This is the common case."""
         is_simple_case = not self.min_ready_seconds and not self.has_surge and not pod["metadata"].get("deletionTimestamp")
-        return is_simple_case and self.is_updated(pod) and _phase(pod) not in ("Succeeded", "Failed")
+        return is_simple_case and self.is_updated(pod) and phase_of(pod) not in ("Succeeded", "Failed")
 
     def pods_to_delete(self, node: str, pods: Sequence[Object], should_keep_running: bool) -> tuple[tuple[str, ...], int]:
         """Return the keys of the node's Pods to delete, and when to recheck the node (0 for never)."""
@@ -339,9 +326,9 @@ class _Sync:
         running: list[Object] = []
         recheck_ns = 0
         for pod in alive:
-            phase, name = _phase(pod), f"{self.namespace}/{pod['metadata']['name']}"
+            phase, name = phase_of(pod), f"{self.namespace}/{pod['metadata']['name']}"
             if phase == "Failed":
-                retry_ns = self.controller.next_retry_ns(self.uid, self.daemon_set["metadata"].get("generation", 0), node, self.now_ns)
+                retry_ns = self.controller.next_retry_ns(self.uid, generation_of(self.daemon_set), node, self.now_ns)
                 if retry_ns:
                     recheck_ns = retry_ns
                     continue
@@ -430,7 +417,7 @@ class _Sync:
 
     def is_updated(self, pod: Object) -> bool:
         """Whether a Pod has the current revision hash, or the current generation of the template."""
-        labels = pod["metadata"].get("labels") or {}
+        labels = labels_of(pod)
         return bool(labels.get(REVISION_HASH_LABEL) == self.hash or labels.get(TEMPLATE_GENERATION_LABEL, "") == self.template.generation)
 
     def is_available(self, pod: Object) -> bool:
@@ -452,9 +439,9 @@ class _Sync:
         if nodes:
             creates = {create("pods", self.namespace, self.template.pod_for(node)): node for node in nodes}
             actions.append(Attempt([self.pod_batch(creates, "Create", "Created", "creating")]))
-        pods = _existing_pods(self.view, keys_to_delete)
+        pods = cached_pods(self.view, keys_to_delete)
         if pods:
-            deletes = {_delete_request(pod): pod["spec"].get("nodeName", "") for pod in pods}
+            deletes = {delete_pod_request(pod): pod["spec"].get("nodeName", "") for pod in pods}
             actions.append(self.pod_batch(deletes, "Delete", "Deleted", "deleting"))
         return [Attempt(actions, after=lambda error: self.status_update() if error is not None else ())]
 
@@ -487,7 +474,7 @@ class _Sync:
         desired, scheduled, misscheduled, ready, available, updated = self.state.counts
         old = self.daemon_set.get("status") or {}
         status: Object = {"currentNumberScheduled": scheduled, "numberMisscheduled": misscheduled, "desiredNumberScheduled": desired}
-        status |= {"numberReady": ready, "observedGeneration": self.daemon_set["metadata"].get("generation", 0)}
+        status |= {"numberReady": ready, "observedGeneration": generation_of(self.daemon_set)}
         optional = (("updatedNumberScheduled", updated), ("numberAvailable", available), ("numberUnavailable", desired - available))
         status |= {field: count for field, count in optional if count}
         for field in ("collisionCount", "conditions"):
@@ -503,28 +490,13 @@ class _Sync:
             return []
         group = self.view.derived(OwnedPods).group(self.uid)
         hashes_in_use = {dict(labels).get(REVISION_HASH_LABEL) for labels in group.count_by_labels} if group is not None else set()
-        unused = [revision for revision in old if (revision["metadata"].get("labels") or {}).get(REVISION_HASH_LABEL) not in hashes_in_use]
+        unused = [revision for revision in old if labels_of(revision).get(REVISION_HASH_LABEL) not in hashes_in_use]
         return [delete(REVISIONS, self.namespace, revision["metadata"]["name"]) for revision in unused[:surplus]]
-
-
-def _existing_pods(view: View, keys: Iterable[str]) -> list[Object]:
-    """Return the Pods with these keys that are in the informer cache."""
-    return [pod for key in keys if (pod := view.get("pods", key)) is not None]
-
-
-def _delete_request(pod: Object) -> Request:
-    metadata = pod["metadata"]
-    return delete("pods", metadata["namespace"], metadata["name"], preconditions={"uid": metadata["uid"]})
-
-
-def _phase(pod: Object) -> str:
-    phase: str = (pod.get("status") or {}).get("phase", "")
-    return phase
 
 
 def _is_active(pod: Object) -> bool:
     """Whether a Pod is neither terminal nor terminating."""
-    return not pod["metadata"].get("deletionTimestamp") and _phase(pod) not in ("Succeeded", "Failed")
+    return not is_terminating(pod) and phase_of(pod) not in ("Succeeded", "Failed")
 
 
 def _oldest_bound_first(pod: Object) -> tuple[bool, int, str]:

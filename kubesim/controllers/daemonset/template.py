@@ -10,7 +10,7 @@ from functools import lru_cache
 from typing import Any
 
 from kubesim.api.kinds.parts.per_pod_fields import shared_part, with_per_pod_fields
-from kubesim.api.meta import controller_reference
+from kubesim.api.meta import annotations_of, controller_reference, labels_of
 from kubesim.api.selectors import Selector, node_requirement
 from kubesim.controllers.revision_history import REVISION_HASH_LABEL
 from kubesim.controllers.taint_eviction import tolerates
@@ -50,7 +50,7 @@ class Template:
         self._selector = spec.get("nodeSelector") or {}
         self._affinity = spec.get("affinity") or {}
         self._node_terms = _parse_node_terms((self._affinity.get("nodeAffinity") or {}).get(REQUIRED))
-        generation = self.generation = (daemon_set["metadata"].get("annotations") or {}).get(TEMPLATE_GENERATION)
+        generation = self.generation = annotations_of(daemon_set).get(TEMPLATE_GENERATION)
         template_metadata = template.get("metadata") or {}
         labels = {**(template_metadata.get("labels") or {}), REVISION_HASH_LABEL: hash_}  # controller-revision-hash
         if generation:
@@ -76,7 +76,7 @@ class Template:
 
     def fits(self, node: Object) -> tuple[bool, bool]:
         """Return whether a Pod should be started on a node, and whether an existing one should continue to run there."""
-        name, labels = node["metadata"]["name"], node["metadata"].get("labels") or {}
+        name, labels = node["metadata"]["name"], labels_of(node)
         if self._node_name and self._node_name != name:
             return False, False
         if self._selector and any(labels.get(key) != value for key, value in self._selector.items()):

@@ -16,7 +16,7 @@ from typing import Any
 from kubesim._core.api.revised import equal_except
 from kubesim.api.conditions import get_condition
 from kubesim.api.errors import ApiError
-from kubesim.api.meta import controller_of, key_of
+from kubesim.api.meta import annotations_of, controller_of, generation_of, is_terminating, key_of, labels_of
 from kubesim.api.selectors import from_object
 from kubesim.apiserver.requests import create, update
 from kubesim.client.informer import IndexFunction
@@ -25,7 +25,6 @@ from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, R
 from kubesim.controllers.deployment import rollback, rolling
 from kubesim.controllers.deployment.revisions import (
     REVISION,
-    annotations_of,
     history_to_delete,
     new_replica_set,
     next_revision,
@@ -77,7 +76,7 @@ def replica_set_to_deployments(view: View, old: Object | None, new: Object | Non
             if key not in keys:
                 keys.append(key)
     if new is not None and controller_of(new) is None:
-        labels = new["metadata"].get("labels") or {}
+        labels = labels_of(new)
         for deployment in view.list(DEPLOYMENTS, new["metadata"]["namespace"]):
             if from_object(deployment["spec"]["selector"]).matches(labels):
                 keys.append(key_of(deployment))
@@ -140,14 +139,14 @@ class DeploymentController(ControllerBase):
         if ownership_changes:
             return Result(ownership_changes)
         rollout = _build_rollout(deployment, owned, find_new(deployment, owned), now_ns)
-        if not deployment["metadata"].get("deletionTimestamp"):
+        if not is_terminating(deployment):
             pause = pause_condition(deployment, now_ns)
             if pause is not None:
                 return Result([_condition_update(deployment, pause)])
         revision_updates = _sync_revision(rollout)
         if revision_updates:
             return Result(revision_updates)
-        if deployment["metadata"].get("deletionTimestamp"):
+        if is_terminating(deployment):
             return _result_with_status(deployment, [], scaling_status(rollout))
         if rollback.is_requested(deployment) and not deployment["spec"].get("paused"):
             return Result(rollback.roll_back(rollout)) if rollout.new is not None else _create_new(rollout, view)
@@ -329,7 +328,7 @@ def _reject_empty_selector(deployment: Object) -> Result:
     """Reject an empty selector: record a warning Event, and mark the generation as observed."""
     message = "This deployment is selecting all pods. A non-empty selector is required."
     actions: list[Action] = [RecordEvent(deployment, "Warning", "SelectingAll", message)]
-    generation = deployment["metadata"].get("generation", 0)
+    generation = generation_of(deployment)
     if status_of(deployment, "observedGeneration") < generation:
         status = {**(deployment.get("status") or {}), "observedGeneration": generation}
         actions.append(update(DEPLOYMENTS, {**deployment, "status": status}, "status"))

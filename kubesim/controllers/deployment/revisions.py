@@ -6,9 +6,9 @@ Upstream: pkg/controller/deployment/util/deployment_util.go (SetNewReplicaSetAnn
 cleanupDeployment), kubectl's rollback.go.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
-from kubesim.api.meta import controller_reference
+from kubesim.api.meta import controller_reference, generation_of
 from kubesim.apiserver.requests import Request, delete
 from kubesim.controllers.deployment.rollout import (
     HASH_LABEL,
@@ -64,7 +64,7 @@ def replicas_annotations(deployment: Object) -> dict[str, str]:
     return {DESIRED: str(desired), MAX: str(desired + max_surge(deployment))}
 
 
-def synced_annotations(deployment: Object, current: dict[str, str], revision: int) -> dict[str, str]:
+def synced_annotations(deployment: Object, current: Mapping[str, str], revision: int) -> dict[str, str]:
     """Return the new ReplicaSet's annotations: its ``current`` ones, updated with the Deployment's.
 
     A revision annotation below ``revision`` is set to ``revision``, and the old number is appended to the revision-history annotation.
@@ -133,7 +133,7 @@ def history_to_delete(deployment: Object, old: Sequence[Object]) -> list[Request
         for replica_set in alive[: max(len(alive) - limit, 0)]
         if status_of(replica_set, "replicas") == 0
         and replicas_of(replica_set) == 0
-        and replica_set["metadata"].get("generation", 0) <= status_of(replica_set, "observedGeneration")
+        and generation_of(replica_set) <= status_of(replica_set, "observedGeneration")
     ]
 
 

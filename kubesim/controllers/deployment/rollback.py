@@ -6,11 +6,11 @@ template and annotations, or records an Event that explains why it cannot. It re
 Upstream: pkg/controller/deployment/rollback.go.
 """
 
+from kubesim.api.meta import annotations_of
 from kubesim.apiserver.requests import Request, update
 from kubesim.controllers.contract import Action, RecordEvent, RequestBatch
 from kubesim.controllers.deployment.revisions import (
     ROLLBACK_TO,
-    annotations_of,
     int_annotation,
     replica_set_of_revision,
     revision_of,

@@ -55,7 +55,7 @@ def namespace_if_object_metric(autoscaler: Object) -> tuple[str, ...]:
 @reads_fields("spec")
 def target_to_autoscalers(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the HPAs of a workload that was added or deleted, or whose replicas or selector changed."""
-    obj = new if new is not None else old
+    obj = new or old
     if obj is None or (old and new and all(old["spec"].get(field) == new["spec"].get(field) for field in ("replicas", "selector"))):
         return ()
     return view.indexed(RESOURCE, "target", f"{obj['kind']} {key_of(obj)}")

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from kubesim._core.controllers.owned_pods import state_of
-from kubesim.api.meta import controller_of, key_of
+from kubesim.api.meta import controller_of, key_of, labels_of
 from kubesim.api.selectors import from_object
 from kubesim.apiserver.requests import patch
 from kubesim.client.informer import reads_fields, triggered_by
@@ -53,7 +53,7 @@ def pod_to_jobs(view: View, old: Object | None, new: Object | None) -> Iterable[
         keys.append(f"{ORPHAN}{key_of(new)}")
     adoptable_pod = owned.orphan  # the Pod of this event, if it has no controller; unrelated to the "orphan" keys above
     if adoptable_pod is not None:
-        labels = adoptable_pod["metadata"].get("labels") or {}
+        labels = labels_of(adoptable_pod)
         for job in view.list(RESOURCE, adoptable_pod["metadata"]["namespace"]):
             if from_object(job["spec"]["selector"]).matches(labels):
                 keys.append(key_of(job))

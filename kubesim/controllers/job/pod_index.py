@@ -6,10 +6,11 @@ is dropped, so the cost of a sync does not grow with the number of finished Pods
 
 from collections.abc import Iterable, Iterator
 
+from kubesim.api.meta import phase_of
 from kubesim.api.selectors import from_object
 from kubesim.controllers.contract import View
 from kubesim.controllers.job.indexes import index_of
-from kubesim.controllers.job.pods import is_tracked, phase_of, restarts_of
+from kubesim.controllers.job.pods import is_tracked, restarts_of
 from kubesim.controllers.owned_pods import TERMINAL_PHASES, is_ready
 from kubesim.types import Object
 

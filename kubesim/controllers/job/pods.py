@@ -5,7 +5,7 @@ Upstream: pkg/controller/job (job_controller.go, backoff_utils.go, indexed_job_u
 
 from collections.abc import Sequence
 
-from kubesim.api.meta import controller_reference
+from kubesim.api.meta import annotations_of, controller_reference, finalizers_of, phase_of
 from kubesim.controllers.job.indexes import INDEX
 from kubesim.controllers.owned_pods import ready_condition
 from kubesim.kernel.time import MINUTE, SECOND, parse_time
@@ -18,15 +18,9 @@ GENERATE_NAME_LENGTH_MAX = 58  # the apiserver cuts a longer prefix, and the ind
 BACKOFF_NS, BACKOFF_NS_MAX = 10 * SECOND, 10 * MINUTE
 
 
-def phase_of(pod: Object) -> str:
-    """Return a Pod's phase, or "" if it has none yet."""
-    phase: str = (pod.get("status") or {}).get("phase", "")
-    return phase
-
-
 def is_tracked(pod: Object) -> bool:
     """Whether a Pod still has the Job tracking finalizer, which means that it has not been counted yet."""
-    return FINALIZER in (pod["metadata"].get("finalizers") or ())
+    return FINALIZER in finalizers_of(pod)
 
 
 def replaces_only_failed(job: Object) -> bool:
@@ -86,7 +80,7 @@ def backoff_left_ns(failures: int, last_failure_ns: int, now_ns: int) -> int:
 
 def failure_count(pod: Object, annotation: str = FAILURE_COUNT) -> int:
     """Return how often a Pod's index had failed before this Pod, according to the given annotation."""
-    text = (pod["metadata"].get("annotations") or {}).get(annotation, "0")
+    text = annotations_of(pod).get(annotation, "0")
     return int(text) if text.isdigit() else 0
 
 

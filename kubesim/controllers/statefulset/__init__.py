@@ -21,8 +21,8 @@ from itertools import groupby
 from typing import Any
 
 from kubesim.api.errors import ApiError
+from kubesim.api.meta import generation_of, is_terminating, labels_of
 from kubesim.api.release import Release
-from kubesim.api.selectors import Selector, from_object
 from kubesim.apiserver.requests import Request, create, delete, patch, update
 from kubesim.client.informer import IndexFunction
 from kubesim.client.owners import adopt_request, release_request
@@ -42,19 +42,18 @@ from kubesim.controllers.contract import (
     enqueue_own_key,
 )
 from kubesim.controllers.owned_pods import OwnedPods
-from kubesim.controllers.ownership import ownership_actions
-from kubesim.controllers.replicaset import by_controller, pod_mapper
+from kubesim.controllers.ownership import cached_pods, delete_pod_request, ownership_actions
+from kubesim.controllers.replicaset import by_controller, pod_mapper, selector_of
 from kubesim.controllers.revision_history import RESOURCE as REVISIONS
 from kubesim.controllers.revision_history import (
     CurrentRevisionCache,
     by_revision,
     create_revision,
     new_revision,
+    newest_matching_revision,
     next_number,
     orphans_by_namespace,
-    patch_of,
     template_of,
-    with_equal_data,
 )
 from kubesim.controllers.statefulset.claims import (
     CLAIMS,
@@ -84,11 +83,6 @@ from kubesim.controllers.statefulset.pods import (
 from kubesim.types import Object
 
 RESOURCE = "statefulsets.apps"
-
-
-def selector_of(stateful_set: Object) -> Selector:
-    """The selector of a StatefulSet."""
-    return from_object(stateful_set["spec"]["selector"])
 
 
 class StatefulSetController(ControllerBase):
@@ -126,16 +120,10 @@ class StatefulSetController(ControllerBase):
             return Result(ownership_changes)
         # The update revision must exist and be the last in this sorted list. ``_revision_cache.current`` caches the search for it.
         revisions = by_revision(view.indexed(REVISIONS, "controller", stateful_set["metadata"]["uid"]).values())
-        update_revision = self._revision_cache.current(stateful_set, revisions, lambda: _newest_matching_revision(stateful_set, revisions))
+        update_revision = self._revision_cache.current(stateful_set, revisions, lambda: newest_matching_revision(stateful_set, revisions))
         if update_revision is None or update_revision is not revisions[-1]:
             return Result(_revision_actions(stateful_set, revisions, update_revision))
         return _Sync(stateful_set, revisions, pod_index, view, now_ns).result(self._has_max_unavailable)
-
-
-def _newest_matching_revision(stateful_set: Object, revisions: Sequence[Object]) -> Object | None:
-    """Return the newest revision that has the template of the StatefulSet's spec, or None."""
-    matching = with_equal_data(revisions, patch_of(stateful_set))
-    return matching[-1] if matching else None
 
 
 def _revision_actions(stateful_set: Object, revisions: Sequence[Object], equal_revision: Object | None) -> list[Action]:
@@ -168,13 +156,13 @@ def _adopt_and_release(stateful_set: Object, pod_index: PodIndex, view: View) ->
     orphans = view.derived(OwnedPods).orphans_matching(namespace, selector.matches)
     candidates = [pod for pod in orphans if ordinal_of(stateful_set, pod) >= 0]
     # Add the owned Pods that no longer match the selector, which must be released.
-    candidates += [pod for key in pod_index.mismatched if (pod := view.get("pods", key)) is not None]
+    candidates += cached_pods(view, pod_index.mismatched)
     ownership = plan_ownership(stateful_set, candidates, selector.matches) if candidates else None
     releases = [release_request(stateful_set, "pods", pod) for pod in ownership.release] if ownership is not None else []
     adoptions = [adopt_request(stateful_set, "pods", pod) for pod in ownership.adopt] if ownership is not None else []
     if not metadata.get("deletionTimestamp"):
         for revision in view.indexed(REVISIONS, "orphan", namespace).values():
-            if selector.matches(revision["metadata"].get("labels") or {}) and not revision["metadata"].get("deletionTimestamp"):
+            if selector.matches(labels_of(revision)) and not is_terminating(revision):
                 adoptions.append(adopt_request(stateful_set, REVISIONS, revision))
     return ownership_actions(RESOURCE, stateful_set, releases, adoptions)
 
@@ -198,7 +186,7 @@ class _Sync:
     def result(self, has_max_unavailable: bool) -> Result:
         """Return the actions for PVCs, Pods, the status and the revision history."""
         status = self.compute_status()
-        if self.stateful_set["metadata"].get("deletionTimestamp"):
+        if is_terminating(self.stateful_set):
             return Result(self.status_update(status), self.wait_ns)
         revision = self.update_revision["metadata"]["name"]
         pod_plan = plan(self.stateful_set, self.pod_index, revision, self.now_ns, self.is_consistent, self.may_create, has_max_unavailable)
@@ -235,7 +223,7 @@ class _Sync:
                 deletes = []
                 break
         if deletes:
-            actions.append(RequestBatch([_delete_request(pod) for pod in deletes], on_response=self.pod_events))
+            actions.append(RequestBatch([delete_pod_request(pod) for pod in deletes], on_response=self.pod_events))
 
         def after(error: ApiError | None) -> Sequence[Action]:
             if error is not None:
@@ -257,7 +245,7 @@ class _Sync:
         A refused or terminating PVC holds back only its own Pod.
         """
         claims: list[Request] = []
-        requests = {pod["metadata"]["name"]: _delete_request(pod) for pod in ended}
+        requests = {pod["metadata"]["name"]: delete_pod_request(pod) for pod in ended}
         actions: list[Action] = []
         for ordinal in ordinals:
             pod = self.new_pod(ordinal)
@@ -372,7 +360,7 @@ class _Sync:
             _, next_available = pod_index.ready_times[available]
             self.wait_ns = available_in_ns(pod_index.pods[next_available], min_ready_seconds, self.now_ns)
         current_count, updated_count = (len(pod_index.by_revision.get(name, ())) for name in (current_name, update_name))
-        status: Object = {"observedGeneration": self.stateful_set["metadata"].get("generation", 0), "replicas": pod_index.created}
+        status: Object = {"observedGeneration": generation_of(self.stateful_set), "replicas": pod_index.created}
         for field, count in (("readyReplicas", ready), ("currentReplicas", current_count), ("updatedReplicas", updated_count)):
             if count:
                 status[field] = count
@@ -399,11 +387,6 @@ class _Sync:
         unused = [revision for revision in self.revisions if revision["metadata"]["name"] not in in_use]
         surplus = len(unused) - limit
         return [delete(REVISIONS, self.namespace, revision["metadata"]["name"]) for revision in unused[: max(surplus, 0)]]
-
-
-def _delete_request(pod: Object) -> Request:
-    metadata = pod["metadata"]
-    return delete("pods", metadata["namespace"], metadata["name"], preconditions={"uid": metadata["uid"]})
 
 
 OMITTED_ZEROS = frozenset(("readyReplicas", "currentReplicas", "updatedReplicas"))  # status fields that are left out when they are 0

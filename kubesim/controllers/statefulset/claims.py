@@ -14,7 +14,7 @@ Upstream: pkg/controller/statefulset/stateful_set_utils.go (updateClaimOwnerRefF
 
 from collections.abc import Callable, Sequence
 
-from kubesim.api.meta import controller_reference
+from kubesim.api.meta import controller_reference, is_terminating, owner_references_of
 from kubesim.apiserver.requests import Request, create, update
 from kubesim.client.informer import reads_fields
 from kubesim.controllers.contract import View
@@ -86,11 +86,7 @@ def wanted_owner_references(claim: Object, stateful_set: Object, pod: Object) ->
     """
     name, set_name = pod["metadata"]["name"], stateful_set["metadata"]["name"]
     managed_owners = (("Pod", name), ("StatefulSet", set_name))
-    others = [
-        reference
-        for reference in claim["metadata"].get("ownerReferences") or ()
-        if (reference["kind"], reference["name"]) not in managed_owners
-    ]
+    others = [reference for reference in owner_references_of(claim) if (reference["kind"], reference["name"]) not in managed_owners]
     if any(reference.get("controller") for reference in others):
         return others
     owner = wanted_owner(stateful_set, pod)
@@ -129,7 +125,7 @@ def terminating_claim(stateful_set: Object, ordinal: int, view: View) -> str:
     for template in templates_of(stateful_set):
         name = claim_name(stateful_set, template, ordinal)
         claim = view.get(CLAIMS, f"{stateful_set['metadata']['namespace']}/{name}")
-        if claim is not None and claim["metadata"].get("deletionTimestamp"):
+        if claim is not None and is_terminating(claim):
             return name
     return ""
 
@@ -146,7 +142,7 @@ def has_stale_claim(stateful_set: Object, ordinal: int, pod_name: str, view: Vie
         claim = view.get(CLAIMS, f"{namespace}/{claim_name(stateful_set, template, ordinal)}")
         if claim is None:
             continue
-        for reference in claim["metadata"].get("ownerReferences") or ():
+        for reference in owner_references_of(claim):
             if reference["kind"] == "Pod" and reference["name"] == pod_name and reference["uid"] != uid:
                 return True
     return False
@@ -160,9 +156,9 @@ def ownership_updates(stateful_set: Object, pod: Object, view: View) -> list[Req
     requests = []
     for template in templates_of(stateful_set):
         claim = view.get(CLAIMS, f"{namespace}/{claim_name(stateful_set, template, ordinal)}")
-        if claim is None or claim["metadata"].get("deletionTimestamp"):
+        if claim is None or is_terminating(claim):
             continue
-        current_references = claim["metadata"].get("ownerReferences") or []
+        current_references = owner_references_of(claim)
         if any(uids.get((reference["kind"], reference["name"]), reference["uid"]) != reference["uid"] for reference in current_references):
             continue  # an owner has the right name but another uid
         references = wanted_owner_references(claim, stateful_set, pod)

@@ -6,7 +6,7 @@ Upstream: pkg/controller/statefulset/stateful_set_utils.go.
 from collections.abc import Mapping
 
 from kubesim.api.memo import IdentityMemo
-from kubesim.api.meta import controller_reference
+from kubesim.api.meta import controller_reference, phase_of
 from kubesim.controllers.owned_pods import is_ready, ready_since_ns
 from kubesim.controllers.revision_history import REVISION_HASH_LABEL
 from kubesim.kernel.time import SECOND
@@ -51,7 +51,7 @@ class PodState:
         self.parent, self.ordinal = split_pod_name(metadata["name"])  # ``parent`` is the StatefulSet's name
         self.revision: str = labels.get(REVISION_HASH_LABEL, "")
         self.has_identity = bool(labels.get(NAME_LABEL) == metadata["name"])  # whether the pod-name label is right
-        self.phase: str = (pod.get("status") or {}).get("phase", "")
+        self.phase: str = phase_of(pod)
         self.is_terminating = bool(metadata.get("deletionTimestamp"))
         self.is_running_and_ready = self.phase == "Running" and is_ready(pod)
         self.is_healthy = self.is_running_and_ready and not self.is_terminating

@@ -8,6 +8,7 @@ Upstream: component-helpers/storage/volume (helpers.go, pv_helpers.go).
 from collections.abc import Iterable
 
 from kubesim.api import quantity
+from kubesim.api.meta import annotations_of, is_terminating, labels_of, namespace_of, phase_of
 from kubesim.api.selectors import from_object
 from kubesim.client.informer import reads_fields, requires_spec_field
 from kubesim.types import Object
@@ -20,11 +21,6 @@ STORAGE_PROVISIONER, BETA_PROVISIONER = "volume.kubernetes.io/storage-provisione
 SELECTED_NODE = "volume.kubernetes.io/selected-node"
 BETA_CLASS = "volume.beta.kubernetes.io/storage-class"
 NO_PROVISIONER = "kubernetes.io/no-provisioner"
-
-
-def annotations_of(obj: Object) -> Object:
-    """The annotations, empty if there are none."""
-    return obj["metadata"].get("annotations") or {}
 
 
 def class_of(obj: Object) -> str:
@@ -58,7 +54,7 @@ def size_of(obj: Object) -> int:
 
 def mismatch(volume: Object, claim: Object) -> str:
     """Return why the PV that a claim names does not satisfy the claim, or "" if it does."""
-    if volume["metadata"].get("deletionTimestamp"):
+    if is_terminating(volume):
         return f'the volume is marked for deletion "{volume["metadata"]["name"]}"'
     if size_of(volume) < size_of(claim):
         return "requested PV is too small"
@@ -91,12 +87,12 @@ def best_match(claim: Object, volumes: Iterable[Object], delayed: bool) -> Objec
     best: Object | None = None
     best_key: tuple[int, bool, int] = (0, False, 0)
     for volume in volumes:
-        if volume["metadata"].get("deletionTimestamp") or size_of(volume) < size_of(claim) or _mode_mismatch(volume, claim):
+        if is_terminating(volume) or size_of(volume) < size_of(claim) or _mode_mismatch(volume, claim):
             continue
         is_prebound = is_bound_to(volume, claim)
         if not is_prebound and (delayed or not _is_free(volume) or class_of(volume) != class_of(claim)):
             continue
-        if not is_prebound and matches is not None and not matches(volume["metadata"].get("labels") or {}):
+        if not is_prebound and matches is not None and not matches(labels_of(volume)):
             continue
         key = (len(volume["spec"].get("accessModes") or ()), not is_prebound, size_of(volume))
         if best is None or key < best_key:
@@ -105,7 +101,7 @@ def best_match(claim: Object, volumes: Iterable[Object], delayed: bool) -> Objec
 
 
 def _is_free(volume: Object) -> bool:
-    return volume["spec"].get("claimRef") is None and (volume.get("status") or {}).get("phase") == "Available"
+    return volume["spec"].get("claimRef") is None and phase_of(volume) == "Available"
 
 
 # The decorators let the informer skip Pods without volumes, and updates that leave ``spec.volumes`` unchanged.
@@ -116,7 +112,7 @@ def claims_of_pod(pod: Object) -> tuple[str, ...]:
     volumes = pod["spec"].get("volumes")
     if not volumes:
         return ()
-    namespace = pod["metadata"].get("namespace", "")
+    namespace = namespace_of(pod)
     keys = []
     for volume in volumes:
         if "persistentVolumeClaim" in volume:

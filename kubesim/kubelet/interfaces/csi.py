@@ -10,6 +10,7 @@ Upstream: pkg/volume/csi (csi_attacher.go, csi_mounter.go), pkg/kubelet/volumema
 from collections.abc import Callable
 
 from kubesim.api.csi import ATTACHMENTS, MIGRATED, CsiVolume, attachment_name, csi_volume, needs_attachment, unique_name
+from kubesim.api.meta import phase_of
 from kubesim.api.storage_driver import DRIVERS, storage_driver
 from kubesim.client.informer import InformerFactory, reads_fields
 from kubesim.kernel.loop import Kernel
@@ -75,7 +76,7 @@ class CsiPlugin:
             key = claim_key(pod, volume)
             claim_name = key.partition("/")[2]
             claim = self._factory.informer(CLAIMS).objects.get(key)
-            if claim is None or (claim.get("status") or {}).get("phase") != "Bound":
+            if claim is None or phase_of(claim) != "Bound":
                 return self._retry_on_change(CLAIMS, key, done, f'its volume "{name}": the claim "{claim_name}" is not bound')
             volume_name = claim["spec"]["volumeName"]
             persistent_volume = self._factory.informer(VOLUMES).objects.get(volume_name)
@@ -154,7 +155,7 @@ class CsiPlugin:
     @reads_fields("status.phase")
     def _on_pod(self, old: Object | None, new: Object | None) -> None:
         """Release the volumes of a Pod that has finished or was deleted."""
-        if old is None or not self._published or (new is not None and (new.get("status") or {}).get("phase") not in TERMINAL_PHASES):
+        if old is None or not self._published or (new is not None and phase_of(new) not in TERMINAL_PHASES):
             return
         uid, volumes = old["metadata"]["uid"], old["spec"].get("volumes") or ()
         if any((uid, volume["name"]) in self._published for volume in volumes):

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import numpy as np
 
 from kubesim.api.errors import ApiError
-from kubesim.api.meta import with_metadata, without_field
+from kubesim.api.meta import finalizers_of, is_terminating, owner_references_of, with_metadata, without_field
 from kubesim.apiserver.requests import create, patch, update
 from kubesim.scheduler.framework.contract import (
     ERROR,
@@ -177,9 +177,9 @@ class DynamicResources(Plugin):
             claim = self.objects.get("resourceclaims", f"{pod.namespace}/{name}")
             if claim is None:
                 return f'resourceclaim "{name}" not found'
-            if claim["metadata"].get("deletionTimestamp"):
+            if is_terminating(claim):
                 return f'resourceclaim "{name}" is being deleted'
-            if is_generated and not any(owner.get("uid") == pod.uid for owner in claim["metadata"].get("ownerReferences") or ()):
+            if is_generated and not any(owner.get("uid") == pod.uid for owner in owner_references_of(claim)):
                 return f"ResourceClaim {pod.namespace}/{name} was not created for pod {pod.key} (pod is not owner)"
             claims.append(claim)
         return claims
@@ -383,7 +383,7 @@ class DynamicResources(Plugin):
                 continue
             current = claim
             key = f"{pod.namespace}/{claim['metadata']['name']}"
-            finalizers = claim["metadata"].get("finalizers") or []
+            finalizers = finalizers_of(claim)
             if allocation is not None and FINALIZER not in finalizers:
                 metadata = {**claim["metadata"], "finalizers": [*finalizers, FINALIZER]}
                 outcome = yield update("resourceclaims.resource.k8s.io", {**claim, "metadata": metadata})

@@ -25,22 +25,19 @@ from kubesim.scheduler.framework.contract import (
     SKIP,
     UNRESOLVABLE,
     UNSCHEDULABLE,
-    UNSIGNABLE,
     ClusterEvent,
     Handle,
     Hint,
-    Plugin,
     Prepared,
     Rejection,
-    Scope,
     Skip,
     always,
 )
 from kubesim.scheduler.plugins.volumes.claims import (
+    StoragePlugin,
     claim_of,
     claim_uses,
     csi_volumes_of,
-    has_storage,
     migrated_driver_and_handle,
     not_found,
     uses_claim,
@@ -48,14 +45,14 @@ from kubesim.scheduler.plugins.volumes.claims import (
 from kubesim.scheduler.state.arrays import Bools, Ints, RowsOrAll
 from kubesim.scheduler.state.domains import DomainCache
 from kubesim.scheduler.state.objects import NO_OBJECTS
-from kubesim.scheduler.state.pod_facts import STORAGE, PodInfo
+from kubesim.scheduler.state.pod_facts import PodInfo
 
 ATTACHMENT_DELETE = ClusterEvent("volumeattachments", "Delete")
 NO_LIMIT = 2**62
 LIMIT_EXCEEDED = Rejection(UNSCHEDULABLE, ("node(s) exceed max volume count",))
 
 
-class NodeVolumeLimits(Plugin):
+class NodeVolumeLimits(StoragePlugin):
     """Rejects nodes where the Pod's volumes would exceed a driver's limit.
 
     ``pre_filter`` prepares nothing but the Pod itself, so the argument ``state`` of the other methods is the Pod.
@@ -65,19 +62,12 @@ class NodeVolumeLimits(Plugin):
     """
 
     name = "NodeVolumeLimits"
-    extends = frozenset({"preFilter", "filter"})
-    feature = STORAGE  # the plugin is skipped for Pods that use no storage
-    filter_scope = Scope.CLUSTER  # the result depends on more than the node and its Pods
 
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
         super().__init__(arguments, handle)
         # A cache version includes the table's ``label_epoch``, which grows whenever a node is added, removed or relabelled.
         self._limits: dict[str, tuple[tuple[int, ...], Any]] = {}  # by driver: (cache version, the limit of each row)
         self._attachments: tuple[tuple[int, ...], Any] = ((), None)  # (cache version, the number of VolumeAttachments of each row)
-
-    def signature(self, pod: PodInfo) -> Hashable:
-        """Prevent a Pod with volumes from sharing cached filter results with other Pods."""
-        return UNSIGNABLE if has_storage(pod.facts.spec) else None
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
         return Prepared(pod) if _has_attachable_volume(pod.facts.spec) else SKIP

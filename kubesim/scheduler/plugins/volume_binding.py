@@ -10,13 +10,14 @@ checks many with numpy; its ``_K`` arrays have one entry per requested row. ``se
 Upstream: plugins/volumebinding/{volume_binding,binder}.go.
 """
 
-from collections.abc import Hashable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
 import numpy as np
 
 from kubesim._core.scheduler.scan import Step
+from kubesim.api.meta import annotations_of, is_terminating, phase_of
 from kubesim.scheduler.framework.contract import (
     CLAIM_ADD,
     CLAIM_UPDATE,
@@ -28,13 +29,11 @@ from kubesim.scheduler.framework.contract import (
     NODE_LABEL,
     SKIP,
     UNRESOLVABLE,
-    UNSIGNABLE,
     VOLUME_ADD,
     VOLUME_UPDATE,
     ClusterEvent,
     Handle,
     Hint,
-    Plugin,
     Prepared,
     Rejection,
     Scope,
@@ -46,12 +45,12 @@ from kubesim.scheduler.plugins.node_resources_fit import shape_scores
 from kubesim.scheduler.plugins.volumes.claims import (
     SELECTED_NODE,
     Reach,
+    StoragePlugin,
     capacity_reach,
     claim_is_for,
     claim_of,
     claim_uses,
     class_of,
-    has_storage,
     is_bound,
     largest_volume,
     migrated_plugins,
@@ -71,7 +70,7 @@ from kubesim.scheduler.plugins.volumes.writes import VolumeWrites
 from kubesim.scheduler.state.arrays import Bools, Ints, RowsOrAll
 from kubesim.scheduler.state.domains import DomainCache
 from kubesim.scheduler.state.node_selector import requirements_match_rows
-from kubesim.scheduler.state.pod_facts import STORAGE, PodInfo
+from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.types import Object
 
 AFFINITY_CONFLICT, NO_VOLUME, NO_SPACE, VOLUME_MISSING = 1, 2, 4, 8  # the bits of the filter's reason code
@@ -103,13 +102,12 @@ class Bindings(NamedTuple):
     code: int
 
 
-class VolumeBinding(Plugin):
+class VolumeBinding(StoragePlugin):
     """Filters by volume topology, scores by spare room, assumes the bindings in Reserve, and writes them in PreBind."""
 
     name = "VolumeBinding"
     extends = frozenset({"preFilter", "filter", "preScore", "score", "reserve", "preBind"})
-    feature = STORAGE  # the plugin is skipped for Pods that use no storage
-    filter_scope = score_scope = Scope.CLUSTER  # a node's result depends on more than that node and its Pods
+    score_scope = Scope.CLUSTER  # a node's result depends on more than that node and its Pods
 
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
         super().__init__(arguments, handle)
@@ -117,10 +115,6 @@ class VolumeBinding(Plugin):
         self._is_scoring = handle.release.has("StorageCapacityScoring")
         self._shape_scores = shape_scores(arguments.get("shape") or DEFAULT_SHAPE) if self._is_scoring else []
         self._reserved: dict[str, VolumeWrites] = {}  # by the Pod's uid, until it is bound
-
-    def signature(self, pod: PodInfo) -> Hashable:
-        """Return the key under which Pods share cached filter results. A Pod with storage shares none (``UNSIGNABLE``)."""
-        return UNSIGNABLE if has_storage(pod.facts.spec) else None
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
         uses = claim_uses(pod)
@@ -328,7 +322,7 @@ class VolumeBinding(Plugin):
 
 def _selected_node(claim: Object) -> str:
     """The node for which a claim is being provisioned, or ""."""
-    return (claim["metadata"].get("annotations") or {}).get(SELECTED_NODE) or ""
+    return annotations_of(claim).get(SELECTED_NODE) or ""
 
 
 def _has_more_capacity(pod: PodInfo, old: Object, new: Object) -> bool:
@@ -344,15 +338,15 @@ def _stopped_reporting_capacity(pod: PodInfo, old: Object, new: Object) -> bool:
     return new["metadata"]["name"] in drivers and bool(reported_before) and not reports_now
 
 
-def _claim_problem(pod: PodInfo, name: str, is_ephemeral: bool, claim: Mapping[str, Any] | None) -> str:
+def _claim_problem(pod: PodInfo, name: str, is_ephemeral: bool, claim: Object | None) -> str:
     """Why a Pod with this claim cannot be scheduled anywhere, or ""."""
     if claim is None:
         if is_ephemeral:
             return f'waiting for ephemeral volume controller to create the persistentvolumeclaim "{name}"'
         return not_found("persistentvolumeclaim", name)
-    if (claim.get("status") or {}).get("phase") == "Lost":
+    if phase_of(claim) == "Lost":
         return f'persistentvolumeclaim "{name}" bound to non-existent persistentvolume "{claim["spec"].get("volumeName") or ""}"'
-    if claim["metadata"].get("deletionTimestamp"):
+    if is_terminating(claim):
         return f'persistentvolumeclaim "{name}" is being deleted'
     if is_ephemeral and not claim_is_for(claim, pod):
         return f"PVC {pod.namespace}/{name} was not created for pod {pod.key} (pod is not owner)"

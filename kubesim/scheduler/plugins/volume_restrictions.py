@@ -9,7 +9,7 @@ each node, which is 0 if the node passes.
 Upstream: plugins/volumerestrictions/volume_restrictions.go.
 """
 
-from collections.abc import Hashable, Mapping
+from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -21,19 +21,16 @@ from kubesim.scheduler.framework.contract import (
     SKIP,
     UNRESOLVABLE,
     UNSCHEDULABLE,
-    UNSIGNABLE,
     ClusterEvent,
     Hint,
-    Plugin,
     Prepared,
     Rejection,
-    Scope,
     Skip,
     always,
 )
-from kubesim.scheduler.plugins.volumes.claims import READ_WRITE_ONCE_POD, claim_of, claim_uses, has_storage, names_claim, not_found
+from kubesim.scheduler.plugins.volumes.claims import READ_WRITE_ONCE_POD, StoragePlugin, claim_of, claim_uses, names_claim, not_found
 from kubesim.scheduler.state.arrays import Ints, RowsOrAll
-from kubesim.scheduler.state.pod_facts import STORAGE, PodInfo
+from kubesim.scheduler.state.pod_facts import PodInfo
 
 DISK_CONFLICT, CLAIM_IN_USE = 1, 2  # the filter's reason codes
 IN_USE_MESSAGE = "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod"
@@ -52,17 +49,10 @@ class RestrictedVolumes(NamedTuple):
     exclusive_claims: tuple[str, ...]
 
 
-class VolumeRestrictions(Plugin):
+class VolumeRestrictions(StoragePlugin):
     """Rejects a Pod whose inline disk or ReadWriteOncePod claim another Pod uses."""
 
     name = "VolumeRestrictions"
-    extends = frozenset({"preFilter", "filter"})
-    feature = STORAGE  # the plugin is skipped for Pods without storage volumes
-    filter_scope = Scope.CLUSTER  # a node's result may depend on the Pods of other nodes
-
-    def signature(self, pod: PodInfo) -> Hashable:
-        """A Pod with storage volumes cannot share cached filter results with other Pods."""
-        return UNSIGNABLE if has_storage(pod.facts.spec) else None
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
         exclusive_claims: dict[str, None] = {}

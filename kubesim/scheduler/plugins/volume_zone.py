@@ -7,7 +7,7 @@ scheduling cycle.
 Upstream: plugins/volumezone/volume_zone.go.
 """
 
-from collections.abc import Hashable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 import numpy as np
@@ -21,24 +21,21 @@ from kubesim.scheduler.framework.contract import (
     NODE_LABEL,
     SKIP,
     UNRESOLVABLE,
-    UNSIGNABLE,
     VOLUME_ADD,
     VOLUME_UPDATE,
     ClusterEvent,
     Hint,
-    Plugin,
     Prepared,
     Rejection,
-    Scope,
     Skip,
     always,
 )
 from kubesim.scheduler.plugins.volumes.claims import (
     WAIT_FOR_CONSUMER,
+    StoragePlugin,
     claim_of,
     claim_uses,
     class_name_of,
-    has_storage,
     names_claim,
     not_found,
     waits_for_consumer,
@@ -46,7 +43,8 @@ from kubesim.scheduler.plugins.volumes.claims import (
 from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.domains import DomainCache
 from kubesim.scheduler.state.node_selector import Requirement, requirements_match_rows
-from kubesim.scheduler.state.pod_facts import STORAGE, PodInfo
+from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.types import Object
 
 ZONE_REJECTION = Rejection(UNRESOLVABLE, ("node(s) had no available volume zone",))
 STABLE_KEY_OF = {
@@ -57,16 +55,10 @@ KEYS = (*STABLE_KEY_OF, *STABLE_KEY_OF.values())
 ZoneLabel = tuple[str, frozenset[str]]  # (label key, the values that the volume allows)
 
 
-class VolumeZone(Plugin):
+class VolumeZone(StoragePlugin):
     """Filters by the zone and region labels of bound volumes. A node without any such label passes."""
 
     name = "VolumeZone"
-    extends = frozenset({"preFilter", "filter"})
-    feature = STORAGE  # the plugin is skipped for Pods that use no storage
-    filter_scope = Scope.CLUSTER  # a node's result depends on more than that node and its Pods
-
-    def signature(self, pod: PodInfo) -> Hashable:
-        return UNSIGNABLE if has_storage(pod.facts.spec) else None  # UNSIGNABLE: other Pods cannot reuse this Pod's result
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
         zone_labels: list[ZoneLabel] = []
@@ -88,7 +80,7 @@ class VolumeZone(Plugin):
                 zone_labels += zone_labels_of(volume)
         return Prepared(tuple(zone_labels)) if zone_labels else SKIP
 
-    def _unbound_claim_problem(self, claim: Mapping[str, Any]) -> str:
+    def _unbound_claim_problem(self, claim: Object) -> str:
         """Return the rejection message for an unbound claim, or "" if its class is WaitForFirstConsumer."""
         name = class_name_of(claim)
         if not name:

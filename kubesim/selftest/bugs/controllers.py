@@ -13,6 +13,7 @@ from itertools import pairwise
 from typing import Any
 
 from kubesim.api.errors import ApiError
+from kubesim.api.meta import phase_of
 from kubesim.apiserver.requests import Request, get, update
 from kubesim.controllers.contract import DONE, Action, RequestBatch, Result, View
 from kubesim.controllers.daemonset import DaemonSetController
@@ -329,7 +330,7 @@ class _RecountingJobController(JobController):
         job_ = view.get("jobs.batch", key)
         if key.startswith(ORPHAN) or job_ is None:
             return result
-        pods = [pod for pod in view.list("pods", job_["metadata"]["namespace"]) if (pod.get("status") or {}).get("phase") == "Succeeded"]
+        pods = [pod for pod in view.list("pods", job_["metadata"]["namespace"]) if phase_of(pod) == "Succeeded"]
         succeeded = (job_.get("status") or {}).get("succeeded", 0)
         if succeeded <= len(pods) or result.actions:
             return result
@@ -344,7 +345,7 @@ def falling_completions(faulty: bool) -> list[str]:
     lab.create(job("work", {"fake/run-for": "2"}, completions=4, parallelism=1))
     lab.run_until(lambda: lab.get("jobs.batch", "work").get("status", {}).get("succeeded", 0) >= 2)
     for pod in lab.all("pods"):
-        if (pod.get("status") or {}).get("phase") == "Succeeded":
+        if phase_of(pod) == "Succeeded":
             lab.delete("pods", pod["metadata"]["name"])
     lab.run(30)
     # Inspect the controller's requests instead of the stored Job, because the apiserver refuses a count that falls.

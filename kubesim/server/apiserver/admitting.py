@@ -33,7 +33,9 @@ def operation_of(server: ApiServer, call: Call, operation: str, body: Object) ->
     resource = server.registry.by_name.get(route.resource)
     if resource is None:  # a review, which is not stored
         schema = SCHEMAS.get((route.api_version, route.kind), "")
-        kind = Kind(route.group, route.version, route.kind, route.plural, namespaced=route.namespaced, schema=schema)
+        kind = Kind(
+            group=route.group, version=route.version, kind=route.kind, plural=route.plural, namespaced=route.namespaced, schema=schema
+        )
         resource = Resource(kind, prefix="")  # it has no keys in etcd
     request_options = {"userInfo": call.user.info, "warnings": call.warnings, "dryRun": call.is_dry_run}
     namespace = target.namespace if resource.namespaced else ""

@@ -140,7 +140,7 @@ def fully_qualified_errors(name: str, path: str) -> list[FieldError]:
     """Validate a webhook's name, which must be a domain of at least three segments."""
     if not name:
         return [field.required(path)]
-    errs = [field.invalid(path, name, message) for message in names.check_dns_subdomain(name)]
+    errs = syntax_errors(name, path, names.check_dns_subdomain)
     if not errs and name.count(".") < 2:
         errs.append(field.invalid(path, name, "should be a domain with at least three segments separated by dots"))
     return errs

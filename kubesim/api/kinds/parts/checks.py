@@ -5,7 +5,7 @@
 
 import re
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any
+from typing import Any, TypeVar
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
@@ -14,10 +14,11 @@ ID_RANGE_MESSAGE = "must be between 0 and 2147483647, inclusive"
 _INT32_MAX = 2**31 - 1
 DRIVER_NAME_SIZE_MAX = 63
 _URL_PATH_PATTERN = "[A-Za-z0-9/\\-._~%!$&'()*+,;=:]+"
+_Value = TypeVar("_Value")
 
 
-def syntax_errors(value: str, path: str, check: Callable[[str], list[str]]) -> list[FieldError]:
-    """Validate a string with ``check``, a syntax check that returns one message per problem."""
+def syntax_errors(value: _Value, path: str, check: Callable[[_Value], list[str]]) -> list[FieldError]:
+    """Validate a string or a number with ``check``, a syntax check that returns one message per problem."""
     messages = check(value)
     return [field.invalid(path, value, message) for message in messages] if messages else []
 

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import as_struct
-from kubesim.api.kinds.parts.checks import enum_errors, local_path_errors, required_syntax_errors, user_or_group_id_errors
+from kubesim.api.kinds.parts.checks import enum_errors, local_path_errors, required_syntax_errors, syntax_errors, user_or_group_id_errors
 from kubesim.api.kinds.parts.env_validation import env_errors
 from kubesim.api.kinds.parts.mount_validation import mounts_errors
 from kubesim.api.kinds.parts.probe_validation import probes_errors
@@ -233,9 +233,9 @@ def _ports_errors(ports: Sequence[Object], path: str) -> list[FieldError]:
         if not number:
             errs.append(field.required(f"{at}.containerPort"))
         else:
-            errs += [field.invalid(f"{at}.containerPort", number, message) for message in names.check_port_number(number)]
+            errs += syntax_errors(number, f"{at}.containerPort", names.check_port_number)
         if host_port := port.get("hostPort"):
-            errs += [field.invalid(f"{at}.hostPort", host_port, message) for message in names.check_port_number(host_port)]
+            errs += syntax_errors(host_port, f"{at}.hostPort", names.check_port_number)
         errs += enum_errors(port.get("protocol", "TCP"), f"{at}.protocol", _PROTOCOLS, is_required=True)
     return errs
 

@@ -2,6 +2,7 @@
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
+from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.types import Object
 
 
@@ -27,8 +28,8 @@ def _expression_errors(expression: Object, path: str, allow_invalid_values: bool
     else:
         errs.append(field.invalid(f"{path}.operator", operator, "not a valid selector operator"))
     key = expression.get("key", "")
-    errs += [field.invalid(f"{path}.key", key, message) for message in names.check_qualified_name(key)]
+    errs += syntax_errors(key, f"{path}.key", names.check_qualified_name)
     if not allow_invalid_values:
         for index, value in enumerate(values):
-            errs += [field.invalid(f"{path}.values[{index}]", value, message) for message in names.check_label_value(value)]
+            errs += syntax_errors(value, f"{path}.values[{index}]", names.check_label_value)
     return errs

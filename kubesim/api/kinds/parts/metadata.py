@@ -10,6 +10,7 @@ from kubesim._core.api.revised import equal_except
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import as_struct
+from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.types import Object
 
 IMMUTABLE = "field is immutable"
@@ -31,7 +32,7 @@ def metadata_errors(
     if not name:
         errs.append(field.required("metadata.name", "name or generateName is required"))
     else:
-        errs += [field.invalid("metadata.name", name, message) for message in check(name)]
+        errs += syntax_errors(name, "metadata.name", check)
     namespace = metadata.get("namespace")
     if namespaced or namespace:
         errs += _namespace_errors(metadata, namespaced)
@@ -58,7 +59,7 @@ def _namespace_errors(metadata: Object, namespaced: bool) -> list[FieldError]:
         return [field.forbidden("metadata.namespace", "not allowed on this type")] if namespace else []
     if not namespace:
         return [field.required("metadata.namespace")]
-    return [field.invalid("metadata.namespace", namespace, message) for message in names.check_dns_label(namespace)]
+    return syntax_errors(namespace, "metadata.namespace", names.check_dns_label)
 
 
 def owner_reference_errors(references: Sequence[Object]) -> list[FieldError]:
@@ -101,7 +102,7 @@ def finalizer_errors(finalizers: Sequence[str], allows_bare: bool = False) -> li
     errs: list[FieldError] = []
     for index, finalizer in enumerate(finalizers):
         path = "metadata.finalizers"
-        errs += [field.invalid(path, finalizer, message) for message in names.check_qualified_name(finalizer)]
+        errs += syntax_errors(finalizer, path, names.check_qualified_name)
         if not allows_bare and is_unqualified(finalizer):
             detail = "name is neither a standard finalizer name nor is it fully qualified"
             errs.append(field.invalid(f"{path}[{index}]", finalizer, detail))

@@ -48,7 +48,7 @@ def may_overcommit(name: str) -> bool:
 
 def resource_name_errors(name: str, path: str) -> list[FieldError]:
     """Validate a resource name, which must be a standard resource or have a domain."""
-    errs = [field.invalid(path, name, message) for message in names.check_qualified_name(name)]
+    errs = syntax_errors(name, path, names.check_qualified_name)
     if not errs and "/" not in name and not is_standard(name):
         errs.append(field.invalid(path, name, "must be a standard resource type or fully qualified"))
     return errs

@@ -102,10 +102,10 @@ def _one_port_errors(port: Object, needs_name: bool, seen: set[str], path: str) 
         if name in seen:
             errs.append(field.duplicate(f"{path}.name", name))
         seen.add(name)
-    errs += [field.invalid(f"{path}.port", number, message) for message in names.check_port_number(number)]
+    errs += syntax_errors(number, f"{path}.port", names.check_port_number)
     errs += enum_errors(port.get("protocol"), f"{path}.protocol", _PROTOCOLS, is_required=True)
     check: Any = names.check_port_name if isinstance(target, str) else names.check_port_number
-    errs += [field.invalid(f"{path}.targetPort", target, message) for message in check(target)]
+    errs += syntax_errors(target, f"{path}.targetPort", check)
     app_protocol = port.get("appProtocol")
     if app_protocol is None:
         return errs
@@ -197,7 +197,7 @@ def _malformed_ip_errors(addresses: list[str], path: str) -> list[FieldError]:
             if len(addresses) > 1:
                 errs.append(field.invalid(path, addresses, "'None' must be the first and only value"))
             continue
-        errs += [field.invalid(f"{path}[{index}]", address, message) for message in names.check_ip(address)]
+        errs += syntax_errors(address, f"{path}[{index}]", names.check_ip)
     return errs
 
 

@@ -10,6 +10,7 @@ from kubesim.api import field, names, selectors
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import negative_fields_errors
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
+from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_update_errors
 from kubesim.api.kinds.parts.pod_annotations import pod_annotation_errors
 from kubesim.api.kinds.parts.pod_validation import pod_spec_errors
 from kubesim.api.memo import IdentityMemo
@@ -109,11 +110,19 @@ def restart_policy_errors(template: Object, path: str) -> list[FieldError]:
 _NOT_MORE_THAN_REPLICAS = "cannot be greater than status.replicas"
 
 
-def replica_status_errors(status: Object) -> list[FieldError]:
-    """Validate a ReplicaSet's status counts, which must not be negative or too large (ValidateReplicaSetStatus)."""
+def selector_update_errors(new: Object, old: Object) -> list[FieldError]:
+    """Validate an update of a kind whose selector cannot change."""
+    errs = metadata_update_errors(new, old)
+    return errs + immutable_errors(new["spec"].get("selector"), old["spec"].get("selector"), "spec.selector")
+
+
+def replica_status_errors(new: Object, old: Object) -> list[FieldError]:
+    """Validate a status update of a ReplicaSet. Its counts must not be negative or too large (ValidateReplicaSetStatus)."""
+    status = new.get("status") or {}
     bounded = ("fullyLabeledReplicas", "readyReplicas", "availableReplicas")
     counts = ("replicas", *bounded, "observedGeneration", "terminatingReplicas")
-    return status_count_errors(status, counts, bounded) + available_replicas_errors(status, "readyReplicas")
+    errs = metadata_update_errors(new, old)
+    return errs + status_count_errors(status, counts, bounded) + available_replicas_errors(status, "readyReplicas")
 
 
 def status_count_errors(status: Object, counts: Sequence[str], bounded: Sequence[str]) -> list[FieldError]:

@@ -6,13 +6,15 @@ the scheduler's cache of API objects, and ``pod.facts`` is a Pod's parsed spec.
 Upstream: component-helpers/storage/{volume,ephemeral}, pkg/scheduler/framework/plugins/volumebinding.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from kubesim.api import quantity, selectors
+from kubesim.api.meta import annotations_of, is_terminating, labels_of, owner_references_of, phase_of
+from kubesim.scheduler.framework.contract import UNSIGNABLE, Plugin, Scope
 from kubesim.scheduler.state.node_selector import Requirement, Term, compile_labels, compile_term, compile_terms, requirements_match
 from kubesim.scheduler.state.objects import Objects, key_of
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state.pod_facts import STORAGE, PodInfo
 from kubesim.types import Object
 
 Reach = tuple[Term, ...]  # the nodes that match any of these terms
@@ -87,35 +89,35 @@ def not_found(kind: str, name: str) -> str:
     return f'{kind} "{name}" not found'
 
 
-def class_name_of(obj: Mapping[str, Any]) -> str:
+def class_name_of(obj: Object) -> str:
     """The storage class of a claim or a volume, "" when there is none."""
-    annotation = (obj["metadata"].get("annotations") or {}).get(CLASS_ANNOTATION)
+    annotation = annotations_of(obj).get(CLASS_ANNOTATION)
     return annotation if annotation is not None else (obj.get("spec") or {}).get("storageClassName") or ""
 
 
-def class_of(objects: Objects, claim: Mapping[str, Any]) -> Object | None:
+def class_of(objects: Objects, claim: Object) -> Object | None:
     """The StorageClass of a claim, or None."""
     name = class_name_of(claim)
     return objects.get("storageclasses", name) if name else None
 
 
-def is_bound(claim: Mapping[str, Any]) -> bool:
+def is_bound(claim: Object) -> bool:
     """Return whether a claim names a volume and has the bind-completed annotation."""
-    return bool(claim["spec"].get("volumeName")) and BIND_COMPLETED in (claim["metadata"].get("annotations") or {})
+    return bool(claim["spec"].get("volumeName")) and BIND_COMPLETED in annotations_of(claim)
 
 
-def waits_for_consumer(objects: Objects, claim: Mapping[str, Any]) -> bool:
+def waits_for_consumer(objects: Objects, claim: Object) -> bool:
     """Whether the claim is bound only when a Pod that uses it is scheduled."""
     storage_class = class_of(objects, claim)
     return storage_class is not None and storage_class.get("volumeBindingMode") == WAIT_FOR_CONSUMER
 
 
-def requested_bytes(claim: Mapping[str, Any]) -> int:
+def requested_bytes(claim: Object) -> int:
     """Return a claim's storage request in bytes, or 0 if it has none."""
     return quantity.value(((claim["spec"].get("resources") or {}).get("requests") or {}).get("storage") or "0")
 
 
-def node_matches(volume: Mapping[str, Any], labels: Mapping[str, str]) -> bool:
+def node_matches(volume: Object, labels: Mapping[str, str]) -> bool:
     """Whether a volume's node affinity admits a node with these labels."""
     return reaches(reach_of(volume), labels)
 
@@ -125,7 +127,7 @@ def reaches(reach: Reach, labels: Mapping[str, str]) -> bool:
     return any(requirements_match(term, labels, "") for term in reach)
 
 
-def reach_of(volume: Mapping[str, Any]) -> Reach:
+def reach_of(volume: Object) -> Reach:
     """Return the nodes that can use a volume. As upstream, its node affinity sees an empty node name."""
     terms = compile_terms((volume["spec"].get("nodeAffinity") or {}).get("required"))
     if terms is None:
@@ -135,7 +137,7 @@ def reach_of(volume: Mapping[str, Any]) -> Reach:
     return tuple(tuple(each for each in term if not each.is_field) for term in possible)
 
 
-def is_pre_bound_to(volume: Mapping[str, Any], claim: Mapping[str, Any]) -> bool:
+def is_pre_bound_to(volume: Object, claim: Object) -> bool:
     """Whether a volume's ``claimRef`` names this claim."""
     reference = volume["spec"].get("claimRef")
     if not reference:
@@ -152,7 +154,7 @@ def _volume_index_key(volume: Object) -> tuple[str, str, str]:
     return class_name_of(volume), reference.get("namespace") or "", reference.get("name") or ""
 
 
-def volumes_for(objects: Objects, claim: Mapping[str, Any]) -> list[Object]:
+def volumes_for(objects: Objects, claim: Object) -> list[Object]:
     """Return the volumes that a claim can bind, ignoring topology: the one pre-bound to it, or else the matching free ones.
 
     They are sorted by size, then in the order in which they were added. O(free volumes of its class).
@@ -168,17 +170,17 @@ def volumes_for(objects: Objects, claim: Mapping[str, Any]) -> list[Object]:
     return sorted(matching, key=lambda volume: (size_bytes(volume), objects.rank("persistentvolumes", volume)))
 
 
-def size_bytes(volume: Mapping[str, Any]) -> int:
+def size_bytes(volume: Object) -> int:
     """Return the capacity of a PersistentVolume."""
     return quantity.value((volume["spec"].get("capacity") or {}).get("storage") or "0")
 
 
-def _meets_basic_requirements(volume: Mapping[str, Any], claim: Mapping[str, Any]) -> bool:
+def _meets_basic_requirements(volume: Object, claim: Object) -> bool:
     """Return whether a volume meets the conditions that apply even to a pre-bound one."""
     volume_spec, claim_spec = volume["spec"], claim["spec"]
     if size_bytes(volume) < requested_bytes(claim) or _mode(volume_spec) != _mode(claim_spec):
         return False
-    if volume["metadata"].get("deletionTimestamp"):
+    if is_terminating(volume):
         return False
     return (volume_spec.get("volumeAttributesClassName") or "") == (claim_spec.get("volumeAttributesClassName") or "")
 
@@ -187,19 +189,19 @@ def _mode(spec: Mapping[str, Any]) -> str:
     return spec.get("volumeMode") or "Filesystem"
 
 
-def _matches_free_volume_rules(volume: Mapping[str, Any], claim: Mapping[str, Any]) -> bool:
+def _matches_free_volume_rules(volume: Object, claim: Object) -> bool:
     """Return whether a free volume meets the claim's conditions other than size and topology."""
     spec = claim["spec"]
-    if (volume.get("status") or {}).get("phase") != "Available":
+    if phase_of(volume) != "Available":
         return False
     selector = spec.get("selector")
-    if selector is not None and not selectors.from_object(selector).matches(volume["metadata"].get("labels") or {}):
+    if selector is not None and not selectors.from_object(selector).matches(labels_of(volume)):
         return False
     modes = volume["spec"].get("accessModes") or ()
     return all(mode in modes for mode in spec.get("accessModes") or ())
 
 
-def provisioning_reach(storage_class: Mapping[str, Any] | None) -> Reach:
+def provisioning_reach(storage_class: Object | None) -> Reach:
     """Return the nodes for which a StorageClass can provision volumes."""
     if storage_class is None or (storage_class.get("provisioner") or NO_PROVISIONER) == NO_PROVISIONER:
         return ()
@@ -208,7 +210,7 @@ def provisioning_reach(storage_class: Mapping[str, Any] | None) -> Reach:
     return terms if allowed else ALL_NODES
 
 
-def sufficient_capacities(objects: Objects, claim: Mapping[str, Any]) -> list[Object] | None:
+def sufficient_capacities(objects: Objects, claim: Object) -> list[Object] | None:
     """Return the CSIStorageCapacities that suffice for a claim, or None if its driver reports none. O(capacities)."""
     driver = objects.get("csidrivers", (class_of(objects, claim) or {}).get("provisioner") or "")
     if driver is None or not (driver.get("spec") or {}).get("storageCapacity"):
@@ -224,7 +226,7 @@ def reach_of_capacities(capacities: Iterable[Object]) -> Reach:
     return tuple((*compile_labels(each.get("matchLabels")), *compile_term(each)) for each in topologies)
 
 
-def capacity_reach(objects: Objects, claim: Mapping[str, Any]) -> Reach:
+def capacity_reach(objects: Objects, claim: Object) -> Reach:
     """Return the nodes whose CSIStorageCapacity suffices for a claim; all if the driver reports none."""
     capacities = sufficient_capacities(objects, claim)
     return ALL_NODES if capacities is None else reach_of_capacities(capacities)
@@ -236,15 +238,15 @@ def largest_volume(capacity: Mapping[str, Any]) -> int | None:
     return None if limit is None else quantity.value(limit)
 
 
-def claim_is_for(claim: Mapping[str, Any], pod: PodInfo) -> bool:
+def claim_is_for(claim: Object, pod: PodInfo) -> bool:
     """Whether an ephemeral volume's claim was made for this Pod."""
-    references = claim["metadata"].get("ownerReferences") or ()
+    references = owner_references_of(claim)
     return any(reference.get("controller") and reference.get("uid") == pod.uid for reference in references)
 
 
-def migrated_plugins(csi_node: Mapping[str, Any]) -> str:
+def migrated_plugins(csi_node: Object) -> str:
     """The in-tree plugins that a node leaves to CSI drivers."""
-    return str((csi_node["metadata"].get("annotations") or {}).get("storage.alpha.kubernetes.io/migrated-plugins") or "")
+    return str(annotations_of(csi_node).get("storage.alpha.kubernetes.io/migrated-plugins") or "")
 
 
 def csi_volumes_of(pod: PodInfo, objects: Objects) -> Iterator[tuple[str, str]]:
@@ -270,7 +272,7 @@ def migrated_driver_and_handle(source: Mapping[str, Any]) -> tuple[str, str] | N
     return None
 
 
-def driver_and_handle(claim: Mapping[str, Any], namespace: str, objects: Objects) -> tuple[str, str] | None:
+def driver_and_handle(claim: Object, namespace: str, objects: Objects) -> tuple[str, str] | None:
     """Return the CSI (driver, handle) of a claim, or None."""
     volume = objects.get("persistentvolumes", claim["spec"].get("volumeName") or "")
     if volume is not None:
@@ -281,3 +283,15 @@ def driver_and_handle(claim: Mapping[str, Any], namespace: str, objects: Objects
         return None
     provisioner: str = storage_class["provisioner"]
     return DRIVER_OF.get(provisioner, provisioner), f"unbound-{namespace}/{claim['metadata']['name']}"
+
+
+class StoragePlugin(Plugin):
+    """What the plugins that filter by a Pod's volumes have in common."""
+
+    extends = frozenset({"preFilter", "filter"})
+    feature = STORAGE  # the plugin is skipped for Pods that use no storage
+    filter_scope = Scope.CLUSTER  # a node's result depends on more than that node and its Pods
+
+    def signature(self, pod: PodInfo) -> Hashable:
+        """A Pod with storage volumes cannot share cached filter results with other Pods."""
+        return UNSIGNABLE if has_storage(pod.facts.spec) else None

@@ -9,6 +9,7 @@ Upstream: plugins/volumebinding/binder.go (bindAPIUpdate, checkBindings).
 from typing import Any
 
 from kubesim.api.errors import ApiError
+from kubesim.api.meta import annotations_of, is_terminating
 from kubesim.apiserver.requests import update
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.framework.contract import ERROR, Rejection, Steps, Until
@@ -26,13 +27,13 @@ def pre_bound(volume: Object, claim: Object) -> Object:
     reference |= {"name": metadata["name"], "uid": metadata.get("uid", "")}
     if metadata.get("resourceVersion"):
         reference["resourceVersion"] = metadata["resourceVersion"]
-    annotations = {**(volume["metadata"].get("annotations") or {}), BOUND_BY_CONTROLLER: "yes"}
+    annotations = {**annotations_of(volume), BOUND_BY_CONTROLLER: "yes"}
     return {**volume, "metadata": {**volume["metadata"], "annotations": annotations}, "spec": {**volume["spec"], "claimRef": reference}}
 
 
 def with_selected_node(claim: Object, node_name: str) -> Object:
     """Return the claim with the selected-node annotation."""
-    annotations = {**(claim["metadata"].get("annotations") or {}), SELECTED_NODE: node_name}
+    annotations = {**annotations_of(claim), SELECTED_NODE: node_name}
     return {**claim, "metadata": {**claim["metadata"], "annotations": annotations}}
 
 
@@ -101,10 +102,10 @@ class VolumeWrites:
         name = key.partition("/")[2]
         if claim is None:
             return f'error getting claim "{key}"'
-        if claim["metadata"].get("deletionTimestamp"):
+        if is_terminating(claim):
             return f'persistentvolumeclaim "{name}" is being deleted'
         if not is_bound(claim):
-            if key in self._claims_to_provision and (claim["metadata"].get("annotations") or {}).get(SELECTED_NODE) != self._node_name:
+            if key in self._claims_to_provision and annotations_of(claim).get(SELECTED_NODE) != self._node_name:
                 return f'provisioning failed for PVC "{name}"'
             return ""
         volume = self._objects.get("persistentvolumes", claim["spec"]["volumeName"])
