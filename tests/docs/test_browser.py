@@ -9,6 +9,7 @@ import pytest
 from tests.browser import chromium
 
 ROOT = Path(__file__).resolve().parents[2]
+PAGE_COUNT = len(list(ROOT.glob("docs/**/*.md")))
 TOO_WIDE = """
 const width = document.documentElement.clientWidth;
 const boxes = [...document.querySelectorAll('article table, article img')].filter(each => each.getBoundingClientRect().right > width);
@@ -31,12 +32,33 @@ return split;
 """
 
 
+def pages_of(site):
+    return sorted(page for page in site.rglob("*.html") if page.name != "404.html")
+
+
+def is_up_to_date(site):
+    """Whether the site has every page, and each is newer than the manual's sources and the code whose docstrings it shows."""
+    pages = pages_of(site)
+    if len(pages) != PAGE_COUNT:
+        return False
+    code = [path for path in ROOT.glob("kubesim/**/*") if path.suffix in (".py", ".pyi", ".so")]
+    sources = [ROOT / "mkdocs.yml", *ROOT.glob("docs/**/*"), *code]
+    return min(page.stat().st_mtime for page in pages) > max(source.stat().st_mtime for source in sources)
+
+
+def built_site(folder):
+    """Return the site of ``make docs`` if it is up to date. Otherwise build one in this folder."""
+    if is_up_to_date(ROOT / "site"):
+        return ROOT / "site"
+    subprocess.run([sys.executable, "-m", "mkdocs", "build", "--quiet", "--site-dir", folder], cwd=ROOT, check=True)
+    return folder
+
+
 def test_no_page_is_wider_than_its_window(tmp_path):
     pytest.importorskip("material", reason="the extra `docs` is not installed")
     with chromium(tmp_path / "profile") as browser:
-        subprocess.run([sys.executable, "-m", "mkdocs", "build", "--quiet", "--site-dir", tmp_path / "site"], cwd=ROOT, check=True)
-        pages = sorted(page for page in (tmp_path / "site").rglob("*.html") if page.name != "404.html")
-        assert len(pages) == len(list(ROOT.glob("docs/**/*.md")))
+        pages = pages_of(built_site(tmp_path / "site"))
+        assert len(pages) == PAGE_COUNT
         problems = {}
         for page in pages:
             browser.get(page.as_uri())
