@@ -11,6 +11,7 @@ from hypothesis import HealthCheck, settings, statistics
 
 from kubesim.drive.session import GC_THRESHOLDS
 from tests import tally
+from tests.order import in_starting_order
 from tests.quick import Quick
 from tests.resync import resync_afterwards  # noqa: F401 (a fixture)
 
@@ -36,21 +37,34 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    if config.getoption("--infrequent-gc"):
+        gc.set_threshold(*GC_THRESHOLDS)
     if config.getoption("--quick"):
         config.pluginmanager.register(Quick())
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Start with the tests that wait in real time. One worker gets them all, and the others keep the cores busy meanwhile."""
-    items.sort(key=lambda item: item.get_closest_marker("waits") is None)
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Put the tests in the order that keeps the cores busy, once ``-k`` and ``-m`` have selected them."""
+    workers = getattr(config, "workerinput", {}).get("workercount", 1)
+    items[:] = in_starting_order(items, workers)
 
 
-def pytest_collection_finish(session: pytest.Session) -> None:
+def pytest_collection_finish() -> None:
     """Hide the collected tests and their modules from the garbage collector. With them, each full collection takes a second."""
     gc.collect()
     gc.freeze()
-    if session.config.getoption("--infrequent-gc"):
-        gc.set_threshold(*GC_THRESHOLDS)
+
+
+@pytest.fixture
+def hypothesis_caches(monkeypatch: pytest.MonkeyPatch, pytestconfig: pytest.Config, tmp_path_factory: pytest.TempPathFactory) -> None:
+    """Let child processes use this run's caches of hypothesis, which take seconds to fill. Their database of examples starts empty."""
+    storage = tmp_path_factory.mktemp("hypothesis")
+    for name in ("constants", "unicode_data"):
+        cache = pytestconfig.rootpath / ".hypothesis" / name
+        cache.mkdir(parents=True, exist_ok=True)
+        (storage / name).symlink_to(cache)
+    monkeypatch.setenv("HYPOTHESIS_STORAGE_DIRECTORY", str(storage))
 
 
 @pytest.hookimpl(wrapper=True, trylast=True)

@@ -1,6 +1,5 @@
 """What the releases offered keeps working, and what they stored still opens."""
 
-import subprocess
 import sys
 from importlib import import_module
 from pathlib import Path
@@ -9,13 +8,16 @@ import pytest
 
 import kubesim
 from kubesim._moved import MOVED
+from tests import zygote
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("checker", ["check_surface.py", "check.py"])
-def test_the_released_api_and_data_directories(checker):
-    command = [sys.executable, Path(__file__).with_name(checker), Path(sys.executable).with_name("kubesim")]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=600, check=False)
+@pytest.mark.parametrize(
+    ("checker", "arguments"), [("check_surface.py", []), ("check.py", [zygote.KUBESIM])], ids=["check_surface.py", "check.py"]
+)
+@pytest.mark.usefixtures("hypothesis_caches")
+def test_the_released_api_and_data_directories(checker, arguments):
+    done = zygote.run_forking(Path(__file__).with_name(checker), *arguments)
     assert done.returncode == 0 and done.stdout.endswith(" passed, 0 failed\n"), done.stdout + done.stderr
 
 

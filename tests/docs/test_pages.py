@@ -10,22 +10,32 @@ In shown output ``...`` stands for any text, and the amount of white space does 
 
 import os
 import re
-import subprocess
+import shlex
 import sys
 from difflib import SequenceMatcher
 from pathlib import Path
 
 import pytest
 
+from tests import zygote
+
 ROOT = Path(__file__).resolve().parents[2]
 BLOCK = re.compile(r'^(<!-- output -->\n)?```(\w*)(?: title="([^"]+)")?\n(.*?)^```', re.DOTALL | re.MULTILINE)
 COMMAND = re.compile(r"^(\$ ((?:kubesim|pytest|python) (?:\\\n|.)*?)(?: +# exit (\d+))?\n)((?:(?!\$ ).*\n)*)", re.MULTILINE)
+NEEDS_SHELL = re.compile(r"[|<>&;$*?~`#]")
 PAGES = [page for page in [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))] if re.search("```(python|console)", page.read_text())]
 
 
-def run(command, folder, status=0):
-    environment = os.environ | {"PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"}
-    done = subprocess.run(command, shell=True, cwd=folder, env=environment, capture_output=True, text=True, timeout=600, check=False)
+def run(command, folder, status=0, *, may_fork=False):
+    """Run a command line. Only ``kubesim`` is ever forked: in a page's own program, the zygote's modules would hide a missing import."""
+    path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+    environment = os.environ | {"PATH": path, "PYTEST_ADDOPTS": "-p no:schemathesis"}  # no page uses that plugin, and its import is slow
+    one_line = command.replace("\\\n", "")
+    if may_fork and one_line.startswith("kubesim ") and not NEEDS_SHELL.search(one_line):
+        words = [zygote.KUBESIM, *shlex.split(one_line)[1:]]
+    else:
+        words = ["sh", "-c", command]
+    done = zygote.run(words, cwd=folder, env=environment)
     assert done.returncode == status, f"{command}\n{done.stdout}\n{done.stderr}"
     assert "Traceback" not in done.stderr, f"{command}\n{done.stderr}"
     return done
@@ -51,9 +61,14 @@ def rewritten(shown, printed):
     return "".join(f"{line}\n" for line in result)
 
 
+def is_for_beginners(page):
+    """Such a page must work with only an installed wheel, and each of its commands gets a new interpreter."""
+    return page.name == "README.md" or page.parent.name == "tutorials"
+
+
 def check_commands(page, body, folder):
     for line, command, status, shown in COMMAND.findall(body):
-        done = run(command, folder, int(status or 0))
+        done = run(command, folder, int(status or 0), may_fork=not is_for_beginners(page))
         printed = (done.stderr if re.search("^kubesim: ", shown, re.MULTILINE) else "") + done.stdout
         if shown.strip() and not matches(shown, printed):
             assert os.environ.get("REWRITE_PAGES"), f"{line}shows\n{shown}but prints\n{printed}"
@@ -61,8 +76,9 @@ def check_commands(page, body, folder):
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: f"{page.parent.name}-{page.stem}" if page.parent != ROOT else page.stem)
+@pytest.mark.usefixtures("hypothesis_caches")
 def test_the_examples_of_a_page_print_what_it_shows(page, tmp_path):
-    if page.name != "README.md" and page.parent.name != "tutorials":  # those must work with only an installed wheel
+    if not is_for_beginners(page):
         (tmp_path / "examples").symlink_to(ROOT / "examples")
     program, outputs = "", []
     for is_output, language, title, body in BLOCK.findall(page.read_text()):
@@ -77,7 +93,7 @@ def test_the_examples_of_a_page_print_what_it_shows(page, tmp_path):
             check_commands(page, body, tmp_path)
     (tmp_path / "page.py").write_text(program)
     has_tests = re.search(r"^(def test_|class Test|Test\w+ = )", program, re.MULTILINE)
-    printed = run("pytest -qs -p no:schemathesis page.py" if has_tests else "python page.py", tmp_path).stdout if program else ""
+    printed = run("pytest -qs page.py" if has_tests else "python page.py", tmp_path).stdout if program else ""
     assert matches("...".join(["", *outputs, ""]), printed), "".join(["the page shows\n", *outputs, "but prints\n", printed])
 
 

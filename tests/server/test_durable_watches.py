@@ -13,6 +13,7 @@ import pytest
 
 from kubesim import ApiError
 from kubesim.server.http_client import Client
+from tests import zygote
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 LOST = (ApiError, OSError, ValueError, http.client.HTTPException)
@@ -22,7 +23,7 @@ LOST = (ApiError, OSError, ValueError, http.client.HTTPException)
 def served(folder):
     """A server that is killed at the end of the block, and a function that connects to it."""
     line = [sys.executable, "-m", "kubesim", "serve", "--data-dir", "data", "--port", "0", "--components", "apiserver", "--json"]
-    with subprocess.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, cwd=folder) as process, contextlib.ExitStack() as stack:
+    with zygote.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, cwd=folder) as process, contextlib.ExitStack() as stack:
         try:
             kubeconfig = Path(folder, json.loads(process.stdout.readline())["kubeconfig"])
             yield process, lambda: stack.enter_context(contextlib.closing(Client.of(kubeconfig)))

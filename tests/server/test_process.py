@@ -20,6 +20,7 @@ from kubesim.kernel.time import SECOND, parse_time
 from kubesim.server.apiserver.auth.certificates import make_authority, make_client
 from kubesim.server.apiserver.auth.users import read_token_file
 from kubesim.server.apiserver.flags import BadFlags, Flags
+from tests import zygote
 
 WRITES_MAX = 10_000
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
@@ -34,7 +35,7 @@ class Served:
         rows = [f"{name}-token,{name},uid-{name},{group}" for name, group in {"admin": "system:masters", **(users or {})}.items()]
         tokens.write_text("\n".join(rows))
         command = [sys.executable, "-m", "kubesim", "serve", "--port", "0", "--token-auth-file", str(tokens), *flags]
-        self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stdin=subprocess.DEVNULL, text=True)
+        self.process = zygote.Popen(command, stdout=subprocess.PIPE, stdin=subprocess.DEVNULL, text=True)
         assert self.process.stdout is not None
         line = self.process.stdout.readline().split()
         assert line[:2] == ["kubesim", "serve:"], f"the server did not start: {line}"
@@ -212,7 +213,7 @@ def test_flags_that_cannot_be(given: dict[str, Any], expected: str) -> None:
 )
 def test_bad_flags_are_one_sentence(flags: list[str], expected: str) -> None:
     command = [sys.executable, "-m", "kubesim", "serve", "--port", "0", *flags]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    done = zygote.run(command, timeout=60)
     assert done.returncode == 2
     assert done.stderr.startswith(f"kubesim serve: {expected}")
     assert done.stderr.count("\n") == 1

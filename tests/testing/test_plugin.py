@@ -145,6 +145,7 @@ def test_a_project_of_its_own_gets_the_fixture(tmp_path: Path) -> None:
         "    assert kubesim.client.get('/api/v1/namespaces/default/configmaps/a')['metadata']['name'] == 'a'\n"
     )
     command = [sys.executable, "-m", "pytest", "-q", "-p", "kubesim.testing.plugin", "-p", "no:cacheprovider", str(tmp_path)]
+    command += ["-p", "no:schemathesis"]  # its import takes longer than all the rest
     environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[2])}
     done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False, env=environment)
     assert "1 passed" in done.stdout, done.stdout + done.stderr

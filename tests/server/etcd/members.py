@@ -6,11 +6,12 @@ import signal
 import socket
 import subprocess
 import sys
-import threading
 import time
 import urllib.request
 from pathlib import Path
 from typing import Any
+
+from tests.zygote import Popen
 
 ROOT = Path(__file__).resolve().parents[3]
 START_SECONDS_MAX = 60.0
@@ -36,41 +37,28 @@ def wait_for_port(port: int, log: Path | None = None) -> None:
 
 
 class Zygote:
-    """Forks members; see ``zygote.py``."""
+    """Forks servers through ``tests/zygote.py``, and knows which of them still run."""
 
     def __init__(self) -> None:
-        self._lock = threading.Lock()
-        command = [sys.executable, "-m", "tests.server.etcd.zygote"]
-        self._process = subprocess.Popen(command, cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-        self._running: dict[int, None] = {}
-
-    def _ask(self, **request: Any) -> int:
-        assert self._process.stdin is not None and self._process.stdout is not None
-        with self._lock:
-            self._process.stdin.write(json.dumps(request) + "\n")
-            self._process.stdin.flush()
-            return int(self._process.stdout.readline())
+        self._running: dict[int, Popen] = {}
 
     def start(self, flags: list[str], log: Path, command: str = "etcd") -> int:
         """Fork a member (or what another command is) and return its process."""
-        process = self._ask(start=flags, log=str(log), command=command)
-        self._running[process] = None
-        return process
+        line = [sys.executable, "-m", "kubesim", command, *flags]
+        with log.open("ab") as output:
+            process = Popen(line, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+        self._running[process.pid] = process
+        return process.pid
 
     def wait(self, process: int) -> int:
         """Wait for the end of a member; its exit status."""
-        self._running.pop(process, None)
-        return self._ask(wait=process)
+        return self._running.pop(process).wait()
 
     def close(self) -> None:
         """End all of it."""
         for process in list(self._running):
             os.kill(process, signal.SIGKILL)
             self.wait(process)
-        assert self._process.stdin is not None and self._process.stdout is not None
-        self._process.stdin.close()
-        self._process.wait()
-        self._process.stdout.close()
 
 
 class Served:

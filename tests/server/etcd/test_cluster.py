@@ -13,6 +13,8 @@ from tests.server.etcd.members import Member, Zygote
 
 SECONDS_MAX = 60.0
 
+pytestmark = pytest.mark.waits
+
 
 @pytest.fixture
 def cluster(zygote: Zygote, tmp_path: Path) -> Iterator[list[Member]]:

@@ -157,6 +157,7 @@ def test_a_directory_that_cannot_be_is_refused(make_member: Make, tmp_path: Path
     assert refused(make_member(), data_dir=str(tmp_path / "file" / "data")).startswith("cannot use the data directory ")
 
 
+@pytest.mark.waits
 def test_joining_a_cluster_that_does_not_know_it_is_refused(make_member: Make) -> None:
     first, second = make_member(), make_member("n1")
     first.start()

@@ -1,16 +1,19 @@
 """The recordings of kube-apiserver v1.36, replayed over HTTPS: every line is equal, except for the recorded server's surroundings."""
 
+import os
 import re
-import subprocess
 import sys
 
 import pytest
 
+from tests import zygote
 from tests.recordings import CHECKERS, RECORDED
 
-SERVER = f"env PYTHONPATH={RECORDED.parents[1]} {sys.executable} -m tests.server.http.as_recorded serve"
+ROOT = RECORDED.parents[1]
+SERVER = f"{sys.executable} -m tests.server.http.as_recorded serve"
 FLAGS = "--nodes 0 --port {port} --token-auth-file {tokens} {flags}"
 FAMILIES = sorted(path.name.removeprefix("public-").removesuffix(".jsonl.gz") for path in (RECORDED / "api").glob("*.gz"))
+WAITING = ("crud", "delete", "expired", "watch")  # these mostly wait, for watches to time out or for controllers
 # "case METHOD path [note] field: difference" -> why it may differ
 EXCEPTIONS = {
     r'^list/accept GET .*cells\[3\]: expected "3 \(6y327d ago\)" got "3 \(\d+y(\d+d)? ago\)"': "the date of the recording",
@@ -26,11 +29,10 @@ EXCEPTIONS = {
 }
 
 
-@pytest.mark.parametrize("family", FAMILIES)
+@pytest.mark.parametrize("family", [pytest.param(family, marks=pytest.mark.waits if family in WAITING else ()) for family in FAMILIES])
 def test_every_line_is_equal(family, tmp_path, record_property):
-    command = [sys.executable, CHECKERS / "check_api.py", "--show", "10000", "--cmd", f"{SERVER} {FLAGS}"]
-    command.append(RECORDED / "api" / f"public-{family}.jsonl.gz")
-    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=600, check=False)
+    arguments = ["--show", "10000", "--cmd", f"{SERVER} {FLAGS}", RECORDED / "api" / f"public-{family}.jsonl.gz"]
+    done = zygote.run_forking(CHECKERS / "check_api.py", *arguments, cwd=tmp_path, env=os.environ | {"PYTHONPATH": str(ROOT)})
     counts = re.fullmatch(r"(\d+) passed, (\d+) failed", done.stdout.splitlines()[-1])
     assert counts, done.stdout + done.stderr
     record_property("api", f"{family}, {counts[1]} equal, {counts[2]} differ")
@@ -42,7 +44,6 @@ def test_every_line_is_equal(family, tmp_path, record_property):
 
 def test_changed_objects_are_refused_and_defaulted_as_upstream(tmp_path):
     """Each case changes one field of a valid object, and has the answer on which kube-apiserver 1.34.3 and 1.37.3 agree."""
-    command = [sys.executable, CHECKERS / "check_validation.py", "--cmd", f"{sys.executable} -m kubesim serve {FLAGS}"]
-    command.append(RECORDED / "validation/cases.jsonl.gz")
-    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=600, check=False)
+    arguments = ["--cmd", f"{sys.executable} -m kubesim serve {FLAGS}", RECORDED / "validation/cases.jsonl.gz"]
+    done = zygote.run_forking(CHECKERS / "check_validation.py", *arguments, cwd=tmp_path)
     assert done.stdout.endswith("3776 passed, 0 failed\n"), done.stdout + done.stderr

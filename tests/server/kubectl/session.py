@@ -10,6 +10,8 @@ from typing import NamedTuple
 
 import yaml
 
+from tests import zygote
+
 TOKENS = 'admin-token,admin,uid-admin,"system:masters"\nalice-token,alice,uid-alice,"dev"\n'
 WATCH_SECONDS_MAX = 30.0
 ROOT = Path(__file__).resolve().parents[3]
@@ -30,7 +32,7 @@ class Session:
         self.directory = directory
         (directory / "tokens.csv").write_text(TOKENS)
         command = [sys.executable, "-m", "tests.server.kubectl.cluster", str(directory)]
-        self._server = subprocess.Popen(command, cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self._server = zygote.Popen(command, cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         line = self._read()
         assert line.startswith("kubesim serve: "), f"the server did not start: {line!r}"
         self.url = line.split()[2]
