@@ -1,8 +1,9 @@
 """The compiled parts of a replay, which runs the jobs of a workload trace through the scheduler.
 
-Both modes use ``feed``, which creates the Pods, and ``progress``, the one record of the work that each job has done. That record also
-decides when a Pod ends. Direct mode adds ``store``, ``watch`` and ``kubelets``, which stand in for those components of a cluster with the
-same delays and the same order of events.
+A replay runs in *cluster mode*, in a whole simulated cluster, or in *direct mode*, with only the scheduler and a virtual clock. Both modes
+use ``feed``, which creates the Pods, and ``progress``, which records the work that each job has done and decides when its Pods exit. Direct
+mode adds ``store``, ``watch`` and ``kubelets``, which stand in for those components of a cluster with the same delays and the same order of
+events.
 
-All their events are typed ``steps``. A step that would be the kernel's next event anyway runs without passing through the kernel.
+The *kernel* is the simulation's event loop. ``steps`` defines the events of these modules, and runs most of them without the kernel.
 """

@@ -1,7 +1,9 @@
-"""The attempts of a direct replay. An *attempt* is one Pod object; a Pod of the trace gets a new one each time it is submitted.
+"""Record what happens to each Pod in a *direct replay*, which runs a workload trace without an API server.
 
-The *log* is a table with the times and the state of every attempt (F fields by A attempts). Its times count from the start of the trace,
-and ``NEVER`` marks a value that is not set.
+An *attempt* is one Pod object. A Pod of the trace gets a new attempt each time it is submitted, for example after a preemption.
+
+The *log*, ``log_FA``, is a table with the times, the node and the state of every attempt (F fields by A attempts). It becomes the results
+of the replay. Its times count from the start of the trace, and ``NEVER`` marks a value that is not set.
 """
 
 cimport cython
@@ -26,13 +28,16 @@ cdef class AttemptLog:
 
     def __init__(self, Py_ssize_t pod_count):
         self.log_FA = np.empty((FIELD_COUNT, pod_count + 1), np.int64)
-        self.by_number, self.by_pod, self.node_numbers = [], [None] * pod_count, {}
+        self.by_number = []
+        self.by_pod = [None] * pod_count
+        self.node_numbers = {}
 
     def add_node(self, name):
         """Return the number of a node, and give it one if it has none."""
         return self.node_numbers.setdefault(name, len(self.node_numbers))
 
     cdef Attempt add(self, Py_ssize_t pod, int64_t time_ns):
+        """Record a new attempt of the Pod with the index ``pod`` in the trace, and return the attempt."""
         cdef Attempt attempt = Attempt.__new__(Attempt)
         cdef Py_ssize_t field, number = len(self.by_number)
         if number == self.log_FA.shape[1]:
@@ -45,12 +50,17 @@ cdef class AttemptLog:
         self.log_FA[CREATED_NS, number] = time_ns
         self.log_FA[STATE, number] = UNSCHEDULED
         self.log_FA[WAIT_REASON, number] = 0  # no scheduling failure yet
-        attempt.number, attempt.pod, attempt.node, attempt.nominated, attempt.start_ns = number, pod, NEVER, "", NEVER
+        attempt.number = number
+        attempt.pod = pod
+        attempt.node = NEVER
+        attempt.nominated = ""
+        attempt.start_ns = NEVER
         self.by_pod[pod] = attempt
         self.by_number.append(attempt)
         return attempt
 
     cdef int bind(self, Attempt attempt, node_name, int64_t time_ns) except -1:
+        """Record that an attempt was bound to a node."""
         attempt.node = self.node_numbers[node_name]
         attempt.binding = self.binding_count
         self.binding_count += 1
@@ -62,6 +72,7 @@ cdef class AttemptLog:
         return 0
 
     cdef int end(self, Attempt attempt, int state, int64_t time_ns) except -1:
+        """Record that an attempt has ended in ``state``."""
         attempt.has_ended = True
         self.by_pod[attempt.pod] = None
         if self.by_node is not None and attempt.node != NEVER:
@@ -74,7 +85,7 @@ cdef class AttemptLog:
         """Return the attempt with a uid. Raise KeyError once the scheduler has seen it end."""
         cdef Py_ssize_t number = 0
         cdef Py_UCS4 digit
-        for digit in uid:
+        for digit in uid:  # a faster ``int(uid)``
             number = 10 * number + <int> digit - <int> ord("0")
         if not 0 <= number < len(self.by_number) or self.by_number[number] is None:
             raise KeyError(uid)
@@ -85,7 +96,7 @@ cdef class AttemptLog:
         cdef Attempt attempt
         if not name:
             return [attempt for attempt in self.by_pod if attempt is not None and attempt.node == NEVER]
-        if self.by_node is None:
+        if self.by_node is None:  # most replays never ask, so the index is built on first use
             self.by_node = {}
             for attempt in self.by_pod:
                 if attempt is not None and attempt.node != NEVER:

@@ -1,3 +1,7 @@
+# Declarations for feed.pyx, which creates the Pods of a workload trace when their jobs arrive, and again after an interruption.
+#
+# Jobs and Pods are indexes into the trace. The suffix of an array's name gives its length: J jobs, P Pods, E dependencies between jobs.
+# A *gang* is a job whose Pods run together or not at all. A *unit* is what restarts as a whole: a gang, or one Pod of any other job.
 from libc.stdint cimport int64_t, uint8_t
 
 from kubesim._core.kernel.event_queue cimport EventQueue
@@ -24,25 +28,28 @@ cdef class TraceFeed(Actor):
     cdef readonly int64_t origin_ns   # the simulated time that corresponds to time 0 of the trace
     cdef PodStore store
     cdef int64_t latency_ns           # the watch latency
-    # If set, gate(job) receives each job that may start, and requeue(pod) each interrupted unit. A batch queue creates their Pods later.
+    # A batch queue sets these two callbacks to decide when Pods are created. The feed then calls gate(job) for each job that may start,
+    # and requeue(unit) for each interrupted unit, instead of creating their Pods.
     cdef public object gate, requeue
     cdef public bint stops_when_done  # whether to stop the event loop when the last job has ended
-    cdef readonly list on_bind, on_end, on_job_end  # callbacks; the first two are for single Pods
+    cdef readonly list on_bind, on_end, on_job_end  # lists of callbacks, which get (pod, node name), (pod, state) and (job)
     cdef readonly Py_ssize_t arrived_count, ended_count  # numbers of jobs
     # Each job's arrival time, first Pod and number of Pods; each Pod's job and recorded deletion time.
     cdef const int64_t[::1] arrival_ns_J, first_pod_J, size_J, job_P, deletion_ns_P
-    cdef const uint8_t[::1] gang_J
+    cdef const uint8_t[::1] gang_J    # whether the job is a gang
     cdef int64_t[::1] unfinished_J    # the number of Pods that were submitted and have not finished
     cdef uint8_t[::1] is_restarting_J  # whether the Pods of this gang are being ended so that it can be created again
     cdef bint has_deletion_times      # whether the trace records when Pods were deleted (``deletion_ns_P``)
-    cdef bint has_dependencies        # whether the next three are set
-    cdef int64_t[::1] awaited_J       # how many of the jobs that it comes after have not ended
-    cdef const int64_t[::1] first_follower_J, follower_E  # the jobs that come after each job, as consecutive ranges of ``follower_E``
-    cdef dict setbacks                # unit -> (its saved work, how many attempts in a row were evicted or failed with that work)
-    cdef readonly dict abandoned      # job -> a unit of it that had too many setbacks, and is not submitted again
+    cdef bint has_dependencies        # whether some jobs must wait for others to end; if not, the next three arrays are not set
+    cdef int64_t[::1] awaited_J       # the number of jobs for whose end this job still waits
+    # The jobs that wait for job j are ``follower_E[first_follower_J[j] : first_follower_J[j + 1]]``.
+    cdef const int64_t[::1] first_follower_J, follower_E
+    # A *setback* is an eviction or a failure of a unit.
+    cdef dict setbacks                # unit -> (its saved work, the number of setbacks since that work last grew)
+    cdef readonly dict abandoned      # job -> its unit that had too many setbacks; such a job is not submitted again
     cdef readonly dict rejected       # job -> when a policy rejected it, on the trace's clock
-    cdef Fifo interrupted_units       # those whose ``resubmission`` is scheduled
-    cdef Step arrival, resubmission
+    cdef Fifo interrupted_units       # the units for which ``resubmission`` is scheduled
+    cdef Step arrival, resubmission   # the events that admit the jobs that are due, and that submit one interrupted unit again
 
     cpdef int submit(self, Py_ssize_t job) except -1
     cpdef int release(self, Py_ssize_t pod) except -1

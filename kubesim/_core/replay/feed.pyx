@@ -1,8 +1,13 @@
-"""Submit the jobs of a trace: create their Pods when they may start, and again when they were interrupted.
+"""Submit the jobs of a workload trace: create their Pods when they may start, and again after they were interrupted.
 
-A job may start once it has arrived and the jobs that it comes after have ended. A gang restarts as a whole. A new attempt is created only
-after the scheduler has seen the old one end, as a controller would do it. Otherwise a victim would be tried before its preemptor, and with
-a constraint across nodes it could be preempted without end.
+A job may start once it has arrived and the jobs that it depends on have ended. A *gang* is a job whose Pods run together or not at all. A
+*unit* is what restarts as a whole: a gang, or one Pod of any other job. An *attempt* is one submission of a Pod.
+
+The next attempt is created only after the scheduler has seen the previous one end, as with a real controller. Otherwise a preempted Pod
+would be scheduled before its preemptor, and with a constraint across nodes it could be preempted again and again.
+
+Jobs and Pods are indexes into the trace, and a unit is the index of its first Pod. The suffix of an array's name gives its length: J jobs,
+P Pods, E dependencies between jobs. feed.pxd explains the fields.
 """
 
 from libc.stdint cimport int64_t
@@ -15,14 +20,14 @@ import numpy as np
 
 cdef int64_t LIFETIME_NS_MIN = 1_000_000_000  # the minimum lifetime of a Pod whose deletion time the trace records
 
-cdef enum:
+cdef enum:  # the actions of ``TraceFeed.act``
     ARRIVE, RESUBMIT
 
 SETBACKS_MAX = 1000  # a job that is evicted or fails this often in a row, without saving any work, is given up
 
 
 cdef class PodStore(Actor):
-    """Where the Pods of a trace exist. It calls ``TraceFeed.handle_end`` when one has ended."""
+    """The interface to where the Pods exist: a cluster or an in-memory store. It calls ``TraceFeed.handle_end`` when a Pod has ended."""
 
     cpdef int create(self, Py_ssize_t pod) except -1:
         """Create a new attempt of a Pod."""
@@ -34,7 +39,7 @@ cdef class PodStore(Actor):
 
 
 cdef class TraceFeed(Actor):
-    """Submits the jobs of a trace, whose time 0 is now.
+    """Submits the jobs of a trace. The trace's time 0 is the moment when the feed is created.
 
     A batch queue can delay the creation of Pods by setting two callbacks. ``gate(job)`` then receives each job that may start, and
     ``requeue(pod)`` the first Pod of each interrupted unit. The queue calls ``submit`` or ``release`` when it is their turn.
@@ -43,9 +48,15 @@ cdef class TraceFeed(Actor):
     """
 
     def __init__(self, trace, Progress progress not None, PodStore store not None, int64_t latency_ns):
-        self.kernel, self.trace, self.progress, self.store, self.latency_ns = progress.kernel, trace, progress, store, latency_ns
+        self.kernel = progress.kernel
+        self.trace = trace
+        self.progress = progress
+        self.store = store
+        self.latency_ns = latency_ns
         self.origin_ns = self.kernel.now_ns
-        self.on_bind, self.on_end, self.on_job_end = [], [], []
+        self.on_bind = []
+        self.on_end = []
+        self.on_job_end = []
         self.arrival_ns_J = int64_array(trace.arrival_ns_J)
         self.first_pod_J = int64_array(trace.first_pod_J)
         self.size_J = progress.size_J
@@ -59,9 +70,12 @@ cdef class TraceFeed(Actor):
         self.has_dependencies = trace.after_E2 is not None
         if self.has_dependencies:
             self.awaited_J, self.first_follower_J, self.follower_E = index_dependencies(trace.after_E2, trace.job_count)
-        self.setbacks, self.abandoned, self.rejected = {}, {}, {}
+        self.setbacks = {}
+        self.abandoned = {}
+        self.rejected = {}
         self.interrupted_units = Fifo()
-        self.arrival, self.resubmission = Step(progress.steps, self, ARRIVE), Step(progress.steps, self, RESUBMIT)
+        self.arrival = Step(progress.steps, self, ARRIVE)
+        self.resubmission = Step(progress.steps, self, RESUBMIT)
         self.schedule_next_arrival()
 
     @property
@@ -70,15 +84,18 @@ cdef class TraceFeed(Actor):
         return self.ended_count == self.size_J.shape[0]
 
     def blocked_jobs(self):
-        """Return the jobs that have arrived, and still wait for a job that they come after."""
+        """Return the jobs that have arrived, and still wait for a job that they depend on."""
         return np.flatnonzero(self.awaited_J[: self.arrived_count]).tolist() if self.has_dependencies else []
 
     cdef int act(self, int action) except -1:
+        """Submit the next interrupted unit again (RESUBMIT), or admit the jobs whose arrival time has come (ARRIVE)."""
         cdef Py_ssize_t unit
         cdef int64_t now_ns = self.kernel.now_ns - self.origin_ns
         if action == RESUBMIT:
             unit = pop(self.interrupted_units)
-            return self.create_job(self.job_P[unit]) if self.gang_J[self.job_P[unit]] else self.create_pod(unit)
+            if self.gang_J[self.job_P[unit]]:
+                return self.create_job(self.job_P[unit])
+            return self.create_pod(unit)
         while self.arrived_count < self.size_J.shape[0] and self.arrival_ns_J[self.arrived_count] <= now_ns:
             self.arrived_count += 1
             if not (self.has_dependencies and self.awaited_J[self.arrived_count - 1]):
@@ -93,6 +110,7 @@ cdef class TraceFeed(Actor):
         return 0
 
     cdef int admit(self, Py_ssize_t job) except -1:
+        """Create the Pods of a job that may start, or hand the job to the batch queue if there is one."""
         if self.gate is None:
             return self.create_job(job)
         self.gate(job)
@@ -115,7 +133,8 @@ cdef class TraceFeed(Actor):
 
     cdef int create_job(self, Py_ssize_t job) except -1:
         cdef Py_ssize_t index
-        self.unfinished_J[job], self.is_restarting_J[job] = self.size_J[job], False
+        self.unfinished_J[job] = self.size_J[job]
+        self.is_restarting_J[job] = False
         for index in range(self.size_J[job]):
             self.create_pod(self.progress.pod_at(self.first_pod_J[job], index))
         return 0
@@ -126,6 +145,7 @@ cdef class TraceFeed(Actor):
         return self.schedule_deletion(pod) if self.has_deletion_times else 0
 
     cdef int schedule_deletion(self, Py_ssize_t pod) except -1:
+        """Schedule the deletion of a Pod at the time that the trace records for it, if any."""
         cdef int64_t time_ns
         if self.deletion_ns_P[pod] != NEVER:
             time_ns = max(self.origin_ns + self.deletion_ns_P[pod], self.kernel.now_ns + LIFETIME_NS_MIN)
@@ -139,7 +159,7 @@ cdef class TraceFeed(Actor):
         return self.store.interrupt(pod, state)
 
     def reject(self, Py_ssize_t job):
-        """End a gang that has no Pods, without its work."""
+        """End a gang that is waiting in a batch queue, without running it."""
         self.progress.changed_ns = self.kernel.now_ns
         self.rejected[job] = self.kernel.now_ns - self.origin_ns
         self.progress.end(self.first_pod_J[job])
@@ -150,13 +170,21 @@ cdef class TraceFeed(Actor):
         return self.end_pod(pod, state)
 
     cdef int end_pod(self, Py_ssize_t pod, int state) except -1:
-        cdef Py_ssize_t index, other, job = self.job_P[pod], unit = self.progress.pod_P[pod].unit
+        """Implement ``handle_end``: update the progress record, and then restart or end the Pod's unit.
+
+        A gang restarts in two phases. The end of its first Pod interrupts the others, each of which comes back to this method. The end of
+        its last Pod then schedules the resubmission.
+        """
+        cdef Py_ssize_t index, other
+        cdef Py_ssize_t job = self.job_P[pod]
+        cdef Py_ssize_t unit = self.progress.pod_P[pod].unit
         cdef bint has_finished = state == COMPLETED or state == TIMED_OUT
+        # A Pod with a recorded deletion time is never submitted again, however it has ended.
         cdef bint is_final = has_finished or (self.has_deletion_times and self.deletion_ns_P[pod] != NEVER)
         if has_finished or (is_final and state == DELETED):
             self.progress.stop(pod)
         else:
-            self.progress.crash(pod)
+            self.progress.crash(pod)  # the work since the last checkpoint is lost
         for callback in self.on_end:
             callback(pod, state)
         if not is_final and not self.is_restarting_J[job]:
@@ -168,8 +196,9 @@ cdef class TraceFeed(Actor):
                     self.store.interrupt(other, state if state == PREEMPTED or state == SUSPENDED else EVICTED)
             elif job not in self.abandoned:
                 return self.resubmit_later(unit)
+
         self.unfinished_J[job] -= 1
-        if self.gang_J[job] and self.unfinished_J[job]:
+        if self.gang_J[job] and self.unfinished_J[job]:  # wait for the gang's last Pod
             return 0
         if self.is_restarting_J[job] and job not in self.abandoned:
             return self.resubmit_later(unit)
@@ -177,18 +206,19 @@ cdef class TraceFeed(Actor):
         return 0 if self.unfinished_J[job] else self.end_job(job)
 
     cdef int count_setback(self, Py_ssize_t unit, int state) except -1:
-        """Give a job up if faults or evictions keep it from ever saving work, because the replay would then not end."""
+        """Count an eviction or a failure of a unit. After too many without any saved work, give the job up so that the replay can end."""
         if state == PREEMPTED or state == SUSPENDED or self.progress.remaining_ns(unit) == ENDLESS:
             return 0
         saved_ns = self.progress.done_ns(unit)
-        before_ns, count = self.setbacks.get(unit, (saved_ns, 0))
-        count = count + 1 if before_ns == saved_ns else 1
+        previous_saved_ns, count = self.setbacks.get(unit, (saved_ns, 0))
+        count = count + 1 if previous_saved_ns == saved_ns else 1
         self.setbacks[unit] = (saved_ns, count)
         if count >= SETBACKS_MAX:
             self.abandoned[self.job_P[unit]] = unit
         return 0
 
     cdef int resubmit_later(self, Py_ssize_t unit) except -1:
+        """Submit an interrupted unit again after one watch latency, or hand it to the batch queue if there is one."""
         if self.requeue is not None:
             self.requeue(unit)
             return 0
@@ -197,6 +227,7 @@ cdef class TraceFeed(Actor):
         return 0
 
     cdef int end_job(self, Py_ssize_t job) except -1:
+        """Count a job as ended, and admit the jobs that have waited only for this one."""
         cdef Py_ssize_t edge, follower
         self.ended_count += 1
         for callback in self.on_job_end:
@@ -213,8 +244,12 @@ cdef class TraceFeed(Actor):
 
 
 cdef tuple index_dependencies(after_E2, Py_ssize_t job_count):
-    """Return ``awaited_J``, ``first_follower_J`` and ``follower_E`` for rows of (job, a job that must end first)."""
-    follower_E, awaited_E = after_E2[np.lexsort(after_E2.T)].T
+    """Index the dependencies between jobs. Each row of ``after_E2`` is (a job, a job that must end before it starts).
+
+    Return ``awaited_J``, the number of jobs that each job waits for, and then ``first_follower_J`` and ``follower_E``. The jobs that wait
+    for job j are ``follower_E[first_follower_J[j] : first_follower_J[j + 1]]``.
+    """
+    follower_E, awaited_E = after_E2[np.lexsort(after_E2.T)].T  # sorted by the awaited job
     first_follower_J = np.searchsorted(awaited_E, np.arange(job_count + 1))
     return int64_array(np.bincount(follower_E, minlength=job_count)), int64_array(first_follower_J), int64_array(follower_E)
 

@@ -18,7 +18,7 @@ import numpy as np
 from kubesim._core.replay.feed import int64_array
 
 cdef enum:
-    RECENT_FACTS = 251
+    RECENT_FACTS = 251  # the number of slots in the cache of parsed Pod specs (``Facts``)
 
 
 cdef class PodInfoFactory:
@@ -36,7 +36,9 @@ cdef class PodInfoFactory:
         self.source = source
         self.template_of = template_of
         self.templates = [None] * len(trace.templates)
-        # A time limit is part of a Pod's spec, and an allocator lends spare Pods to one job after another.
+        # Two jobs with equal templates and requests can share a parsed spec, with two exceptions. Time limits are part of the spec. And
+        # where jobs can grow (``trace.inelastic`` is set), the same *spare* Pod index serves one job after another. In these cases the
+        # cache has one slot, which only the Pods of one job share.
         shares_between_jobs = trace.inelastic is None and trace.time_limit_ns_J.max(initial=-1) < 0
         self.recent_facts = [None] * (RECENT_FACTS if shares_between_jobs else 1)
         self.requests_PR = int64_array(trace.requests_PR)
@@ -46,7 +48,7 @@ cdef class PodInfoFactory:
         self.trace_index_R, self.column_R = map(int64_array, zip(*columns))
 
     cpdef PodInfo info(self, Py_ssize_t pod, uid):
-        """Return a new record. Equal Pods mostly share their parsed spec (``facts``), which saves three objects for each."""
+        """Return a new record for a Pod. Equal Pods share their parsed spec (``facts``) while it is cached, which saves memory."""
         cdef Py_ssize_t job = self.job_P[pod]
         cdef PodInfo template = self.templates[self.template_J[job]]
         if template is None:
@@ -66,11 +68,13 @@ cdef class PodInfoFactory:
         if memcmp(&self.requests_PR[pod, 0], &self.requests_PR[other, 0], self.requests_PR.shape[1] * sizeof(int64_t)):
             return False
         if len(self.recent_facts) == 1 or self.gang_J[job] or self.gang_J[other_job]:
-            return job == other_job and other <= pod  # a later Pod may be a spare one, which has since gone to another job
+            # Share only within the job. If ``other`` is the higher index, it may be a spare Pod that has changed its job since then.
+            return job == other_job and other <= pod
         return self.template_J[job] == self.template_J[other_job]
 
     @cython.overflowcheck(False)
     cdef size_t hash_of(self, Py_ssize_t pod) noexcept:
+        """Return a hash of a Pod's template and requests."""
         cdef size_t value = self.template_J[self.job_P[pod]]
         cdef Py_ssize_t resource
         for resource in range(self.requests_PR.shape[1]):

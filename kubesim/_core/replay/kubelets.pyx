@@ -1,7 +1,12 @@
-"""The kubelets of a direct replay. They start a Pod as soon as they see it, and report its status at the end of that instant.
+"""The kubelets of a *direct replay*, which runs a workload trace without an API server.
 
-A kubelet without power does nothing. When it boots, it reports the Pods that ran as failed, except that it restarts those without a
-duration, whose ``restartPolicy`` is Always. It then starts the Pods that were bound to it meanwhile.
+A kubelet starts a Pod as soon as the watch delivers its binding. It writes the Pod's status at the end of that *instant*, that is, after
+the other events with the same simulated time. An ``Attempt`` is one Pod object, and ``progress`` decides when its container exits.
+
+The kubelet of a node without power does nothing. When the node boots, the kubelet reports the Pods that were running as failed, except that
+it restarts those without a duration, whose ``restartPolicy`` is Always. It also starts the Pods that were bound meanwhile.
+
+The ``prefetch_*`` calls only load memory into the processor's cache early; they do not change the result.
 """
 
 cimport cython
@@ -27,45 +32,51 @@ cdef class DirectKubelets(PodHandler):
 
     cdef DirectPodStore store
     cdef Progress progress
-    cdef set dark_nodes  # the numbers of the nodes without power
+    cdef set powered_off  # the numbers of the nodes without power
     cdef Fifo unreported  # the numbers of the attempts that have a status to report
-    cdef Step reporting
+    cdef Step reporting  # the event that calls ``act``
     cdef public object on_pod
     cdef readonly set tainted_nodes
 
     def __init__(self, DirectPodStore store not None, Progress progress not None):
-        self.store, self.progress, self.dark_nodes, self.tainted_nodes = store, progress, set(), set()
-        self.unreported, self.reporting = Fifo(), Step(store.steps, self, 0, PRIORITY_LATE)
-        store.watch.kubelets, progress.containers = self, DirectContainers(self)
+        self.store = store
+        self.progress = progress
+        self.powered_off = set()
+        self.tainted_nodes = set()
+        self.unreported = Fifo()
+        self.reporting = Step(store.steps, self, 0, PRIORITY_LATE)
+        store.watch.kubelets = self
+        progress.containers = DirectContainers(self)
 
     cdef int on_change(self, int change, Attempt attempt, status) except -1:
+        """Handle the binding or the end of a Pod, which the watch has delivered."""
         if self.tainted_nodes and attempt.node in self.tainted_nodes:
             self.on_pod(attempt)
-        if change == BOUND and not attempt.has_ended and not (self.dark_nodes and attempt.node in self.dark_nodes):
+        if change == BOUND and not attempt.has_ended and not (self.powered_off and attempt.node in self.powered_off):
             self.start(attempt)
         return 0
 
     cdef int start(self, Attempt attempt) except -1:
         attempt.has_started = True
-        prefetch_lines(&self.progress.unit_P[attempt.pod + 1], 3)  # usually the next to start; a prefetch may point anywhere
+        prefetch_lines(&self.progress.unit_P[attempt.pod + 1], 3)  # the next Pod usually starts next; an invalid address is harmless
         self.report(attempt, RUNNING)
         return self.progress.start(attempt.pod, attempt.info.node_name)
 
     def power_off(self, name):
         """Stop a node and all its containers."""
-        self.dark_nodes.add(self.store.log.node_numbers[name])
+        self.powered_off.add(self.store.log.node_numbers[name])
         for attempt in self.store.log.on_node(name):
             self.progress.lose_power(attempt.pod)
 
     def power_on(self, name):
         """Boot a node that is off."""
         cdef Attempt attempt
-        self.dark_nodes.remove(self.store.log.node_numbers[name])
+        self.powered_off.remove(self.store.log.node_numbers[name])
         for attempt in self.store.log.on_node(name):
             if not attempt.is_seen_bound or (attempt.has_started and attempt.state_to_report != RUNNING):
-                continue  # the kubelet has yet to learn of it, or it has exited in this instant
+                continue  # the watch has not delivered the binding yet, or the Pod's exit is about to be reported
             if attempt.has_started and self.progress.unit_P[self.progress.pod_P[attempt.pod].unit].work_ns != ENDLESS:
-                self.report(attempt, FAILED)
+                self.report(attempt, FAILED)  # a Pod with a duration is not restarted
             else:
                 self.start(attempt)
 

@@ -1,6 +1,7 @@
 """Report Pod changes to the node autoscaler in a *direct replay*, which runs a workload trace without an API server.
 
-In a cluster, the autoscaler's informer does this job.
+In a cluster, the autoscaler's informer does this job. An ``Attempt`` is the store's record of one Pod object. The scheduler has a
+``PodInfo`` for it, and the autoscaler has a record of its own, which holds a second ``PodInfo``.
 """
 
 cimport cython
@@ -23,7 +24,7 @@ cdef class AutoscalerWatcher(PodHandler):
     """Takes the scheduler's place in the watch of Pods, and passes each change to the scheduler and then to the autoscaler.
 
     Args:
-        store: Has the watch.
+        store: The in-memory store of Pods, whose watch reports the changes.
         autoscaler: Receives the changes.
         infos: Builds the autoscaler's ``PodInfo`` for a Pod of the trace. Its uid is that of the attempt.
         record_type: The class of the autoscaler's Pod records.
@@ -40,9 +41,14 @@ cdef class AutoscalerWatcher(PodHandler):
     def __init__(
         self, DirectPodStore store not None, AutoscalerBase autoscaler not None, PodInfoFactory infos not None, record_type, on_gpus
     ):
-        self.store, self.autoscaler, self.infos = store, autoscaler, infos
-        self.record_type, self.on_gpus, self.first_by_template = record_type, on_gpus, {}
-        self.scheduler, store.watch.scheduler = store.watch.scheduler, self
+        self.store = store
+        self.autoscaler = autoscaler
+        self.infos = infos
+        self.record_type = record_type
+        self.on_gpus = on_gpus
+        self.first_by_template = {}
+        self.scheduler = store.watch.scheduler
+        store.watch.scheduler = self
 
     cdef int on_change(self, int change, Attempt attempt, status) except -1:
         cdef PodBase record
@@ -55,12 +61,13 @@ cdef class AutoscalerWatcher(PodHandler):
                 self.on_gpus(record.info)
             self.autoscaler.pod_changed(record, attempt.info.node_name)
         elif change == STATUS_UPDATED:
-            failure, nominated = status
+            failure, nominated = status  # the PodScheduled condition, or None; and the nominated node
             # Skip a Pod that the autoscaler already has as pending, unless it is nominated to a node. The node name "" means unbound.
             if failure is not None and (nominated or attempt.info.uid not in self.autoscaler.view.pending):
                 self.autoscaler.pod_changed(self.record_of(attempt), "", is_unschedulable=True, nominated=nominated)
         elif change == ENDED:
             state = self.store.log.log_FA[STATE, attempt.number]
+            # The second argument says whether the Pod was interrupted, and so will be created again.
             self.autoscaler.pod_removed(attempt.info.uid, state not in (COMPLETED, TIMED_OUT, DELETED, FAILED))
         return 0
 
@@ -75,5 +82,6 @@ cdef class AutoscalerWatcher(PodHandler):
         record = self.record_type(info, info.facts.demand, created_ns // SECOND * SECOND, sequence_number)
         # Pods of one template have the same scheduling constraints, so reuse what the autoscaler has derived from them.
         first = self.first_by_template.setdefault(info.template, record)
-        record.mask, record.has_simple_constraints = first.mask, first.has_simple_constraints
+        record.mask = first.mask
+        record.has_simple_constraints = first.has_simple_constraints
         return record

@@ -1,3 +1,7 @@
+# Declarations for progress.pyx, which records how much work each job of a replay has done, and decides when its Pods exit.
+#
+# A *unit* is a gang, or one Pod of any other job. It *works* while all its Pods run. A ``Position`` says how far a unit has come.
+# The suffix of an array's name gives its dimensions: P Pods, J jobs, T totals.
 cimport cython
 from libc.stdint cimport int32_t, int64_t, uint8_t
 
@@ -7,26 +11,26 @@ from kubesim._core.replay.steps cimport Actor, Steps
 from kubesim._core.replay.timers cimport Timers
 
 
-cdef enum:  # the totals of a unit
+cdef enum:  # the totals of a unit: the time that it ran, and the parts of that time that went into overheads and that were lost
     RUNNING_TOTAL, COST_TOTAL, LOST_TOTAL, TOTAL_COUNT
 
 
 cdef struct Unit:
-    Position now           # at ``since_ns``, while it works
+    Position now           # how far it has come; while it works, this is as of ``since_ns``
     Position saved         # where it starts again if it is interrupted
-    int64_t since_ns
+    int64_t since_ns       # the simulated time at which ``now`` was last updated
     int64_t work_ns        # its duration at speed 1, or ENDLESS
     int64_t limit_ns       # it times out when ``now.clock_ns`` reaches this; ENDLESS without a time limit
     int64_t resume_ns      # the costs of resuming that it has been charged
     int64_t lost_ns        # the time that it ran beyond a saved position to which it then had to return
     double speed           # 1 while it does not work
     int32_t size           # its number of Pods
-    int32_t running_count  # those that run on a node with power
+    int32_t running_count  # the number of its Pods that run on a node with power
     int32_t job
     uint8_t is_working
     uint8_t is_over        # it has ended, and is not submitted again
-    uint8_t is_scripted    # the kubelet ends a Pod of this attempt, so it has no timer here
-    uint8_t is_stalled     # it is known never to finish, so it has no timer either
+    uint8_t is_scripted    # one of its containers follows a script of the simulated kubelet, which ends it; so it needs no timer
+    uint8_t is_stalled     # it is known never to finish, so it gets no timer
 
 
 cdef struct PodEntry:
@@ -52,17 +56,18 @@ cdef class Progress(Actor):
     cdef int64_t restart_ns        # what a restart costs, unless ``restart_ns_of`` is set
     cdef object restart_ns_of      # (job, number of Pods) -> what its restart costs; or None
     cdef readonly int64_t changed_ns  # when a Pod last started or stopped
-    cdef readonly bint varies  # whether a job may run longer or shorter than its duration
-    cdef readonly Py_ssize_t ending_count  # the units that work now and will end
+    cdef readonly bint varies  # whether a job may run longer or shorter than its duration in the trace
+    cdef readonly Py_ssize_t ending_count  # the number of working units that have a duration or a time limit
     cdef public Containers containers
     cdef readonly object size_J  # each job's number of Pods in its latest attempt; the feed and the batch queue have views of it
-    cdef int64_t[::1] size_view_J
-    cdef const int64_t[::1] first_pod_J, nominal_size_J  # a nominal size is that in the trace
-    # For jobs of several units: how many of them work, and for how long any has worked, less the present time while one does.
+    cdef int64_t[::1] size_view_J  # a typed view of ``size_J``
+    cdef const int64_t[::1] first_pod_J, nominal_size_J  # a job's *nominal* size is its number of Pods in the trace
+    # For a job of several units: how many of them work now, and the total time in which at least one worked. To keep that total, the
+    # clock is subtracted when the first unit starts and added when the last one stops.
     cdef int64_t[::1] working_count_J, working_ns_J
     cdef list spare_pods_J             # the Pods that a gang has beyond its nominal size; None until a job is resized
     cdef double[:, ::1] correction_ns_JT  # see ``weighted_ns``; None until a job is resized
-    cdef object speeds  # is told of each Pod that starts or stops, and calls ``set_speed``; None if all run at speed 1
+    cdef object speeds  # a ``Speeds``, which is told when Pods start and stop and calls ``set_speed``; or None
 
     cpdef int64_t remaining_ns(self, Py_ssize_t unit) noexcept
     cpdef int64_t done_ns(self, Py_ssize_t unit) noexcept

@@ -1,17 +1,28 @@
-"""The one record of each job's progress in a replay. Both modes write it, and the batch queues and the results read it.
+"""Record how much work each job of a replay has done, and decide when its Pods exit. The batch queues and the results read this record.
 
-A *unit* is a gang, or one Pod of any other job, and is identified by the index of its first Pod. It works only while all its Pods run on
-nodes with power. The record is told when a Pod starts, stops or crashes, and it tells ``containers`` when a unit has to end. At all times::
+The record is told when a Pod starts, stops or crashes. It keeps a timer for the end of the work, and then makes the Pods exit through
+``containers``. It uses these terms:
+
+- A *unit* is a gang, or one Pod of any other job, and is identified by the index of its first Pod. It *works* only while all its Pods run
+  on nodes with power.
+- *Work* is measured in the nanoseconds that it takes at speed 1.
+- A *cost* is time in which a unit runs without doing work: it writes a checkpoint or restarts. The unit *owes* a cost until it has run for
+  that long.
+- A *position* is the work done, the costs paid and the cost owed. A checkpoint or a suspension *saves* the position. A crash takes the unit
+  back to the saved position, and the time since then is *lost*. After a suspension or a crash the unit owes one restart cost.
+
+At all times::
 
     time running = the time for the work done + the costs paid + the time lost
 
-A checkpoint or a suspension saves a unit's position, and a crash takes it back there. Either way it pays one restart cost before it works on.
-The time limit counts the clock along that position, so lost time does not count, and neither does the cost of restarting.
+Neither lost time nor restart costs count toward a job's time limit.
 
-A gang may be *resized* between two attempts. Its speed is then its size over its nominal size, unless ``speeds`` sets another. Beyond that
-size it has spare Pods of the trace, so only ``pod_at`` knows all Pods of a gang.
+A gang may be *resized* between two attempts. Its *nominal* size is the one in the trace, and its speed is its size divided by the nominal
+size, unless ``speeds`` sets another. A gang that grows borrows *spare* Pods from the end of the trace, so its Pods are not consecutive;
+``pod_at`` finds them.
 
-The methods do not check their indices.
+The suffix of an array's name gives its dimensions: P Pods, J jobs, T totals. progress.pxd explains the fields. The methods do not check
+their indexes.
 """
 
 cimport cython
@@ -43,7 +54,9 @@ cdef class Progress(Actor):
     """The progress of all units of ``trace``. The caller sets ``containers`` before a Pod starts."""
 
     def __init__(self, Steps steps not None, trace):
-        self.steps, self.kernel, self.pod_count = steps, steps.kernel, trace.pod_count
+        self.steps = steps
+        self.kernel = steps.kernel
+        self.pod_count = trace.pod_count
         self.exits = Timers(Step(steps, self, 0, PRIORITY_EXIT), self.pod_count)
         self.unit_P = <Unit *> PyMem_Calloc(self.pod_count + 1, sizeof(Unit))
         self.pod_P = <PodEntry *> PyMem_Calloc(self.pod_count + 1, sizeof(PodEntry))
@@ -63,11 +76,12 @@ cdef class Progress(Actor):
 
     def use_checkpoints(self, int64_t interval_ns, int64_t cost_ns):
         """Let every unit write a checkpoint after each ``interval_ns`` of work. Call this before a Pod starts."""
-        self.checkpoint_ns, self.checkpoint_cost_ns = interval_ns, cost_ns
+        self.checkpoint_ns = interval_ns
+        self.checkpoint_cost_ns = cost_ns
         self.varies |= cost_ns > 0
 
     def use_restart_cost(self, cost):
-        """Set what a restart costs: nanoseconds, or a function from a job and its number of Pods to those."""
+        """Set what a restart costs: a number of nanoseconds, or a function ``cost(job, pod_count)`` that returns one."""
         if callable(cost):
             self.restart_ns_of = cost
         else:
@@ -76,7 +90,8 @@ cdef class Progress(Actor):
 
     def use_speeds(self, speeds):
         """Call ``speeds.started(pod, node_name)`` and ``speeds.stopped(pod)`` from now on."""
-        self.speeds, self.varies = speeds, True
+        self.speeds = speeds
+        self.varies = True
 
     # ---- reading -------------------------------------------------------------------------------------------------------------
 
@@ -99,6 +114,7 @@ cdef class Progress(Actor):
         """Return the part of ``running_ns`` that went into resuming after suspensions, and was not lost."""
         cdef Unit entry = self.unit_P[unit]
         self.catch_up(&entry)
+        # If no work was done since the saved position, what is owed is a restart cost, which has been charged but not yet spent.
         return max(entry.resume_ns - (entry.now.owed_ns if entry.now.done_ns == entry.saved.done_ns else 0), 0)
 
     cpdef int64_t time_left_ns(self, Py_ssize_t unit) noexcept:
@@ -113,7 +129,7 @@ cdef class Progress(Actor):
         return self.unit_P[unit].is_working
 
     cdef Py_ssize_t pod_at(self, Py_ssize_t unit, Py_ssize_t index) except -1:
-        """Return a Pod of a unit that has Pods now. ``index`` is below its size."""
+        """Return Pod number ``index`` of a unit, counting from 0. The unit must have been submitted."""
         if self.spare_pods_J is None:
             return unit + index
         cdef Py_ssize_t job = self.unit_P[unit].job
@@ -127,7 +143,11 @@ cdef class Progress(Actor):
         return self.restart_ns_of(self.unit_P[unit].job, self.unit_P[unit].size)
 
     cdef int64_t weighted_ns(self, Py_ssize_t job, Py_ssize_t unit, int total, int64_t time_ns) noexcept:
-        """Return a total of a unit, which is ``time_ns`` on the clock, with each attempt weighted by its size over the nominal size."""
+        """Convert one of a unit's totals from clock time, ``time_ns``, to the time that its nominal number of Pods would have used.
+
+        For example, 10 s at twice the nominal size count as 20 s. All of ``time_ns`` is weighted by the present size, and
+        ``correction_ns_JT`` makes up for the attempts that had another size.
+        """
         if self.correction_ns_JT is None:
             return time_ns
         return llround(time_ns * (<double> self.unit_P[unit].size / self.nominal_size_J[job]) + self.correction_ns_JT[job, total])
@@ -137,7 +157,7 @@ cdef class Progress(Actor):
         return self.pod_P[pod].unit
 
     def pods_of(self, Py_ssize_t unit):
-        """Return the Pods of a unit. One that has no Pods now has no spare ones either."""
+        """Return the Pods of a unit, with the spare Pods that it has borrowed for its present attempt."""
         cdef Unit *entry = &self.unit_P[unit]
         own_pods = range(unit, unit + min(entry.size, self.nominal_size_J[entry.job]))
         return [*own_pods, *self.spare_pods_J[entry.job]] if self.spare_pods_J else own_pods
@@ -164,10 +184,10 @@ cdef class Progress(Actor):
         return end_ns if end_ns == ENDLESS else min(end_ns, entry.saved.owed_ns + time_for(work_ns, course.speed) + course.cost_ns)
 
     def totals(self, int64_t ago_ns=0):
-        """Return three arrays with an entry per Pod: how long its unit has run, and how much of that time was costs, and was lost.
+        """Return three arrays with an entry per Pod: how long its unit has run, how much of that went into costs, and how much was lost.
 
-        They are as of ``ago_ns`` before now, which is not before ``changed_ns``. The Pod-time of a resized job is divided among the Pods
-        of its nominal size.
+        The values are as of ``ago_ns`` before now; no Pod may have started or stopped since then. For a resized job, the time of all its
+        Pods is divided among its nominal number of Pods.
         """
         totals = np.zeros((TOTAL_COUNT, self.pod_count), np.int64)
         cdef int64_t[:, ::1] out = totals
@@ -185,6 +205,7 @@ cdef class Progress(Actor):
     def job_totals(self, int64_t ago_ns=0):
         """Return three arrays with an entry per job: for how long some unit of it has run, its latest size, and its Pod-seconds of work."""
         cdef int64_t time_ns = self.kernel.now_ns - ago_ns
+        # This is the result for jobs of several units (see ``working_ns_J``). The loop fills in the jobs of one unit.
         running_ns_J = np.array(self.working_ns_J) + (np.asarray(self.working_count_J) > 0) * time_ns
         done_ns_J = np.zeros(len(running_ns_J))
         cdef int64_t[::1] running_view_J = running_ns_J
@@ -204,7 +225,7 @@ cdef class Progress(Actor):
     # ---- writing -------------------------------------------------------------------------------------------------------------
 
     cpdef int start(self, Py_ssize_t pod, node_name, bint is_scripted=False) except -1:
-        """Record that a Pod's container has started. With ``is_scripted`` it exits by a script of its own, and is only observed."""
+        """Record that a Pod's container has started. With ``is_scripted``, the kubelet ends the container, so no timer is set."""
         cdef Py_ssize_t unit = self.pod_P[pod].unit
         cdef Unit *entry = &self.unit_P[unit]
         if self.pod_P[pod].is_running:
@@ -214,7 +235,8 @@ cdef class Progress(Actor):
         entry.is_scripted = is_scripted or (entry.is_scripted and entry.running_count > 0)
         entry.running_count += 1
         if entry.running_count == entry.size:
-            entry.is_working, entry.since_ns = True, self.kernel.now_ns
+            entry.is_working = True
+            entry.since_ns = self.kernel.now_ns
             self.ending_count += will_end(entry)
             if self.pod_P[pod].has_siblings:
                 self.count_sibling(entry.job, 1)
@@ -245,7 +267,8 @@ cdef class Progress(Actor):
         self.stop(pod)
         entry.lost_ns += entry.now.clock_ns - entry.saved.clock_ns
         entry.now = entry.saved
-        if has_run(entry):  # a position that an earlier interruption has left owes one already
+        if has_run(entry):
+            # After an earlier interruption, the saved position may owe a restart already. Charge only the difference.
             charge(entry, max(self.restart_cost_ns(unit) - entry.saved.owed_ns, 0))
         return 0
 
@@ -276,6 +299,7 @@ cdef class Progress(Actor):
         for pod in spare_pods:
             self.pod_P[pod].unit = unit
             self.pod_P[pod].attempt_count = self.pod_P[unit].attempt_count
+        # ``weighted_ns`` will weight the time so far by the new size. Correct it to the former size.
         cdef double change = <double> (entry.size - size) / self.nominal_size_J[job]
         self.correction_ns_JT[job, RUNNING_TOTAL] += change * (entry.now.clock_ns + entry.lost_ns)
         self.correction_ns_JT[job, COST_TOTAL] += change * entry.now.paid_ns
@@ -303,12 +327,14 @@ cdef class Progress(Actor):
         self.unit_P[unit].is_over = True
 
     cdef Course course(self, const Unit *unit) noexcept:
+        """Return the parameters that the functions of position.pxd need for a unit."""
         return Course(unit.work_ns, self.checkpoint_ns, self.checkpoint_cost_ns, unit.speed)
 
     cdef Position position(self, const Unit *unit) noexcept:
         return self.position_at(unit, self.kernel.now_ns)
 
     cdef Position position_at(self, const Unit *unit, int64_t time_ns) noexcept:
+        """Return the position of a unit at ``time_ns``, without changing the unit."""
         cdef Position now = unit.now, saved = unit.saved
         cdef Course course = self.course(unit)
         if unit.is_working:
@@ -316,6 +342,7 @@ cdef class Progress(Actor):
         return now
 
     cdef void catch_up(self, Unit *unit) noexcept:
+        """Advance the stored positions of a unit to the present time."""
         cdef Course course = self.course(unit)
         if unit.is_working:
             advance(&unit.now, &unit.saved, &course, self.kernel.now_ns - unit.since_ns)
@@ -323,22 +350,25 @@ cdef class Progress(Actor):
 
     cdef void count_sibling(self, Py_ssize_t job, int change) noexcept:
         """Record that one of a job's several units begins (1) or ceases (-1) to work."""
-        if self.working_count_J[job] == (change < 0):  # it is the first or the last
+        if self.working_count_J[job] == (change < 0):  # the count goes from 0 to 1, or from 1 to 0
             self.working_ns_J[job] -= change * self.kernel.now_ns
         self.working_count_J[job] += change
 
     cdef int pause(self, Py_ssize_t unit) except -1:
+        """Record that a unit no longer works, and cancel its timer."""
         cdef Unit *entry = &self.unit_P[unit]
         if not entry.is_working:
             return 0
         self.catch_up(entry)
-        entry.is_working, entry.speed = False, 1
+        entry.is_working = False
+        entry.speed = 1
         self.ending_count -= will_end(entry)
         if self.pod_P[unit].has_siblings:
             self.count_sibling(entry.job, -1)
         return self.exits.cancel(unit)
 
     cdef int set_timer(self, Py_ssize_t unit) except -1:
+        """Set the timer of a unit to when it will complete or time out. Its position must be up to date."""
         cdef Unit *entry = &self.unit_P[unit]
         cdef Course course = self.course(entry)
         cdef int64_t left_ns = within_limit(entry, &entry.now, time_to_end(&entry.now, &course))
@@ -367,7 +397,7 @@ cdef inline bint has_run(const Unit *unit) noexcept:
 
 
 cdef inline void charge(Unit *unit, int64_t cost_ns) noexcept:
-    """Add to what a unit that does not work owes, or take from it, and save its position."""
+    """Add ``cost_ns``, which may be negative, to what a paused unit owes, and save its position. Its time limit grows by as much."""
     unit.now.owed_ns = min(unit.now.owed_ns + cost_ns, ENDLESS)
     unit.resume_ns = min(unit.resume_ns + cost_ns, ENDLESS)
     if unit.limit_ns != ENDLESS:
@@ -380,6 +410,7 @@ cdef inline bint will_end(const Unit *unit) noexcept:
 
 
 cdef inline int64_t within_limit(const Unit *unit, const Position *position, int64_t time_ns) noexcept:
+    """Return ``time_ns``, but at most what is left of a unit's time limit at ``position``. Return 0 if the unit has ended."""
     if unit.is_over:
         return 0
     return time_ns if unit.limit_ns == ENDLESS else max(min(time_ns, unit.limit_ns - position.clock_ns), 0)
@@ -388,7 +419,8 @@ cdef inline int64_t within_limit(const Unit *unit, const Position *position, int
 cdef void fill_units(
     Progress progress, const int64_t[:] size_J, const int64_t[:] gang_J, const int64_t[:] duration_ns_J, const int64_t[:] limit_ns_J
 ) noexcept:
-    cdef Py_ssize_t job, pod, first = 0
+    """Divide the Pods of a trace into units. A negative duration or time limit means that the job has none."""
+    cdef Py_ssize_t job, pod, first = 0  # ``first`` is the job's first Pod
     cdef Unit *entry
     for job in range(size_J.shape[0]):
         for pod in range(first, first + size_J[job]):
@@ -396,7 +428,9 @@ cdef void fill_units(
             progress.pod_P[pod].has_siblings = size_J[job] > 1 and not gang_J[job]
             if progress.pod_P[pod].unit == pod:
                 entry = &progress.unit_P[pod]
-                entry.job, entry.size, entry.speed = job, progress.nominal_size_J[job] if gang_J[job] else 1, 1
+                entry.job = job
+                entry.size = progress.nominal_size_J[job] if gang_J[job] else 1
+                entry.speed = 1
                 entry.work_ns = ENDLESS if duration_ns_J[job] < 0 else duration_ns_J[job]
                 # A Pod's ``activeDeadlineSeconds`` is a whole number, and at least 1.
                 entry.limit_ns = ENDLESS if limit_ns_J[job] < 0 else max((limit_ns_J[job] + SECOND - 1) // SECOND, 1) * SECOND

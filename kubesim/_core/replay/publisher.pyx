@@ -27,7 +27,9 @@ cdef class DirectPublisher(Publisher):
     cdef dict wait_reasons       # caches the code for each value of ``Failure.reasons``
 
     def __init__(self, DirectPodStore store not None, wait_reason):
-        self.store, self.wait_reason, self.wait_reasons = store, wait_reason, {}
+        self.store = store
+        self.wait_reason = wait_reason
+        self.wait_reasons = {}
 
     cpdef bint bind_directly(self, PodInfo info) except -1:
         """Bind an assumed Pod; false if it was deleted meanwhile."""

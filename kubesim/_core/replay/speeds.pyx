@@ -1,7 +1,11 @@
-"""Track which Pods run where, and set the speeds in the progress record at the end of each instant in which that has changed.
+"""Apply a user's speed function, which says how fast a job runs on the nodes where it was placed and beside the jobs that share them.
 
-A unit is asked about when it starts. It is asked about again only if its neighbours were read, since the answer cannot otherwise depend
-on them. Until the neighbours of some unit are needed, nothing is kept by node.
+A *unit* is a gang, or one Pod of any other job, and is identified by the index of its first Pod. Its *neighbours* are the other units on
+its nodes. ``Speeds`` tracks which Pods run where. After the other events of the same simulated time, it calls the function for each unit
+whose speed may have changed, and writes the result to the progress record.
+
+The function is called when a unit starts. It is called again when a neighbour starts or stops, but only if it has read the neighbours,
+since its result cannot otherwise depend on them.
 """
 
 cimport cython
@@ -16,18 +20,22 @@ from weakref import ref as weak_reference
 
 @cython.final
 cdef class Speeds:
-    """Registers with ``progress``, and calls ``ask(job, nodes, neighbours)`` for the speed of a unit.
+    """Keeps the speeds in ``progress`` up to date.
 
-    ``job_of`` turns the index of a job into what ``ask`` receives. ``neighbours()`` returns the same for the other units on ``nodes``.
+    Args:
+        progress: The record of each job's work. It calls ``started`` and ``stopped``.
+        job_of: Turns the index of a job into the object that ``ask`` receives.
+        ask: The speed function, ``ask(job, nodes, neighbours)``. ``nodes`` has the node name of each Pod of the unit, and ``neighbours()``
+            returns the jobs of the other units on those nodes.
     """
 
     cdef Progress progress
     cdef object job_of, ask
-    cdef list node_P    # None unless the Pod runs
+    cdef list node_P    # for each Pod, the name of the node on which it runs, or None
     cdef dict units_on  # node -> a list with the unit of each running Pod on it; None until it is needed
     cdef dict readers   # node -> the units whose speed depends on what runs there
-    cdef set outdated   # units
-    cdef Wakeup wakeup
+    cdef set outdated   # the units whose speed must be computed again
+    cdef Wakeup wakeup  # the event that calls ``_update``
 
     def __init__(self, Progress progress not None, job_of, ask):
         self.progress = progress
@@ -66,13 +74,14 @@ cdef class Speeds:
         return jobs
 
     cdef list change_node(self, node_name):
-        """Return the units on a node, which the caller changes."""
+        """Mark the speeds that depend on a node as outdated. Return the list of the node's units, for the caller to change."""
         if readers := self.readers.pop(node_name, None):
             self.outdated |= readers
             self.wakeup.set()
         return self.units_on.setdefault(node_name, [])
 
     cdef dict by_node(self):
+        """Return ``units_on``, which is built on first use."""
         cdef Py_ssize_t pod
         if self.units_on is None:
             self.units_on = {}
@@ -97,11 +106,13 @@ cdef class Speeds:
                 self.update_unit(unit)
 
     cdef int update_unit(self, Py_ssize_t unit) except -1:
+        """Call the speed function for one unit, and record the result."""
         cdef Neighbours neighbours = Neighbours.__new__(Neighbours)
         neighbours.speeds = self
         neighbours.unit = unit
         self.progress.set_speed(unit, self.ask(self.job(unit), self.nodes_of(unit), neighbours))
-        # Whoever has kept the function may call it when other Pods run, so it must find its answer now.
+        # The user's code may have kept ``neighbours``, to call it later when other Pods run. If the object is still alive, fix its
+        # answer now. Otherwise that work is saved.
         reference = weak_reference(neighbours)
         neighbours = None
         kept = reference()
@@ -120,6 +131,7 @@ cdef class Neighbours:
     cdef set nodes, others  # None until ``find``
 
     cdef int find(self) except -1:
+        """Look up the unit's nodes and the other units on them, unless that has been done."""
         if self.nodes is not None:
             return 0
         cdef dict units_on = self.speeds.by_node()

@@ -1,3 +1,5 @@
+# Declarations for steps.pyx. A *step* is an event of a replay. ``Steps`` calls it directly, without the *kernel* (the simulation's event
+# loop), if it would be the kernel's next event anyway. An *instant* is one value of the simulated clock, and can have many events.
 cimport cython
 from libc.stdint cimport int64_t
 
@@ -44,11 +46,13 @@ cdef class Actor:
 @cython.final
 cdef class Steps:
     cdef readonly EventQueue kernel
-    cdef bint is_running  # a step that the kernel has called has not returned yet
-    cdef Fifo next_steps  # the addresses of the Wakeups that come before every event in the kernel; their owners keep them alive
-    cdef public int64_t horizon_ns  # a step may move the clock on to this time; 0 unless the replay alone drives the kernel
-    cdef Wakeup late_step  # a step of PRIORITY_LATE that was requested while ``is_running``, or None
-    cdef Wakeup ahead_step  # the step that follows once the current one has returned, at ``ahead_ns``; or None
+    cdef bint is_running  # whether we are inside a step that the kernel has called
+    # The time at which the present run ends. ``Steps`` may advance the clock up to it. It is 0 if other code drives the kernel too.
+    cdef public int64_t horizon_ns
+    # The steps to call directly when the current one returns, in this order:
+    cdef Fifo next_steps    # steps of this instant, as addresses of Wakeups, which their owners keep alive
+    cdef Wakeup late_step   # the step of PRIORITY_LATE in this instant, or None
+    cdef Wakeup ahead_step  # a step at the later time ``ahead_ns``, or None
     cdef int64_t ahead_ns
 
     cdef int once(self, Wakeup step) except -1

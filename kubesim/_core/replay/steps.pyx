@@ -1,8 +1,13 @@
-"""The typed events of a replay, and the shortcut that keeps most of them out of the kernel.
+"""The events of a replay, called *steps*, and a shortcut that runs most of them without queuing them in the kernel.
 
-Most steps of a Pod follow one another within an instant: a binding is sent to the watch, or an exit is reported. If the kernel has no other
-event in that instant, such a step would be its next event, so it is called directly once the current step has returned. Otherwise it goes
-to the kernel. The same holds for a step that follows a watch latency later. The order of all events is the same either way.
+The *kernel* is the simulation's event loop. It keeps its events in a heap, ordered by time and then by priority. An *instant* is one value
+of the simulated clock. A ``Wakeup`` is a reusable event: ``set()`` schedules it for this instant unless it is pending already, and its
+``handle`` is 0 unless it is pending.
+
+One step often causes another in the same instant: a binding is sent to the watch, or an exit is reported. If the kernel has no other event
+in that instant, the new step would be its next event. ``Steps`` then skips the heap, and calls the new step when the current one has
+returned. It does the same for a step that follows after a delay, if the kernel has no event until then. The order of all events is the same
+with and without the shortcut.
 """
 
 cimport cython
@@ -18,7 +23,7 @@ cdef enum:
 
 @cython.final
 cdef class Fifo:
-    """A queue of integers. Use ``push``, and ``pop`` unless it ``is_empty``."""
+    """A queue of integers in a ring buffer. steps.pxd has its functions ``push``, ``pop`` and ``is_empty``."""
 
     def __cinit__(self):
         self.items, self.mask = <int64_t *> PyMem_Malloc(FIFO_SIZE * sizeof(int64_t)), FIFO_SIZE - 1
@@ -29,6 +34,7 @@ cdef class Fifo:
         PyMem_Free(self.items)
 
     cdef int grow(self) except -1:
+        """Double the size of the ring."""
         cdef size_t position, mask = 2 * self.mask + 1
         cdef int64_t *items = <int64_t *> PyMem_Malloc((mask + 1) * sizeof(int64_t))
         if items == NULL:
@@ -36,7 +42,8 @@ cdef class Fifo:
         for position in range(self.start, self.end):
             items[position & mask] = self.items[position & self.mask]
         PyMem_Free(self.items)
-        self.items, self.mask = items, mask
+        self.items = items
+        self.mask = mask
         return 0
 
 
@@ -53,9 +60,12 @@ cdef class Step(Wakeup):
 
     def __init__(self, Steps steps not None, Actor actor not None, int action, int priority=PRIORITY_NORMAL):
         Wakeup.__init__(self, steps.kernel, actor, priority=priority)
-        self.steps, self.actor, self.action = steps, actor, action
+        self.steps = steps
+        self.actor = actor
+        self.action = action
 
     cdef int run(self) except -1:
+        """Perform the action. If the kernel has called this step, then also run the steps that have taken the shortcut."""
         self.handle = 0
         if self.steps.is_running:
             return self.actor.act(self.action)
@@ -70,13 +80,14 @@ cdef class Step(Wakeup):
 
 @cython.final
 cdef class Steps:
-    """Schedules the steps of one replay for the current instant."""
+    """Schedules the steps of one replay, either through the shortcut or in the kernel."""
 
     def __init__(self, EventQueue kernel not None):
-        self.kernel, self.next_steps = kernel, Fifo()
+        self.kernel = kernel
+        self.next_steps = Fifo()
 
     cdef int once(self, Wakeup step) except -1:
-        """Do as ``step.set()`` does, for a step of the normal priority."""
+        """Run a step of the normal priority later in this instant, unless it is pending already."""
         if step.handle:
             return 0
         if not self.is_running or has_event_now(self.kernel, PRIORITY_NORMAL):
@@ -86,7 +97,7 @@ cdef class Steps:
         return push(self.next_steps, <intptr_t> <void *> step)
 
     cdef int again(self, Wakeup step) except -1:
-        """Run a step of the normal priority once more, even if it is pending."""
+        """Run a step of the normal priority later in this instant. If it is pending already, it runs once more."""
         if self.is_running and not has_event_now(self.kernel, PRIORITY_NORMAL):
             return push(self.next_steps, <intptr_t> <void *> step)
         self.kernel.insert(self.kernel.now_ns, PRIORITY_NORMAL, step, ())
@@ -98,15 +109,17 @@ cdef class Steps:
             return self.again(step)
         cdef EventQueue kernel = self.kernel
         cdef int64_t time_ns = kernel.now_ns + delay_ns
+        # Take the shortcut if no other step is waiting, the run lasts until ``time_ns``, and the kernel has no event until then.
         cdef bint is_last = self.is_running and is_empty(self.next_steps) and self.late_step is None and not kernel.stop_requested
         if is_last and time_ns <= self.horizon_ns and (not kernel.heap_count or time_ns < kernel.heap[0].time_ns):
-            self.ahead_step, self.ahead_ns = step, time_ns
+            self.ahead_step = step
+            self.ahead_ns = time_ns
         else:
             kernel.insert(time_ns, PRIORITY_NORMAL, step, ())
         return 0
 
     cdef int late(self, Wakeup step) except -1:
-        """Do as ``step.set()`` does, for the replay's one step of PRIORITY_LATE."""
+        """Run the step of PRIORITY_LATE after the other steps of this instant, unless it is pending. A replay has only one such step."""
         if self.is_running and not step.handle:
             self.late_step = step
         else:
@@ -114,6 +127,7 @@ cdef class Steps:
         return 0
 
     cdef int run_next_steps(self) except -1:
+        """Run the steps that have taken the shortcut. If the kernel is asked to stop, leave those of this instant in its heap."""
         cdef Wakeup step
         while True:
             if not is_empty(self.next_steps):

@@ -1,3 +1,5 @@
+# Declarations for store.pyx, the in-memory store that stands in for the API server when a workload trace is replayed without a cluster.
+# An ``Attempt`` is one Pod object. The store records each write in ``log``, and ``watch`` delivers it to the scheduler and the kubelets.
 cimport cython
 from libc.stdint cimport int64_t
 
@@ -15,7 +17,7 @@ cdef class DirectPodStore(PodStore):
     cdef readonly AttemptLog log
     cdef readonly PodWatch watch
     cdef Fifo ended  # the Pods whose end the feed has yet to handle, each followed by its state
-    cdef Step notification
+    cdef Step notification  # the event that passes one entry of ``ended`` to the feed
 
     cdef int64_t now_ns(self) noexcept
     cpdef int write_status(self, Attempt attempt, failure, nominated, int state=*, Py_ssize_t wait_reason=*) except -1

@@ -1,4 +1,11 @@
-"""The Pods of a direct replay. ``DirectPodStore`` stands in for the apiserver: it logs each write, and passes it to the watch."""
+"""The store of Pods in a *direct replay*, which runs a workload trace without an API server.
+
+``DirectPodStore`` stands in for the API server. The feed creates Pods in it, the scheduler binds them, and the kubelets write their status.
+The store records each write in ``log``, which becomes the results, and passes it to ``watch``, which delivers it after a delay.
+
+``pod`` is an index into the trace, and an ``Attempt`` is one Pod object that was created for it. ``log.log_FA[field, attempt.number]`` is
+one field of an attempt, such as its state.
+"""
 
 cimport cython
 from libc.stdint cimport int64_t
@@ -15,11 +22,15 @@ cdef class DirectPodStore(PodStore):
     """The Pods of the trace that ``feed`` submits. A write to an attempt that has ended does nothing."""
 
     def __init__(self, Steps steps not None, TraceFeed feed not None, Py_ssize_t pod_count, int64_t latency_ns):
-        self.steps, self.feed, self.log = steps, feed, AttemptLog(pod_count)
+        self.steps = steps
+        self.feed = feed
+        self.log = AttemptLog(pod_count)
         self.watch = PodWatch(steps, self.log, latency_ns)
-        self.ended, self.notification = Fifo(), Step(steps, self, 0)
+        self.ended = Fifo()
+        self.notification = Step(steps, self, 0)
 
     cdef int64_t now_ns(self) noexcept:
+        """Return the time since the start of the trace."""
         return self.steps.kernel.now_ns - self.feed.origin_ns
 
     cpdef int create(self, Py_ssize_t pod) except -1:
@@ -59,10 +70,11 @@ cdef class DirectPodStore(PodStore):
         return True
 
     cdef int mark_running(self, Attempt attempt) except -1:
+        """Record that a Pod is running and ready."""
         if attempt.has_ended:
             return 0
         self.log.log_FA[STATE, attempt.number] = RUNNING
-        if attempt.start_ns != NEVER:
+        if attempt.start_ns != NEVER:  # it has run before, and keeps its start time
             return self.watch.add(OTHER, attempt)
         attempt.start_ns = self.steps.kernel.now_ns
         self.log.log_FA[READY_NS, attempt.number] = self.now_ns()
@@ -94,6 +106,6 @@ cdef class DirectPodStore(PodStore):
         return self.steps.again(self.notification)
 
     cdef int act(self, int action) except -1:
-        """Tell the feed of one attempt that has ended."""
+        """Tell the feed of one attempt that has ended. ``ended`` holds the Pod and then its state."""
         cdef Py_ssize_t pod = pop(self.ended)
         return self.feed.end_pod(pod, pop(self.ended))

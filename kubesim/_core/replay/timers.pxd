@@ -1,3 +1,4 @@
+# Declarations for timers.pyx, which keeps one timer for each of K integer keys, and schedules only the earliest in the event loop.
 cimport cython
 from libc.stdint cimport int64_t
 
@@ -7,7 +8,7 @@ from kubesim._core.replay.steps cimport Step
 
 cdef struct Timer:
     int64_t time_ns
-    int64_t ticket  # grows with each timer that is set, so it orders those of one instant
+    int64_t ticket  # a serial number, which orders timers with equal times
     Py_ssize_t key
 
 
@@ -15,9 +16,9 @@ cdef struct Timer:
 cdef class Timers:
     cdef EventQueue kernel
     cdef Step step
-    cdef Timer *heap            # a binary heap; a timer whose ticket is not that of its key is cancelled
+    cdef Timer *heap            # a binary heap, which may still hold timers that were cancelled or moved
     cdef Py_ssize_t count, capacity
-    cdef int64_t[::1] ticket_K  # 0 for a key without a timer
+    cdef int64_t[::1] ticket_K  # the ticket of each key's valid timer, or 0 if it has none
     cdef int64_t last_ticket
     cdef int64_t step_ns, handle  # the time and the handle of ``step`` in the kernel; the handle is 0 if it is not there
 

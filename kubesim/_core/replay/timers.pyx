@@ -1,4 +1,11 @@
-"""One timer for each of many keys, of which only the earliest is an event of the kernel. That keeps the kernel's own heap small."""
+"""One timer for each of many integer keys. A replay uses them for the times at which its running jobs end.
+
+The timers are in a binary heap of their own. Only the earliest is an event of the *kernel*, the simulation's event loop, which keeps the
+kernel's heap small.
+
+Each timer gets a serial number, its *ticket*, and ``ticket_K`` has the ticket of each key's valid timer. Cancelling or moving a timer only
+changes that entry. The outdated timer stays in the heap, and is dropped when it reaches the top.
+"""
 
 cimport cython
 from cpython.mem cimport PyMem_Free, PyMem_Realloc
@@ -14,7 +21,8 @@ cdef class Timers:
     """Timers for the keys below ``key_count``. ``step`` runs when one is due, and must call ``pop_due`` until that returns -1."""
 
     def __init__(self, Step step not None, Py_ssize_t key_count):
-        self.kernel, self.step = step.steps.kernel, step
+        self.kernel = step.steps.kernel
+        self.step = step
         self.ticket_K = np.zeros(key_count, np.int64)
 
     def __dealloc__(self):
@@ -28,10 +36,12 @@ cdef class Timers:
             grown = <Timer *> PyMem_Realloc(self.heap, (2 * self.capacity + 64) * sizeof(Timer))
             if grown == NULL:
                 raise MemoryError
-            self.heap, self.capacity = grown, 2 * self.capacity + 64
+            self.heap = grown
+            self.capacity = 2 * self.capacity + 64
         self.last_ticket += 1
         self.ticket_K[key] = self.last_ticket
         self.count += 1
+        # Sift up. The parent of ``index`` is ``(index - 1) >> 1``.
         while index and time_ns < self.heap[(index - 1) >> 1].time_ns:
             self.heap[index] = self.heap[(index - 1) >> 1]
             index = (index - 1) >> 1
@@ -60,10 +70,12 @@ cdef class Timers:
         return -1
 
     cdef void drop_first(self) noexcept:
+        """Remove the top of the heap, and sift the last timer down from there."""
         cdef Py_ssize_t child = 1, index = 0
         self.count -= 1
         cdef Timer last = self.heap[self.count]
         while child < self.count:
+            # Take the right child if it exists and is earlier. Adding the condition avoids a branch.
             child += child + 1 < self.count and is_before(&self.heap[child + 1], &self.heap[child])
             if not is_before(&self.heap[child], &last):
                 break
@@ -72,7 +84,7 @@ cdef class Timers:
         self.heap[index] = last
 
     cdef int schedule_step(self) except -1:
-        """Move the kernel's event to the time of the earliest timer."""
+        """Drop outdated timers from the top of the heap, and move the kernel's event to the time of the earliest valid one."""
         while self.count and self.ticket_K[self.heap[0].key] != self.heap[0].ticket:
             self.drop_first()
         if self.handle:

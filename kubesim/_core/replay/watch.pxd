@@ -1,3 +1,5 @@
+# Declarations for watch.pyx, which delivers the changes of Pods to the scheduler and the kubelets when a trace is replayed without an API
+# server. An ``Attempt`` is one Pod object, and a ``Step`` is an event of the simulation.
 cimport cython
 from libc.stdint cimport int64_t
 
@@ -20,8 +22,8 @@ cdef class PodWatch(Actor):
     cdef public PodHandler scheduler, kubelets
     cdef Fifo writes  # the undelivered changes, each as ``attempt.number << CHANGE_BITS | kind``
     cdef object statuses  # a deque with the new status for each of them that is STATUS_UPDATED
-    cdef Py_ssize_t unsent_count, in_transit_count  # the changes that wait for ``sending``, and the earlier ones in transit
-    cdef Step sending, delivery
+    cdef Py_ssize_t unsent_count, in_transit_count  # how many of ``writes`` wait for ``sending``, and how many for ``delivery``
+    cdef Step sending, delivery  # the events that call ``send`` and ``deliver``
     cdef object on_send  # called once, at the next ``sending``; or None
 
     cdef int add(self, int change, Attempt attempt) except -1

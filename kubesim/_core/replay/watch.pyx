@@ -1,7 +1,13 @@
-"""The watch of Pods in a direct replay. As in a cluster, changes travel in batches.
+"""The watch of Pods in a *direct replay*, which runs a workload trace without an API server.
 
-The apiserver notices a write after the events that were already due in that instant. The first such write starts a batch, which arrives
-``latency_ns`` later, and all writes until then join it.
+It delivers each change of a Pod to the scheduler and the kubelets, with the same timing as a watch in a simulated cluster:
+
+1. ``add`` queues the change when it is written.
+2. ``send`` runs at the same simulated time, after the events that were already due. It adds the queued changes to the batch that is in
+transit, or starts a batch if there is none.
+3. ``deliver`` passes the whole batch to the handlers, ``latency_ns`` after the batch was started.
+
+An ``Attempt`` is one Pod object, and a ``Step`` is an event that calls ``act``.
 """
 
 cimport cython
@@ -13,8 +19,8 @@ from kubesim._core.replay.steps cimport Actor, Fifo, Step, Steps, pop, push
 from collections import deque
 
 cdef enum:
-    SEND, DELIVER
-    CHANGE_BITS = 3
+    SEND, DELIVER  # the actions of ``PodWatch.act``
+    CHANGE_BITS = 3  # a queued change is one integer: the attempt's number, followed by this many bits for the kind of change
 
 
 cdef class PodHandler(Actor):
@@ -30,11 +36,16 @@ cdef class PodWatch(Actor):
     """Delivers each change to ``scheduler`` and then to ``kubelets``, which the caller sets."""
 
     def __init__(self, Steps steps not None, AttemptLog log not None, int64_t latency_ns):
-        self.steps, self.log, self.latency_ns, self.writes, self.statuses = steps, log, latency_ns, Fifo(), deque()
-        self.sending, self.delivery = Step(steps, self, SEND), Step(steps, self, DELIVER)
+        self.steps = steps
+        self.log = log
+        self.latency_ns = latency_ns
+        self.writes = Fifo()
+        self.statuses = deque()
+        self.sending = Step(steps, self, SEND)
+        self.delivery = Step(steps, self, DELIVER)
 
     def when_sending(self, function):
-        """Call ``function`` when the apiserver notices a write that is made now. The watch of nodes shares that moment."""
+        """Call ``function`` once, at the next ``send``. The watch of nodes uses this to send its changes at the same moment."""
         self.on_send = function
         self.steps.once(self.sending)
 
@@ -69,7 +80,7 @@ cdef class PodWatch(Actor):
             write = pop(self.writes)
             change, attempt = write & ((1 << CHANGE_BITS) - 1), <Attempt> self.log.by_number[write >> CHANGE_BITS]
             status = self.statuses.popleft() if change == STATUS_UPDATED else None
-            if change == ENDED:
+            if change == ENDED:  # this is the attempt's last change, so it can be freed
                 self.log.by_number[attempt.number] = None
             self.scheduler.on_change(change, attempt, status)
             if change == BOUND or change == ENDED:

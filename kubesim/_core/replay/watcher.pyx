@@ -48,13 +48,20 @@ cdef class SchedulerWatcher(PodHandler):
     cdef bint plugins_read_objects                      # whether a plugin may read the API objects of bound Pods and of events
 
     def __init__(self, scheduler, Steps steps not None, PodInfoFactory info_factory, events, bint plugins_read_objects):
-        self.scheduler, self.info_factory, self.plugins_read_objects = scheduler, info_factory, plugins_read_objects
+        self.scheduler = scheduler
+        self.info_factory = info_factory
+        self.plugins_read_objects = plugins_read_objects
         self.pod_add, self.assigned_add, self.assigned_delete = events
-        self.kernel, self.steps = steps.kernel, steps
+        self.kernel = steps.kernel
+        self.steps = steps
         self.queue = scheduler.queue
-        self.wakeup, self.outcomes = scheduler.wakeup, scheduler.outcomes
+        self.wakeup = scheduler.wakeup
+        self.outcomes = scheduler.outcomes
         core = scheduler.engine.core
-        self.cache, self.start_log, self.gangs, self.gangs_by_name = core.cache, core.start_log, core.gangs, core.gangs.by_name
+        self.cache = core.cache
+        self.start_log = core.start_log
+        self.gangs = core.gangs
+        self.gangs_by_name = core.gangs.by_name
 
     cdef int on_change(self, int change, Attempt attempt, status) except -1:
         if change == CREATED:
@@ -104,7 +111,8 @@ cdef class SchedulerWatcher(PodHandler):
 
     cdef int on_started(self, PodInfo info, int64_t seconds) except -1:
         """Record a Pod's start time, in seconds since 1970, and clear its nominated node."""
-        info.start_seconds, info.nominated = seconds, None
+        info.start_seconds = seconds
+        info.nominated = None
         if self.plugins_read_objects and info._obj is not None:
             self.scheduler.record_start_in_object(info)
         return self.start_log.append(info.row)
