@@ -47,12 +47,14 @@ def series_warnings(metric: str, source: Any) -> Iterator[str]:
     """Yield the ways in which a pandas Series, which ``read_demand`` has accepted, may mean something else than was read."""
     if not (hasattr(source, "to_frame") and hasattr(source, "index")):
         return
-    # Arithmetic keeps the name of a Series, so a unit in it may be out of date, and is not applied.
+    # A unit in the name of a Series is not applied. The name survives arithmetic, as in ``cpu_milli / 1000``, so it may be out of date.
     if unit_of(str(source.name), metric):
         unit = "cores" if metric == "cpu" else "bytes"
         yield f"the Series {source.name!r} is read as {unit}; pass a DataFrame to apply the unit in its name, or else rename it"
     index = source.index
-    if index.dtype.kind in "iu" and not unit_in(str(index.name)) and index.max() < EPOCH_MIN_NS // SECOND and index.isin(index + 1).any():
+    has_bare_integers = index.dtype.kind in "iu" and not unit_in(str(index.name))
+    # Warn if the integers are too small for Unix timestamps, and some are consecutive.
+    if has_bare_integers and index.max() < EPOCH_MIN_NS // SECOND and index.isin(index + 1).any():
         yield f"the index of the Series for {metric} is read as seconds, but may count rows or hours; name it, as in rename_axis('hour')"
 
 
@@ -79,12 +81,13 @@ def _as_table(source: Any) -> Any:
     if isinstance(source, str | Path) or hasattr(source, "columns"):
         return source
     items = list(source.items() if hasattr(source, "items") else source)
-    if all(isinstance(item, Mapping) for item in items):
+    if all(isinstance(item, Mapping) for item in items):  # a list of rows
         return items
     if not all(isinstance(item, Iterable) and not isinstance(item, str) and len(list(item)) == 2 for item in items):
         raise ValueError("expected a table with a time column, or pairs of a time and a value")
     if any(isinstance(value, Iterable) and not isinstance(value, str) for _, value in items):
         return dict(items)  # the pairs are (column name, values)
+    # The pairs are (time, value). The index of a Series may name its unit, unless it has timedeltas (dtype kind "m").
     has_unit = hasattr(source, "reset_index") and source.index.dtype.kind != "m" and unit_in(str(source.index.name))
     title = source.index.name if has_unit else "seconds"
     return {title: [_time_cell(time) for time, _ in items], "value": [value for _, value in items]}
@@ -93,8 +96,9 @@ def _as_table(source: Any) -> Any:
 def _with_index_as_column(frame: Any) -> Any:
     """Return a DataFrame with its index as a column, unless that only numbers the rows of a table that has its own time column."""
     titles = [str(title) for title in frame.columns]
-    if any(frame.index.names):
+    if any(frame.index.names):  # a named index becomes a column, unless there is one of that name
         return frame if {*frame.index.names} & {*titles} else frame.reset_index()
+    # An index of integers only numbers the rows if the first column is not CPU or memory, and so may have the times.
     may_begin_with_times = frame.index.dtype.kind in "iu" and len(titles) > 1 and not resource_of(titles[0])
     return frame if may_begin_with_times or any(map(names_time, titles)) else frame.reset_index()
 
@@ -121,9 +125,11 @@ def read_grid(source: Any) -> Grid:
 
 def _single_series(metric: str, grid: Grid) -> StepSeries:
     """Return the series of ``metric`` from a table about one workload. If there is only one metric column, it may have any name."""
-    others = [title for title in grid.header if resource_of(title) != metric]  # so that their synonyms cannot be in conflict
+    # Treat the other columns as custom metrics, so that two of them that both look like memory, for example, are no error.
+    others = [title for title in grid.header if resource_of(title) != metric]
     time_columns, workload_column, metrics = classify(grid, custom=others)
     column = next((index for name, index in metrics.items() if metric in (name, grid.header[index])), None)
+    # The only metric column will do, unless CPU is wanted and its header says memory, or the reverse.
     if column is None and len(metrics) == 1 and not (metric in RESOURCES and any(map(resource_of, metrics))):
         [column] = metrics.values()
     if column is None:
@@ -165,6 +171,7 @@ def _amounts(grid: Grid, column: int, metric: str) -> list[float | None]:
     if unit == "%":
         raise rows[0].error(CELL, f"{'cores' if metric == 'cpu' else 'bytes'} of the whole workload: a percentage does not say of what")
     amounts = [_amount(row, metric, unit or "") for row in rows]
+    # Tiny amounts of memory without any unit were probably meant as MiB or GiB.
     is_tiny = metric == "memory" and 0 < max(filter(None, amounts), default=0) < UNITLESS_MEMORY_BYTES_MIN
     have_suffix = (row.cells[CELL][-1].isalpha() for row, amount in zip(rows, amounts) if amount)
     if is_tiny and unit is None and not any(have_suffix):
@@ -173,6 +180,7 @@ def _amounts(grid: Grid, column: int, metric: str) -> list[float | None]:
 
 
 def _amount(row: Row, metric: str, header_unit: str) -> float | None:
+    """Parse one cell, such as ``1.5``, ``500m`` or ``512 MiB``. A bare number gets ``header_unit``. Return None for an empty cell."""
     text = row.cells[CELL]
     if text.lower() in EMPTY or text == "undefined":  # Grafana's word for a series without a sample at that time
         return None
@@ -181,6 +189,7 @@ def _amount(row: Row, metric: str, header_unit: str) -> float | None:
     number = None if parts is None else row.number(CELL, parts[1])
     amount: str | float = text
     if parts is not None and number is not None:
+        # Rewrite the cell as a Kubernetes quantity: "512 MiB" becomes "512Mi", and "1.2 K" becomes "1.2k".
         unit = header_unit if parts[1] == text else parts[2]
         suffix = _COUNT_UNITS.get(unit, unit if metric == "cpu" else BYTE_UNITS.get(unit.lower(), unit))
         amount = f"{number:f}{suffix}" if suffix else float(number)
@@ -191,6 +200,7 @@ def _amount(row: Row, metric: str, header_unit: str) -> float | None:
 
 
 def _step_series(grid: Grid, times_ns: Sequence[int], amounts: Sequence[float | None], rows: Iterable[int]) -> StepSeries:
+    """Return the series of the given rows, sorted by time. Raises ValueError if one time has two values."""
     values: dict[int, float] = {}
     for row in rows:
         amount = amounts[row]

@@ -1,8 +1,10 @@
-"""Decide what the columns of a demand table are: its time, its workload, and its metrics with their units.
+"""Decide which columns of a demand table have the time, the workload's name and the metrics, and in which units.
 
-Headers are compared as those of traces are, without case and punctuation, and a trace's headers for time, CPU and memory all apply.
-Such a *synonym* is used only if no column is called exactly ``time``, ``cpu`` or ``memory``, and it is not the name of a custom metric.
-A *demand* is the load on a workload over time. A ``Grid`` is the table with its cells unparsed, and a *key* is a normalised header.
+A *demand* is the load on a workload over time, such as its CPU use. A ``Grid`` is the table with its cells unparsed. A *title* is a
+column's header as written, and its *key* is the title without case and punctuation: ``CPU (milli)`` has the key ``cpumilli``.
+
+The headers that job traces use for time, CPU and memory, such as ``cpu_milli``, are accepted here as *synonyms*. A synonym counts only if
+no column is called exactly ``time``, ``cpu`` or ``memory``, and if it is not the name of a custom metric.
 """
 
 import re
@@ -24,9 +26,11 @@ TIME_COLUMNS = ("time", "timestamp", "seconds", "date", "datetime", "t", "ds")
 LABEL_COLUMNS = ("series", "name", "tags", "label", "metric", "unit")
 ROW_NUMBER_COLUMNS = ("", "unnamed0", "index", "level0", "id", "row", "no")  # ignored if they count the rows
 CPU_UNITS = {"m": "m", "milli": "m", "millicores": "m", "millicpu": "m", "mcpu": "m", "mcores": "m", "nanocores": "n", "cores": ""}
+# The key of each header that job traces know -> the field and the unit that it stands for.
 _TRACE_COLUMNS = {header_key(title): column for title, column in {**PODS.fallbacks, **PODS.columns}.items() if column}
+# A key such as "timems" or "elapsedseconds".
 _TIME_WITH_UNIT = re.compile(r"(time|timestamp|elapsed|offset)(s|secs?|seconds|ms|us|ns|min|minutes|h|hours|days|utc)?")
-_DATE = re.compile(r"\d{4}[-/]\d\d[-/]\d\d.*")
+_DATE = re.compile(r"\d{4}[-/]\d\d[-/]\d\d.*")  # a cell that begins like 2026-03-01
 _FILLER_WORDS = frozenset(("usage", "used", "demand", "load", "total", "in"))
 KNOWN_HEADERS = (*TIME_COLUMNS, WORKLOAD, "value", *(key for key, column in _TRACE_COLUMNS.items() if column.field in RESOURCES))
 
@@ -47,13 +51,16 @@ def classify(grid: Grid, custom: Collection[str] = ()) -> Columns:
         if title and grid.header.count(title) > 1:
             raise ValueError(f"{where}: the column {title!r} appears twice; expected different names")
     workload = keys.index(WORKLOAD) if WORKLOAD in keys else None
-    free = [index for index, key in enumerate(keys) if index != workload and not _is_label_or_row_number(key, grid, index)]
-    times = [_time_column(grid, keys, [index for index in free if not resource_of(grid.header[index])], has_workloads=workload is not None)]
+    # The columns that can be the time or a metric.
+    candidates = [index for index, key in enumerate(keys) if index != workload and not _is_label_or_row_number(key, grid, index)]
+    time_candidates = [index for index in candidates if not resource_of(grid.header[index])]
+    times = [_time_column(grid, keys, time_candidates, has_workloads=workload is not None)]
     if "date" in keys and keys[times[0]] != "date" and is_time_of_day(grid.columns[times[0]][0]):
-        times.insert(0, keys.index("date"))
+        times.insert(0, keys.index("date"))  # the date and the time of day are in two columns
     metrics: dict[str, int] = {}
-    for index in free:
+    for index in candidates:
         title = grid.header[index]
+        # A column "series" with names in it, not numbers, means that an export has several series one below the other.
         names = set(grid.columns[index].texts()) if keys[index] == "series" else set()
         if names and not any(map(quantity.is_quantity, names)):
             raise ValueError(f"{where}: there are {len(names)} series; expected one, such as their sum, or a column called {WORKLOAD}")
@@ -69,6 +76,7 @@ def classify(grid: Grid, custom: Collection[str] = ()) -> Columns:
 
 
 def _is_label_or_row_number(key: str, grid: Grid, index: int) -> bool:
+    """Whether a column can be ignored: it is a label with one value in all rows, or it counts the rows from 0 or 1."""
     if key in LABEL_COLUMNS:
         return len(set(grid.columns[index].texts())) == 1
     if key not in ROW_NUMBER_COLUMNS:
@@ -81,16 +89,23 @@ def _is_label_or_row_number(key: str, grid: Grid, index: int) -> bool:
 def names_time(title: str) -> bool:
     """Whether a header is one of those for a time."""
     key = header_key(title)
-    is_count = _words(title) in (["arrivals"], ["starts"])  # without its punctuation, "arrival_s" is the same
+    is_count = _words(title) in (["arrivals"], ["starts"])  # these are counts, but have the same keys as "arrival_s" and "start_s"
     trace_field = _TRACE_COLUMNS[key].field if key in _TRACE_COLUMNS and not is_count else ""
     return key in TIME_COLUMNS or trace_field in ("arrival", "start") or bool(_TIME_WITH_UNIT.fullmatch(key))
 
 
 def _time_column(grid: Grid, keys: Sequence[str], candidates: Sequence[int], has_workloads: bool) -> int:
-    """Choose the column with the strongest sign of being the time. A synonym such as ``time_ms`` may also be a metric."""
-    # Each list has the columns that show one sign. The first column counts as a sign unless it is also the last.
+    """Return the index of the time column. Raises ValueError if there is none.
+
+    A header alone is weak evidence, since ``time_ms`` may also be a metric. So the choice is, in this order:
+
+    1. A column with one of the exact names in ``TIME_COLUMNS``.
+    2. The first column, if its header or its first cell looks like a time.
+    3. A column that looks like a time, or else the first column, if its values are sorted. With several workloads they need not be.
+    4. Any column whose header names a time or a unit of time.
+    """
     exact = [keys.index(name) for name in TIME_COLUMNS if name in keys]
-    first = [each for each in candidates[:1] if each < len(keys) - 1]
+    first = [each for each in candidates[:1] if each < len(keys) - 1]  # the first candidate, unless it is the last column
     named = [each for each in candidates if names_time(grid.header[each])]
     dated = [each for each in candidates if _DATE.fullmatch(grid.columns[each][0]) or is_time_of_day(grid.columns[each][0])]
     units = [each for each in candidates if unit_in(keys[each])]  # the whole header is a unit, such as "minute"
@@ -112,13 +127,14 @@ def _is_in_order(texts: Sequence[str]) -> bool:
 
 
 def _words(title: str) -> list[str]:
-    return re.findall(r"[^\W_]+|%", title.lower())
+    return re.findall(r"[^\W_]+|%", title.lower())  # runs of letters and digits, and percent signs
 
 
 def resource_of(title: str) -> str:
     """Return "cpu" or "memory" for a header such as ``cpu_milli`` or ``Memory usage (GiB)``, and "" for any other."""
     column = _TRACE_COLUMNS.get(header_key(title))
     if column is None or "%" in title:
+        # Without filler words such as "usage", the header must be a resource and at most a unit.
         words = [word for word in _words(title) if word not in _FILLER_WORDS]
         column = _TRACE_COLUMNS.get(words[0]) if words else None
         if column is None or len(words) > 2 or (len(words) == 2 and _unit_of_word(words[1], column.field) is None):

@@ -16,7 +16,7 @@ CELL = "cell"  # the only field of the rows made here
 EPOCH_MIN_NS = 10**9 * SECOND  # a later time is taken as a Unix timestamp, not as an offset from the start
 EPOCH_UNITS = {"ns": 1e18, "us": 1e15, "ms": 1e12}  # the smallest number that is taken as a Unix timestamp in each unit
 SERIAL_DAYS = (36_526, 54_789)  # the serial day numbers that spreadsheets use for the years 2000 to 2049
-_UNITS = {
+_UNITS = {  # a unit -> a regular expression for its names in a header
     "ns": "ns|nanos|nanoseconds?",
     "us": "us|micros|microseconds?",
     "ms": "ms|millis|milliseconds?",
@@ -52,6 +52,7 @@ def read_times_ns(grid: Grid, columns: Sequence[int]) -> list[int]:
     texts = [_with_24_hour_time(" ".join(cells)) for cells in zip(*parts)]
     unit = _infer_unit(title, list(cell_rows(grid, title, texts)))
     times_ns = [trace_cells.time_ns(row, CELL) or 0 for row in cell_rows(grid, title, texts, unit)]
+    # Dates and Unix timestamps count from the earliest one. Small numbers are times since the start already.
     first_ns = min(times_ns) if min(times_ns) >= EPOCH_MIN_NS else 0
     if min(times_ns) < 0 or max(times_ns) - first_ns >= EPOCH_MIN_NS:
         raise ValueError(f"{grid.source}: the times span more than 30 years; expected either dates or times since the start")
@@ -70,7 +71,7 @@ def unit_in(title: str) -> str:
 
 
 def _words(title: str) -> list[str]:
-    return [word.lower() for word in re.findall(r"[A-Z]?[a-z]+|[A-Z]+", title)]
+    return [word.lower() for word in re.findall(r"[A-Z]?[a-z]+|[A-Z]+", title)]  # also splits camelCase
 
 
 def _with_iso_dates(texts: Sequence[str]) -> list[str]:
@@ -93,7 +94,8 @@ def _with_24_hour_time(text: str) -> str:
 
 def _infer_unit(title: str, rows: Sequence[Row]) -> str:
     """Return the unit of bare numbers: the one in the header, or else the one that makes them Unix timestamps, or else seconds."""
-    words, header_unit = _words(title), unit_in(title)
+    words = _words(title)
+    header_unit = unit_in(title)
     numbers = [number for row in rows if (number := row.number(CELL)) is not None]
     if not numbers or header_unit not in ("", "s"):
         return header_unit

@@ -67,8 +67,10 @@ class ExportAdapter:
 
     def warnings(self) -> list[Problem]:
         """Return one warning for each kind of change that ``adapted`` has made."""
-        groups = self._items_by_warning.items()
-        return [first.warning(f"{text} (and {len(rest)} more like it)" if rest else text) for text, (first, *rest) in groups]
+        return [
+            first.warning(f"{text} (and {len(rest)} more like it)" if rest else text)
+            for text, (first, *rest) in self._items_by_warning.items()
+        ]
 
     def _warn(self, item: Item, text: str) -> None:
         self._items_by_warning.setdefault(text, []).append(item)
@@ -144,6 +146,7 @@ def _controlling_owners(obj: Object) -> list[tuple[str, str]]:
     """The kind and name of an object's controller and, for a Pod of a ReplicaSet, of the Deployment above it."""
     owners = obj["metadata"].get("ownerReferences") or ()
     found = [(each.get("kind", ""), each.get("name", "")) for each in owners if each.get("controller")]
+    # A ReplicaSet has the name of its Deployment, followed by the hash that its Pods have as a label.
     suffix = f"-{value_at(obj, 'metadata.labels.pod-template-hash')}"
     return found + [("Deployment", name.removesuffix(suffix)) for kind, name in found if kind == "ReplicaSet" and name.endswith(suffix)]
 
@@ -158,7 +161,8 @@ def _has_finished(obj: Object) -> bool:
 
 
 def _describes_old_cluster(obj: Object) -> bool:
-    kind, namespace = obj["kind"], _namespace(obj)
+    kind = obj["kind"]
+    namespace = _namespace(obj)
     if kind in ("Service", "Endpoints", "EndpointSlice"):
         return (namespace, obj["metadata"].get("name")) == ("default", "kubernetes")
     return kind in ("Event", "IPAddress", "VolumeAttachment") or (kind, namespace) == ("Lease", "kube-node-lease")

@@ -33,7 +33,7 @@ def deployments(pod_count: int, nodes: Sequence[Object], stream: Stream, namespa
         raise ValueError(f"the number of Pods is {pod_count}; expected a number from 0 to {PODS_MAX}")
     cpus = _request_choices(CPU_MILLI, _request_limit(nodes, "cpu", pod_count) * 1000)
     memories = _request_choices(MEMORY_MIB, _request_limit(nodes, "memory", pod_count) / 2**20)
-    count = -(-pod_count // REPLICAS_PER_DEPLOYMENT)
+    count = -(-pod_count // REPLICAS_PER_DEPLOYMENT)  # rounded up
     width = len(str(count))
     result = []
     for index in range(count):

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Mapping
 
+# In "m6g.xlarge", the category is "m", the generation "6", the family "m6g" and the size "xlarge".
 NAME = re.compile(r"(?P<family>(?P<category>[a-z]+)(?P<generation>\d+)[a-z0-9-]*)\.(?P<size>[a-z0-9-]+)")
 GRAVITON = re.compile(r"a1\.|[a-z]+\d+g")  # the types with AWS's ARM processors
 EBS_ZONE = "topology.ebs.csi.aws.com/zone"
@@ -26,7 +27,7 @@ def properties(name: str, capacity: Mapping[str, int]) -> dict[str, str]:
         return {}
     cpu_count = -(-capacity["cpu"] // 1000)  # millicores, rounded up to whole CPUs
     per_cpu = MIB_PER_CPU.get(match["category"], 0) if int(match["generation"]) >= 5 else 0
-    if match["category"] == "t" and match["size"].endswith("large"):
+    if match["category"] == "t" and match["size"].endswith("large"):  # the larger burstable types have the memory of category m
         per_cpu = MIB_PER_CPU["m"]
     reported_gib = -(-capacity["memory"] // 2**30)  # rounded up
     memory_mib = max(per_cpu * cpu_count, reported_gib * 1024)

@@ -40,7 +40,8 @@ class Item:
         """A label such as ``Deployment "web"``; empty if the object is too malformed to have one."""
         if not isinstance(self.object, dict):
             return ""
-        kind, metadata = self.object.get("kind"), self.object.get("metadata")
+        kind = self.object.get("kind")
+        metadata = self.object.get("metadata")
         if not isinstance(kind, str) or not isinstance(metadata, dict):
             return ""
         return f'{kind} "{metadata.get("name") or metadata.get("generateName") or ""}"'

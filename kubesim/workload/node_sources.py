@@ -59,7 +59,8 @@ def read_nodes(path: str | Path, warn: Warn = warnings.warn) -> list[Object]:
     """Return the Nodes of a file."""
     from kubesim.workload.traces.reading import read_node_csv
 
-    text, source = files.read_text(path), files.source_name(path)
+    text = files.read_text(path)
+    source = files.source_name(path)
     if not text.strip():  # a failed `kubectl get nodes > file` leaves an empty file
         raise refusal(source, "the file is empty; expected Node objects, or a count and a template")
     if TABLE_HEADER.match(text) and Path(path).is_file():  # a CSV table whose file name does not end in .csv

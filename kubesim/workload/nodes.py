@@ -11,6 +11,7 @@ from typing import Any
 from kubesim.api import schema
 from kubesim.api.checker import Record, check, whole
 from kubesim.api.conditions import conditions_of, is_down
+from kubesim.api.meta import with_labels
 from kubesim.api.problems import ManifestError, Problem
 from kubesim.kubelet.interfaces.cni import NODE_COUNT_MAX
 from kubesim.types import Object
@@ -18,7 +19,8 @@ from kubesim.workload.exported import SERVER_FIELDS, without
 from kubesim.workload.fields import field_problems
 from kubesim.workload.manifests import Item, flatten_lists, shown
 
-HOSTNAME, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"
+HOSTNAME = "kubernetes.io/hostname"
+ZONE = "topology.kubernetes.io/zone"
 ZONES_MAX = 1000
 # Specific to one machine, and so dropped when a Node is used as a template.
 MACHINE_SPECIFIC_FIELDS = {
@@ -89,8 +91,7 @@ def with_zones(nodes: Sequence[Object], zones: int) -> list[Object]:
     result = list(nodes)
     unzoned = [index for index, node in enumerate(nodes) if zones and ZONE not in node["metadata"]["labels"]]
     for number, index in enumerate(unzoned):
-        metadata = nodes[index]["metadata"]
-        result[index] = {**nodes[index], "metadata": {**metadata, "labels": {**metadata["labels"], ZONE: f"zone-{number % zones + 1}"}}}
+        result[index] = with_labels(nodes[index], {ZONE: f"zone-{number % zones + 1}"})
     return result
 
 

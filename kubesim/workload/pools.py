@@ -23,7 +23,8 @@ from kubesim.workload.node_pool import POOL_LABEL, PRICE_ANNOTATION, pool_of
 from kubesim.workload.nodes import NODES_MAX, ZONE, ZONES_MAX
 
 POOLS_MAX = 100
-ON_DEMAND, SPOT = "on-demand", "spot"
+ON_DEMAND = "on-demand"
+SPOT = "spot"
 PoolSource = str | Path | Mapping[str, Any] | Sequence[Mapping[str, Any]]
 
 
@@ -84,7 +85,11 @@ class Pool:
         usual in the cluster.
         """
         # Without explicit zones, use the pool's zone label, or else the zones of its members, or else those of the whole cluster.
-        zones = self.zones or sorted({self.labels[ZONE]} if ZONE in self.labels else set(map(zone_of, members or templates.nodes)) - {""})
+        zones = self.zones
+        if not zones and ZONE in self.labels:
+            zones = [self.labels[ZONE]]
+        elif not zones:
+            zones = sorted(set(map(zone_of, members or templates.nodes)) - {""})
         drivers = () if members else templates.typical_drivers(templates.nodes)
         by_zone = {}
         for zone in zones or [""]:
@@ -172,6 +177,7 @@ def check_pools(value: Any, name: str, document: files.Document | None) -> list[
     if not isinstance(entries, list) or not 0 < len(entries) <= POOLS_MAX:
         raise refusal(name, f'expected "pools:" with a list of 1 to {POOLS_MAX} pools, each with a name and a price')
     checked = check(entries, list_of(POOL), name, document, path)
+    # The keys of an entry are the fields of ``Pool``, except that ``provision_time`` has become nanoseconds.
     pools = [Pool(**{f"{key}_ns" if key == "provision_time" else key: value for key, value in entry.items()}) for entry in checked]
     checker = Checker(name, document)
     for index, pool in enumerate(pools):

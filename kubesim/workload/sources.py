@@ -105,7 +105,7 @@ class _Reader:
     def read(self, source: str | Path | Manifest) -> list[Manifest]:
         if isinstance(source, Manifest):
             return [source]
-        if isinstance(source, str) and ("\n" in source or not source or source.startswith("{")):
+        if isinstance(source, str) and ("\n" in source or not source or source.startswith("{")):  # YAML or JSON text, not a path
             return [self._parse(source, files.INLINE)]
         if source == files.STDIN:
             return [self._parse(files.read_text(source), files.source_name(source))]

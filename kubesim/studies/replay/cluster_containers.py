@@ -1,10 +1,12 @@
-"""In cluster mode, keep the simulated kubelets and the replay's ``Progress`` (the *record* of each job's work) in step.
+"""In a replay on a whole simulated cluster, connect the kubelets to ``Progress``, the *record* of the work that each job has done.
 
-The kubelets report here when a container of the trace starts or exits. Usually the record knows when the work is done, allowing for speeds
-and checkpoints, and then makes the container exit. A container is *scripted* if a custom model, a Behavior or a fault decides when and how
-it exits. The kubelet ends such a container, and the record only observes it.
+The kubelets report here when a container of the trace starts or exits. A container can then end in one of two ways:
 
-A *unit* is a gang, or one Pod of any other job. A *worker* is the kubelet's state for one Pod.
+- Usually the record computes when the work is done, allowing for speeds and checkpoints, and calls ``finish`` to make the container exit.
+- A container is *scripted* if a custom model, a Behavior or a fault decides when and how it exits. The kubelet ends such a container, and
+  the record only observes it.
+
+A *unit* is a gang, or one Pod of any other job. A *worker* is the kubelet's state for one Pod. ``pod`` is an index into the trace.
 """
 
 from collections.abc import Mapping
@@ -24,7 +26,7 @@ if TYPE_CHECKING:
 class ClusterContainers(Containers):
     """Receives the kubelets' reports, and ends containers for the record.
 
-    ``existing`` has the index in the trace of each attempt that has not ended, by namespace and name.
+    ``existing`` maps the namespace and name of each of the trace's Pods that has not ended to its index in the trace.
 
     Attributes:
         scripted: The Pods that were scripted by something other than a fault.
@@ -41,7 +43,11 @@ class ClusterContainers(Containers):
         kubelets.reachability_listeners.append(self._on_reachability_change)
 
     def started(self, worker: "Worker", index: int, planned_exit: tuple[int, int] | None) -> bool:
-        """Record the start of a container, and return whether the record ends it. ``planned_exit`` is (run time, exit code) or None."""
+        """Record the start of a container. Return True if the record will end it, and False if the kubelet must.
+
+        ``index`` is the container's position in its Pod. ``planned_exit`` is what the kubelet would do, as (run time, exit code), or None
+        if it would never end the container.
+        """
         pod = self._existing.get((worker.namespace, worker.name))
         if pod is None:
             return False
@@ -52,11 +58,12 @@ class ClusterContainers(Containers):
         is_scripted = self._is_scripted(pod, running, planned_exit)
         if not is_scripted:
             self._workers[pod] = running
-            running.state.deadline_ns = NEVER_NS
+            running.state.deadline_ns = NEVER_NS  # the record enforces the time limit too
         self._progress.start(pod, running.node.name, is_scripted)
         return not is_scripted
 
     def _is_scripted(self, pod: int, worker: "PodWorker", planned_exit: tuple[int, int] | None) -> bool:
+        """Return whether the kubelet must end a Pod: it is set to crash, or some Pod of its unit does not run as the record expects."""
         first, *others = (container.parsed for container in worker.state.containers)
         unit = self._progress.unit_of(pod)
         run_ns, _ = self._progress.planned_ns(unit)
@@ -64,6 +71,7 @@ class ClusterContainers(Containers):
             return True
         expected_exit = None if run_ns == ENDLESS_NS else (run_ns, 0)
         restarts_after_exit = planned_exit is not None and first.restart == "Always"
+        # The record models only one container that exits once, with code 0, when its work is done.
         if others or planned_exit != expected_exit or restarts_after_exit:
             self.scripted.add(pod)
             self._hand_back(unit)
@@ -93,6 +101,7 @@ class ClusterContainers(Containers):
         return 0
 
     def _on_reachability_change(self, node_name: str) -> None:
+        """Tell the record about the Pods of a node that has lost power."""
         agent = self._kubelets.nodes.get(node_name)
         if agent is not None and not agent.alive:
             for worker in agent.workers.values():

@@ -28,8 +28,10 @@ USER = "trace"
 RETRIABLE_ERRORS = ("exceeded quota", "status unknown for quota")
 ENDED_STATES = (State.PREEMPTED, State.TIMED_OUT, State.DELETED, State.SUSPENDED, State.FAILED, State.TAINTED)
 STATE_BY_REASON = {STATES[state].reason: state for state in ENDED_STATES}
-FAULT_BY_EXIT_REASON = {"OOMKilled": "oom", "Error": "crash-loop"}  # a Pod that fails for another reason was rejected by its kubelet
-BACK_OFF_NS, BACK_OFF_NS_MAX = 10 * SECOND, 6 * MINUTE  # as the Job controller replaces failed Pods
+# The kind of fault that can explain a container's exit reason. A Pod that fails for any other reason was rejected by its kubelet.
+FAULT_BY_EXIT_REASON = {"OOMKilled": "oom", "Error": "crash-loop"}
+BACK_OFF_NS = 10 * SECOND  # the delay before a failed Pod is replaced; it doubles up to the maximum, as in the Job controller
+BACK_OFF_NS_MAX = 6 * MINUTE
 Key = tuple[str, str]  # (namespace, name)
 
 
@@ -38,8 +40,8 @@ class ClusterPodStore(PodStore):
 
     Attributes:
         existing: The index in the trace of each attempt that has not ended.
-        submitted: The Pod of every attempt so far, as its ``Trace.lasting_number``.
-        failed_by_fault: The attempts that failed through no fault of their own.
+        submitted: For every attempt so far, the number that identifies its Pod in the results (``Trace.lasting_number``).
+        failed_by_fault: The attempts that failed because of an injected fault.
         quota_rejected: The Pods that wait for a ResourceQuota.
     """
 
@@ -109,8 +111,7 @@ class ClusterPodStore(PodStore):
 
     def interrupt(self, pod: int, state: int) -> int:
         """End a Pod now, if it exists. ``state`` is the ``State`` that is recorded as the reason."""
-        template = self._trace.templates[self._trace.template_J[self._trace.job_P[pod]]]
-        namespace = template.namespace
+        namespace = self._trace.templates[self._trace.template_J[self._trace.job_P[pod]]].namespace
         name = self._pods.name(pod)
         if pod in self.quota_rejected:
             self.quota_rejected.remove(pod)
@@ -143,7 +144,7 @@ class ClusterPodStore(PodStore):
         self._feed.handle_end(pod, state)
 
     def _is_due_to_fault(self, reason: str) -> bool:
-        """Return whether a fault that lasts, or that has just happened, explains why a Pod failed."""
+        """Return whether a fault that is active, or that was injected at this very time, explains why a Pod failed."""
         faults = self._cluster.faults
         now_ns = self._cluster.kernel.now_ns
         kinds = {fault.kind.name for fault in faults.active().values()}

@@ -1,7 +1,9 @@
 """Pause a trace replay at each scheduling decision, so that user code can make it. ``replay(policy=...)`` and ``SteppedReplay`` use this.
 
 A ``Decision`` is the choice of a node for one Pod, and a ``JobDecision`` is the choice of the job that a batch queue starts next.
-An ``AllocationDecision`` is that of the size and the nodes of all jobs.
+An ``AllocationDecision`` is the choice of the size and the nodes of all jobs. ``DecisionLoop`` runs the replay from one to the next.
+
+Array shapes use N for the nodes, P for the Pods of the trace, Q for the waiting jobs, and R for resources.
 """
 
 from collections.abc import Callable
@@ -203,7 +205,7 @@ class DecisionLoop:
         elif isinstance(current, AllocationDecision):
             assert self._queue is not None and isinstance(self._queue.decider, Allocations)
             self._queue.decider.plan(choice)
-            self._queue.dispatcher.resume(-1)
+            self._queue.dispatcher.resume(-1)  # -1 means that no single job was chosen
         elif choice is None or _is_feasible(choice, current.feasible):
             self._offers.choose(None if choice is None else int(choice))
         else:
@@ -217,7 +219,8 @@ class DecisionLoop:
                 raise ValueError(f"no job is still to arrive or to end after {current}; expected an index or None, since can_wait is false")
             dispatcher.skip()
             player = self._player
-            if player.arrived_count < player.trace.job_count:  # the queue is not told of a job that arrives and waits for another
+            # Decide again at the next arrival. The queue would not wake by itself if that job still waits for one that it depends on.
+            if player.arrived_count < player.trace.job_count:
                 dispatcher.wake(int(player.trace.arrival_ns_J[player.arrived_count]) - player.now_ns)
         elif choice is None or _is_feasible(choice, current.feasible):
             dispatcher.resume(-1 if choice is None else int(current.jobs.index[choice]))  # -1 lets the queue choose

@@ -1,7 +1,12 @@
-"""The options that the replay of a trace (a table of recorded jobs) adds to a cluster's configuration.
+"""Read and check the options that only the replay of a trace (a table of recorded jobs) has, and attach what they ask for to the replay.
 
-A batch queue and quotas both delay jobs before they reach the scheduler. A policy is a function that chooses nodes in the scheduler's
-place.
+``ReplayConfig.of`` adds the options to a cluster's configuration. Its ``attach_*`` methods then set up the ``Player``, which submits the
+jobs. The options are:
+
+- A batch queue and quotas, which delay jobs before they reach the scheduler.
+- An allocator, a kind of queue that also sets each job's number of Pods and their nodes.
+- A policy, which is a function that chooses nodes in the scheduler's place, or an external scheduler.
+- The speed, the checkpoints and the restart cost of jobs, which determine their progress.
 """
 
 from collections.abc import Mapping
@@ -105,9 +110,9 @@ class ReplayConfig(ClusterConfig):
             return None
         columns = JobColumns(player.trace)
         if isinstance(self.queue, Allocator):
-            is_loose_J = ~columns.trace.gang_J & (columns.trace.size_J > 1)  # several Pods, but no gang
-            loose = is_loose_J.nonzero()[0].tolist()
-            warnings = [f"{player.first_of(loose)} has independent Pods, which an allocator runs as a gang"] if loose else []
+            has_independent_pods_J = ~columns.trace.gang_J & (columns.trace.size_J > 1)
+            jobs = has_independent_pods_J.nonzero()[0].tolist()
+            warnings = [f"{player.first_of(jobs)} has independent Pods, which an allocator runs as a gang"] if jobs else []
             return Queues(columns, attach_allocator(player, columns, self.queue, self, interference), warnings)
         quota = None
         warnings = []
@@ -130,7 +135,7 @@ def _check_beside_allocator(options: Mapping[str, Any], values: Mapping[str, Any
 
 
 def _check_function(name: str, value: object, mapping: str) -> None:
-    """Raise ValueError unless an option is None or a plain function. ``mapping`` says in words what that takes and returns."""
+    """Raise ValueError unless an option is None or a plain function. ``mapping`` describes its argument and result for the message."""
     if callable(value):
         check_sync_function(name, value)
     elif value is not None:

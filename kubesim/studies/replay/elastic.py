@@ -1,11 +1,14 @@
-"""The trace that an ``Allocator`` plays, in which any job may grow.
+"""Extend a trace with spare Pods, so that an ``Allocator`` (a user's policy that resizes jobs) can let any job grow.
 
-The *nominal* trace is the one that the user gave, and a job always owns the Pods that it has there. For each attempt in which the job is
-larger, it borrows more from a pool of *spare* Pods at the end of this trace. The pool is sized for what the nodes can hold, so its memory
-does not grow with the number of jobs.
+A replay identifies a Pod by its index in the trace's arrays, so a job that grows needs more indexes. The *nominal* trace is the one that
+the user gave, and each job always owns its Pods there. ``ElasticTrace`` appends a pool of *spare* Pods, which a job borrows for as long as
+it is larger. The pool is sized for what the nodes can hold, so its memory does not grow with the number of jobs.
 
 A spare Pod serves several jobs in turn, so its index does not identify it in the results. Each *loan* of one Pod to one job therefore gets
-a *lasting number*. At the end, ``settle`` builds an ordinary trace in which each job owns as many Pods as it ever had.
+a *lasting number*. For example, if the nominal trace has 10 Pods, they have the numbers 0 to 9, and the loans get 10, 11 and so on. At the
+end, ``settle`` builds an ordinary trace in which each job owns as many Pods as it ever had.
+
+The suffix of an array's name gives its dimensions: J jobs, P Pods, R resources, L loans, A attempts (an attempt is one start of a Pod).
 """
 
 from collections import Counter
@@ -28,14 +31,17 @@ class ElasticTrace(Trace):
     ``job_P`` and ``requests_PR`` show a spare Pod as part of the job that borrowed it last.
     """
 
-    size_max: int
-    number_P: Ints  # an own Pod's index; for a spare Pod, the number of own Pods plus the position of its latest loan in these lists:
+    size_max: int  # the number of Pods to which any job may grow
+    number_P: Ints  # each Pod's lasting number; for a spare Pod, that of its latest loan
     lent_jobs: list[int]  # for each loan so far: the job that got the Pod
     lent_indexes: list[int]  # for each loan so far: the Pod's index within that job
 
     @classmethod
     def of(cls, nominal: Trace, size_max: int, nodes: Sequence[Object] | None) -> Self:
-        """Return the trace in which jobs may have ``size_max`` Pods on these nodes, or on any. Raises ValueError."""
+        """Return ``nominal`` with enough spare Pods for jobs of up to ``size_max`` Pods. Raises ValueError if that makes too many Pods.
+
+        ``nodes`` limit the number of spare Pods. Pass None if nodes may be added during the replay.
+        """
         growth_J = np.maximum(min(size_max, PODS_MAX + 1) - nominal.size_J, 0)
         spare_count = int(growth_J.sum())
         if nodes is not None and spare_count:
@@ -55,7 +61,7 @@ class ElasticTrace(Trace):
         return trace
 
     def pod_name(self, pod: int) -> str:
-        """Return the name of a Pod, which has an index if its job may have several."""
+        """Return the name of a Pod: its job's name, followed by its index within the job if the job may have several Pods."""
         job = self.job_P.item(pod)
         loan = self.number_P[pod] - self.nominal.pod_count  # negative for an own Pod
         index = pod - self.first_pod_J[job] if loan < 0 else self.lent_indexes[loan]
@@ -72,12 +78,15 @@ class ElasticTrace(Trace):
         ``number_A`` is the lasting number of each attempt. The second result is each attempt's Pod in the new trace.
         """
         nominal = self.nominal
-        job_L, index_L = np.array([self.lent_jobs, self.lent_indexes], np.int64)  # the suffix L is by loan
-        size_J = np.maximum(self.size_J, min(self.size_max, 2))  # so that the same Pods have an index in their names
+        job_L, index_L = np.array([self.lent_jobs, self.lent_indexes], np.int64)
+        # The largest size of each job. If jobs may grow it is at least 2, so that Pod names keep the index that ``pod_name`` gave them.
+        size_J = np.maximum(self.size_J, min(self.size_max, 2))
         np.maximum.at(size_J, job_L, index_L + 1)
         settled = nominal.elastic(size_J)
+        # The index in the new trace of each nominal Pod, and of each loan.
         own_pods = np.arange(nominal.pod_count) + (settled.first_pod_J - nominal.first_pod_J)[nominal.job_P]
         lent_pods = settled.first_pod_J[job_L] + index_L
+        # ``times`` charges all of a job's time to its nominal Pods, so the added Pods get 0.
         totals: dict[str, Any] = {}
         for name in ("running_ns_P", "cost_ns_P", "lost_ns_P"):
             totals[name] = np.zeros(settled.pod_count, np.int64)

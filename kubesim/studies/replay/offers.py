@@ -1,7 +1,7 @@
 """Pause the scheduler of a trace replay before it places a Pod, so that other code can influence the choice of node.
 
-This serves two purposes. The paused Pod can be *offered* to user code, which chooses its node. Or a batch queue can limit which nodes a job
-uses.
+This serves two purposes. The paused Pod can be *offered* to user code: ``next_offer`` returns it, and ``choose`` takes the chosen node. Or
+a batch queue can limit which nodes a job uses, with ``confine``.
 
 A *unit* is a gang, or one Pod of any other job. Pods are identified by their index in the trace, and nodes by their row in the node table.
 """
@@ -68,12 +68,12 @@ class PodOffers:
             is_in_gang = bool(paused.info.facts.group)  # ``facts`` is the parsed Pod spec, and ``group`` names its gang
             if pod is not None and self._placement is None and (is_in_gang or self._node_limits):
                 self._placement = self._begin_placement(pod)
-            if self._placement is not None:
+            if self._placement is not None:  # offer the next Pod of the tentative placement
                 pod = self._pod_of(self._placement.info)
                 feasible_N = self._placement.feasible()
-            elif pod is not None and not is_in_gang:
+            elif pod is not None and not is_in_gang:  # offer a single Pod
                 feasible_N = self._engine.feasible_N(paused.info)
-            else:
+            else:  # a gang that does not fit, or a Pod from outside the trace
                 pod = None
             if pod is not None and b"\1" in feasible_N.tobytes():  # the same as feasible_N.any(), but several times as fast
                 return pod, feasible_N
@@ -126,6 +126,7 @@ class PodOffers:
             self._scheduler.kernel.soon(self._delegate_to_scheduler)
 
     def _delegate_to_scheduler(self) -> None:
+        """Let the scheduler choose the nodes of the paused Pods, within any limits that ``confine`` has set."""
         while (paused := self._scheduler.paused_pod) is not None:
             if self._placement is None and (pod := self._pod_of(paused.info)) is not None:
                 self._placement = self._begin_placement(pod)

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from kubesim.faults.injector import Injector
 
 TIMEOUT_NS = 10 * SPAN_NS_MAX  # 100 years: ten times the longest span of a trace
-FUTILE_FAILURES_MAX = 1000
+FUTILE_FAILURES_MAX = 1000  # a run stops after this many node failures in a row during which no job could end
 
 
 class Player(TraceFeed):
@@ -56,8 +56,10 @@ class Player(TraceFeed):
     pods: TracePods
     autoscaler: "Autoscaler | None"
     speeds: "Speeds | None" = None
-    has_indexed_infos = False  # whether the scheduler's record of each Pod of a table has the Pod's index in the trace
-    has_idle_rounds = False  # whether an allocator's rounds have gone on for long, although no job worked toward its end
+    has_indexed_infos = False  # whether the scheduler's record of a Pod (``PodInfo``) has the Pod's index in the trace
+    # An allocator is a user's policy that resizes jobs, and is called at regular *rounds*. This says whether its rounds have gone on for
+    # a long time without any job running that could end.
+    has_idle_rounds = False
     _futile_count = 0  # the failures in a row during which no job ran that could end
 
     @property
@@ -87,7 +89,7 @@ class Player(TraceFeed):
 
     @cached_property
     def offers(self) -> PodOffers:
-        """The helper that pauses the scheduler at each Pod, so that user code can choose its node or a batch queue can limit its nodes."""
+        """The object that pauses the scheduler at each Pod, so that user code can choose its node or a batch queue can limit its nodes."""
         return PodOffers(self.scheduler, self.pod_of, self.gang_pods)
 
     @cached_property
@@ -141,7 +143,10 @@ class Player(TraceFeed):
         return self.done or self._futile_count >= FUTILE_FAILURES_MAX
 
     def _on_fault(self) -> None:
-        """Stop a run in which only nodes fail and recover. A large cluster always awaits some repair, so it would never be idle."""
+        """Count a fault, and stop a run in which nothing happens except that nodes fail and recover.
+
+        With random failures, a large cluster always has some node under repair, so it would never become idle.
+        """
         has_nothing_to_end = self.arrived_count == self.trace.job_count and not self.progress.ending_count
         has_endless_failures = self.faults is not None and self.faults.recurs()
         if self.stops_when_done and has_nothing_to_end and has_endless_failures:
@@ -210,7 +215,7 @@ class Player(TraceFeed):
         return jobs
 
     def first_of(self, jobs: Collection[int]) -> str:
-        """Describe the first of some jobs, for a warning."""
+        """Describe the first of some jobs for a warning, as in ``jobs.csv:7: job train (and 2 more)``."""
         first = min(jobs)
         more = f" (and {len(jobs) - 1:,} more)" if len(jobs) > 1 else ""
         return f"{self.trace.location(first)}: job {self.trace.job_name(first)}{more}"

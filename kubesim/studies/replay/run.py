@@ -106,7 +106,7 @@ def replay(
         >>> round(replay(pods, nodes=1).metrics["makespan_seconds"])
         120
     """
-    arguments = locals()
+    arguments = locals()  # the arguments by name, to sort them into those of the workload and those of the replay
     workload_options = {name: arguments[name] for name in WorkloadOptions.__annotations__}
     replay_options = {name: arguments[name] for name in dispatch.OPTIONS}
     with progress_display("reading", progress is True) as status:

@@ -2,7 +2,7 @@
 
 Karpenter expires nodes after a fixed lifetime, and an evicted Pod of a trace loses the work that it has not saved. Without this check, a
 replay with such a Pod would not end. A trace is a table of recorded jobs, and the ``Player`` replays it. Pods and jobs are identified by
-their index in the trace. Arrays that end in ``_P`` have an entry per Pod, and those in ``_J`` one per job.
+their index in the trace. A *unit* is a gang, or one Pod of any other job.
 """
 
 from collections.abc import Iterator
@@ -40,7 +40,7 @@ class StallDetector:
         autoscaler.on_expiry.append(self._on_node_expiry)
 
     def _on_node_expiry(self, node_name: str, lifetime_ns: int) -> None:
-        if not self._expiry_count:
+        if not self._expiry_count:  # watch the ends of Pods only from the first expiry on
             self._player.on_end.append(self._on_pod_end)
         self._expiry_count += 1
         for pod in self._player.pods_of_node(node_name):
@@ -48,12 +48,14 @@ class StallDetector:
                 self._mark_stalled(pod)
 
     def _on_pod_end(self, pod: int, state: int) -> None:
+        """Count the node expiries after which a Pod's unit was interrupted without having saved more work."""
         if state not in DISPLACED or self._arrived_count != self._player.arrived_count:
             self._arrived_count = self._player.arrived_count  # the replay has made progress, so start counting again
             self._interruptions = {}
             return
-        unit = self._player.progress.unit_of(pod)
-        expiries = self._interruptions.setdefault((unit, self._player.progress.done_ns(unit)), set())
+        progress = self._player.progress
+        unit = progress.unit_of(pod)
+        expiries = self._interruptions.setdefault((unit, progress.done_ns(unit)), set())
         expiries.add(self._expiry_count)
         if len(expiries) == ROUNDS_MAX and self._run_ns(pod):
             self._mark_stalled(pod)
@@ -66,7 +68,7 @@ class StallDetector:
 
     def _mark_stalled(self, pod: int) -> None:
         trace = self._player.trace
-        job = self._player.trace.job_P[pod]
+        job = trace.job_P[pod]
         self._player.progress.mark_stalled(self._player.progress.unit_of(pod))
         self._stalled_pods.update(self._player.gang_pods(pod))
         if not self._first_stalled_job:

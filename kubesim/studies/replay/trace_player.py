@@ -97,7 +97,7 @@ class ClusterPlayer(Player):
         trace = self.trace
         submitted = store.submitted
         times = Times.of(self, self.idle_ns)
-        if isinstance(trace, ElasticTrace):
+        if isinstance(trace, ElasticTrace):  # jobs that grew have borrowed Pods; ``settle`` gives each of those to one job
             trace, pod_A, times = trace.settle(np.fromiter(submitted.values(), np.int64), times)
             submitted = dict(zip(submitted, pod_A.tolist()))
         replayed = Submitted(trace, self.origin_ns, submitted, store.failed_by_fault, times)

@@ -9,7 +9,7 @@ from itertools import count
 
 from kubesim._core.replay.progress import ENDLESS_NS, Progress
 from kubesim.api.gpus import devices_annotation
-from kubesim.api.meta import with_annotations
+from kubesim.api.meta import with_annotations, with_metadata
 from kubesim.api.resources import CPU, MEMORY
 from kubesim.kernel.time import SECOND, format_duration, format_time
 from kubesim.scheduler import PodInfo
@@ -68,7 +68,7 @@ class TracePods:
         if self._trace.duration_ns_J[job] not in (run_ns, NEVER):
             obj = with_annotations(obj, {RUN_FOR: "never" if run_ns == ENDLESS_NS else format_duration(run_ns)})
         if self._progress.attempt_count(pod) > 1:
-            obj = {**obj, "metadata": {**obj["metadata"], "name": self.name(pod)}}
+            obj = with_metadata(obj, name=self.name(pod))
         return obj
 
     # A replay can also run with only a scheduler and no apiserver. The scheduler's records of a Pod (``PodInfo``) and of its parsed spec
@@ -93,7 +93,10 @@ class TracePods:
         return with_annotations(obj, devices_annotation(info.gpus[0])) if info.gpus else obj
 
     def name(self, pod: int) -> str:
-        """Return the name of a Pod's latest attempt. Each has its own, because kube-scheduler deletes its victims by name."""
+        """Return the name of a Pod's latest attempt, such as ``train-attempt-2``.
+
+        Each attempt has its own name. kube-scheduler deletes its victims by name, so a late deletion could otherwise hit the next attempt.
+        """
         name = self._names[pod] if self._trace.inelastic is None else self._trace.pod_name(pod)
         attempt = self._progress.attempt_count(pod)
         if attempt <= 1:

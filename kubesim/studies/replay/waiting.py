@@ -1,6 +1,9 @@
 """Track the total time that Pods have waited for a node during the replay of a recorded trace of jobs.
 
 ``SteppedReplay``, which lets user code make the scheduling decisions, reports this total, for example as a reinforcement learning reward.
+The total needs no loop over the waiting Pods. It is their number times the present time, plus an offset. The offset loses the present time
+when a Pod starts to wait, and gains it when a Pod stops.
+
 Pods and jobs are identified by their indices in the trace. An array whose name ends in ``_J`` has one entry per job, and ``_P`` one per
 Pod.
 """
@@ -31,7 +34,7 @@ class WaitTracker:
         self._arrival_ns_P = memoryview(trace.nominal.arrival_ns_P)  # indexing gives Python ints, not numpy scalars
         self._weight_J = np.where(trace.gang_J & counts_gangs_once, 1, trace.size_J)  # how many Pods each job counts as
         self._counts_every_gang_member = not counts_gangs_once
-        self._is_elastic = trace.inelastic is not None
+        self._is_elastic = trace.inelastic is not None  # whether an allocator may resize the jobs
         # For each Pod that has been bound at least once: when it was interrupted, or None while it runs.
         self._interrupted_ns: dict[int, int | None] = {}
         self._arrived_count = 0  # how many job arrivals ``_waiting_count`` and ``_total_wait_offset_ns`` include
@@ -47,6 +50,7 @@ class WaitTracker:
     def total_seconds(self) -> float:
         """The sum of all waits, including those that have not ended."""
         player = self._player
+        # Add the jobs that have arrived since the last call.
         for job in range(self._arrived_count, player.arrived_count):
             weight = int(self._weight_J[job])
             self._waiting_count += weight
@@ -72,6 +76,7 @@ class WaitTracker:
         self._adjust_waiting(pod, -1, now_ns)
 
     def _on_job_end(self, job: int) -> None:
+        """Stop the wait of a job that an allocator has rejected."""
         if job in self._player.rejected:
             self._adjust_waiting(self._player.trace.first_pod_J.item(job), -1, self._player.now_ns)
 

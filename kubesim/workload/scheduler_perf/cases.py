@@ -89,6 +89,7 @@ def find(cases: list[Case], pattern: str, labels: Collection[str] = ()) -> Itera
     if not pattern and not labels and any("performance" in workload.labels for _, workload in pairs):
         labels = ("performance",)
     for case, workload in pairs:
+        # A plain label or "+label" must be present, and "-label" must be absent.
         has_labels = all((label.lstrip("+-") in workload.labels) != label.startswith("-") for label in labels)
         if has_labels and pattern in ("", case.name, f"{case.name}/{workload.name}"):
             yield case, workload
@@ -115,6 +116,7 @@ class _Reader(Checker):
         self._path = path
 
     def case(self, at: str, value: Any) -> Case | None:
+        """Check one test case and return it, or None if it is too malformed to read."""
         entry = self.record(at, value, CASE)
         if entry is None:
             return None
@@ -131,6 +133,7 @@ class _Reader(Checker):
 
     def _operation(self, at: str, value: Any, default: ObjectTemplate | None, workloads: Mapping[str, Workload]) -> Object | None:
         """Check an operation and load its templates. ``default`` is the case's Pod template, for a createPods that has none."""
+        # Field names may have any letter case, as in Go's JSON decoder.
         opcode = next((item for key, item in value.items() if key.lower() == "opcode"), None) if isinstance(value, dict) else None
         if not isinstance(opcode, str) or opcode not in OPERATIONS:
             self.invalid(f"{at}.opcode", opcode, f"expected one of {', '.join(OPERATIONS)}")
@@ -157,7 +160,8 @@ class _Reader(Checker):
 
     def _check_parameter(self, at: str, parameter: str, field_type: Any, workloads: Mapping[str, Workload]) -> None:
         """Check that every workload defines the parameter, with a value of type ``field_type``."""
-        name, has_default = parameter.removeprefix("$"), False
+        name = parameter.removeprefix("$")
+        has_default = False
         if field_type is object:  # a value of ``templateParams``, which may have the form ``$name|default``
             has_default = "|" in name
             name = name.partition("|")[0]

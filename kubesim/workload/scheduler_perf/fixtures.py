@@ -8,6 +8,7 @@ Upstream: test/integration/scheduler_perf (util.go, dra.go), test/utils/runners.
 
 from fnmatch import fnmatchcase
 
+from kubesim.api.meta import with_metadata
 from kubesim.types import Object
 from kubesim.workload.nodes import from_template
 from kubesim.workload.scheduler_perf.object_template import ObjectTemplate
@@ -58,12 +59,15 @@ def with_volume(testbed: Testbed, pod: Object, namespace: str, number: int, oper
     """Create a claim and the volume that it is bound to, and return the Pod with that claim as its only volume."""
     (volume,) = operation["persistentVolumeTemplate"].objects(1)
     (claim,) = operation["persistentVolumeClaimTemplate"].objects(1)
-    claim_name, volume_name = f"pvc-{number}", f"{namespace}-vol-{number}"
-    spec = {**(claim.get("spec") or {}), "volumeName": volume_name}
-    stored = testbed.create({**claim, "metadata": {**claim["metadata"], "name": claim_name}, "spec": spec}, namespace)["metadata"]
+    claim_name = f"pvc-{number}"
+    volume_name = f"{namespace}-vol-{number}"
+    claim_spec = {**(claim.get("spec") or {}), "volumeName": volume_name}
+    stored = testbed.create({**with_metadata(claim, name=claim_name), "spec": claim_spec}, namespace)["metadata"]
+
+    # The volume refers back to the claim, and gets its own name as its ID at the storage provider.
     spec = {**(volume.get("spec") or {}), "claimRef": {field: stored[field] for field in ("namespace", "name", "uid")}}
     spec |= {source: {**spec[source], field: volume_name} for source, field in VOLUME_ID_FIELDS.items() if source in spec}
-    testbed.create({**volume, "metadata": {**volume["metadata"], "name": volume_name}, "spec": spec})
+    testbed.create({**with_metadata(volume, name=volume_name), "spec": spec})
     return {**pod, "spec": {**pod["spec"], "volumes": [{"name": "vol", "persistentVolumeClaim": {"claimName": claim_name}}]}}
 
 
@@ -84,7 +88,8 @@ def create_resource_driver(testbed: Testbed, operation: Object) -> None:
 def allocate_claims(testbed: Testbed, operation: Object) -> None:
     """Allocate devices to the ResourceClaims of a namespace.
 
-    For each claim, the scheduler places a dummy Pod that uses it in a trial. The resulting allocation is written to the claim's status.
+    For each claim, the scheduler places a dummy Pod that uses it. That placement is rolled back, and only its allocation is written to the
+    claim's status.
     """
     engine = testbed.scheduler.engine
     profile = engine.config.profiles[0].scheduler_name

@@ -59,8 +59,9 @@ class Collector:
         self._is_selected: PodPredicate | None = None
         self._is_in_cycle = False
         engine = testbed.scheduler.engine
-        # Time the compiled cycle, and the three methods that run the others. ``decide`` takes one Pod, and the rest take a batch of
-        # similar Pods. Each lambda maps a call's argument and result to the Pods that the call has handled.
+        # A scheduling cycle runs either in compiled code, which has the hook ``measure``, or in one of three methods of the engine. Time
+        # all four. ``decide`` takes one Pod, and the other two methods take a batch of similar Pods. Each lambda maps a call's argument
+        # and result to the Pods that the call has handled.
         testbed.scheduler.batches.measure = partial(self._timed, lambda pod, _: [pod])
         self._wrap_with_timer(engine, "decide", lambda pod, _: [pod])
         self._wrap_with_timer(engine, "decide_first", lambda batch, decisions: batch[: len(decisions)])
@@ -115,6 +116,7 @@ class Collector:
             self.stop()
         testbed = self._testbed
         outcome = self._outcome
+        # The node of each measured Pod, or "" if it is pending.
         nodes = {uid: testbed.bound_to.get(uid, "") for uid in self.measured if uid in testbed.bound_to or uid in testbed.pending}
         outcome.node_count = testbed.scheduler.engine.node_count
         outcome.pod_count = len(nodes)

@@ -86,6 +86,7 @@ class ObjectTemplate:
         obj = {"apiVersion": "v1", "kind": self._kind, **values[0], "metadata": values[0].get("metadata") or {}}
         if not obj["kind"] or self._kind not in ("", obj["kind"]):
             raise refusal(self.source, f'kind: Invalid value: "{obj["kind"]}": expected {self._kind or "a kind"}')
+        # Replace an older API version if the equivalent one has this kind.
         if KINDS.find_gvk(EQUIVALENT_VERSIONS.get(str(obj["apiVersion"]), ""), str(obj["kind"])):
             obj["apiVersion"] = EQUIVALENT_VERSIONS[obj["apiVersion"]]
         kind = KINDS.find_gvk(str(obj["apiVersion"]), str(obj["kind"]))
@@ -102,6 +103,7 @@ class ObjectTemplate:
 
 def _with_schema_case(value: Any, field: Field) -> Any:
     """Return the value with its field names in the schema's letter case, since Go's JSON decoder ignores case."""
+    # ``field`` is the value's type in the schema. ``item`` is the type of the items of a list or a map, and ``ref`` names a struct.
     if field.item is not None and isinstance(value, list):
         return [_with_schema_case(item, field.item) for item in value]
     if not isinstance(value, dict):

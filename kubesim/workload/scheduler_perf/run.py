@@ -17,6 +17,7 @@ from kubesim.api.conditions import get_condition
 from kubesim.api.documents import value_at
 from kubesim.api.errors import ApiError
 from kubesim.api.files import load_document
+from kubesim.api.meta import with_metadata
 from kubesim.api.problems import refusal
 from kubesim.api.selectors import from_labels
 from kubesim.kernel.time import MILLISECOND, SECOND
@@ -170,7 +171,7 @@ class _Run:
         """Return ``obj``, with a number appended to its name if that was used before. A Node also gets its defaults and a missing name."""
         name = obj["metadata"].get("name")
         if name and (number := self._next_number(namespace, f"{obj['kind']}/{name}")):
-            obj = {**obj, "metadata": {**obj["metadata"], "name": f"{name}-{number}"}}
+            obj = with_metadata(obj, name=f"{name}-{number}")
         if obj["kind"] != "Node":
             return obj
         prefix = obj["metadata"].get("generateName") or "scheduler-perf-"
@@ -241,6 +242,7 @@ class _Run:
     # ---- Pods ------------------------------------------------------------------------------------------------------------------
 
     def _create_pods(self, operation: Object) -> None:
+        """Create the Pods and wait until they are scheduled. With ``steadyState``, delete them and repeat until ``duration`` has passed."""
         testbed = self._testbed
         namespace = self._namespace(operation)
         if operation.get("steadyState") and "duration" not in operation:

@@ -27,7 +27,8 @@ from kubesim.types import Object
 
 # The admission plugins that can change a placement, except ServiceAccount, TaintNodesByCondition and Priority, which upstream disables.
 ADMISSION = ("NamespaceLifecycle", "LimitRanger", "DefaultStorageClass", "RuntimeClass")
-POLL_NS, TIMEOUT_NS = 5 * MILLISECOND, 10 * MINUTE
+POLL_NS = 5 * MILLISECOND
+TIMEOUT_NS = 10 * MINUTE
 
 
 class Testbed:
@@ -61,8 +62,10 @@ class Testbed:
         informers.start()
 
     def _on_pod(self, old: Object | None, new: Object | None) -> None:
+        """Update ``pending``, ``bound_to`` and ``victim_count`` for a watch event."""
         pod = new or old or {}
-        metadata, node_name = pod["metadata"], pod["spec"].get("nodeName")
+        metadata = pod["metadata"]
+        node_name = pod["spec"].get("nodeName")
         if new is None or node_name or "deletionTimestamp" in metadata:
             self.pending.pop(metadata["uid"], None)
         else:

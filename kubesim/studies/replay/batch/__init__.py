@@ -1,9 +1,10 @@
 """Batch queues for trace replays. A queue delays jobs before they reach the scheduler, and releases them in order and within quotas.
 
-The compiled ``_core/batch/dispatcher.pyx:Dispatcher`` releases one job, lets the scheduler place it, and then goes on to the next. It works
-alike in direct and in cluster mode. The modules here build its inputs, and show its state to users' functions.
+The compiled ``Dispatcher`` (``_core/batch/dispatcher.pyx``) releases one job, lets the scheduler place its Pods, and then goes on to the
+next. The modules here build the dispatcher's inputs, and show its state to users' functions. Three design choices apply to all of them:
 
 - The watch latency is 0, so a whole pass over the queue takes no virtual time. Any latency would add up from job to job.
 - The queue tracks free resources itself. It makes a dry run of the scheduler only if amounts alone do not tell whether a job fits.
-- An autoscaler is shown the waiting jobs directly. If their Pods were created, they would start in the scheduler's order.
+- A node autoscaler is told of the waiting jobs directly, not through pending Pods. Pending Pods would start in the scheduler's order
+  instead of the queue's.
 """

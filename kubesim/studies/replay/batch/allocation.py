@@ -1,7 +1,13 @@
 """``Allocator``: a user's policy that sets the size and the nodes of all jobs, as the schedulers of elastic training jobs do.
 
-``Allocations`` calls the policy whenever a job arrives or ends, and at each *round*, which is a tick of the allocator's ``interval``. The
+A job's *size* is its number of Pods. The policy is a function that receives an ``AllocationDecision`` and returns an *answer*, which has an
+*entry* for each job, such as its new size.
+
+``Allocations`` calls the function whenever a job arrives or ends, and at each *round*, which is a tick of the allocator's ``interval``. The
 compiled ``AllocatingStrategy`` checks the answer and carries it out, and the scheduler then binds each Pod to the node that it was given.
+
+The suffix of an array's name gives its length: Q the jobs of a decision, P the Pods of the trace, N nodes. A node's *row* is its index in
+the scheduler's node table.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -27,7 +33,7 @@ from kubesim.studies.replay.batch.state import QueuedJobs, QueueState
 from kubesim.studies.replay.elastic import ElasticTrace
 from kubesim.studies.replay.player import TIMEOUT_NS, Player
 
-# A replay ends after this many rounds, or this long, in which no job has worked toward its end.
+# Rounds alone would keep a replay running forever. It ends after this many rounds, or this long, in which no job with an end has run.
 IDLE_ROUNDS_MAX = 10_000
 IDLE_NS_MAX = 30 * 24 * HOUR
 
@@ -146,12 +152,13 @@ class Allocations:
         self._row_P = self.strategy.row_P.data  # indexing gives Python ints
         self._round_ns = 0  # the time of the next round
         self._timer = 0  # the handle of its timer
-        self._busy_ns = 0  # the last decision at which a job worked toward its end, or that was no round
+        self._busy_ns = 0  # the last time at which a job with an end was running, or something other than a round caused a decision
+        # The scheduler must look up the node that each Pod was given. The compiled lookup is faster, but does not check the filters.
         has_compiled_lookup = player.has_indexed_infos and not checks_filters
         player.scheduler.use_chosen_nodes(self.strategy.node_of if has_compiled_lookup else self._node_of)
 
     def _ask(self, jobs_Q: Ints, now_ns: int) -> None:
-        """Make a decision about these jobs."""
+        """Build the decision about these jobs, and call the allocator. In a stepped replay, only build the decision."""
         interval_ns = self._interval_ns
         is_round = interval_ns > 0 and now_ns % interval_ns == 0 and now_ns >= self._round_ns
         if not is_round:
@@ -187,11 +194,12 @@ class Allocations:
         self._timer = player.kernel.at(player.origin_ns + self._round_ns, self.dispatcher.wake, 0, priority=priority)
 
     def plan(self, answer: Answer) -> None:
-        """Take the answer to ``decision``. Raises ValueError, and changes nothing, if it is impossible."""
+        """Check the answer to ``decision``, and hand it to the strategy. Raises ValueError, and changes nothing, if it is impossible."""
         if answer is None:
             return
         jobs, entries = self._pairs(answer)
-        for until_ns in self.strategy.plan(jobs, entries, Hold, self._hold_end_ns).values():
+        hold_ends_ns = self.strategy.plan(jobs, entries, Hold, self._hold_end_ns)
+        for until_ns in hold_ends_ns.values():
             self.dispatcher.wake(until_ns - self._player.now_ns)
 
     def _pairs(self, answer: object) -> tuple[list[int] | None, list[Entry]]:
@@ -205,8 +213,8 @@ class Allocations:
         if not isinstance(answer, Mapping):
             expected = f"an entry for each of {len(jobs_Q)} jobs, a dict by jobs.index, or None"
             raise ValueError(f"the answer is {answer!r:.60}; expected {expected}")
-        if strangers := answer.keys() - jobs_Q.tolist():
-            raise ValueError(f"the answer has the key {strangers.pop()!r:.60}; expected numbers from jobs.index of this decision")
+        if unknown_keys := answer.keys() - jobs_Q.tolist():
+            raise ValueError(f"the answer has the key {unknown_keys.pop()!r:.60}; expected numbers from jobs.index of this decision")
         return list(map(int, answer)), list(answer.values())
 
     def _hold_end_ns(self, job: int, hold: Hold) -> int:

@@ -2,6 +2,10 @@
 
 A batch queue delays jobs before they reach the scheduler, as Slurm or Kueue do. Its ``Dispatcher`` reacts to arrivals and completions,
 an ``Order`` sorts the waiting jobs, and a ``Strategy`` picks the jobs that start. With quotas but no queue, a ``QuotaGate`` is used.
+
+A *gang* is a job whose Pods must start together. A *trial* is a dry run of the scheduler, for when resource amounts alone do not tell
+whether a job fits. The suffix of an array's name gives its dimensions: J jobs, R resources, T Pod templates, X the columns of a job's size
+(see ``_job_sizes``).
 """
 
 from typing import NamedTuple
@@ -74,17 +78,21 @@ def attach_queue(
         raise ValueError("suspend needs durations, and the Pods of this trace are deleted at recorded times; read it with read_trace")
     # Whether a job may fit the free amounts and still be refused, so that only a trial (a dry run of the scheduler) can tell.
     needs_scheduler = interference.has_other_pods or _has_other_filters(player, config)
+
+    # The model of the jobs and the nodes, and the test of whether a job fits. A ``trial_J`` of 0 means that the job needs no trial.
     jobs = Jobs(player.trace, player.progress, columns.priority_J)
     nodes = QueueNodes(player, jobs, interference, is_autoscaled=player.autoscaler is not None, may_merge_nodes=not needs_scheduler)
     is_uneven_gang_J = nodes.has_unequal_pods_J & player.trace.gang_J
     trial_J = np.where(needs_scheduler, TRIAL_ALWAYS, TRIAL_IF_TIGHT * is_uneven_gang_J).astype(np.uint8)
     fit = FitTest(nodes.node_resources, SchedulerTrials(player), trial_J)
+    # The order of the waiting jobs, and the dispatcher that starts them.
     state = QueueState(player, columns, jobs, nodes)
     keys = SortKeys(queue, columns, jobs, state)
     order = _build_order(player, queue, keys, _job_sizes(queue, columns, nodes), nodes.smallest_pod_JR.shape[1], quota)
     assert isinstance(queue.interval, int | None)
     timing = Timing(config.watch_latency_ns, player.cycle_ns, queue.interval or 0, reorders_each_pass=keys.rank_J is None)
     dispatcher = Dispatcher(player, _strategy(player, queue, nodes, fit, order, quota), quota, nodes, timing)
+    # The handling of jobs that cannot start, of an autoscaler, and of changing nodes.
     pools = None if player.autoscaler is None else PoolRoom(player.autoscaler, nodes)
     dispatcher.stalls = stalls = Stalls(player, dispatcher, nodes, fit, pools, holds_up_others=queue.blocking or not queue.suspend)
     if pools is not None:
@@ -144,6 +152,7 @@ def _job_sizes(queue: BatchQueue, columns: JobColumns, nodes: QueueNodes) -> Int
 
 
 def _build_order(player: Player, queue: BatchQueue, keys: SortKeys, size_JX: Ints, resource_count: int, quota: Quota | None) -> Order:
+    """Return the ``Order`` of the waiting jobs: an index if the order is fixed and jobs can be skipped, or else a list that is sorted."""
     job_filter = JobFilter(size_JX, resource_count, None if queue.suspend else quota)
     lists_all_for_autoscaler = player.autoscaler is not None and not _is_strict(queue)
     visits_all_jobs = queue.suspend or queue.backfill == CONSERVATIVE or lists_all_for_autoscaler
@@ -155,7 +164,11 @@ def _build_order(player: Player, queue: BatchQueue, keys: SortKeys, size_JX: Int
 
 
 def _z_order(size_JX: Ints) -> Ints:
-    """Return a Z-order (Morton) key, under which jobs of similar size sort together. It interleaves the bits of each column's quantile."""
+    """Return a Z-order (Morton) key for each job, under which jobs that are similar in all columns of their size sort together.
+
+    Each value is replaced by its quantile within its column, as an integer of ``Z_BITS`` bits. The key interleaves the bits of these
+    integers, with the most significant first.
+    """
     # Use only the columns whose values differ, and no more of them than fit into an int64.
     varied = [column_J for column_J in size_JX.T[::-1] if (column_J != column_J[0]).any()][: 63 // Z_BITS]
     quantiles = [(np.searchsorted(np.sort(column_J), column_J) << Z_BITS) // len(column_J) for column_J in varied]

@@ -1,10 +1,12 @@
-"""``QueueDemand``: show a node autoscaler the jobs that wait in a batch queue only for nodes.
+"""Show a node autoscaler the jobs that wait in a batch queue only for lack of nodes, so that it adds nodes for them.
 
-Their Pods are not created, because the scheduler would then place them in its own order. The autoscaler gets them directly instead, as it
-would from a ProvisioningRequest of Kueue, and treats them like unschedulable Pods.
+The Pods of these jobs are not created, because the scheduler would then place them in its own order instead of the queue's. The autoscaler
+is given *queued Pods* directly, as it would be by a ProvisioningRequest of Kueue, and treats them like unschedulable Pods. The compiled
+``Demand`` chooses which jobs to show.
 
-A *unit* is a gang, or one Pod of any other job. The array suffixes are L pools, K kinds of jobs (see ``_kinds``), and S shapes of jobs,
-which are their distinct requests.
+A *unit* is a gang, or one Pod of any other job, and is identified by the index of its first Pod. The suffix of an array's name gives its
+dimensions: J jobs, P Pods, R resources, L node pools, K kinds of jobs (see ``_kinds``), and S shapes of jobs, which are their distinct
+requests.
 """
 
 import numpy as np
@@ -33,12 +35,12 @@ class QueueDemand:
         kind_J, self._holds_KL = _kinds(nodes, pools)
         self._demand = Demand(nodes.node_resources, order, quota, blocking, kind_J)
         self._shown: dict[int, int] = {}  # unit -> since when the autoscaler has seen it
-        self._released: dict[int, int] = {}  # Pod -> that time, from the release of its unit until it is bound
+        self._released: dict[int, int] = {}  # the same for each Pod that has left the queue and is not bound yet
         self._is_known_P = np.zeros(player.trace.pod_count, bool)  # whether the autoscaler has seen the unit before, queued or running
         player.on_bind.append(self._on_bind)
 
     def update(self) -> None:
-        """Add and remove queued Pods after a decision."""
+        """Add and remove queued Pods after the dispatcher has made a pass over the queue."""
         addable_LR = self._pools.size_LR * self._pools.missing_L[:, None].astype(float)
         headroom_KR = self._holds_KL @ addable_LR  # what the pools that are large enough for a kind can still add
         units = self._demand.units(headroom_KR, self._stalls.waiting_for_nodes())
@@ -52,7 +54,8 @@ class QueueDemand:
         """Note that a unit is about to get real Pods."""
         self._is_known_P[unit] = True
         if unit in self._shown:
-            self._released |= dict.fromkeys(self._player.gang_pods(unit), self._hide(unit))
+            shown_ns = self._hide(unit)
+            self._released |= dict.fromkeys(self._player.gang_pods(unit), shown_ns)
 
     def _show(self, unit: int) -> None:
         self._shown[unit] = self._player.kernel.now_ns
@@ -62,7 +65,7 @@ class QueueDemand:
         self._is_known_P[unit] = True
 
     def _hide(self, unit: int) -> int:
-        """Take a unit's Pods from the autoscaler, and return since when it had them."""
+        """Remove a unit's queued Pods from the autoscaler, and return the time at which they were added."""
         for pod in self._player.gang_pods(unit):
             self._autoscaler.remove_queued_pod(_uid(pod))
         return self._shown.pop(unit)
@@ -81,8 +84,10 @@ def _kinds(nodes: QueueNodes, pools: PoolRoom) -> tuple[Ints, Floats]:
 
     Return each job's kind, and a matrix of kinds by pools that is 1 where the pool's nodes are large enough, and otherwise 0.
     """
+    # Jobs of one shape are alike, so look at one job of each shape, ``job_S``.
     _, job_S, shape_J = np.unique(nodes.shape_J, return_index=True, return_inverse=True)
     smallest_SR = nodes.smallest_pod_JR[job_S]
     holds_by_pool = [(smallest_SR <= size_R).all(axis=1) for size_R in pools.size_LR]
+    # A kind is a distinct row of: the number of the set of allowed nodes (the mask), then whether each pool's nodes are large enough.
     kinds, kind_S = np.unique(np.column_stack([nodes.mask_J[job_S], *holds_by_pool]), axis=0, return_inverse=True)
     return np.ascontiguousarray(kind_S.ravel()[shape_J], np.int64), kinds[:, 1:].astype(float)

@@ -1,4 +1,8 @@
-"""The fixed attributes of a trace's jobs, for users' functions: one ``Job`` at a time, or as the arrays of ``JobColumns``."""
+"""The fixed attributes of a trace's jobs, for users' functions: one ``Job`` at a time, or as the arrays of ``JobColumns``.
+
+A job is a row of the trace, with one or more Pods. The suffix of an array's name gives its dimensions: J jobs, P Pods, R resources.
+``NEVER`` in a trace means that a time is not set.
+"""
 
 from collections.abc import Callable, Mapping
 from functools import cached_property
@@ -48,7 +52,7 @@ class JobColumns:
     """
 
     def __init__(self, trace: Trace) -> None:
-        self.trace = trace = trace.nominal
+        self.trace = trace = trace.nominal  # the trace as the user gave it, without the Pods that an allocator may add
         self.read: set[str] = set()
         self.priority_J = np.array([each.spec.get("priority") or 0 for each in trace.templates], np.int64)[trace.template_J]
         self._extra_columns: dict[str, NDArray[Any]] = {}
@@ -57,6 +61,7 @@ class JobColumns:
     def total_JR(self) -> Ints:
         """The sum of the requests of each job's Pods."""
         trace = self.trace
+        # ``reduceat`` sums the consecutive rows of each job's Pods.
         total_JR: Ints = trace.requests_PR if trace.pod_count == trace.job_count else np.add.reduceat(trace.requests_PR, trace.first_pod_J)
         return total_JR
 

@@ -4,7 +4,7 @@ Some orders never change, and are computed once: a user's ``order`` function, "f
 again each time the queue is scanned for jobs to start: a user's ``rank`` function, "srtf" (shortest remaining time first) and "las" (least
 attained service). The built-in orders sort by priority first.
 
-An array with the suffix ``_Q`` has an entry for each job that is queued now.
+An array with the suffix ``_Q`` has an entry for each job that is queued now, and one with ``_J`` for each job of the trace.
 """
 
 from collections.abc import Sequence

@@ -4,7 +4,8 @@ The model is read from the scheduler's node table, which has one row per node. I
 and *masks*: the sets of nodes that each kind of Pod may use. If the nodes are interchangeable, as when every Pod takes one processor, they
 are merged into one *pool* of Pod slots. That gives the same results and is faster.
 
-Array suffixes: M masks; R the requested resources, followed by the Pod count; C those, followed by one column for each GPU of a node.
+The suffix of an array's name gives its dimensions: J jobs, P Pods, T Pod templates, N nodes, M masks; R the requested resources, followed
+by the Pod count; C the columns of R, followed by one column for each GPU of a node.
 """
 
 from collections.abc import Callable
@@ -54,7 +55,7 @@ class QueueNodes:
         trace = player.trace
         self._player = player
         self._table = player.engine.node_table()
-        self._remembers_best = any(interference)
+        self._tracks_peak = any(interference)
         self.has_other_pods = interference.has_other_pods
         self.may_change = any(interference) or is_autoscaled
         self.on_change: list[Callable[[], object]] = []
@@ -69,8 +70,8 @@ class QueueNodes:
         self.mask_J, sample_jobs = _assign_masks(player)
         sample_pods = trace.first_pod_J[sample_jobs].tolist()
         self._sample_pods = [player.engine.parse(player.pods.stored_object(pod, uid="sample")) for pod in sample_pods]
-        # The most that each row has ever offered, which a fault or other Pods may have taken away only for a while.
-        self._best_NR = np.zeros((0, len(self.resource_names) + 1), np.int64)
+        # The *peak* of a node is the most that it has ever offered. A fault or other Pods may have taken that away only for a while.
+        self._peak_NR = np.zeros((0, len(self.resource_names) + 1), np.int64)
         self._ever_allowed_MN = np.zeros((len(sample_jobs), 0), bool)
         self._size_NC, self._allowed_MN = self._read_nodes()
         pool_size = self._pool_size() if may_merge_nodes and not self.may_change else None
@@ -98,7 +99,7 @@ class QueueNodes:
         return self.timeline
 
     def refresh(self) -> None:
-        """Read the node table again."""
+        """Read the node table again. If anything has changed, update the model and call the ``on_change`` callbacks."""
         size_NC, allowed_MN = self._read_nodes()
         # Never shrink the arrays, because a removed node may still have Pods.
         padding = np.maximum(np.subtract(self._size_NC.shape, size_NC.shape), 0)
@@ -131,10 +132,10 @@ class QueueNodes:
         allowed_N = self._allowed_MN[self.mask_J[job]]
         room_NC = self._size_NC if on_empty else self.node_resources.free()
         present = int(pod_counts(room_NC[allowed_N], request_R).sum())
-        if not self._remembers_best:
+        if not self._tracks_peak:
             return present, 0
-        best = pod_counts(self._best_NR[self._ever_allowed_MN[self.mask_J[job]]], request_R).sum()
-        return present, int(best - pod_counts(self._size_NC[allowed_N], request_R).sum())
+        at_peak = pod_counts(self._peak_NR[self._ever_allowed_MN[self.mask_J[job]]], request_R).sum()
+        return present, int(at_peak - pod_counts(self._size_NC[allowed_N], request_R).sum())
 
     def row_of(self, node_name: str) -> int:
         """Return the row of a node that a Pod was just bound to. Refresh the model first if the node is new to it."""
@@ -160,19 +161,20 @@ class QueueNodes:
         size_NR = np.column_stack((table.allocatable_NR[:count, columns], table.pod_count_max_N[:count]))
         size_NC = np.hstack((size_NR - self._used_by_others(count), self._gpu_sizes(size_NR)))
         allowed_MN = np.array([self._allowed_N(pod) for pod in self._sample_pods], bool).reshape(len(self._sample_pods), count)
-        if self._remembers_best:
-            self._remember_best(size_NR, allowed_MN)
+        if self._tracks_peak:
+            self._update_peak(size_NR, allowed_MN)
         self._is_open_N: Bools = np.asarray(allowed_MN.any(axis=0))
         size_NC *= self._is_open_N[:, None]
         padding = (0, 0 if count else 1)  # add an empty row if there is no node
         return np.ascontiguousarray(np.pad(size_NC, (padding, (0, 0))), np.int64), np.pad(allowed_MN, ((0, 0), padding))
 
-    def _remember_best(self, size_NR: Ints, allowed_MN: Bools) -> None:
+    def _update_peak(self, size_NR: Ints, allowed_MN: Bools) -> None:
+        """Raise the peak of each node to its present capacity, and add the nodes that each mask allows now to those that it ever did."""
         count = len(size_NR)
-        if (added := count - len(self._best_NR)) > 0:
-            self._best_NR = np.pad(self._best_NR, ((0, added), (0, 0)))
+        if (added := count - len(self._peak_NR)) > 0:
+            self._peak_NR = np.pad(self._peak_NR, ((0, added), (0, 0)))
             self._ever_allowed_MN = np.pad(self._ever_allowed_MN, ((0, 0), (0, added)))
-        np.maximum(self._best_NR[:count], size_NR, out=self._best_NR[:count])
+        np.maximum(self._peak_NR[:count], size_NR, out=self._peak_NR[:count])
         self._ever_allowed_MN[:, :count] |= allowed_MN
 
     def _used_by_others(self, count: int) -> Ints:
@@ -213,6 +215,7 @@ class QueueNodes:
         """Return how many Pods fit on all nodes together, or None if that depends on which Pods they are or where they go."""
         if SHARE_RESOURCE in self.resource_names or (self._allowed_MN != self._allowed_MN[0]).any():
             return None
+        # If a node holds as many of the largest Pod as of the smallest, it holds that many of any mix.
         most_N = pod_counts(self._size_NC, self.request_PR.min(axis=0))
         fewest_N = pod_counts(self._size_NC, self.request_PR.max(axis=0))
         return int(most_N.sum()) if np.array_equal(most_N, fewest_N) else None
@@ -234,5 +237,6 @@ def _assign_masks(player: Player) -> tuple[Ints, list[int]]:
 
 def _group_numbers(*columns_J: Ints) -> Ints:
     """Return a group number for each job, below the number of jobs. Jobs that agree in all these columns share a number."""
+    # Skip the constant columns, and replace the values of the others by small integers, which ``combinations`` needs.
     varied = [np.unique(column_J, return_inverse=True)[1] for column_J in columns_J if (column_J != column_J[0]).any()]
     return np.asarray(combinations(varied, len(columns_J[0]))[0])

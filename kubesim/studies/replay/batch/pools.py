@@ -1,6 +1,9 @@
-"""``PoolRoom``: what the pools of a node autoscaler can still add for the jobs of a batch queue.
+"""Estimate how much capacity a node autoscaler can still add, so that a batch queue knows whether a job should wait for new nodes.
 
-The amounts are upper bounds, since they ignore selectors, DaemonSets and the autoscaler's own limits. The suffix ``_L`` is by pool.
+A *pool* is a group of nodes with a maximum count. An *offering* is one type of node that can be launched in a pool. The amounts are upper
+bounds, since they ignore selectors, DaemonSets and the autoscaler's own limits.
+
+The suffix of an array's name gives its dimensions: L pools, R resources.
 """
 
 from collections import Counter
@@ -32,8 +35,9 @@ class PoolRoom:
         for offering in autoscaler.cloud.offerings:
             amounts = node_amounts(offering.template.node["status"]["allocatable"])
             size_R = self.size_LR[row_by_name[offering.pool.name]]
+            # A pool with several offerings gets the largest amount of each resource. ``size_R`` is a view, so this writes ``size_LR``.
             np.maximum(size_R, [amounts.get(name, 0) for name in (*nodes.resource_names, PODS)], out=size_R)
-        self._missing_L: Ints | None = None
+        self._missing_L: Ints | None = None  # cached until the nodes change
         nodes.on_change.append(self._forget)
 
     def _forget(self) -> None:
@@ -51,5 +55,5 @@ class PoolRoom:
 
     @property
     def is_growing(self) -> bool:
-        """Whether a launched node has yet to take Pods."""
+        """Whether the autoscaler has launched a node that is still starting."""
         return bool(self.autoscaler.fleet.starting)

@@ -60,12 +60,14 @@ def compile_quotas(quotas: Quotas, borrowing: bool, columns: JobColumns) -> tupl
     known_resources = tuple(dict.fromkeys((*trace.resources, GPU, PODS)))
     limited_resources = set().union(*quotas.values())
     names = [name for name in known_resources if name in limited_resources] or [PODS]
+    # The limits of each owner, and their sum, which is the cohort's quota.
     limits = [_limits(quotas.get(owner, quotas.get(WILDCARD_OWNER, {})), names) for owner in trace.owners]
     absent_owners = [owner for owner in quotas if owner != WILDCARD_OWNER and owner not in trace.owners]
     lent_limits = [_limits(quotas[owner], names) for owner in absent_owners]  # an owner without jobs still lends its quota to the cohort
     cohort_totals = [sum(max(each, 0) for each in column) for column in zip(*limits, *lent_limits)]
     cohort_quota_K = np.array([min(total, AMOUNT_MAX) for total in cohort_totals], np.int64)
     owner_quota_OK = np.array(limits, np.int64)
+    # What each job takes from its owner's quota.
     owner_J = np.ascontiguousarray(trace.owner_J, np.int64)
     demand_JK = np.column_stack([columns.gpu_milli_J if name == GPU else columns.request_J(name) for name in names]).astype(np.int64)
     demand_JK[owner_quota_OK[owner_J] == UNLIMITED] = 0  # a request counts only if the job's owner has a limit for that resource

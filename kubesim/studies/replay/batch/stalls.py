@@ -47,7 +47,10 @@ class Parked(NamedTuple):
 
 
 class Stalls:
-    """Handles the stalled units of ``dispatcher``. With ``holds_up_others`` false, a blocked unit needs no handling."""
+    """Handles the stalled units of ``dispatcher``, which calls ``on_too_large`` and ``on_blocked``.
+
+    ``holds_up_others`` says whether a unit that cannot start delays later ones. If it does not, ``on_blocked`` does nothing.
+    """
 
     def __init__(
         self, player: Player, dispatcher: Dispatcher, nodes: QueueNodes, fit: FitTest, pools: PoolRoom | None, holds_up_others: bool
@@ -59,9 +62,9 @@ class Stalls:
         self._pools = pools
         self._holds_up_others = holds_up_others
         self._parked: dict[int, Parked] = {}
-        self._since_ns = 0  # when the queue began to wait without a running job that will end
-        self._since_start_count = -1  # the dispatcher's ``start_count`` at that time; -1 makes the wait begin anew
-        self._was_expecting = False  # whether nodes were known to be coming at the last look
+        self._since_ns = 0  # when the present wait for a stalled unit began
+        self._since_start_count = -1  # how many units the dispatcher had started by then; -1 restarts the wait
+        self._was_expecting = False  # whether nodes were starting or recovering at the previous call of ``_waited_ns``
 
     def waiting_for_nodes(self) -> list[int]:
         """Return the parked units that new nodes can help."""
@@ -76,7 +79,10 @@ class Stalls:
             self._set_aside(unit, parks=outlook.new > 0, is_hopeless=True)
 
     def on_blocked(self, unit: int, is_submitted: bool) -> None:
-        """Handle the first unit that could not start, while no running unit will end. The scheduler has its Pods if ``is_submitted``."""
+        """Handle the first unit that could not start, while no running unit will end: wait for a while, and then park it or give up.
+
+        ``is_submitted`` says that the unit's Pods have been created already, and are pending in the scheduler.
+        """
         if not self._holds_up_others:
             return
         outlook = self._outlook(unit, on_empty=False)
@@ -94,7 +100,7 @@ class Stalls:
         parks = outlook.new > 0 or (may_get_nodes and not self._nodes.has_other_pods)
         self._set_aside(unit, parks and not is_submitted, outlook.is_hopeless)
         if is_submitted or not self._dispatcher.jobs.queued_count:
-            self._since_start_count = -1
+            self._since_start_count = -1  # the next blocked unit gets a wait of its own
         self._dispatcher.wake(0)
 
     def on_nodes_change(self) -> None:
@@ -130,6 +136,7 @@ class Stalls:
             self._dispatcher.give_up(unit)
 
     def _outlook(self, unit: int, on_empty: bool) -> Outlook:
+        """Estimate how many Pods of a unit fit now and later. With ``on_empty``, ignore the trace's Pods that are on the nodes."""
         nodes = self._nodes
         job = int(self._player.trace.job_P[unit])
         needed = int(nodes.count_J[job])

@@ -1,4 +1,11 @@
-"""What a rank function or a ``JobDecision`` sees: ``QueuedJobs`` and their ``QueueState``. Nothing is computed before it is read."""
+"""The view of a batch queue that a user's scheduling policy gets during the replay of a trace.
+
+``QueuedJobs`` is a set of jobs with a numpy array for each attribute. ``QueueState`` has the waiting, running and ended jobs, the usage of
+each owner (a user or team), and the free resources of the nodes. Both are passed to a queue's ``rank`` function, and are part of the
+decisions of a stepped replay. Each value is computed only when it is read.
+
+The suffix of an array's name gives its dimensions: J jobs, P Pods, O owners, N nodes, R resources.
+"""
 
 from collections.abc import Callable
 from typing import Any
@@ -229,13 +236,16 @@ class QueueState:
         return size_N * self._nodes.is_open_N(count) / scale, used_N / scale
 
     def _usage_O(self, resource: str) -> Floats:
+        """Return the sum of request times run time for each owner."""
         trace = self._player.trace
-        if trace.inelastic is not None:  # an allocator lends Pods to one job after another, but ``OwnerUsage`` gives each one owner
+        # With an allocator, the same Pod index serves one job after another. ``OwnerUsage`` needs a fixed owner, so sum by job instead.
+        if trace.inelastic is not None:
             arrived = np.arange(self._player.arrived_count)
             return np.bincount(trace.owner_J[arrived], QueuedJobs(self, arrived).usage(resource), len(trace.owners)).astype(float)
         return self._usage_of(resource).used() / (WHOLE if resource == "gpu" else 1)
 
     def _allocated_O(self, resource: str) -> Floats:
+        """Return what the running Pods of each owner request."""
         trace = self._player.trace
         if trace.inelastic is None:
             held_O = self._usage_of(resource).held()
@@ -245,6 +255,7 @@ class QueueState:
         return held_O / (WHOLE if resource == "gpu" else 1)
 
     def _usage_of(self, resource: str) -> OwnerUsage:
+        """Return the compiled counter of each owner's use of a resource. It is created on first use."""
         if resource not in self._usages:
             trace = self._player.trace
             owner_P = np.ascontiguousarray(trace.owner_J[trace.job_P], np.int64)

@@ -58,6 +58,7 @@ class SchedulerTrials:
         """
         running = self._running_pods()
         with self._engine.trial() as trial:
+            # Remove the running Pods in the order in which they end, until the unit fits.
             for end_ns, group in groupby(ends, itemgetter(0)):
                 if end_ns > start_ns and (rows := self._try_placement(unit, None)):
                     return start_ns, rows

@@ -33,7 +33,9 @@ class DirectEnvironment:
 
     def __init__(self, config: ClusterConfig, trace: Trace, pods: TracePods, store: DirectPodStore, nodes: DirectNodes) -> None:
         assert config.autoscaler is not None
-        self.kernel, self._store, self._nodes = store.steps.kernel, store, nodes
+        self.kernel = store.steps.kernel
+        self._store = store
+        self._nodes = nodes
         warnings: list[Problem] = []
         first_nodes = [nodes.api.nodes.stored[name] for name in sorted(nodes.nodes)]
         # The simulated cloud provider. It reads the cluster's objects by resource, and a direct replay has only nodes.

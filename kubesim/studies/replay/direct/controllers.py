@@ -1,7 +1,10 @@
-"""Run a cluster's own node lifecycle, taint eviction and Pod garbage collection controllers in a direct replay.
+"""Run a cluster's node lifecycle, taint eviction and Pod garbage collection controllers in a *direct replay*, which has no apiserver.
 
-They alone have the rules for when a node is marked, tainted and emptied. This module gives them their view, carries out the few requests
-that they make, and keeps the timing of a controller's worker. A Pod's key and name are its uid, and its object is built only when a
+These controllers decide when a failed node is marked NotReady, is tainted, and loses its Pods. Reusing them gives a direct replay the same
+timing as a simulated cluster. A controller is a ``reconcile`` function that reads objects through a *view* and returns actions. This module
+supplies the rest: ``DirectControllers`` is the view and carries out the requests, and ``_Worker`` runs one controller's work queue.
+
+An ``Attempt`` is the store's record of one Pod. Its number serves as the Pod's key, name and uid. The Pod's object is built only when a
 controller asks for it, so Pods on healthy nodes cost nothing.
 """
 
@@ -32,10 +35,12 @@ READY_STATUS = {"conditions": [{"type": "Ready", "status": "True"}]}
 
 
 class DirectControllers:
-    """Starts the controllers. It is their ``View``, and also their index ``PodsByNode``."""
+    """Starts the three controllers. It implements their ``View`` (``get``, ``derived``) and their index ``PodsByNode`` (``on``)."""
 
     def __init__(self, api: NodeApi, store: DirectPodStore, kubelets: DirectKubelets) -> None:
-        self._api, self._store, self._kubelets = api, store, kubelets
+        self._api = api
+        self._store = store
+        self._kubelets = kubelets
         view = cast("contract.View", self)
         lifecycle = _Worker(api.kernel, NodeLifecycleController(), view, self._send)
         self._eviction = _Worker(api.kernel, TaintEvictionController(), view, self._send)
@@ -47,7 +52,7 @@ class DirectControllers:
         kubelets.on_pod = self._on_pod
 
     def _on_node(self, old: Object | None, new: Object | None) -> None:
-        """Have the Pods of a node reported while it is tainted or gone."""
+        """Keep ``kubelets.tainted_nodes`` up to date. ``_on_pod`` is called only for Pods on these nodes, which are tainted or deleted."""
         number = self._store.log.node_numbers[name_of(new or old or {})]
         if new is None or no_execute_taints(new):
             self._kubelets.tainted_nodes.add(number)
@@ -57,6 +62,7 @@ class DirectControllers:
             self._collector.enqueue("nodes", old, new)
 
     def _on_pod(self, attempt: Attempt) -> None:
+        """Queue a Pod that was bound to, or has ended on, a tainted or deleted node."""
         self._eviction.queue.add(str(attempt.number))
         if attempt.info.node_name not in self._api.nodes.seen:
             self._collector.queue.add(f"node {attempt.info.node_name}")
@@ -94,6 +100,7 @@ class DirectControllers:
                 self._store.mark_unready(attempt)
             return True
         stored = self._api.nodes.stored.get(request.name)
+        # The request is for a Node. As in an apiserver, a resourceVersion in it must be the current one.
         if stored is None or request.obj["metadata"].get("resourceVersion") not in (None, stored["metadata"]["resourceVersion"]):
             return False
         self._api.nodes.write(request.obj if request.verb == "update" else apply_merge_patch(stored, request.obj))
@@ -104,7 +111,10 @@ class _Worker:
     """One controller with its work queue. ``send`` carries out a request, and returns whether it succeeded."""
 
     def __init__(self, kernel: Kernel, controller: contract.Controller, view: contract.View, send: Callable[[Request], bool]) -> None:
-        self._kernel, self.controller, self._view, self._send = kernel, controller, view, send
+        self._kernel = kernel
+        self.controller = controller
+        self._view = view
+        self._send = send
         self._wakeup = Wakeup(kernel, self._process)
         self.queue = WorkQueue(kernel, self._wakeup.set)
 
@@ -119,6 +129,7 @@ class _Worker:
             self._wakeup.set()
 
     def _reconcile(self, key: str) -> None:
+        """Reconcile one key and send its requests. Requeue the key as the controller asks, or with a back-off after a failure."""
         result = self.controller.reconcile(key, self._view, self._kernel.now_ns)
         actions = list(_flattened(result.actions))
         requests = [action for action in actions if isinstance(action, Request)]
@@ -129,16 +140,20 @@ class _Worker:
             self.queue.set_after(key, requeue.delay_ns, requeue.is_background)
         else:
             self.queue.add_rate_limited(key, *self.controller.back_off_ns)
-        if requests:
+        if requests:  # in a cluster, the key stays busy until the requests have been answered
             self._kernel.after(BUSY_NS, self.queue.done, key)
         else:
             self.queue.done(key)
 
 
 def _flattened(actions: Iterable[contract.Action]) -> Iterator[contract.Action]:
-    """Unwrap batches and attempts. Their handling of errors is not needed, since no write of a Pod fails here."""
+    """Yield the actions inside each ``RequestBatch`` and ``contract.Attempt`` (actions with error handling, not a Pod's attempt).
+
+    Their error handling is dropped, since no write of a Pod fails here. The exception is the GET with which the garbage collector confirms
+    that a Node is gone: it always gets NotFound.
+    """
     for action in actions:
-        if isinstance(action, contract.RequestBatch) and action.expected and action.on_failure:  # a GET of a Node that is gone
+        if isinstance(action, contract.RequestBatch) and action.expected and action.on_failure:  # that GET
             yield from _flattened(action.on_failure(not_found("nodes", action.requests[0].name)))
         elif isinstance(action, contract.RequestBatch):
             yield from action.requests

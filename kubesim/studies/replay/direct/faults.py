@@ -1,4 +1,8 @@
-"""Faults in a direct replay. The injector and the kinds of faults are those of a cluster; only their target differs."""
+"""Inject faults, such as node failures, into a *direct replay*, which runs a trace of jobs without an apiserver.
+
+The ``Injector`` and the kinds of faults are the same as in a simulated cluster. They act on a *target*, which is normally the cluster.
+``DirectTarget`` takes its place, and offers the same members on top of the replay's in-memory Pods and nodes.
+"""
 
 from collections.abc import Collection
 from functools import partial
@@ -21,17 +25,21 @@ if TYPE_CHECKING:
 
 
 class DirectTarget:
-    """The part of ``faults.contract.Target`` that the kinds in ``modes.DIRECT_FAULTS`` use.
+    """Implements the part of ``faults.contract.Target`` that the faults of direct mode (``modes.DIRECT_FAULTS``) use.
 
     Args:
-        pods: Builds the Pods of the trace.
-        store: Has their attempts.
-        nodes: Has the Nodes and their kubelets.
+        pods: Builds the Pods of the trace, and knows their names.
+        store: The Pods that exist now. Each is an ``Attempt``.
+        nodes: The Nodes and their kubelets.
         autoscaler: The replay's autoscaler, if any.
     """
 
     def __init__(self, pods: TracePods, store: DirectPodStore, nodes: DirectNodes, autoscaler: "Autoscaler | None") -> None:
-        self.kernel, self._pods, self._store, self.kubelets, self._autoscaler = store.steps.kernel, pods, store, nodes, autoscaler
+        self.kernel = store.steps.kernel
+        self._pods = pods
+        self._store = store
+        self.kubelets = nodes
+        self._autoscaler = autoscaler
         self.effects = ActiveEffects()
         self.nodes = NodeStates(cast("Kubelets", self.kubelets), self.effects)
         self.faults = Injector(cast(Target, self))

@@ -1,4 +1,9 @@
-"""The Nodes and Leases of a direct replay in which nodes change. ``NodeApi`` stands in for their apiserver and their watches."""
+"""Store and watch Nodes and their Leases in a *direct replay*, which runs a trace of jobs without an apiserver.
+
+This is needed only if faults or an autoscaler change the nodes. The timing is that of a watch in a simulated cluster. A write changes
+``stored`` at once. It is sent together with the changes of Pods (see ``PodWatch``), and one watch latency later it reaches ``seen`` and the
+handlers.
+"""
 
 from collections.abc import Callable, Iterable
 
@@ -18,7 +23,7 @@ class WatchedObjects:
         self.stored = {key_of(obj): _with_version(obj, 0) for obj in objects}
         self.seen = dict(self.stored)
         self.on_write: list[Callable[[str, Object | None], object]] = []  # called with the key and the new object
-        self.handlers: list[Handler] = []  # of the watch
+        self.handlers: list[Handler] = []  # called when the watch delivers a change
         self._unsent: list[tuple[str, Object | None]] = []
         self._in_transit: list[tuple[str, Object | None]] = []
 
@@ -62,8 +67,11 @@ class NodeApi:
     """Has the ``nodes`` and their ``leases``, and sends their changes at the moment when ``pod_watch`` sends those of Pods."""
 
     def __init__(self, kernel: Kernel, pod_watch: PodWatch, latency_ns: int, nodes: Iterable[Object], leases: Iterable[Object]) -> None:
-        self.kernel, self._pod_watch, self._latency_ns = kernel, pod_watch, latency_ns
-        self.nodes, self.leases = WatchedObjects(self, nodes), WatchedObjects(self, leases)
+        self.kernel = kernel
+        self._pod_watch = pod_watch
+        self._latency_ns = latency_ns
+        self.nodes = WatchedObjects(self, nodes)
+        self.leases = WatchedObjects(self, leases)
         self._changed: dict[WatchedObjects, None] = {}  # an ordered set
 
     def notify(self, objects: WatchedObjects) -> None:

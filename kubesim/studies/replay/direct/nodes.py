@@ -1,4 +1,11 @@
-"""The owner of the nodes of a direct replay in which faults or an autoscaler change them: their objects, kubelets and controllers."""
+"""The nodes of a *direct replay*, which runs a trace of jobs without an apiserver, when faults or an autoscaler change them.
+
+``DirectNodes`` adds and removes nodes, and starts the controllers that react to their failures. Each node has a ``DirectAgent``, which
+writes the Node and its Lease as a kubelet would.
+
+A Lease is not written at each renewal. While the node has power, its annotation ``LAZY_RENEWAL_ANNOTATION`` tells the node lifecycle
+controller to regard it as renewed. At a power failure, the annotation is replaced by the time of the last renewal.
+"""
 
 from collections.abc import Callable, Sequence
 
@@ -26,7 +33,10 @@ class DirectAgent:
     """What a node's kubelet does when it loses and regains power. It has the members of ``NodeAgent`` that these faults use."""
 
     def __init__(self, name: str, api: NodeApi, kubelets: DirectKubelets, boot_ns: int) -> None:
-        self.name, self._api, self._kubelets, self._boot_ns = name, api, kubelets, boot_ns
+        self.name = name
+        self._api = api
+        self._kubelets = kubelets
+        self._boot_ns = boot_ns
         self.alive = True
 
     @property
@@ -39,7 +49,8 @@ class DirectAgent:
         if self.alive:
             self.alive = False
             now_ns = self._api.kernel.now_ns
-            self._write_lease({}, renew_ns=now_ns - (now_ns - self._boot_ns) % KUBELET.lease_renew_ns)
+            since_renewal_ns = (now_ns - self._boot_ns) % KUBELET.lease_renew_ns
+            self._write_lease({}, renew_ns=now_ns - since_renewal_ns)
             self._kubelets.power_off(self.name)
 
     shut_down = fail  # direct mode has no shutdown grace period
@@ -51,8 +62,10 @@ class DirectAgent:
     def restore(self) -> None:
         """Power on a node that is off."""
         kernel = self._api.kernel
-        self.alive, self._boot_ns = True, kernel.now_ns
-        if not is_true(self.node, "Ready"):  # a kubelet that finds its Node marked looks again, and a cluster is not idle before that
+        self.alive = True
+        self._boot_ns = kernel.now_ns
+        if not is_true(self.node, "Ready"):
+            # In a cluster, a kubelet that finds its Node NotReady checks it again later. This empty event makes the run last as long.
             kernel.after(KUBELET.node_status_period_ns, lambda: None)
         self._api.nodes.write({**self.node, "status": with_ready_conditions(self.node["status"], kernel.now_ns)})
         self._write_lease(RENEWING, renew_ns=kernel.now_ns)
@@ -80,8 +93,10 @@ class DirectNodes:
     """
 
     def __init__(self, config: ClusterConfig, store: DirectPodStore, kubelets: DirectKubelets, nodes: Sequence[Object]) -> None:
-        self._log, self._kubelets = store.log, kubelets
-        stored, leases = [_created_at(node, config.start_ns) for node in nodes], [_lease(name_of(node), RENEWING) for node in nodes]
+        self._log = store.log
+        self._kubelets = kubelets
+        stored = [_created_at(node, config.start_ns) for node in nodes]
+        leases = [_lease(name_of(node), RENEWING) for node in nodes]
         self.api = NodeApi(store.steps.kernel, store.watch, config.watch_latency_ns, stored, leases)
         DirectControllers(self.api, store, kubelets)  # they register themselves
         self.nodes = {name: DirectAgent(name, self.api, kubelets, config.start_ns) for name in map(name_of, nodes)}
@@ -89,7 +104,8 @@ class DirectNodes:
 
     def add(self, node: Object) -> None:
         """Register a node. As in a cluster, it starts with the not-ready taint, which the node lifecycle controller removes."""
-        name, now_ns = name_of(node), self.api.kernel.now_ns
+        name = name_of(node)
+        now_ns = self.api.kernel.now_ns
         node = complete_node(node, self._log.add_node(name) % NODE_COUNT_MAX, KUBELET.node_capacity, KUBELET.version, now_ns)
         spec = {**node["spec"], "taints": [*node["spec"].get("taints", ()), NOT_READY]}
         self.api.nodes.write({**_created_at(node, now_ns), "spec": spec})

@@ -174,7 +174,8 @@ class DirectPlayer(Player):
         *columns, shared_gpu_A = self._log.columns() if self.done else self._log.columns().copy()
         # ``Attempts`` has the store's columns in the same order, with the list of wait reasons before the last one.
         attempts = Attempts._make((*columns, list(self._scheduler.wait_reasons), shared_gpu_A))
-        trace, times = self.trace, Times.of(self, self.idle_ns)
+        trace = self.trace
+        times = Times.of(self, self.idle_ns)
         if isinstance(trace, ElasticTrace):
             # Jobs that grew have borrowed spare Pods, and a spare Pod serves several jobs in turn. Number its attempts in the order
             # of borrowing, from which ``settle`` makes a trace in which each Pod belongs to one job.

@@ -50,7 +50,9 @@ class DirectScheduler(SchedulingLoop):
         # ``gangs_are_atomic``: the Pods of a gang (a PodGroup) are created, bound and ended together.
         super().__init__(steps.kernel, self, publisher, scheduler_config, plugins=config.scheduler_plugins, gangs_are_atomic=True)
         publisher.gpus = self.engine.core.gpus
-        self._store, self._trace, self._pods = store, trace, pods
+        self._store = store
+        self._trace = trace
+        self._pods = pods
         maintains_objects = self.engine.has_custom_plugins or trace.objects is not None
         self._specs = [] if trace.objects is None else _admitted_specs(trace)
         # Pair each resource's column in the trace with its column in the node table: cpu, memory, then the others by name.
@@ -104,8 +106,11 @@ class DirectScheduler(SchedulingLoop):
 
 def _without_gang_plugin(config: SchedulerConfig) -> SchedulerConfig:
     """Remove the GangScheduling plugin. A gang's Pods are created together here, so neither it nor PodGroups are needed."""
-    kept = [replace(each, plugins=tuple(one for one in each.plugins if one.name != GangScheduling.name)) for each in config.profiles]
-    return replace(config, profiles=tuple(kept))
+    profiles = []
+    for profile in config.profiles:
+        plugins = tuple(plugin for plugin in profile.plugins if plugin.name != GangScheduling.name)
+        profiles.append(replace(profile, plugins=plugins))
+    return replace(config, profiles=tuple(profiles))
 
 
 def _admitted_specs(trace: Trace) -> list[Object]:
@@ -127,7 +132,11 @@ def _admitted_specs(trace: Trace) -> list[Object]:
 
 
 def _metadata_text(metadata: Object) -> str:
-    """Return a Pod's metadata as text, without its name if that is valid, and without its run time."""
-    name, annotations = metadata.get("name"), metadata.get("annotations") or {}
+    """Return a Pod's metadata as text, to find the Pods that admission treats alike.
+
+    The values that differ from Pod to Pod are left out: a valid name becomes True, and the run time annotation becomes its type.
+    """
+    name = metadata.get("name")
+    annotations = metadata.get("annotations") or {}
     is_valid = isinstance(name, str) and not check_dns_subdomain(name)
     return repr({**metadata, "name": is_valid or name, "annotations": {**annotations, RUN_FOR: type(annotations.get(RUN_FOR))}})

@@ -2,7 +2,10 @@
 
 The scheduler is a real process with timers of its own, so the simulation cannot tell from its event queue alone that the run is over. The
 cluster's *supervisor* runs the process and says when it is idle. A scheduler that never becomes idle, because it retries Pods that can
-never fit, is given up after ``FUTILE_NS_MAX``.
+never fit, is stopped after ``FUTILE_NS_MAX``.
+
+A *gang* is a job whose Pods should be bound together. An external scheduler may not do that, so the player watches the bindings,
+and warns of each gang that was *split*: only some of its Pods had a node for too long.
 """
 
 from collections.abc import Callable, Iterator
@@ -21,7 +24,7 @@ from kubesim.studies.replay.player import TIMEOUT_NS
 from kubesim.studies.replay.trace_player import ClusterPlayer
 from kubesim.workload.traces.reading import Trace
 
-CYCLE_NS = 5 * MILLISECOND  # a batch queue's wait for each binding; only the scheduler's timers take virtual time
+CYCLE_NS = 5 * MILLISECOND  # how long a batch queue waits for each binding; the scheduler's computing takes no virtual time
 FUTILE_NS_MAX = 20 * MINUTE  # how long a scheduler may keep writing without a binding, once nothing else can happen
 GANG_SPREAD_NS_MAX = SECOND  # the Pods of a gang count as bound together within this time
 
@@ -46,12 +49,12 @@ class ExternalPlayer(ClusterPlayer):
         self._external = scheduler
         self._program = program
         self._quiet_since_ns: int | None = None  # set if the run has ended because nothing changed any more
-        self._partly_bound: dict[int, tuple[int, set[int]]] = {}  # gang -> since when only these of its Pods have had a node
+        self._partly_bound: dict[int, tuple[int, set[int]]] = {}  # gang -> (the time of its first binding, its bound Pods)
         self._split_gangs: set[int] = set()
         self._bind_count = 0
         self._confined_count = 0  # how often a batch queue wanted to limit a job's nodes
         self._late_count = 0  # the Pods that were bound later than a batch queue waits for
-        self._counts = (0, 0, 0)  # of bindings, arrivals and ends, at ``_active_ns``
+        self._counts = (0, 0, 0)  # the numbers of bindings, arrived jobs and ended jobs, as of ``_active_ns``
         self._active_ns = 0  # when the replay last made progress, or still had something to wait for
         self._has_given_up = False
         super().__init__(cluster, trace)
@@ -83,7 +86,7 @@ class ExternalPlayer(ClusterPlayer):
 
     def _run_to_end(self, progress: Callable[[], object] | None) -> None:
         cluster = self.cluster
-        supervisor = self.cluster.supervisor
+        supervisor = cluster.supervisor
         limit_ns = self.origin_ns + TIMEOUT_NS
         self._prepare_run(None)
         if progress is not None:  # the kernel calls it only every few thousand events, which take minutes here
@@ -108,10 +111,11 @@ class ExternalPlayer(ClusterPlayer):
         return self._has_given_up
 
     def confine(self, pod: int, limit_N: Ints) -> None:
-        """Count a limit on a unit's nodes, which the scheduler cannot be told."""
+        """Count, for a warning, that a batch queue wanted to limit a job's nodes. An external scheduler cannot be told of such a limit."""
         self._confined_count += 1
 
     def _on_bind(self, pod: int, node_name: str) -> None:
+        """Count a binding, note whether it came later than a batch queue waits for, and track the gangs that are only partly bound."""
         self._bind_count += 1
         size = len(self.gang_pods(pod))
         allowed_ns = 2 * self.cluster.config.watch_latency_ns + CYCLE_NS * size

@@ -40,6 +40,7 @@ class ExternalPodStore(ClusterPodStore):
         super().__init__(cluster, feed, trace, pods)
 
     def _new_pod(self, pod: int) -> Object:
+        """Return the Pod to create, as the user's ``objects`` function has changed it. First create the other objects that it returns."""
         self.created_ns[pod] = self._cluster.kernel.now_ns
         original = self._pods.submitted_object(pod)
         obj = {**original, "spec": {**original["spec"], "schedulerName": self._scheduler.name}}
@@ -59,6 +60,7 @@ class ExternalPodStore(ClusterPodStore):
         return pods[0]
 
     def _create_once(self, obj: Object, job_name: str) -> None:
+        """Create an object and write its status, unless an earlier Pod has brought the same object."""
         identity = (obj["apiVersion"], obj["kind"], obj["metadata"].get("namespace", ""), name_of(obj))
         if identity in self._created:
             return

@@ -87,7 +87,7 @@ def _filled(value: Any, values: Mapping[str, object]) -> Any:
 
 
 def _wait_for_port(port: int, until: ExitStack) -> None:
-    """Wait until no other run of this user has a port, and keep the others waiting until the stack is closed."""
+    """Take a file lock for a port number, so that the user's runs take turns with it. The lock is held until ``until`` is closed."""
     path = Path(tempfile.gettempdir(), f"kubesim-{os.getuid()}-port-{port}.lock")
     lock = until.enter_context(os.fdopen(os.open(path, os.O_CREAT | os.O_RDONLY | os.O_NOFOLLOW, 0o600)))
     fcntl.flock(lock, fcntl.LOCK_EX)
