@@ -1,4 +1,7 @@
-"""The scheduler names that are only profiles of a provider's kube-scheduler. A dump shows the name, but not the configuration."""
+"""Recognise the scheduler names in a cluster dump that are only profiles of a cloud provider's kube-scheduler, and not other schedulers.
+
+A dump shows a Pod's ``schedulerName``, but not the scheduler's configuration, so the known profiles are listed here.
+"""
 
 from dataclasses import replace
 

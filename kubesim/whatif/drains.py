@@ -1,4 +1,11 @@
-"""``whatif.drain``: simulate draining nodes, all at once or as a rolling upgrade, and report what blocks the drain or is disrupted."""
+"""``whatif.drain``: simulate draining nodes, all at once or as a rolling upgrade, and report what blocks the drain or is disrupted.
+
+The drain runs on a copy of the cluster. ``upgrades.py`` drains one *batch* of nodes at a time, an ``ImpactTracker`` records what happens to
+the workloads, and this module turns both into a ``Drain``.
+
+``Outsiders`` are the webhooks and policies of the real cluster that are not simulated. Those that could change the result are listed in the
+answer's ``unchecked``, and are called its *conditions*. A *budget* is a PodDisruptionBudget.
+"""
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field

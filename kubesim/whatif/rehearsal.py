@@ -1,7 +1,10 @@
-"""Play the *steps* of ``whatif.preflight``: a rolling upgrade of the nodes, and then a rollout of each workload.
+"""Play the two *steps* of ``whatif.preflight`` on a simulated cluster: a rolling upgrade of the nodes, and then a rollout of each workload.
 
 A ``Comparison`` counts each workload's ready Pods during a step. Whatever goes wrong becomes a ``Finding``, and ``remedies.py`` names the
 field that would avoid it. The two together are an ``Advice``.
+
+A *batch* is the nodes that are drained together. ``Outsiders`` are the webhooks and controllers of the real cluster that are not simulated,
+but could affect the result. A *budget* is a PodDisruptionBudget.
 """
 
 from collections.abc import Iterator

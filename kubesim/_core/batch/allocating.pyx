@@ -1,12 +1,15 @@
 """The strategy of an ``Allocator``: a user's function says how many Pods each job has, and on which nodes.
 
-Each job is a gang, and so one unit. A decision has three steps:
+The batch queue's ``Dispatcher`` asks this strategy what to start and suspend. It does so in *decisions*, of three steps each:
 
 1. ``begin`` shows the function the jobs that wait or run. Its answer has an *entry* for each, such as 4 (Pods) or a list of nodes.
 2. ``plan`` checks the whole answer on ``scratch_NC``, a copy of the free resources, and chooses any nodes that the answer leaves open.
 3. ``next_action`` suspends all running jobs that the answer changes (the *victims*), and only then starts jobs. So two may swap nodes.
 
 A job's *nominal size* is its number of Pods in the trace. To grow beyond that, it borrows *spare* Pods of the ``ElasticTrace``.
+
+All Pods of a job start and stop together, so each job is one *unit*, which is identified by the index of its first Pod. A node's *row* is
+its index. The suffix of an array's name gives its dimensions: J jobs, Q the jobs of a decision, P Pods, N nodes, C resource columns.
 
 The reference implementation is tests/studies/plain_allocator.py.
 """
@@ -90,6 +93,7 @@ cdef class AllocatingStrategy(Strategy):
         self.requests_PR = trace.requests_PR
 
     cdef int unit_changed(self, Py_ssize_t unit) except -1:
+        """Add a job to ``members`` if it is new. If it waits again or has ended, take back its nodes and its spare Pods."""
         cdef Py_ssize_t job = self.jobs.job_P[unit]
         cdef bint has_no_pods = self.jobs.state_P[unit] == WAITING or self.jobs.ended_ns_J[job] >= 0
         if has_no_pods:
@@ -102,6 +106,7 @@ cdef class AllocatingStrategy(Strategy):
         return 0
 
     cdef void add_member(self, Py_ssize_t job) noexcept:
+        """Insert a job into the sorted array ``members``."""
         cdef Py_ssize_t position = self.member_count
         while position and self.members[position - 1] > job:
             self.members[position] = self.members[position - 1]
@@ -111,6 +116,7 @@ cdef class AllocatingStrategy(Strategy):
         self.is_member_J[job] = True
 
     cdef int begin(self, int64_t now_ns) except -1:
+        """Drop the members that have ended, and call ``ask`` with those that are not on hold."""
         cdef Py_ssize_t position, job, kept_count = 0, shown_count = 0
         self.victims = []
         self.starts = []
@@ -133,6 +139,7 @@ cdef class AllocatingStrategy(Strategy):
         return 0
 
     cdef Action next_action(self) except *:
+        """Return the next action of the plan: first the suspension of all victims, then each rejection, then each start."""
         cdef Py_ssize_t job, unit
         cdef tuple rows
         if self.victims and not self.has_suspended:
@@ -173,7 +180,7 @@ cdef class AllocatingStrategy(Strategy):
     cdef list lend(self, Py_ssize_t job, Py_ssize_t unit, Py_ssize_t size):
         """Return the spare Pods that a job needs in order to have ``size`` Pods. Each becomes a copy of the job's first Pod."""
         cdef Py_ssize_t pod, index = self.progress.nominal_size_J[job]
-        if size <= index:
+        if size <= index:  # ``index`` is the position within the job of the next Pod to borrow
             return []
         cdef Py_ssize_t kept_count = len(self.free_pods) - (size - index)
         if kept_count < 0:

@@ -1,4 +1,5 @@
 # Declarations for backfill.pyx, which promises future start times (reservations) to the units that cannot start now.
+# A *unit* is a gang, or one Pod of any other job. A *trial* is a dry run of the scheduler. ENDLESS is the time "never".
 cimport cython
 from libc.stdint cimport int64_t
 

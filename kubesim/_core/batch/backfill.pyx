@@ -1,10 +1,17 @@
-"""``Reservations``: the future start times that backfilling promises to blocked units during one decision.
+"""Backfilling for the batch queue of a trace replay: let later jobs start early if they do not delay the jobs that wait before them.
+
+A *unit* is what starts at once: a gang, or one Pod of any other job. A unit that does not fit now is *blocked*, and gets a *reservation*:
+the resources that it needs, from the earliest time at which they will be free. Reservations last for one *decision*, which is one pass over
+the queue.
 
 A later unit starts only if it delays no reservation. For example, with 2 CPUs free and the whole node reserved in an hour, a job of 2 CPUs
 may start if it takes 30 minutes, but not if it takes two hours. *EASY* backfilling gives a reservation only to the first blocked unit, and
 *conservative* backfilling to each. A reservation is computed (*booked*) only when a later unit would otherwise start.
 
-The Pods of a gang may differ in size. A ``lower`` request treats them all as its smallest Pod, and an ``upper`` one as its largest.
+The Pods of a gang may differ in size. A ``lower`` request treats them all as its smallest Pod, and an ``upper`` one as its largest. Where
+amounts alone cannot tell whether a unit fits, a *trial* (a dry run of the scheduler) decides.
+
+The suffix of an array's name gives its length: J jobs, P Pods, N nodes. ENDLESS is the time "never".
 """
 
 cimport cython

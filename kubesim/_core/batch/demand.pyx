@@ -1,10 +1,13 @@
-"""``Demand``: the units of a batch queue that wait only for nodes, which a node autoscaler must see.
+"""List the jobs of a batch queue that wait only for nodes, so that a node autoscaler can be shown what to add nodes for.
+
+A *unit* is what starts at once: a gang, or one Pod of any other job. It is identified by the index of its first Pod in the trace.
 
 ``units`` goes through the queue in order, and subtracts each unit's requests from the *room*: what is free now, plus the *headroom* that
-the autoscaler's pools may still add. It leaves out a unit that its quota holds back, since new nodes would not start it. It also stops
-listing units once the room is used up, which keeps the autoscaler's work independent of the queue's length.
+the autoscaler's pools may still add. It leaves out a unit that its owner's quota holds back, since new nodes would not start it. It also
+stops listing units once the room is used up, which keeps the autoscaler's work independent of the queue's length.
 
-Jobs that can use the same nodes and pools are of one *kind*, and each kind has its own room. The array suffix K is by kind.
+Jobs that can use the same nodes and pools are of one *kind*, and each kind has its own room. The suffix of an array's name gives its
+dimensions: J jobs, P Pods, K kinds, R resources, N nodes, C resource columns.
 """
 
 cimport cython
@@ -37,9 +40,10 @@ cdef class Demand:
         self.kind_J = kind_J
 
     def units(self, headroom_KR, parked):
-        """Return the units in the order of the last decision, and then those of ``parked``. Call this only between decisions.
+        """Return the units in the queue's latest order, and then those of ``parked``. Do not call this during a pass over the queue.
 
-        ``headroom_KR`` is what the pools that can hold each kind of job may still add.
+        ``headroom_KR`` is what the pools that can hold each kind of job may still add. ``parked`` are the units that have left the queue
+        until there are nodes for them.
         """
         cdef Py_ssize_t job, unit
         cdef list units = []

@@ -4,9 +4,12 @@ The ``Dispatcher`` queues jobs as they arrive, and starts or suspends them as a 
 change, it makes a decision:
 
 1. ``begin_decision`` frees the resources of the Pods that have ended.
-2. ``_step`` gets the next unit from the strategy and *releases* it, which means that it creates the unit's Pods. It then waits until the
+2. ``_step`` gets the next *unit* from the strategy and *releases* it, which means that it creates the unit's Pods. It then waits until the
    scheduler has had time to bind them, and repeats. The unit goes from WAITING to SUBMITTED, and to RUNNING once all its Pods are bound.
 3. ``finish_decision`` handles the first unit that could not start, and requests the next decision if one is needed.
+
+A *unit* is what starts as a whole: a gang, or one Pod of any other job. It is identified by the index of its first Pod in the trace. The
+suffix of an array's name gives its length: J jobs, P Pods, N nodes.
 
 If the trace begins with jobs that are already running (a *warm start*), the first decision has only those, so that they get their nodes.
 """

@@ -1,4 +1,6 @@
-# Declarations for in_order.pyx, the strategy that goes through the waiting jobs in order. In a stepped replay, the user chooses a job.
+# Declarations for in_order.pyx, the strategy of a batch queue that goes through the waiting jobs in order and starts those that fit.
+# A *decision* is one such pass. In a stepped replay, the user may instead choose the one job that it starts.
+# A *unit* is a gang, or one Pod of any other job, and is *blocked* if it does not fit. The array suffixes are J jobs and N nodes.
 cimport cython
 from libc.stdint cimport int64_t, uint8_t
 

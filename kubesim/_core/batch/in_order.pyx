@@ -1,5 +1,8 @@
 """The strategy of a batch queue (like Slurm's or Kueue's) that goes through the waiting jobs in order, and starts each one that may start.
 
+A *unit* is what starts at once: a gang, or one Pod of any other job. A *decision* is one pass over the queue, in which the dispatcher calls
+``next_action`` again and again. A *trial* is a dry run of the scheduler. The array suffixes are J jobs, P Pods and N nodes.
+
 After a unit that does not fit (a *blocked* unit), a blocking queue stops, and a non-blocking queue goes on. With backfilling, the blocked
 unit gets a reservation, which later units must not delay.
 

@@ -1,4 +1,5 @@
 # Declarations for jobs.pyx, which has the state of each job and unit of a batch queue.
+# A *unit* is what starts at once: a gang, or one Pod of any other job. The suffix of an array's name gives its length: J jobs, P Pods.
 cimport cython
 from libc.stdint cimport int32_t, int64_t, uint8_t
 
@@ -10,7 +11,7 @@ cdef enum:  # the state of a unit
     SUBMITTED  # the scheduler has its Pods; it keeps its place in the queue until all are bound
     RUNNING    # all its Pods are bound. On a node without power it does no work, and is evicted later
     GIVEN_UP   # the scheduler has its Pods, and the queue no longer waits for them
-    PARKED     # it has no Pods, and is out of the queue until the nodes change in its favour
+    PARKED     # it has no Pods, and is out of the queue until there are nodes that can hold it
 
 
 @cython.final

@@ -1,4 +1,5 @@
 # Declarations for scan.pyx, a cursor over the waiting jobs that skips those that cannot start. A misfit is a job that does not fit.
+# A *scan* is one pass of a batch queue over its jobs. If owners may borrow quota, it has two *traversals*: without borrowing, then with it.
 cimport cython
 from libc.stdint cimport int64_t
 

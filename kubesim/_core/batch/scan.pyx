@@ -1,8 +1,11 @@
-"""``QueueScan``: the jobs that one decision of a queue without suspension must look at, in order.
+"""Go through the waiting jobs of a batch queue in order, and skip those that need not be tried. One such pass is a *scan*.
 
 A scan leaves out the jobs that their quota does not admit. After ``skip_misfits`` it also leaves out the *misfits*, the jobs that certainly
 do not fit in what is free. If owners may borrow quota, a scan traverses the queue twice: first for the jobs within their owner's quota,
 and then for the others.
+
+The caller tries each job that ``next_job`` returns, and reports back: ``note_blocked`` if the job could not start, and ``note_less_free``
+if it has started or has got a *reservation* (the future resources that backfilling promises to a blocked job).
 """
 
 cimport cython
@@ -62,7 +65,7 @@ cdef class QueueScan:
         self.skips_misfits = True
 
     cdef void note_less_free(self) noexcept:
-        """Note that a unit is about to start, or has got a reservation."""
+        """Note that a job is about to start, or has got a reservation, so that the free resources must be read again."""
         self.knows_free = False
 
 

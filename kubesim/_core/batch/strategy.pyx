@@ -1,7 +1,9 @@
 """``Strategy``, the interface that decides which units of a batch queue start, and two helpers that its implementations use.
 
 A unit is a gang, or one Pod of any other job. ``FitTest`` tells whether one fits, and ``Misfits`` caches the requests that did not. Jobs
-with equal requests and allowed nodes have the same *shape*; the array suffix S is by shape.
+with equal requests and allowed nodes have the same *shape*; the array suffixes are S shapes, J jobs and N nodes.
+
+A *decision* is one pass over the queue. A *trial* is a dry run of the scheduler, for when amounts alone cannot tell whether a unit fits.
 """
 
 cimport cython

@@ -1,6 +1,7 @@
 """The strategy of a batch queue that suspends running jobs in favour of jobs that come earlier in its order.
 
-The decision is planned before anything is suspended. The plan hands out the nodes' capacity to the running and waiting units, in one order:
+A *unit* is what starts at once: a gang, or one Pod of any other job. A *decision* is one pass over the queue. It is planned as a whole
+before anything is suspended. The plan goes through the running and the waiting units together, in order, and hands out the nodes' capacity:
 
 - A running unit keeps running if the earlier units have left enough on its nodes. Otherwise it becomes a *victim* and is suspended.
   It also keeps running on a node that takes no new Pods, since its suspension would help no other unit.
@@ -10,6 +11,8 @@ For example, a node has 8 CPUs, and the order is A (waiting, 4 CPUs), B (running
 last. B keeps running. Nothing is left for C, so it is suspended before A starts.
 
 If the scheduler deviates from the plan, the rest of the decision is planned again.
+
+A node's *row* is its index. The suffix of an array's name gives its dimensions: J jobs, P Pods, N nodes, C resource columns.
 """
 
 cimport cython

@@ -1,7 +1,7 @@
 """``OwnerUsage``: how much of one resource the jobs of each owner (a user or team) hold now, and have used so far.
 
-A fair-share rank function asks for this in each decision. So the sums are kept, and ``used`` adds only the time since its last call, for
-the *watched* Pods: those that have had a node since then. The array suffix O is by owner, and P by Pod.
+A user's fair-share policy asks for this at each pass over a batch queue. So the sums are kept, and ``used`` adds only the time since its
+last call, for the *watched* Pods: those that have had a node since then. The array suffix O is by owner, and P by Pod.
 """
 
 cimport cython

@@ -1,6 +1,7 @@
-"""What a seed draws beyond the simulation's own random choices: a slice of the trace, and the order of the nodes.
+"""Vary the input of ``compare`` from seed to seed: each seed can draw its own slice of the trace, and its own order of the nodes.
 
-Both depend on the seed alone, so all variants get the same jobs and the same order, and their runs stay paired.
+Both depend on the seed alone. So all *variants* (the configurations that are compared) get the same jobs and the same order with one seed,
+and their runs can be compared in pairs.
 """
 
 import re

@@ -181,7 +181,7 @@ def _clauses(pairs: list[Pair]) -> Iterator[str]:
 
 
 def _reach(pairs: list[Pair]) -> str:
-    """Say how large a difference the seeds could have shown in the most important metric without a verdict, if there is one."""
+    """Return a sentence on how large a difference the seeds could have shown, for the most important undecided metric; or ""."""
     undecided = [pair for pair in _with_verdict(pairs, WITHIN_NOISE, TOO_FEW_FAILURES) if pair[0]["detectable"]]
     if not undecided:
         return ""

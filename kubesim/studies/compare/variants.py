@@ -1,6 +1,10 @@
 """Turn the ``variants`` and ``vary`` arguments of ``compare`` into the workload and the configuration of each variant.
 
-A variant may set any option. Those that the readers of the workload take give it a workload of its own; the others configure its cluster.
+``compare`` runs a workload, such as a trace of jobs, once for each *variant*, which is a named set of options. ``vary`` repeats all
+variants for each value of an option, as in ``vary={"load": [1, 2]}``.
+
+A variant may set any option. An option that affects how the workload is read, such as ``load``, gives the variant a workload of its own.
+The others configure its cluster.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence

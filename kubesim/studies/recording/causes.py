@@ -1,11 +1,17 @@
-"""Separate the causes in a recording from their effects.
+"""Find the *causes* in a recording of a real cluster: the changes that a replay must make, because no simulated component would make them.
 
-A cause is a change that no simulated component would make: a new or changed spec, a deletion, a drain, a node's failure. Changes are
-found by comparing each object with its previous version, and not by who wrote them. So this also works for watch events, and for logs in
-which all clients have the same user name.
+A recording is a dump of the cluster, followed by a log of writes (an audit log or watch events). A cause is a new or changed spec, a
+deletion, a drain or a node's failure. Everything else is an *effect*, such as the Pods that a ReplicaSet creates, and is left to the
+simulated controllers.
+
+Changes are found by comparing each object with its previous version, and not by who wrote them. So this also works for watch events, and
+for logs in which all clients have the same user name.
 
 A simulated Pod has another name and node than its recorded counterpart. So the eviction or deletion of a workload's Pod is replayed as that
 of any Pod of the workload, and the evictions from a cordoned node are replayed as one drain of that node.
+
+``Notes`` collects warnings about what cannot be replayed: ``GAP`` for a write that the log has missed, and ``BODILESS`` for one that was
+logged without its object.
 """
 
 import re
@@ -89,7 +95,7 @@ class CauseFinder:
         self._owners: set[tuple[Workload, Workload]] = set()  # the workload and the direct owner of each new Pod that is an effect
 
     def add(self, write: Write) -> None:
-        """Take the next write."""
+        """Take the next write, and pass it to the handler for its resource. ``PLAYED`` has the resources whose changes are replayed."""
         self._unreplayed.check(write)
         is_cleanup = not write.name and write.is_by_control_plane  # such as the deletion of all Pods in a deleted namespace
         if write.resource not in PLAYED or is_cleanup:
@@ -116,6 +122,7 @@ class CauseFinder:
         for resource in PLAYED:
             identities += [(resource, *split_key(name)) for name in self._snapshot.objects.get(resource, ())]
         known = {(namespace, KINDS.by_resource(resource).kind, name) for resource, namespace, name in identities}
+        # ``owners`` is a Pod's workload and its direct owner, such as a Deployment and a ReplicaSet. Either of them will do.
         unknown = {"/".join(owners[0]) for owners in self._owners if known.isdisjoint(owners)}
         self._notes.add("neither the dump nor the recording has these workloads, so their Pods are not replayed", *unknown)
 

@@ -1,5 +1,8 @@
-"""A cluster as the subject of ``kubesim.testing.search``, which explains the terms. ``run_checker.py`` implements the interface.
+"""``explore``: test a Kubernetes controller by running a test function, the *scenario*, again and again with different faults.
 
-A *variation* repeats the run without faults with another seed, start time and revision numbers. What differs in it is *generated*: a random
-name, a password or a time.
+``explorer.py`` is the entry point, and ``kubesim.testing.search`` chooses the runs. ``run.py`` makes one run, and ``run_checker.py``
+compares it with the run without faults.
+
+A *variation* repeats the run without faults with another seed, start time and revision numbers. Whatever differs in a variation is
+*generated*, such as a random name, a password or a time, and is left out of comparisons.
 """

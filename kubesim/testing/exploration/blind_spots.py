@@ -1,4 +1,8 @@
-"""Lists what a search cannot find in this scenario, so that its verdict claims no more than was checked."""
+"""List the kinds of bug that ``explore`` cannot find with the user's scenario (test function), and say how to extend the scenario.
+
+``explore`` compares runs with faults against the run without faults, so it sees only what the scenario exercises. For example, if the
+scenario never deletes an object, a missing clean-up cannot show. The report prints these blind spots as "not checked".
+"""
 
 from collections.abc import Container, Iterable, Iterator
 
@@ -11,14 +15,14 @@ from kubesim.testing.exploration.trace import Write, display_name
 def blind_spots(state: State, repaired_uids: Container[str]) -> Iterator[tuple[str, str]]:
     """Yield a name and a description for each kind of bug that the scenario cannot show.
 
-    ``state`` is the end state of the run without faults. ``repaired_uids`` are the children that the search has deleted or edited, and that
-    the controller then repaired.
+    ``state`` is the end state of the run without faults. ``repaired_uids`` are the objects of the controller that the search has deleted or
+    edited on purpose, and that the controller then repaired.
     """
     trace = state.trace
     custom_resources = defined_resources(state)
     if kinds := _kinds(each for each in trace.scenario_writes if each.resource in custom_resources):
         yield "edits", f"whether an edit of any field is applied in full ({kinds}); search with --edits (edits=True)"
-    work = [each for each in trace.controller_writes if not each.is_bookkeeping]
+    work = [each for each in trace.controller_writes if not each.is_bookkeeping]  # without the operator framework's own writes
     if writes := ", ".join(dict.fromkeys(f"{each.verb} {each.obj['kind']}" for each in work)):
         yield "result", f"whether the run without faults does all it should ({writes}); assert that in the scenario"
     created = trace.controller_creations
@@ -36,4 +40,5 @@ def blind_spots(state: State, repaired_uids: Container[str]) -> Iterator[tuple[s
 
 
 def _kinds(writes: Iterable[Write]) -> str:
+    """Return the distinct kinds of the written objects, as text."""
     return ", ".join(dict.fromkeys(each.obj["kind"] for each in writes))

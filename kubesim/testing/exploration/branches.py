@@ -1,9 +1,13 @@
-"""Saves the first steps of runs with faults, which pays if those steps build a large cluster.
+"""Speed up ``explore`` by not repeating the steps of the scenario that come before a run's first fault.
+
+The *scenario* is the user's test function, a *step* is one of its ``run_*`` calls, and a *plan* is the faults of one run. All runs are
+equal up to their first fault. If those steps build a large cluster, forking the process is faster than repeating them.
 
 One run without faults, the *trunk*, forks the process at the start of each step in which a plan's first fault hits. The forked copy, a
-*branch*, takes on that plan and runs to the end. (``Detour`` is such a child process, which sends one result back.) A branch returns only a
-pass. A run that fails, or whose check needs further runs, is made again in this process, so that reports, tracebacks and cached references
-are those of an ordinary run.
+*branch*, takes on that plan and runs to the end. ``Detour`` is the class of such a child process, which sends one result back.
+
+Only a branch that passes is trusted. A run that fails, or whose check needs further runs, is made again in this process, so that reports,
+tracebacks and cached results are those of an ordinary run.
 """
 
 from collections.abc import Iterator, Sequence
@@ -19,8 +23,8 @@ from kubesim.testing.exploration.trace import Trace
 from kubesim.testing.search.plan import CHILD_KINDS, Plan
 from kubesim.testing.search.trial import Outcome, Trials, outcome_of
 
-REVISIONS_MIN = 1_000  # a shorter history is repeated faster than a process is forked
-BATCH_MIN, BATCH_MAX = 8, 64  # plans for each run without faults; a small first batch keeps a first finding early
+REVISIONS_MIN = 1_000  # with fewer writes before a step, repeating them is faster than forking
+BATCH_MIN, BATCH_MAX = 8, 64  # the number of plans for each trunk; it starts small, so that a first finding is reported early
 
 
 class BranchingRunner:
@@ -48,9 +52,9 @@ class BranchingRunner:
         if any(each.verb == "watch" and each.through for each in plan):  # such a fault changes how earlier steps wait
             return -1
         point = self._checker.trace.point_of(plan[0])
-        if point is None and plan[0].verb:
+        if point is None and plan[0].verb:  # a fault at a request that the run without faults does not make
             return -1
-        first = point.step if point else plan[0].after
+        first = point.step if point else plan[0].after  # a fault without a verb is placed at the step ``after``
         return max((step for step in self._steps if step <= first), default=-1)
 
     def _try_in_branches(self, plans: Sequence[Plan]) -> dict[Plan, Outcome]:
@@ -70,14 +74,16 @@ class BranchingRunner:
         finally:
             if is_in_detour():
                 finish_detour(outcome)
+        # The trunk must equal the first run without faults. If not, the branches have changed something that the processes share, such as
+        # a file. Their results are then void, and no more branches are made.
         if outcome is None or _requests(trunk.trace) != _requests(self._checker.trace):
-            self._steps = set()  # the branches have changed something that they share, such as a file, so their results are void
+            self._steps = set()
             return {}
         return passed
 
 
 def _branch(steps: dict[Plan, int], passed: dict[Plan, Outcome], deadline: Deadline, until_exit: ExitStack, run: Run) -> None:
-    """Fork for each plan that begins in this step. In the child, return with the plan adopted."""
+    """Fork for each plan that begins in this step. The child returns with the plan adopted; the parent waits for its outcome."""
     for plan, step in steps.items():
         if step == run.trace.step and not is_in_detour() and run.injector.can_adopt(plan) and not deadline.has_passed:
             detour = Detour()

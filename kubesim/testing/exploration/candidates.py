@@ -1,7 +1,11 @@
-"""Lists the fault plans that ``explore`` tries, given the trace of an earlier run. Each has faults that a real cluster can have.
+"""List the *plans* that ``explore`` tries. A plan is the faults (``Injection``) of one run, all of which a real cluster can have.
 
-A *point* is a request or a watch event of a controller in that trace. A *step* is one ``run_*`` call of the scenario, and
-``writes_by_step`` has the scenario's own writes that precede each.
+The plans are derived from the ``Trace`` of an earlier run of the *scenario*, the user's test function. A fault is placed either at a
+*point*, which is a request or a watch event of a controller in that trace, or at a *step*, which is one ``run_*`` call of the scenario.
+``writes_by_step`` has the scenario's own writes that precede each step.
+
+An ``Injection`` counts the requests or steps before it in ``after``. If it has ``through``, it lasts until that step. ``lag`` is how many
+revisions an apiserver is behind when the controller restarts on it.
 """
 
 from collections.abc import Iterator, Mapping

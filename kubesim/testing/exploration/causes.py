@@ -1,4 +1,8 @@
-"""Names the likely reason why two runs without faults differ, or why a run does not converge."""
+"""Guess the cause of two problems that keep ``explore`` from testing a controller, so that its report can suggest a remedy.
+
+``likely_cause`` looks at how two runs without faults differ, although they should be equal. ``fight_hint`` looks at a run that never
+converges, for a field that two writers keep changing back and forth.
+"""
 
 import re
 from collections import Counter, defaultdict
@@ -28,7 +32,7 @@ def likely_cause(differences: Sequence[Difference], is_deterministic: bool, is_r
         is_reordered: Whether the runs made the same writes in another order.
     """
     changes = (field for each in differences for field in each.fields)
-    fields = [(old or "", new or "") for _, old, new in changes]
+    fields = [(old or "", new or "") for _, old, new in changes]  # the two values of each field that differs
     if is_reordered and not differences:
         return ORDER
     if not fields:
@@ -38,7 +42,7 @@ def likely_cause(differences: Sequence[Difference], is_deterministic: bool, is_r
         return ORDER
     if any(TIME_LIKE.search(old) and TIME_LIKE.search(new) for old, new in fields):
         return CLOCK
-    if not is_deterministic:  # the comparison has left out its random values
+    if not is_deterministic:  # for such a program, random values were left out of the comparison, so they cannot be the cause
         return RACE
     return LEFTOVER if all(_is_count(old, new) for old, new in fields) else RANDOM
 
@@ -48,6 +52,7 @@ def fight_hint(trace: Trace, ignore: Ignore) -> str:
     changes: dict[tuple[str, str], Counter[str]] = defaultdict(Counter)  # by object and field, how often each user has changed it
     for old, new in pairwise(sorted(trace.recent_writes, key=lambda write: write.uid)):
         if old.uid == new.uid:
+            # The (path, value) pairs that only one of two consecutive versions has.
             for path, _ in sorted({*ignore.fields(old.obj)} ^ {*ignore.fields(new.obj)}, key=str):
                 changes[display_name(new.obj), path][new.user] += 1
     for (name, path), counts in changes.items():

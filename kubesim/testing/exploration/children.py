@@ -1,8 +1,13 @@
-"""Finds a missing watch without a scenario that is written for it.
+"""Find out whether a controller watches the objects that it creates, without a test that is written for that purpose.
 
-A *child* is an object that a controller has created with a controller reference. After a step, the child is deleted or edited. If the
-controller repairs it only after a restart, it does not watch the child. A child that is never repaired is no finding, since that may be
-intended.
+A *child* is an object that a controller has created with a controller reference. For each child, ``explore`` runs the user's scenario (test
+function) up to a *step* (a ``run_*`` call) after which the child exists, and then deletes or edits the child. There are three outcomes:
+
+- The controller repairs the child. The run passes.
+- It repairs the child only after a restart. So it lacks a watch, which is a finding.
+- It never repairs the child. That may be intended, so it is no finding.
+
+A *plan* is the faults of one run. Here it has one ``Injection``, which says which child to delete or edit, and after which step.
 """
 
 from collections import Counter
@@ -58,6 +63,7 @@ def try_child(reference: Reference, fault: Injection) -> Evidence:
 
 
 def _disturb_and_restart(reference: Reference, run: Run, fault: Injection, child: Object) -> Evidence:
+    """Delete or edit the child. If it is not repaired within an hour, restart the controller, and see whether that repairs it."""
     if not _disturb(run, fault, child):
         return Evidence()
     if _damage(run, fault, child):
@@ -85,7 +91,11 @@ def repaired_uids(trace: Trace, checked: set[str]) -> set[str]:
 
 
 def _children(trace: Trace) -> Iterator[tuple[Injection, Write]]:
-    """Yield the creation of each child, with an ``Injection`` without a kind that points to it by number, since its name may be random."""
+    """Yield a reference to each child, and the write that created it.
+
+    The reference is an ``Injection`` without a kind. It identifies the child by its position among the controller's creations, since the
+    child's name may be random.
+    """
     counts: Counter[tuple[str, str]] = Counter()
     for each in trace.controller_creations:
         if meta.controller_of(each.obj):

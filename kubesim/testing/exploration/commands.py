@@ -1,7 +1,12 @@
-"""Compares the commands that controllers run in Pods. Their effects are in no object, so a lost command would not show in the state.
+"""Check that a controller still runs its commands in Pods (as with ``kubectl exec``) when ``explore`` injects faults.
 
-A command that succeeds without faults has to succeed under faults too, after the same change by the scenario or a later one. It may run
-more often: no controller can rule that out if it crashes right after the command.
+The effect of a command is in no Kubernetes object, so comparing the objects of two runs would not show a lost one.
+
+The rule is: a command that succeeds without faults has to succeed under faults too, after the same write of the user's scenario (test
+function) or a later one. It may run more often, since no controller can rule that out if it crashes right after the command.
+
+A *variation* is a further run without faults, with another seed. A value that differs between variations, such as a password, is
+*generated*. In a command, such a word is replaced by the wildcard ``ANY_WORD``.
 """
 
 from collections.abc import Iterator, Sequence
@@ -30,8 +35,8 @@ class _Command(NamedTuple):
         same_shape = (self.target, len(self.words)) == (other.target, len(other.words))
         return same_shape and all(word in (ANY_WORD, each) for word, each in zip(self.words, other.words))
 
-    def passes_on(self, values: Sequence[str], commands: Sequence["_Command"]) -> bool:
-        """Whether each of ``values`` is in one of ``commands`` that matches this one."""
+    def has_run_with(self, values: Sequence[str], commands: Sequence["_Command"]) -> bool:
+        """Whether this command was run with each of ``values``: some matching command among ``commands`` contains the value."""
         return all(any(value in " ".join(ran.words) for ran in commands if self.matches(ran)) for value in values)
 
     def finding(self, oracle: str, summary: str) -> Finding:
@@ -51,23 +56,25 @@ class ExpectedCommands:
         for variation in variations:
             others = _succeeded(variation)
             self._commands = [*filter(None, (_generalized(each, self._commands, others) for each in self._commands))]
+        # Find the generated fields whose value a command contains in every run. The command must contain it under faults too.
         runs = [(generated.source_values(state), _succeeded(state)) for state in (reference, *variations)]
         self._copied_fields: dict[_Command, list[ObjectField]] = {each: [] for each in self._commands}
         for command, field in product(self._copied_fields, generated.source_values(reference)):
-            if all(values[field] and command.passes_on(values[field], ran) for values, ran in runs):
+            if all(values[field] and command.has_run_with(values[field], ran) for values, ran in runs):
                 self._copied_fields[command].append(field)
 
     def lost(self, state: State, missed_steps: range) -> Iterator[tuple[Finding, bool]]:
-        """Yield each command that ``state`` lacks, with whether it is due to the scenario's last change.
+        """Yield a finding for each expected command that the run of ``state`` lacks, and whether it follows the scenario's last write.
 
-        Otherwise a controller that was still recovering may have been overtaken by a later change, which made the command needless.
+        Only then is the loss certain. Otherwise a later write may have made the command needless while the controller was recovering.
+        ``missed_steps`` are the steps of the scenario during which the controller was down; their commands are not expected.
         """
         found = _succeeded(state)
         values = self._generated.source_values(state)
         for each in (command for command in self._commands if command.step not in missed_steps):
             if not any(each.matches(ran) and ran.change_count >= each.change_count for ran in found):
                 problem = f"does not succeed in or after step {each.step + 1}"
-            elif field := next((field for field in self._copied_fields[each] if not each.passes_on(values[field], found)), None):
+            elif field := next((field for field in self._copied_fields[each] if not each.has_run_with(values[field], found)), None):
                 problem = f"does not get the value of {field[1]} of {field[0]}"
             else:
                 continue

@@ -1,4 +1,9 @@
-"""The ``Cluster`` that a scenario of ``explore`` gets: its ``run_*`` calls are steps, and it allows for recovery from faults."""
+"""The ``Cluster`` that ``explore`` passes to the user's test function, the *scenario*.
+
+It differs from an ordinary cluster in two ways. Each ``run_*`` call is a *step*, which it reports to the ``Run``, so that faults can be
+placed at steps and states compared after them. And it is patient under faults: timeouts are longer, and a request that fails because the
+operator's webhook is down is sent again.
+"""
 
 from collections.abc import Callable
 from contextlib import suppress
@@ -70,6 +75,7 @@ class ExploredCluster(Cluster):
         """See ``Cluster.run_until_converged``."""
         run = self._exploration_run
         with run.step():
+            # A planned fault may stall a watch until a later step (``through``). Then stop waiting as soon as it does.
             if any(each.verb == "watch" and each.through > run.trace.step for each in run.plan):
                 with suppress(NotConverged):
                     super().run_until(lambda _: run.injector.is_watch_stalled or self.converged, timeout)

@@ -1,4 +1,9 @@
-"""Checks the run without faults, to which ``explore`` compares all others: the controllers must work in it, and it must be repeatable."""
+"""Check the run without faults, with which ``explore`` compares all its runs with faults.
+
+That run is useful only if the controllers under test work in it (``check``), and if a second such run ends in the same way
+(``check_repetition``). A ``Finding`` is a failed check, and its ``oracle`` is the name of the check. A ``Violation`` is the exception that
+reports a finding. The *scenario* is the user's test function.
+"""
 
 from collections.abc import Sequence
 from itertools import zip_longest
@@ -24,6 +29,7 @@ def check(run: Run, warnings: dict[str, str]) -> list[Finding]:
         else:
             warnings[f"{finding.oracle}/{finding.symptom}"] = finding.summary
     if run.finding is not None:
+        # If the cluster did not converge, a controller that keeps failing is the more useful thing to report.
         may_be_caused_by_failures = run.finding.oracle == "convergence"
         raise run.violation(serious[0] if serious and may_be_caused_by_failures else _with_periodic_hint(run, run.finding))
     for error in filter(None, run.invariants.unevaluated.values()):

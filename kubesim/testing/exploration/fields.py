@@ -44,6 +44,7 @@ class Ignore:
             found = _PATTERN.fullmatch(pattern) if pattern and isinstance(pattern, str) else None
             if found is None:
                 raise ValueError(f'ignore has {pattern!r}; expected a field such as "status.attempts" or "Secret:data", or a kind')
+            # Turn the path into a regular expression, in which "*" matches any text and "[]" any list entry.
             path = re.escape(found["path"].replace("[]", "[*]")).replace(r"\*", ".*")
             path = path.replace(r"\.", r"(?:\[[^]]*\])?\.")  # a pattern may leave out the list key before a dot
             self._rules.append((found["kind"], found["name"] or "*", path))

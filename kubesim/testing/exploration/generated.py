@@ -2,6 +2,10 @@
 
 The reference run is a run without faults. A variation repeats it with another seed, start time and revision numbers. Whatever differs
 between these runs counts as generated.
+
+A generated value may be anything, but it must be used consistently. For example, if a Secret has a random password, and a ConfigMap
+contains that password in every run without faults, then the Secret's field is a *source* and the ConfigMap's a *copy*. A run with faults
+in which the two differ has a bug.
 """
 
 import re
@@ -32,6 +36,7 @@ class GeneratedValues:
         # The mask maps each field whose value is ignored to whether it must still be set, which it must unless some variation lacks it.
         self._mask: Mask = {(name, path): (name, path) not in sometimes_unset for name, path, is_set in changes if is_set}
         fields = sorted(field for field, is_required in self._mask.items() if is_required)
+        # Find the pairs of fields in which one contains the value of the other in every run.
         samples = {field: [_values(state, field) for state in states] for field in fields}
         self._sources = _find_sources(samples, states[0])
         self._copied_fields = [
@@ -110,7 +115,7 @@ def _split_names(one: str, two: str) -> tuple[str, str, str]:
 
     ``db-x7k2-tls`` and ``db-x9aa-tls`` give ``db-``, ``[^-.]{4}`` and ``-tls``.
     """
-    prefix = re.sub(r"[^-.]*$", "", commonprefix([one, two]))
+    prefix = re.sub(r"[^-.]*$", "", commonprefix([one, two]))  # without a last, partly equal word
     rests = one.removeprefix(prefix), two.removeprefix(prefix)
     common_end = commonprefix([each[::-1] for each in rests])[::-1]
     suffix = re.sub(r"^[^-.]*", "", common_end)

@@ -1,7 +1,12 @@
-"""Injects the faults of a plan into one run of ``explore``.
+"""Inject the planned faults into one run of ``explore``. A *plan* is a tuple of ``Injection``, each of which is one fault.
 
-A fault at a request or a watch event has a ``verb``, and is handed to the cluster's interceptor of API faults, which counts the requests.
-A fault at a step has none, and is started here when that step begins or ends.
+The run plays the user's test function, in which each ``run_*`` call is a *step*. There are two ways to place a fault:
+
+- A fault at a request or a watch event has a ``verb``. It is handed to the cluster's interceptor of API faults, which lets ``after``
+  matching requests pass and then fails the next one.
+- A fault at a step has no ``verb``. It is started here when step number ``after`` begins or, for a restart, when that step ends.
+
+A fault with ``through`` lasts until that many steps have finished.
 """
 
 from collections.abc import Callable, Iterator
@@ -83,6 +88,7 @@ class Injector:
         Cluster.run_for(self._cluster, Nanoseconds(2 * CATCH_UP_NS))
 
     def _inject(self, fault: Injection) -> None:
+        """Start a fault that is placed at a step. After a restart, wait until the controller has caught up."""
         self._trace.on_fault(f"{fault.kind} of {fault.user}")
         if fault.through:
             self._suspend_controller(fault)

@@ -1,10 +1,16 @@
-"""Orders the systematic plans of ``explore`` by how often their kind finds a bug, and leaves out those that can only repeat another.
+"""Order the runs of ``explore`` so that those most likely to find a bug come first, and leave out those that can only repeat another.
 
-A search of a real operator plans hundreds of runs of seconds each, so its user sees only the first ones. Each plan gets a *tier*, from
-``LIKELY`` to ``LAST``, and a *family*, which is its kind of fault. The first tier has the three patterns behind most published bugs of
-operators: a crash after each distinct write, a restart on a stale apiserver, and a step that the controller misses. Other faults at those
-writes follow, and then the rest. Children are deleted or edited last, so that an object that is already known to stay missing is not
-reported again.
+A search of a real operator has hundreds of runs of several seconds each, so its user often sees only the first ones. A *plan* is the faults
+of one run. Each plan gets a *tier*, and a *family*, which is its kind of fault. The tiers are:
+
+- ``LIKELY``: the three patterns behind most published bugs of operators. They are a crash after each distinct write, a restart on a stale
+  apiserver, and a step of the test that the controller misses.
+- ``PLAUSIBLE``: mainly the other faults at those writes.
+- ``UNLIKELY``: the remaining faults.
+- ``LAST``: deleting or editing an object that the controller has created. By then it may be known that the object stays missing, and it is
+  not reported again.
+
+A *point* is a request or a watch event in the ``Trace`` of the run without faults. Its *effect* is what the request has stored or run.
 """
 
 from collections import Counter

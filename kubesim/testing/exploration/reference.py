@@ -1,11 +1,12 @@
-"""Compares the end state of a run with faults against that of the reference, which is the run without faults.
+"""Compare the end state of a run with faults against that of the *reference*, the run of the same test scenario without faults.
 
 A difference counts only if no run without faults shows it too. Such runs, with other seeds, other orders of reconciliation or an extra
 hour, are made when they are first needed.
 
 A *variation* repeats the reference with another seed, start time and revision numbers. Names and values that differ between variations are
 *generated* (random, or read from the clock), and are ignored. A ``Difference`` has the objects of one name: ``expected`` from the
-reference, and ``found`` from the run with faults. ``missed_steps`` is the range of steps in which the controller was down.
+reference, and ``found`` from the run with faults. A *step* is one ``run_*`` call of the scenario, and ``missed_steps`` is the range of
+steps in which the controller was down.
 """
 
 from dataclasses import replace
@@ -67,10 +68,10 @@ class Reference:
 
     @cached_property
     def missed_changes(self) -> list[Difference]:
-        """The changes that the controller has missed without faults: what a mere restart changes, with the state after it as expected.
+        """The changes that the controller has missed even without faults, as when it lacks a watch.
 
-        The list is empty if restarts themselves change the state: a second one changes more, or the controller made the last write, and so
-        cannot have missed one.
+        They are found by restarting the controller at the end of a run, and comparing the states before and after. The list is empty if
+        that proves nothing: a second restart changes the state again, or the controller made the last write and so cannot have missed one.
         """
         writes = self.state.trace.controller_writes
         if writes and writes[-1].revision == self.state.trace.revisions[-1]:
@@ -95,9 +96,11 @@ class Reference:
         """
         generated = self._generated_values
         history = generated.with_name_patterns(state.written_after(step, trace))
+        # The differences with fields that never had their expected value later in the run.
         unreached = [(each, paths) for each in generated.differences(expected, state) if (paths := _unreached_paths(each, history))]
         if not unreached:
             return []
+        # Keep those whose fields the controller changes again by itself, which the reference shows after an extra hour.
         later = self._state_an_hour_later
         rewritten = generated.with_name_patterns(later.written_after(step, later.trace))
         changed = {each.name: _paths(each) for each in generated.differences(expected, later) if rewritten.fields_of(each.name)}
@@ -215,6 +218,7 @@ def _is_missing_due_to_skipped_step(run: Run, reference: State, difference: Diff
         for reference_write, run_write in write_pairs
         if meta.is_terminating(reference_write.obj) and not meta.is_terminating(run_write.obj)
     ]
+    # The reference's creations in those steps, and in the steps that the controller has missed, may be lacking in this run.
     down_steps = run.injector.missed_steps
     missed = [step for step in down_steps if not _is_created_once_per_parent(reference.trace, step, down_steps.stop, difference)]
     last_step_without_finalizer = max(steps_without_finalizer, default=-1)

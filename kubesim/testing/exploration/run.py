@@ -1,7 +1,15 @@
-"""Runs a test scenario once on a new cluster, and records its first failure. ``injector.py`` injects the planned faults.
+"""Run a test scenario once on a new cluster, and record its first failure. ``explore`` makes many such runs, each with other faults.
+
+The *scenario* is the user's test function, and the *controllers* are the code under test. A *plan* is the faults of one run, which
+``injector.py`` injects. A failed check is a ``Finding``.
 
 A *step* is one ``run_*`` call of the scenario. Calls of the form ``Cluster.run_for(cluster, ...)`` bypass the overrides of
 ``ExploredCluster``, so they do not count as steps.
+
+A fault can keep a controller down while the scenario goes on. An assertion of the scenario may then fail although the controller has no
+bug. Such a failure is recorded as an ``interruption``, and not as the run's ``finding``.
+
+A *variation* is a run with another seed, start time and revision numbers. Comparing variations shows which values are random.
 """
 
 import traceback
@@ -77,7 +85,7 @@ class Run:
         finding: The first failure, or None.
         interruption: What the scenario raised after ``scenario_ran_ahead`` was set. The controller is not blamed for this.
         interrupted_step: How many steps were over at the ``interruption``.
-        is_misled: Whether the scenario has looked for the work of a controller that a fault kept down, so that its later checks are void.
+        is_misled: Whether the scenario has read a controller's output while a fault kept the controller down. Its later checks are void.
         step_states: The state at the end of each step; in a run with faults, from the first fault on.
         step_ends_ns: The time at which each step ended.
         steady_steps: In a run without faults, the steps at whose end the cluster had converged, or was unchanged for ``STEADY_NS``.
@@ -86,7 +94,9 @@ class Run:
     """
 
     def __init__(self, setup: Setup, plan: Plan = (), before_step: Callable[["Run"], object] | None = None) -> None:
-        if is_in_detour():  # what a branch computed would be lost with its process, so it leaves the work to its parent
+        # A forked copy of a run (see ``branches.py``) must not start further runs, because their cached results would be lost with its
+        # process. It exits here, and its parent process does the work.
+        if is_in_detour():
             finish_detour(None)
         self.setup = setup
         self.expects_faults = bool(plan or before_step)
@@ -154,7 +164,10 @@ class Run:
         return self._has_outrun_recovery or self.injector.missed_steps.stop > 0
 
     def note_request(self, resource: str) -> None:
-        """Note a request of the scenario. While the controller is down, one for a resource that the scenario never wrote misleads it."""
+        """Note that the scenario has made a request, and set ``is_misled`` if it may have looked for work that the controller could not do.
+
+        That is so if the controller is down, and the request is for a resource that the scenario itself has never written.
+        """
         if self.injector.is_controller_down and not self.invariants.is_checking and not self.cluster.kernel.is_running:
             self.is_misled |= all(each.resource != resource for each in self.trace.scenario_writes)
 
@@ -253,7 +266,10 @@ class Run:
             self.finding = self.finding or finding
 
     def _convergence_finding(self, error: NotConverged) -> Finding:
-        """Return a finding named after the object that a controller keeps trying to write, or else the statement that waited in vain."""
+        """Return the finding for a cluster that does not converge.
+
+        It is named after the object that a controller keeps trying to write, or else after the statement of the scenario that timed out.
+        """
         request = self.trace.last_write_request
         is_busy = request is not None and self.cluster.kernel.now_ns - self.trace.last_write_request_ns < RECOVERY_NS
         place = place_of(error)

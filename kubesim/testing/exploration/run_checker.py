@@ -1,10 +1,13 @@
-"""A cluster as the subject of a search: checks each run of the user's scenario.
+"""Make and check the runs of ``explore``, which tests a user's controllers by running a test function, the *scenario*, under faults.
 
-The run without faults is checked first (``fault_free.py``), and becomes the reference. Each run with faults has to reach the same objects
-as the reference: at its end, which is checked here, and after each step (``step_states.py``).
+The search (``testing/search``) chooses each *plan*, which is the faults of one run. ``RunChecker`` plays it, and returns the ``Evidence``:
+a violation, or *doubts* if a check could not be decided.
 
-An assertion of the scenario may fail only because the controller is still recovering from a fault. Such a failure is *set aside* as a
-doubt. ``script.py`` then makes the scenario's remaining writes, so that the other checks can go on.
+The run without faults is checked first (``fault_free.py``), and becomes the *reference*. Each run with faults has to reach the same objects
+as the reference: at its end, which is checked here, and after each *step*, that is, each ``run_*`` call (``step_states.py``).
+
+An assertion of the scenario may fail only because the controller is still recovering from a fault. Such a failure, the run's
+``interruption``, is *set aside* as a doubt. ``script.py`` then makes the scenario's remaining writes, so that the other checks can go on.
 """
 
 from collections import Counter
@@ -97,7 +100,10 @@ class RunChecker(Subject):
         return [comparison.check(edit, is_thorough=False) for edit in self.samples.own_edits]
 
     def _warn_of_own_edits(self, coverage: Coverage) -> None:
-        """Warn of each edit of the scenario that does not end as in a new cluster. It may be meant so, so only ``edits`` fails for it."""
+        """Warn if an object that the scenario has edited ends in another state than the same object would if it were created new.
+
+        That may be intended, so it is only a warning here. It is a failure in a search with the option ``edits``.
+        """
         for result in self._own_edit_results:
             if (finding := result.finding) and finding.differences:
                 example = " ".join(str(finding.differences[0]).split())
@@ -132,14 +138,17 @@ class RunChecker(Subject):
             violation = finding and run.violation(finding)
         if run.interruption is not None:
             run.doubts.append(set_aside(run.interruption, RAN_AHEAD_REASON))
+            # If repeating the scenario's writes is no substitute for the scenario, nothing after the interruption can be judged.
             if not self._is_script_faithful(run.interrupted_step):
                 violation = None
                 run.step_states = {step: state for step, state in run.step_states.items() if step < run.interrupted_step}
+            # Try the plan again with time to recover after each step. If the assertion still fails, the bug is real.
             if not run.is_misled and self._passes_with_convergence:
                 violation = self._run_with_convergence(run.plan) or violation
         if violation := violation or self._steps.check(run):
             known = run.trace.known_kopf_failure  # a bug of the framework, which the user cannot fix
             return Evidence(doubts=[Finding(known, frameworks.EXPLANATIONS[known])]) if known else Evidence(violation)
+        # The run has passed. That counts only if all its faults have hit where they were planned.
         is_misplaced = not self.is_deterministic and programs.is_fault_misplaced(run, self.trace)
         is_reached = run.trace.fault_count >= len(run.plan) and not is_misplaced
         is_compared = run.interruption is None and self.reference.is_comparable(run)
@@ -206,6 +215,7 @@ class RunChecker(Subject):
         if stuck is not None:
             return stuck._replace(differences=differences)
         missed = reference.missed_changes
+        # Leave out the differences that a restart causes even without faults. If nothing remains, the reference was the outdated one.
         if remaining := [each for each in differences if not _undoes_one_of(each, missed)]:
             summary = f"{state} differs from that of the run without faults"
             kill_exclusive_programs(run)

@@ -1,6 +1,7 @@
-"""Finishes a run whose scenario has raised too early, so that the run's end state can still be compared.
+"""Finish a run of ``explore`` whose test function (the *scenario*) has raised too early, so that its end state can still be compared.
 
-A Python function cannot be resumed after an exception. Its remaining writes and waits are repeated from the run without faults instead.
+Under a fault, an assertion of the scenario may fail only because the controller is still recovering. A Python function cannot be resumed
+after an exception. So its remaining writes and *steps* (``run_*`` calls) are copied from the run without faults, and repeated.
 """
 
 from kubesim.apiserver.requests import Request

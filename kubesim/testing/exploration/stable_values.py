@@ -1,6 +1,10 @@
-"""Finds a generated value, such as a password, that a controller replaces under a fault.
+"""Find a random value, such as a password, that a controller generates a second time after a fault.
 
-Comparing states cannot show this, because such a value differs between any two runs. But whatever has read the first value still uses it.
+``explore`` compares the objects of a run with faults with those of a run without. That cannot show this bug, because a random value differs
+between any two runs. But it is a bug, since whatever has read the first value still uses it.
+
+So this module looks at the *history* of each field: the values that the controllers wrote to it during one run. A field is reported if it
+has one value without faults, a different one for each seed, and two values in the run with faults.
 """
 
 from collections import defaultdict

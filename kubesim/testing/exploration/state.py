@@ -75,6 +75,7 @@ class State:
         self.trace = trace
         self.ignore = ignore
         self._patterns = patterns
+        # Caches. The first maps a resource and a normalized name to each such object's normalized fields and the object itself.
         self._normalized_by_resource: dict[str, dict[str, list[tuple[Fields, Object]]]] = {}
         self._normalized_texts: dict[str, str] = {}
         self._states_by_patterns: dict[tuple[NamePattern, ...], State] = {}
@@ -129,7 +130,7 @@ class State:
 
     @cached_property
     def _name_placeholders(self) -> dict[str, list[tuple[str, str]]]:
-        """The generated names with their placeholders, by their last characters, so that no text is searched for all of them."""
+        """The pairs of a generated name and its placeholder, indexed by the name's last characters to make ``_replace_names`` fast."""
         by_ending = defaultdict(list)
         for name, placeholder in dict(self._generated_names()).items():
             by_ending[name[-RANDOM_CHARS_MIN:] if len(name) >= RANDOM_CHARS_MIN else ""].append((name, placeholder))
@@ -213,6 +214,7 @@ class State:
                     Counter(_masked(name, fields, mask) if mask else fields for fields, _ in side) for side in (expected, found)
                 )
                 if expected_fields != found_fields:
+                    # If the numbers of objects differ, no fields are listed. Differences that only come from placement do not count.
                     has_same_count = expected_fields.total() == found_fields.total()
                     changed = _changed_fields(expected_fields - found_fields, found_fields - expected_fields) if has_same_count else []
                     remaining = changed and without_placement(changed, self._placement, other._placement)

@@ -1,7 +1,11 @@
-"""Compares the state after each step of a run with that of the run without faults, since a later step or a timer may hide a difference.
+"""Compare the objects after each step of a run with faults with those of the run without faults.
 
-After a step, a controller under a fault may only be late. So a difference is confirmed with *truncated* runs, which end the scenario after
-that step and then converge: one without faults, and one with the same faults. A difference that this cannot decide becomes a doubt.
+A *step* is one ``run_*`` call of the *scenario*, the user's test function. Comparing only the end of two runs is not enough, since a later
+step or a timer may hide a difference.
+
+Right after a step, however, a controller under a fault may only be late. So a difference is confirmed with two *truncated* runs, which end
+the scenario after that step and then converge: one without faults, which is the ``Reference``, and one with the same faults. If that cannot
+decide it, the difference becomes a *doubt*, and the run neither passes nor fails.
 """
 
 from collections.abc import Callable

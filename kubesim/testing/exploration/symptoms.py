@@ -1,4 +1,6 @@
-"""Says in which objects and fields two states of a cluster differ, so that a finding can be named after them.
+"""Say in which objects and fields two runs of ``explore`` differ, so that a *finding* (a failed check) can be named after them.
+
+A ``Difference`` has the objects of one name in both runs, and the ``fields`` in which they differ. It has none if their number differs.
 
 A *place* is an object and one of its fields, such as ``("Secret/default/admin", "data.password")``. If the number of objects differs,
 "missing" or "extra" stands for the field. A *symptom* is a shorter label without the object's name, such as ``Secret-missing``.
@@ -11,8 +13,10 @@ from kubesim.testing.search.difference import Difference
 from kubesim.testing.search.naming import Place
 
 SYMPTOMS_MAX = 3
-# A path up to its first name that is no mere wrapper: ``spec.template.spec.containers.env`` of ``...containers.env.value``.
+# The *main field* of a path is its beginning, up to the first name that is not a wrapper such as "spec" or "template". For example, that
+# of ``spec.template.spec.containers.env.value`` is ``spec.template.spec.containers.env``.
 _MAIN_FIELD = re.compile(r"(?:(?:spec|metadata|template|jobTemplate|containers|initContainers)\.)*[^.]+")
+_LIST_KEY = re.compile(r"\[[^]]*\]")  # the "[main]" in ``containers[main].image``
 
 
 def places_of(differences: Sequence[Difference], written_kinds: Container[str]) -> list[Place]:
@@ -25,13 +29,16 @@ def places_of(differences: Sequence[Difference], written_kinds: Container[str]) 
 
 
 def edit_places(differences: Sequence[Difference], written_kinds: Container[str]) -> list[Place]:
-    """Return ``places_of``, with only the kind and the main field. All edits that affect that field of any such child are one finding."""
+    """Return ``places_of``, but with only the kind of each object and the main field of each path.
+
+    These coarser places are for ``explore --edits``, where one bug shows in many edits and objects, and should be one finding.
+    """
     all_places = places_of(differences, written_kinds)
     places = []
     for obj, path in all_places:
-        entry = path.partition("].")[0] + "]"
+        entry = path.partition("].")[0] + "]"  # the path of the first list entry, such as ``spec.containers[main]``
         is_whole_entry = (obj, f"{entry}.name") in all_places  # such as a container that only one side has
-        main_field = _MAIN_FIELD.match(re.sub(r"\[[^]]*\]", "", entry if is_whole_entry else path))
+        main_field = _MAIN_FIELD.match(_LIST_KEY.sub("", entry if is_whole_entry else path))
         places.append((obj.partition("/")[0], main_field[0] if main_field else ""))
     return places
 
@@ -42,7 +49,8 @@ def object_of(name: str) -> str:
 
 
 def _places(difference: Difference) -> Iterator[Place]:
-    paths = [re.sub(r"(?<=^status\.conditions\[)([^]]*\]).*", r"\1", path) for path, _, _ in difference.fields]  # a condition is one field
+    # A condition counts as one field: ``status.conditions[Ready].reason`` becomes ``status.conditions[Ready]``.
+    paths = [re.sub(r"(?<=^status\.conditions\[)([^]]*\]).*", r"\1", path) for path, _, _ in difference.fields]
     outside_status = [each for each in paths if not each.startswith("status")]
     for field in outside_status or paths or [_count_problem(difference)]:
         yield object_of(difference.name), field
@@ -71,4 +79,4 @@ def _symptom(difference: Difference) -> str:
     if not difference.fields:
         return f"{_kind(difference)}-{_count_problem(difference)}"
     path = min((path for path, _, _ in difference.fields), key=lambda path: path.startswith("metadata"))  # prefer a field outside metadata
-    return ".".join([_kind(difference), *re.sub(r"\[[^]]*\]", "", path).split(".")[:2]])
+    return ".".join([_kind(difference), *_LIST_KEY.sub("", path).split(".")[:2]])

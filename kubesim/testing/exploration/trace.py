@@ -1,6 +1,13 @@
-"""Records one run of ``explore``: the controllers' requests and watch events, all writes, and the faults that were injected.
+"""Record one run of ``explore``: the controllers' requests and watch events, all writes, and the faults that were injected.
 
 The trace is used to choose the faults of later runs, to check the result, and to write the report.
+
+The *scenario* is the user's test function, whose requests have the user name ``USER``. A *step* is one of its ``run_*`` calls. A *point* is
+a request or a watch event at which a later run can inject a fault. That run finds it again by counting: "the third update of a ConfigMap by
+this controller".
+
+kopf, a Python framework for operators, makes writes of its own and has known bugs. The trace marks both, so that they are not blamed on the
+user's code.
 """
 
 from bisect import bisect
@@ -198,6 +205,7 @@ class Trace:
         if verb == "patch" and frameworks.is_kopf(request):
             self.split_patches.on_patch(request, self.counts.total(), bool(fault))
             self._kopf_patch_faults[user] = fault
+        # Record the fault that has hit this request, or else record the request as a point for a later fault.
         earlier_count = self.counts[user, verb, resource]
         if resource == LEASES and verb in ("update", "patch") and earlier_count:  # the first may be its acquisition
             self.renewals.setdefault((user, self.step), Injection(LOSE_LEASE, user, verb, resource, earlier_count))
@@ -279,7 +287,7 @@ class Trace:
         if is_by_controller:
             self._note_effect(request.user, request.resource, f"{verb} {display_name(obj)}")
         if (repeat := self._omitted_writes.pop((request.user, request.resource), None)) and is_change:
-            self.points.append(repeat)  # the request only looked like a repeat, since a create's path has no name
+            self.points.append(repeat)  # it was no repeat after all: creates of different objects have the same path
         if verb == "create" or (request.options.get("patchType") == "apply" and write.uid not in self.creations):
             self.creations[write.uid] = write
         elif verb.startswith("delete"):

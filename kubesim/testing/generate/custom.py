@@ -122,6 +122,7 @@ def _strategy_for(schema: Object, samples: list[Any]) -> Values:
         return st.dictionaries(NAMES, values, **_size_limits(schema, "Properties"))
     if is_free_form and not schema.get("required"):
         return st.dictionaries(NAMES, _JSON, **_size_limits(schema, "Properties"))
+    # An object with named fields: draw which optional fields it has, and then their values. Unlisted fields come from the samples.
     unlisted = {name: {PRESERVE_UNKNOWN: True} for each in samples for name in each} if schema.get(PRESERVE_UNKNOWN) else {}
     fields = {name: _lazy_strategy(each, _field_samples(samples, name)) for name, each in (unlisted | schema.get("properties", {})).items()}
     required = [*dict.fromkeys([*schema.get("required", []), *_common_fields(unlisted, samples)])]

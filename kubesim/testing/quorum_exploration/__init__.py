@@ -1,4 +1,5 @@
-"""A quorum as the subject of ``kubesim.testing.search``, which explains the terms. ``run_checker.py`` implements the interface.
+"""``explore_quorum``: test etcd clients by running a test function on a simulated etcd cluster again and again, with different faults.
 
-The faults are those of ``Quorum.aim``, at each request and watch event of the scenario's programs.
+``explorer.py`` is the entry point, and ``kubesim.testing.search`` chooses the runs. ``run.py`` makes one run, and ``run_checker.py``
+compares it with the run without faults. The faults are those of ``Quorum.aim``, at each request and watch event of the clients.
 """

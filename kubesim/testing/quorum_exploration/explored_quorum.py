@@ -1,4 +1,8 @@
-"""The ``Quorum`` that a scenario of ``explore_quorum`` gets: its ``run_*`` calls are steps, and its timeouts allow for recovery."""
+"""The ``Quorum`` (a simulated etcd cluster) that ``explore_quorum`` passes to the user's test function, the *scenario*.
+
+It differs from an ordinary one in two ways. Each ``run_*`` call is a *step*, whose end it reports to the ``Run``. That run may then wait
+there until the *programs*, the etcd clients under test, have recovered from a fault. And its timeouts are extended by such a recovery.
+"""
 
 from collections.abc import Callable
 from functools import partial
@@ -57,6 +61,7 @@ class ExploredQuorum(Quorum):
         return program
 
     def _join(self, program: Process, join: Callable[[Duration], object], timeout: Duration = "1h") -> object:
+        """Wait until a program has ended, and is not merely killed by a fault and about to restart. Then return its result."""
         host = self._environment.client_hosts[program.name]
         self.run_until(lambda _: not program.is_alive and not (host.is_killed and self._exploration_run.is_recovering), timeout)
         return join(timeout)

@@ -1,4 +1,4 @@
-"""The entry point ``explore_quorum``."""
+"""The entry point ``explore_quorum``, which searches for faults under which the clients of a simulated etcd cluster misbehave."""
 
 from collections.abc import Callable, Iterable
 from functools import partial

@@ -1,7 +1,12 @@
-"""Compares the keys at the end of a run with those of the run without faults.
+"""Compare the keys in etcd at the end of a run of ``explore_quorum`` with those of the run without faults.
 
-etcd's clients seldom converge as controllers do: they loop for ever, and race for locks. So values are compared only if all keys without a
-lease come to rest without faults. A key with a lease is compared by its presence, if it neither comes nor goes in the end.
+Unlike controllers, etcd's clients seldom converge: they loop forever, and race for locks. So only what is stable without faults is
+compared:
+
+- Keys without a lease are compared by value, but only if none of them changes any more after the test function has returned.
+- Keys with a lease are only counted, by the pattern of their name. Patterns whose keys are still being created or deleted are left out.
+
+A ``Finding`` is a failed check, and its ``places`` are what its name is made of.
 """
 
 import re
@@ -49,17 +54,17 @@ class ExpectedKeys:
         self._values = first.values if first.values == last.values else None
         self._leased = first.leased
         # The patterns of the keys that are still being created or deleted after the scenario.
-        self._passing = {key_pattern(each.key) for each in changes if each.is_delete or each.version == 1}
+        self._transient = {key_pattern(each.key) for each in changes if each.is_delete or each.version == 1}
 
     @property
     def gap(self) -> str:
-        """What is not compared, or ""."""
+        """A warning that says what is not compared, or ""."""
         if self._values is None:
             return (
                 "the keys do not come to rest without faults, so their values are not compared. Check them with assertions in the "
                 "scenario, invariants or a recorder"
             )
-        is_empty = not self._values and self._leased.keys() <= self._passing
+        is_empty = not self._values and self._leased.keys() <= self._transient
         return "no key is compared at the end, since each is deleted, ignored or short-lived" if is_empty else ""
 
     def compare(self, found: Keys) -> Finding | None:
@@ -87,10 +92,12 @@ class ExpectedKeys:
 
         A key may give way to a new one in the same directory, since its name may be random, or that of the winner of a race.
         """
-        changes = {each: found.leased[each] - self._leased[each] for each in sorted((found.leased | self._leased).keys() - self._passing)}
+        changes = {each: found.leased[each] - self._leased[each] for each in sorted((found.leased | self._leased).keys() - self._transient)}
+        # By directory, the keys with a pattern that the run without faults lacks, and the keys that this run lacks.
         new_keys = Counter(each.rpartition("/")[0] for each in found.leased.elements() if each in changes and each not in self._leased)
         lost_keys = Counter(each.rpartition("/")[0] for each in (self._leased - found.leased).elements() if each in changes)
         for pattern, change in changes.items():
             directory = pattern.rpartition("/")[0]
-            if change and not 0 < new_keys[directory] == lost_keys[directory]:
+            is_renamed = 0 < new_keys[directory] == lost_keys[directory]
+            if change and not is_renamed:
                 yield pattern.encode(), "missing" if change < 0 else "extra", f"{self._leased[pattern]} with a lease", found.leased[pattern]

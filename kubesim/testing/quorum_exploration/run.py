@@ -1,11 +1,14 @@
-"""One run of a scenario on a ``Quorum``, with the faults of a plan.
+"""Run a test scenario once on a ``Quorum`` (a simulated etcd cluster), with the faults of a *plan*, and record its first failure.
+
+The *scenario* is the user's test function, and the *programs* are the etcd clients under test. Each fault hits one *message* of a program:
+a request or a watch event. A run also lists its other messages as *places* at which a later run can add a fault.
 
 A *step* is one ``run_*`` call of the scenario. ``run_for`` does not wait for the programs to recover, so a fault lasts into the scenario's
 next writes. To tell a late program from a wrong one, a run can be repeated with a *wait* at the end of some steps, until the programs have
 recovered. The scenario's own leases are renewed meanwhile, so that the wait does not end them.
 
-After the scenario, the programs *settle*: they run on without faults. If their keys then differ, they get a *last chance* of some more
-minutes.
+After the scenario, the programs *settle*: they run on without faults. If the keys in etcd then differ from those of the run without faults,
+the programs get a *last chance* of some more minutes.
 """
 
 from collections import Counter
@@ -98,11 +101,12 @@ class Run:
         self._environment = environment = quorum._environment
         self._kernel = environment.kernel
         self._expected_leases = expected_leases
-        self._counts: Counter[tuple[str, str, str]] = Counter()
+        self._counts: Counter[tuple[str, str, str]] = Counter()  # the messages so far by *target*: (host, verb, pattern of the key)
         self._new_targets: set[tuple[str, str, str]] = set()  # those in ``places``
         self._hosts_under_test: set[str] = set()
-        self._recovered_ns = 0
-        self._hits: list[tuple[float, str]] = []  # (virtual seconds, a line of the timeline)
+        self._recovered_ns = 0  # when the programs must have recovered from the faults so far
+        self._hits: list[tuple[float, str]] = []  # for each fault that has hit: (virtual seconds, its line in the report)
+        # Aim each planned fault at its message, and observe the quorum.
         self._faults = {AimedFault(each.kind, partial(_is_at, each), each.after, each.seconds * SECOND or None): each for each in plan}
         quorum._aiming.waiting += self._faults
         quorum._aiming.on_message = self._on_message
@@ -185,7 +189,11 @@ class Run:
         Quorum.run_for(self.quorum, Nanoseconds(span_ns))
 
     def end_step(self) -> None:
-        """End a step. If it has a wait, run until the programs have recovered, and the leases that end here without faults have ended."""
+        """End a step, and record which of the scenario's leases exist.
+
+        If the step has a wait, first run until the programs have recovered. The wait also outlasts each lease that expires in this step of
+        the run without faults, so that both runs go on with the same leases.
+        """
         if self._is_settling:
             return
         step = len(self.step_leases) + 1
@@ -204,7 +212,7 @@ class Run:
 
     @contextmanager
     def renewing_leases(self) -> Iterator[None]:
-        """Renew the scenario's leases while a step takes longer than without faults. Only those that outlive the step there are renewed."""
+        """Renew the scenario's leases during a wait or a recovery, but only those that outlive this step in the run without faults."""
         environment = self._environment
         step = len(self.step_leases) + 1
         kept = [lease.lease_id for number, lease in self._scenario_leases().items() if number in self._leases_without_faults(step)]
@@ -329,6 +337,7 @@ class Run:
         return Violation(finding, self.setup.seed, self.plan if self._hits else (), ReportData(self._timeline(), "", logs, 0))
 
     def _timeline(self) -> list[str]:
+        """Return the report's lines: the requests around each fault and at the end, with "..." for each stretch that is left out."""
         events = sorted([*self._hits, *((each.called_ns / SECOND, str(each)) for each in self.quorum.history)], key=lambda each: each[0])
         shown = set(range(len(events) - LINES_AT_END, len(events)))
         for position in map(events.index, self._hits):

@@ -1,7 +1,12 @@
-"""A quorum as the subject of a search: chooses its faults, and checks each run against the run without faults.
+"""Choose the faults for ``explore_quorum``, and check each run against the run without faults.
 
-A *place* is a request or a watch event of a program, at which a fault can hit. A *daemon* is a program that never ends without faults.
-``run.py`` explains steps and waits.
+``explore_quorum`` runs the user's test function, the *scenario*, on a simulated etcd cluster. The *programs* are the etcd clients under
+test, and a *daemon* is a program that never ends without faults. A *place* is a request or a watch event of a program, at which a fault can
+hit. A *plan* is the faults of one run. A failed check is a ``Finding``; one that the programs cannot be blamed for is *set aside* as a
+doubt.
+
+A *step* is one ``run_*`` call of the scenario. An assertion after a step may fail only because a program is still recovering. The run is
+then repeated with a *wait* at the end of that step, until the programs have recovered.
 """
 
 from collections import Counter
@@ -104,6 +109,7 @@ class RunChecker(Subject):
         kinds = list(KINDS)
         turns: Counter[tuple[int, str]] = Counter()
         ranks: dict[Plan, tuple[int, int, int]] = {}
+        # False sorts first: pauses at reads, and other faults at writes and events.
         for (fault,) in sorted(plans, key=lambda plan: (plan[0].verb in READ_VERBS) != (plan[0].kind == "pause")):
             order = kinds.index(fault.kind)
             ranks[fault,] = fault.after, turns[fault.after, fault.kind] + order, order

@@ -1,4 +1,8 @@
-"""Watches the programs of a run on a quorum: restarts one that exits after a fault, and stops one that spins."""
+"""Watch the *programs* (the etcd clients under test) in a run of ``explore_quorum``, as a process supervisor would.
+
+A program that exits after a fault is restarted, since exiting is a legitimate way to handle a lost lease or connection. A program that
+sends the same request again and again without a pause is in a *hot loop*, which fails the run.
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Container
@@ -12,9 +16,11 @@ from kubesim.quorum import Quorum
 from kubesim.testing.search.report import Finding
 
 PAUSE_NS_MIN = 5 * MILLISECOND
-PAUSE_LATENCIES = 20  # a request that follows the last one within so many latencies of the network has only waited for its response
-REPEATS_MIN = 1_000  # so many equal requests are a hot loop under faults, unless the run without faults has half as many
-REPEATS_MAX = 20_000  # so many are a hot loop even without faults
+PAUSE_LATENCIES = 20  # a gap between two requests counts as a pause if it is longer than this many network latencies
+# The number of equal requests that make a hot loop. In a run without faults it is REPEATS_MAX. Under faults it is twice the most that the
+# run without faults has, and at least REPEATS_MIN.
+REPEATS_MIN = 1_000
+REPEATS_MAX = 20_000
 
 
 class Supervisor:
@@ -55,7 +61,10 @@ class Supervisor:
             self._kernel.soon(_raise, HotLoop(summary, host))
 
     def handle_exit(self, program: Program, error: BaseException | None) -> bool:
-        """Restart a program as a supervisor would, unless no fault has hit, a check of its own has failed, or it hangs or keeps exiting."""
+        """Restart a program that has ended, and return whether it was restarted. ``error`` is None if it has returned.
+
+        It is not restarted if no fault has hit yet, if one of its own assertions has failed, if it hangs, or if it keeps exiting.
+        """
         is_hung = isinstance(error, ProcessError) and not isinstance(error.__cause__, SystemExit)
         is_crash = isinstance(error, Exception) and not isinstance(error, AssertionError)
         is_exit = program.name in self.daemons if error is None else is_crash

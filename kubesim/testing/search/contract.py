@@ -1,7 +1,10 @@
-"""The interface between the search and its *subject*: a scenario on a cluster, or on a quorum.
+"""The interface between the search for faults and its *subject*: the user's test function (*scenario*) on a cluster, or on an etcd quorum.
 
-A subject makes the run without faults, lists the plans to try, and runs a plan. It reports only what it saw, as ``Evidence``. ``trial.py``
-decides whether that is a pass.
+A *plan* is the faults of one run. A subject makes the run without faults, lists the plans to try, and runs a plan. It reports only what it
+saw, as ``Evidence``. ``trial.py`` decides whether that is a pass.
+
+The *systematic* plans have a fault at each request and watch event of the run without faults. The *combinations*, which follow them, are
+drawn at random from the ``extensions`` of earlier runs.
 """
 
 from collections.abc import Collection, Sequence

@@ -1,4 +1,8 @@
-"""Turns an exception of the user's scenario, invariant or program into a finding."""
+"""Turn an exception of the user's code into a ``Finding``, the record of a failed check in ``explore``.
+
+That code is the *scenario* (the test function), an *invariant* (a function that is called after each write), or a program under test. A
+finding is named after its *places*, which here are the function and the statement that raised.
+"""
 
 import linecache
 import traceback

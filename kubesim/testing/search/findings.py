@@ -1,6 +1,8 @@
-"""Collects the violations of a search, so that one bug is one finding.
+"""Collect the *violations* (failed runs) of ``explore``, and group them so that one bug is reported as one *finding*.
 
-The identity of a violation is a set of *parts*, one for each wrong field of an object (see ``naming.py``). Violations are grouped by them.
+The identity of a violation is a set of *parts*, one for each wrong field of an object, such as ``end-state/Secret/default/admin/missing``
+(see ``naming.py``). Violations with the same parts have the same name. The user can *accept* known findings by patterns of their names. A
+*plan* is the faults of one run.
 """
 
 from collections import Counter
@@ -23,7 +25,7 @@ class Findings:
         self.used_patterns: set[str] = set()
         self._patterns = patterns
         self._first_by_part: dict[str, Violation] = {}
-        self._examples: dict[str, Violation] = {}
+        self._examples: dict[str, Violation] = {}  # by name, the violation with the fewest faults
         self._plans: dict[str, list[Plan]] = {}  # by name, those of the runs with that finding
 
     def add(self, violation: Violation) -> bool:
@@ -33,7 +35,7 @@ class Findings:
         name = violation.name
         parts = violation.identity.parts
         is_new = not self._first_by_part.keys() >= {*parts} or not self._examples
-        self._first_by_part = dict.fromkeys(parts, violation) | self._first_by_part
+        self._first_by_part = dict.fromkeys(parts, violation) | self._first_by_part  # an earlier violation keeps its entry
         if patterns := violation.identity.accepted_by(self._patterns):
             self.used_patterns |= patterns
             self.accepted[name] += 1
@@ -45,7 +47,8 @@ class Findings:
     def _earlier_report_of(self, violation: Violation) -> Violation:
         """Return an earlier violation about the same missing object, or else this one.
 
-        An unwatched object stays missing whether a fault has lost it (``end-state``) or the search has deleted it (``missing-watch``).
+        A controller that lacks a watch does not recreate an object. That shows both when a fault has lost the object (``end-state``) and
+        when the search has deleted it on purpose (``missing-watch``). It is one bug, so the first report stands for both.
         """
         first, *others = violation.identity.parts
         reports = (f"{first.replace(MISSING_WATCH, 'end-state', 1)}/missing", first)
@@ -62,9 +65,9 @@ class Findings:
             own_plans = self._plans[example.name]
             smaller = [each for each in plans if example.identity.includes(each.identity)]
             covered_parts = {part for each in smaller for part in each.identity.parts}
-            if covered_parts == {*example.identity.parts}:
+            if covered_parts == {*example.identity.parts}:  # it is only the sum of others
                 plans[smaller[0]] = plans[smaller[0]] + own_plans
-            elif len(smaller) == 1:
+            elif len(smaller) == 1:  # it shows more of the damage of one other
                 plans[example] = own_plans + plans.pop(smaller[0])
             else:
                 plans[example] = own_plans

@@ -1,8 +1,13 @@
-"""Chooses which runs are made, and counts their outcomes.
+"""The search loop of ``explore`` and ``explore_quorum``: choose which runs with faults are made, and count their outcomes.
 
-The *subject* is the scenario under test, on a cluster or a quorum. Its *systematic* plans come first: a fault at each request and event.
-Each run without a violation offers *extensions*: its plan with one more fault. The *combinations*, which are tried next, are drawn at
-random from these extensions.
+The *subject* is the user's test scenario on a cluster or on an etcd quorum, and a *plan* is the faults of one run. A *runner* makes the
+runs, possibly in worker processes. The plans are tried in this order:
+
+1. The *systematic* plans: one fault at each request and watch event of the run without faults.
+2. The *combinations*. Each run without a violation offers *extensions*, which are its plan with one more fault. The combinations are drawn
+at random from these.
+
+With a *replay*, the encoded plan of an earlier finding, only that plan is tried. ``Coverage`` has the counts and warnings of the search.
 """
 
 import inspect
@@ -191,7 +196,7 @@ class _Search:
         self._coverage.left.update("+".join(each.kind for each in plan) for plan in plans)
 
     def _draw_combinations(self, count: int) -> list[Plan]:
-        """Draw combinations. Up to a third also fail the retry of a failed request, since retry code is rarely tested."""
+        """Draw combinations. Up to a third of them make a request fail and then its retry too, since retry code is rarely tested."""
         plans = [self._pop_random(self._retry_extensions) for _ in range(min(count // 3, len(self._retry_extensions)))]
         return plans + [self._pop_random(self._extensions) for _ in range(min(count - len(plans), len(self._extensions)))]
 
@@ -262,6 +267,6 @@ class _Search:
 
 
 def _shows(outcome: Outcome, part: str) -> bool:
-    """Whether a run has a violation with this part in its identity."""
+    """Whether a run has the violation that a replay is for. ``part`` is one of the components of a violation's name."""
     violation = outcome.evidence.violation
     return violation is not None and part in violation.identity.parts

@@ -1,4 +1,6 @@
-"""Tries one plan and gives the run its outcome. This is the unit of work of a worker process.
+"""Try one *plan*, the faults of one run of ``explore``, and give the run its verdict. This is the unit of work of a worker process.
+
+The *subject* runs the user's test under the plan, and returns ``Evidence``: a violation, or *doubts* if a check could not be decided.
 
 A plan that fails is shrunk to the fewest faults with the same finding. An external program is not deterministic, so its failure is reported
 only if it recurs. A fault's ``after`` is its position: the number of matching requests, events or steps before it.
@@ -100,4 +102,5 @@ def _without_one_fault(plan: Plan) -> Iterator[Plan]:
         before, after = plan[:index], plan[index + 1 :]
         yield before + after
         yield before + shifted(after, fault, -1)  # without the fault, its request is not retried, so there is one fewer
-        yield before + tuple(each._replace(after=0) if each.verb else each for each in after)  # without a crash, no request is repeated
+        # Without a crash, the controller does not start over, so a later fault may have to hit the first such request.
+        yield before + tuple(each._replace(after=0) if each.verb else each for each in after)

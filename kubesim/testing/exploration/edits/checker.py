@@ -1,7 +1,10 @@
-"""Lets the search of ``explore`` try edits in place of faults.
+"""The search behind ``explore --edits``, which checks that an operator handles an edited object as it handles a new one.
 
-A *sample* is a custom resource that the scenario applies. Each plan stands for one edit of a sample, or for its deletion, and
-``EditComparison`` makes the runs for it.
+A *sample* is a custom resource that the user's scenario (test function) applies, and its *body* is all but its type, metadata and status.
+``EditChecker`` lists the edits of each sample: those that the scenario makes itself, those drawn from the CRD's schema, and a deletion.
+
+It reuses the search for faults. That search tries *plans*, which are tuples of ``Injection``. Here each plan has one ``Injection`` that
+only names an edit, and ``EditComparison`` makes the runs for it.
 """
 
 import re
@@ -69,6 +72,7 @@ class EditChecker(RunChecker):
             yield from self._drawn_edits(sample, peers, Drawing(names))
 
     def _drawn_edits(self, sample: Sample, peers: Sequence[Sample], drawing: Drawing) -> Iterator[Edit]:
+        """Yield the edits that the CRD's schema suggests for a sample. ``peers`` are the other samples of its kind."""
         definitions = self.reference.state.objects[CRD_RESOURCE]
         definition = next(each for each in definitions if meta.name_of(each) == sample.creation.resource)
         version_name = sample.item.object["apiVersion"].rpartition("/")[2]

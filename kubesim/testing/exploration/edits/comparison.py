@@ -1,8 +1,14 @@
-"""Checks one edit of a sample, or its deletion, against a new cluster.
+"""Check that an operator handles an edited object as it handles a new one: "create A, then change it to B" must end as "create B" does.
 
-An edit changes the sample's body from A to B. The check creates B in a new cluster, which gives the expected state for "A, then B". It then
-changes B back to A, and compares with a new cluster that has A. Last, it makes the edit itself. A third new cluster, which never had the
-sample, shows what a deletion may leave behind.
+The *sample* is the custom resource under test, and its *body* is all but its type, metadata and status. The operator's *children* are the
+objects that it makes for the sample. To check an edit of the body from A to B, this module makes these runs:
+
+- ``old``: a new cluster in which the sample is created as A.
+- ``new``: a new cluster in which it is created as B.
+- ``absent``: a new cluster without the sample, which shows what may remain after a deletion.
+
+The cluster of ``new`` is then edited back to A and compared with ``old``. Last, the edit itself is made, and the result is compared with
+``new``. A *finding* is a difference that counts as a bug; differences that only show the object's history do not.
 """
 
 from collections.abc import Callable, Container, Sequence
@@ -129,11 +135,13 @@ class EditComparison:
                 backward = [_try_edit(run, edit.reversed(), old, old, absent)]
                 if backward[0].is_exact:  # the cluster now equals a new one with the old body, so it can take that one's place
                     forward = _try_edit_and_deletion(run, edit, new, old, absent)
-        if not forward or not all(each.is_exact for each in forward):  # a finding must be repeatable by its scenario of two steps
+        # Unless that has passed, make the edit in a fresh cluster, so that a finding can be repeated in two steps: create A, edit to B.
+        if not forward or not all(each.is_exact for each in forward):
             run = self._start(sample, edit.before)
             with run.cluster:
                 _play(run)
                 forward = _try_edit_and_deletion(run, edit, new, old, absent) if is_thorough else [_try_edit(run, edit, new, old, absent)]
+        # The effects of the edit are how the children differ between the two new clusters. Report the most telling result.
         changes = without_history(old.reference.differences_between(old.reference.state, new.reference.state))
         effects = [each for each in changes if each.name != sample.display_name]
         results = [self._judged(each, old, new, effects) for each in forward + backward]
@@ -193,6 +201,7 @@ def _substitute(sample: Sample, body: Object | None, item: Item) -> Item | None:
 
 
 def _play(run: Run) -> NewCluster:
+    """Play a run in which nothing is edited, and return its end."""
     failure = _failure_in(run, partial(run.play, _limit_retries))
     reference = Reference(run, variation_count=1)
     written = {reference.state.normalize(trace.display_name(each.obj)) for each in run.trace.controller_writes}
@@ -200,6 +209,7 @@ def _play(run: Run) -> NewCluster:
 
 
 def _limit_retries(run: Run) -> None:
+    """Stop the run after ``PATIENCE_NS`` if the operator is still failing then."""
     run.cluster.kernel.after(PATIENCE_NS, run.stop_if_failing, run.trace.step, priority=PRIORITY_BACKGROUND)
 
 

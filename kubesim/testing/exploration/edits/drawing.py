@@ -1,8 +1,11 @@
-"""Draws edits of a sample, a custom resource that the scenario applies. Each edit changes, adds or removes one field.
+"""Propose edits of a custom resource, the *sample*, for ``explore --edits``. Each edit changes, adds or removes one field.
 
-The sample is walked together with its CRD's schema. Where the schema allows any content, only the sample's own fields are edited. Each
-level wraps the changes of its fields, so that the values of a ``Change`` at the top are whole new bodies. A field's *peers* are its values
-in other samples of the same kind. They are tried first, since they are known to be valid.
+The sample is walked together with its CRD's schema. Where the schema allows any content, only the sample's own fields are edited.
+
+A ``Change`` is built from the inside out. At a leaf it is ``Change((), [3])``. The enclosing object turns that into
+``Change(("replicas",), [{"replicas": 3, ...}])``, and so on, until its values are whole edited objects.
+
+A field's *peers* are its values in other samples of the same kind. They are tried first, since they are known to be valid.
 """
 
 import re

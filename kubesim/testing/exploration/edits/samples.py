@@ -1,6 +1,7 @@
-"""Finds the objects of a scenario that can be edited, and the edits that the scenario makes itself.
+"""Find the objects that ``explore --edits`` can edit, and the edits that the user's scenario (test function) makes itself.
 
-A *sample* is an object that the scenario applies. Its *body* is what a user edits: all but its type, metadata and status.
+``explore --edits`` checks that an operator handles an edited object as it handles a new one. A *sample* is an object that the scenario
+applies. Its *body* is what a user edits: all but its type, metadata and status. A *step* is one ``run_*`` call of the scenario.
 """
 
 from typing import NamedTuple
@@ -87,11 +88,13 @@ class Samples:
         writes = run.trace.scenario_writes
         custom_resources = defined_resources(run.state())
         custom_uids = {each.uid for each in writes if each.verb == "create" and each.resource in custom_resources}
+        # The cluster is being built until the first step that changes or deletes a custom resource.
         change_steps = [each.step for each in writes if each.verb != "create" and each.uid in custom_uids]
         end = min(change_steps, default=run.trace.step)
         creations = [each for each in writes if each.verb == "create" and each.step < end]
-        start_steps = [step for step in run.trace.first_steps.values() if step < end]
+        start_steps = [step for step in run.trace.first_steps.values() if step < end]  # the steps in which an operator was started
         self.steps = 1 + max([0, *start_steps, *(each.step for each in creations)])
+        # Pair each creation with the manifest item that has caused it.
         self.applied: list[Sample] = []
         for creation in creations if start_steps else ():  # without a running operator, there is no sample
             for item in run.applied:
@@ -114,6 +117,7 @@ def body_of(obj: Object) -> Object:
 
 
 def _edits_of(sample: Sample, writes: list[Write]) -> list[Edit]:
+    """Return an edit for each patch with which the scenario has changed a sample's body."""
     edits = []
     before = body_of(sample.creation.obj)
     for write in writes:
