@@ -10,7 +10,8 @@ from kubesim.api.names import is_plain_ipv4
 from kubesim.apiserver.bootstrap import APISERVER_PORT
 from kubesim.snapshot.model import Snapshot
 
-SERVICE_CIDRS, IP_ADDRESSES = "servicecidrs.networking.k8s.io", "ipaddresses.networking.k8s.io"
+SERVICE_CIDRS = "servicecidrs.networking.k8s.io"
+IP_ADDRESSES = "ipaddresses.networking.k8s.io"
 PREFIX_MAX = 20  # an inferred CIDR is at least as large as a /20
 
 

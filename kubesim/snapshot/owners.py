@@ -28,7 +28,9 @@ from kubesim.snapshot.model import Snapshot
 from kubesim.snapshot.replacer import template_from
 from kubesim.types import Object
 
-DAEMON_SETS, STATEFUL_SETS, JOBS = "daemonsets.apps", "statefulsets.apps", "jobs.batch"
+DAEMON_SETS = "daemonsets.apps"
+STATEFUL_SETS = "statefulsets.apps"
+JOBS = "jobs.batch"
 POD_OWNERS = (REPLICA_SETS, "replicationcontrollers", DAEMON_SETS, STATEFUL_SETS, JOBS)
 BUDGETS = "poddisruptionbudgets.policy"
 PodsByOwner = dict[str, list[Object]]
@@ -59,7 +61,8 @@ def add_owners(snapshot: Snapshot, pods: PodsByOwner, replace_pods: bool) -> Non
     deleted Pods are replaced by copies. Owners that are still missing are then recorded as existing.
     """
     simulated_uids = {uid_of(owner) for owner in snapshot.all(*POD_OWNERS)}
-    rebuilt, copied = [], []
+    rebuilt = []
+    copied = []
     for owner_uid, owned_pods in pods.items():
         owner = controller_of(owned_pods[0])
         if owner is None or owner_uid in simulated_uids or owner["kind"] == "Node":
@@ -199,7 +202,8 @@ def _link_to_deployments(snapshot: Snapshot) -> None:
 
 def _selector_and_template_with(spec: Object, label: Object) -> Object:
     """Return the selector and the Pod template of a Deployment's spec, with ``label`` added to both."""
-    selector, template = spec["selector"], spec["template"]
+    selector = spec["selector"]
+    template = spec["template"]
     return {
         "selector": {**selector, "matchLabels": {**selector.get("matchLabels", {}), **label}},
         "template": with_labels(template, label),

@@ -22,7 +22,8 @@ from kubesim.snapshot.model import SnapshotError
 BATCH_BYTES = 1 << 16
 HEAD_BYTES = 4096
 FAILED_SPLITS_MAX = 64  # stop looking for batches after this many consecutive cuts that did not parse
-LOG_START, LOG_END = b"==== START logs for container ", b"==== END logs for container "
+LOG_START = b"==== START logs for container "
+LOG_END = b"==== END logs for container "
 _CAPITALISED_BOOLEANS = (b": True\n", b": False\n", b": TRUE\n", b": FALSE\n")  # rapidyaml reads these as strings
 # Where a JSON List's items begin, as in `"items": [ {"apiVersion"`. The group is the first item up to its first key.
 _JSON_ITEMS = re.compile(rb'"items": ?\[(\s*\{\s*"\w+")')

@@ -21,7 +21,8 @@ from kubesim.snapshot.model import Snapshot
 from kubesim.snapshot.owners import DAEMON_SETS, JOBS, STATEFUL_SETS, PodsByOwner, is_placeholder
 from kubesim.types import Object
 
-PRIORITIES, RUNTIMES = "priorityclasses.scheduling.k8s.io", "runtimeclasses.node.k8s.io"
+PRIORITIES = "priorityclasses.scheduling.k8s.io"
+RUNTIMES = "runtimeclasses.node.k8s.io"
 WARNINGS_BY_RESOURCE = {
     "namespaces": "absent Namespaces get stand-ins without labels",
     "serviceaccounts": "absent ServiceAccounts get stand-ins",

@@ -21,7 +21,8 @@ from kubesim.types import Object
 from kubesim.version import VERSION
 
 FORMAT = 1
-DUMP, CLUSTER = "dump", "cluster"
+DUMP = "dump"
+CLUSTER = "cluster"
 # The attributes of ``Snapshot`` that are copied to and from the header of a saved cluster. Sets are written as sorted lists.
 VALUE_FIELDS = ("now_ns", "revision", "service_cidr", "options", "unsaved_options", "expected_pods", "warnings")
 SET_FIELDS = ("held", "absent_owners", "replaced_owners", "down_nodes")

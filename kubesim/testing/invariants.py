@@ -25,7 +25,8 @@ def replica_sets(objects: Lister) -> list[str]:
     active_counts = Counter(reference["uid"] for pod in active_pods for reference in meta.owner_references_of(pod))
     result = []
     for each in objects("replicasets.apps"):
-        wanted, status = each["spec"]["replicas"], each.get("status") or {}
+        wanted = each["spec"]["replicas"]
+        status = each.get("status") or {}
         counts = (active_counts[meta.uid_of(each)], status.get("replicas", 0), status.get("availableReplicas", 0))
         if counts != (wanted, wanted, wanted):
             result.append(REPLICAS(f"{_name(each)} wants {wanted} Pods and has {counts} (active, in its status, available)"))
@@ -39,7 +40,8 @@ def deployments(objects: Lister) -> list[str]:
     for each in objects("deployments.apps"):
         if each["spec"].get("paused"):
             continue
-        wanted, status = each["spec"]["replicas"], each.get("status") or {}
+        wanted = each["spec"]["replicas"]
+        status = each.get("status") or {}
         owned = [candidate for candidate in replica_set_list if is_owned(candidate, each)]
         sizes = sorted((candidate["spec"]["replicas"] for candidate in owned), reverse=True)
         if sum(sizes) != wanted or sizes[:1] != [wanted]:

@@ -60,7 +60,9 @@ def _step(operation: str, *arguments: st.SearchStrategy[Any]) -> st.SearchStrate
 
 def histories(node_count: int, steps_max: int = 12) -> st.SearchStrategy[list[Step]]:
     """Random interleavings of create, scale, update, delete, node failure and node return; the first step creates something."""
-    names, replicas, nodes = st.sampled_from(NAMES), st.integers(0, REPLICAS_MAX), st.integers(1, node_count)
+    names = st.sampled_from(NAMES)
+    replicas = st.integers(0, REPLICAS_MAX)
+    nodes = st.integers(1, node_count)
     create = _step("create", names, replicas, rollouts())
     any_step = st.one_of(
         create,

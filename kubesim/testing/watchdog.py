@@ -84,7 +84,8 @@ class Watchdog:
 
     def _check_transition(self, key: str, old: Object, pod: Object) -> None:
         """Check that a Pod keeps its node, and that its phase and restart counts never go back."""
-        before, after = old["spec"].get("nodeName"), pod["spec"].get("nodeName")
+        before = old["spec"].get("nodeName")
+        after = pod["spec"].get("nodeName")
         assert not before or before == after, BINDING(f"Pod {key} went from {before} to {after}")
         old_phase, phase = ((each.get("status") or {}).get("phase", "Pending") for each in (old, pod))
         assert PHASE_ORDER[old_phase] <= PHASE_ORDER[phase], PHASES(f"the phase of Pod {key} went from {old_phase} to {phase}")

@@ -221,6 +221,7 @@ def _required(answer: Capacity, templates: Sequence[WorkloadTemplate], findings:
     """
     own = {template.workload for template in templates}
     lacking = sum(each.count for each in findings if each.subject in own)  # the Pods that did not get ready
+    # ``new`` is how many Pods or sets the manifests ask for beyond those that run already.
     if answer.unit == "set":
         new = int(not answer.running)
         lacking = min(lacking, 1)

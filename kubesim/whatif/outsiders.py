@@ -204,7 +204,7 @@ class Outsiders:
             self._note(policy, request)
 
     def _note(self, admitter: Admitter, request: Object) -> None:
-        """Note an admitted request, unless the dump shows that the admitter lets such requests pass."""
+        """Note a request that an admitter would have seen. It becomes a condition, unless the dump shows that such requests pass."""
         if request["resource"]["resource"] != "pods" or request["operation"] != "CREATE" or admitter.names & self._trusted:
             return
         if request.get("subResource") == "eviction":

@@ -3,6 +3,9 @@
 The first variant is the baseline, at each value of the varied options. Every other variant's runs are paired with its runs by seed. The
 confidence interval of the paired ratios or differences determines a verdict such as "better", "worse" or "within noise", and ``likeness``
 withholds it where the runs did not do the same work.
+
+``runs`` is the table of all runs, with one row for each variant and seed. A variant's ``Setting`` has its values of the varied options,
+such as ``load=2``, and its *series*, which is its name without them.
 """
 
 from collections import defaultdict

@@ -64,10 +64,11 @@ class Variant(NamedTuple):
 def expand(variants: Mapping[str, Options] | None, vary: Vary | None, control: str = "") -> dict[str, tuple[Options, Setting]]:
     """Return the options and the setting of each combination of a variant with the varied values, by name. Raises ValueError.
 
-    With ``control``, the first variant is one without any options. If the caller gave no such variant, it is added under that name.
+    ``control`` is the name for a variant without any options. If it is given, such a variant comes first, as the baseline; it is added
+    unless ``variants`` has one.
     """
     if control and isinstance(variants, Mapping | None):
-        if vary:  # the control is the baseline at all varied values, so no variant keeps its place in the sweep
+        if vary:  # the one control is the baseline of all combinations, so their settings must not group them by value
             others = {name: (options, Setting(name, {})) for name, (options, _) in expand(variants, vary).items()}
             return {control: ({}, Setting(control, {})), **others}
         variants = variants or {}

@@ -139,7 +139,8 @@ class Agreement:
         """Name the workload that accounts for most of the gap between a recorded wait and the baseline's, and why its Pod waited."""
         is_above = row["recorded"] > row["mean"]
         # The two sides are the recording and the baseline's runs. A workload's share is the seconds that it adds to the mean wait.
-        longer, shorter = [self._recorded], self._baseline_runs
+        longer = [self._recorded]
+        shorter = self._baseline_runs
         if not is_above:
             longer, shorter = list(shorter), longer
         reasons: dict[str, str] = {}  # by workload; those of the side with the longer wait come last, and so win
@@ -167,7 +168,7 @@ class Agreement:
 
 def _is_worth_showing(recorded: float | None, simulated: list[float]) -> bool:
     """Whether a measure has a value other than 0 somewhere, or is known of only one side: the recording or the replays."""
-    is_one_sided = (recorded is None) == bool(simulated)
+    is_one_sided = (recorded is None) == bool(simulated)  # true if only the replays, or only the recording, have a value
     return is_one_sided or bool(recorded) or any(simulated)
 
 
@@ -204,5 +205,6 @@ def _value(row: Object, column: str) -> str:
 
 
 def _range(row: Object) -> str:
-    low, high = number(row["min"]), number(row["max"])
+    low = number(row["min"])
+    high = number(row["max"])
     return _value(row, "mean") + ("" if low == high else f" [{low} to {high}]")

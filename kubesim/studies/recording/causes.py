@@ -50,7 +50,8 @@ EVICT, KILL = "evict", "kill"  # of a workload's Pod; "kill" is its deletion by 
 NODE_AUTOSCALER = re.compile(r"cluster-autoscaler|karpenter")
 # How long before it is marked Unknown a node has failed, and how uncertain that is. The mark comes 50 to 60 s after the last heartbeat, and
 # the failure up to 10 s after that heartbeat.
-DETECTION_NS, DETECTION_NOISE_NS = 52 * SECOND, 7 * SECOND
+DETECTION_NS = 52 * SECOND
+DETECTION_NOISE_NS = 7 * SECOND
 
 
 @dataclass(slots=True)

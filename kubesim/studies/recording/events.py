@@ -28,7 +28,9 @@ from kubesim.studies.recording.log_records import json_values
 from kubesim.studies.recording.notes import Notes
 from kubesim.types import Object
 
-CREATE, UPDATE, DELETE = "create", "update", "delete"
+CREATE = "create"
+UPDATE = "update"
+DELETE = "delete"
 VERBS = {"create": CREATE, "update": UPDATE, "patch": UPDATE, "delete": DELETE, "deletecollection": DELETE}
 WATCH_VERBS = {"ADDED": CREATE, "MODIFIED": UPDATE, "DELETED": DELETE}
 EXPECTED = "expected an audit log in JSON, or the output of kubectl get --watch --output-watch-events -o json"
@@ -181,7 +183,7 @@ class _Log:
             return
         is_provisioned = write.resource == "persistentvolumes" and value_at(write.obj, "spec.claimRef")
         is_effect = is_provisioned or write.subresource == "status" or write.is_by_control_plane
-        resource = "" if is_effect else write.resource  # an effect needs no warning, and counts only as a sign of life
+        resource = "" if is_effect else write.resource  # a component's write needs no warning; it only shows that the log has no gap
         slot = resource, write.time_ns // SECOND
         if slot not in self.others or self.others[slot].time_ns < write.time_ns:
             self.others[slot] = PackedWrite.of(Write(write.time_ns, write.verb, resource, "", "", None))
@@ -269,9 +271,10 @@ def deletion_time_ns(obj: Object) -> int | None:
 
 
 def _with_estimated_times(writes: list[Write]) -> list[Write]:
-    """Order watch events as etcd did, and correct their times, which are so far those of their objects.
+    """Sort watch events that have no time of their own into etcd's order, and estimate their times.
 
-    A change that leaves no time in its object, such as a scaling, gets the time of the next event that has one, which is often its effect.
+    Each write starts with the latest timestamp in its object. A change that leaves no new timestamp there, such as a scaling, gets the time
+    of the next event that has one, since that event is often its effect.
     """
     writes.sort(key=lambda write: int(value_at(write.obj, "metadata.resourceVersion")))
     previous_ns: dict[Identity, int] = {}  # the latest time in each object's previous version

@@ -132,14 +132,16 @@ class Playback:
         if cause.resource == "nodes" and live is None:
             cluster.add_nodes([_as_new_node(obj)])
             return
+        # The dump may have a placeholder of this name, or a simulated controller may have just made the object too.
         if live is not None and cause.resource not in ("jobs.batch", "pods", "deployments.apps", "statefulsets.apps", "daemonsets.apps"):
-            labels = {**labels_of(live), **labels_of(obj)}  # ``live`` is a stand-in, or a controller has just made it too
+            labels = {**labels_of(live), **labels_of(obj)}
             cluster.patch(cause.resource, cause.name, {"metadata": {"labels": labels}}, cause.namespace, "merge")
             return
         if live is not None:
             if cause.resource == "jobs.batch" and live["status"].get("active"):
                 self._notes.add("Jobs are cut short, since the recording uses their name again", key(cause.namespace, cause.name))
             cluster.delete(cause.resource, cause.name, cause.namespace, gracePeriodSeconds=0)
+        # Remove what the real cluster has assigned, such as the uid, the node and the volume.
         obj = without(without_assigned_fields(obj, lambda kind, name: False), "metadata", {*SERVER_FIELDS, "finalizers"})
         if cause.resource == "pods":
             spec = without_label_key_terms(without(obj["spec"], "", ASSIGNED_FIELDS))

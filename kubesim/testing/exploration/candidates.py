@@ -86,7 +86,8 @@ def _plans_at_event(point: FaultPoint) -> Iterator[Plan]:
 
 def _plans_with_stale_own_write(trace: Trace, point: FaultPoint) -> Iterator[Plan]:
     """Yield plans in which the controller retries or restarts with a cache that does not show its own write yet."""
-    user, resource = point.request.user, point.request.resource
+    user = point.request.user
+    resource = point.request.resource
     if trace.counts[user, "event", resource] > point.events:  # the controller got an event of this resource after the write
         yield _injection_at(point, api.LOST_ANSWER), Injection(api.DELAY_EVENT, user, "watch", resource, point.events, SHORT_FAULT_SECONDS)
     if user in trace.stale_readers:

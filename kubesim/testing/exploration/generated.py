@@ -65,7 +65,8 @@ class GeneratedValues:
         for source, copy in self._copied_fields:
             source_name, source_path = source
             copy_name, copy_path = copy
-            originals, found = _values(state, source), _values(state, copy)
+            originals = _values(state, source)
+            found = _values(state, copy)
             if found and not _is_copied(originals, found) and not {source, copy} <= reported:
                 reported |= {source, copy}
                 field = copy_path, f"a copy of {source_path} of {source_name}", ", ".join(value for _, value in state.values(*copy))

@@ -76,7 +76,8 @@ def late_timer_warnings(setup: Setup, trace: Trace) -> Iterator[tuple[str, str]]
 
 def _find_late_write(run: Run) -> tuple[Write, int] | None:
     """Find the first write triggered by a timer that is longer than the scenario's wait after its own last write."""
-    cluster, trace = run.cluster, run.trace
+    cluster = run.cluster
+    trace = run.trace
     waited_ns = cluster.kernel.now_ns - max((write.time_ns for write in trace.scenario_writes), default=cluster.start_ns)
     change_ns = cluster.supervisor.progress.time_ns  # when an object last changed, not counting Events and Leases
     write_count = len(trace.writes)

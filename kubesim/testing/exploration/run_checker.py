@@ -121,7 +121,8 @@ class RunChecker(Subject):
 
     def _strict_differences(self, run: Run) -> list[Difference]:
         """Return the differences from the reference, except in random names, on which the replay of a fault does not depend."""
-        reference_state, state = self.reference.state, run.state()
+        reference_state = self.reference.state
+        state = run.state()
         patterns = generated.name_patterns(reference_state, [state])
         return reference_state.with_name_patterns(patterns).differences(state.with_name_patterns(patterns))
 

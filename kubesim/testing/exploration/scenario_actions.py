@@ -41,7 +41,8 @@ def set_up(manifest: Manifest, cluster: Cluster) -> None:
 
 def patch_or_delete(verb: str, target: Object, cluster: Cluster) -> None:
     """Apply ``verb`` to an object. ``target`` is the mapping that the file gives for the step."""
-    name, namespace = target["name"], target.get("namespace", "default")
+    name = target["name"]
+    namespace = target.get("namespace", "default")
     kind = _resource_in_group(cluster, target["kind"], target["apiVersion"]) if "apiVersion" in target else target["kind"]
     with _hint_if_ambiguous(cluster, kind):
         kind = _resolve_kind(cluster, kind, namespace, name)

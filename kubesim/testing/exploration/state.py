@@ -207,9 +207,11 @@ class State:
         """
         result = []
         for resource in sorted(self._written_resources | other._written_resources):
-            expected_by_name, found_by_name = self._objects_by_name(resource), other._objects_by_name(resource)
+            expected_by_name = self._objects_by_name(resource)
+            found_by_name = other._objects_by_name(resource)
             for name in sorted({*expected_by_name, *found_by_name}):
-                expected, found = expected_by_name.get(name, []), found_by_name.get(name, [])
+                expected = expected_by_name.get(name, [])
+                found = found_by_name.get(name, [])
                 expected_fields, found_fields = (
                     Counter(_masked(name, fields, mask) if mask else fields for fields, _ in side) for side in (expected, found)
                 )

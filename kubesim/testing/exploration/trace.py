@@ -189,7 +189,9 @@ class Trace:
 
     def on_request(self, request: RequestInfo, fault: str) -> None:
         """Record a request or an event of a controller. ``fault`` is the kind of the fault that was injected into it, or empty."""
-        user, verb, resource = request.user, request.verb, request.resource
+        user = request.user
+        verb = request.verb
+        resource = request.resource
         if request.version == "0" and verb in ("list", "watch"):  # resourceVersion=0 accepts data of any age
             self.stale_readers.add(user)
         controller = self._controllers.get(user)
@@ -199,7 +201,8 @@ class Trace:
             now_ns = self._kernel.now_ns
             if now_ns - self.last_write_request_ns >= SECOND:
                 self.burst_count = 0
-            self.last_write_request, self.last_write_request_ns = request, now_ns
+            self.last_write_request = request
+            self.last_write_request_ns = now_ns
             self._kopf_patch_faults.pop(user, None)
             self._omitted_writes.pop((user, resource), None)
         if verb == "patch" and frameworks.is_kopf(request):

@@ -10,7 +10,8 @@ from kubesim.types import Object
 Objects = st.SearchStrategy[Object]
 Names = st.SearchStrategy[str]
 Counts = st.SearchStrategy[int]
-ZONE, HOSTNAME = "topology.kubernetes.io/zone", "kubernetes.io/hostname"
+ZONE = "topology.kubernetes.io/zone"
+HOSTNAME = "kubernetes.io/hostname"
 IMAGES = ("docker.io/library/nginx:1.27", "docker.io/library/redis:7.4", "docker.io/library/httpd:2.4")
 STRATEGIES: tuple[Object | None, ...] = (
     None,

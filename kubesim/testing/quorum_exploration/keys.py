@@ -83,7 +83,8 @@ class ExpectedKeys:
         if self._values is None:
             return
         for key in sorted(self._values.keys() | found.values.keys()):
-            old, new = self._values.get(key), found.values.get(key)
+            old = self._values.get(key)
+            new = found.values.get(key)
             if old != new:
                 yield key, "missing" if new is None else "extra" if old is None else "value", old, new
 

@@ -99,7 +99,8 @@ class Trials:
 def _without_one_fault(plan: Plan) -> Iterator[Plan]:
     """Yield the plans that lack one fault. The later faults may then have to move, so each comes in three forms."""
     for index, fault in enumerate(plan) if len(plan) > 1 else ():
-        before, after = plan[:index], plan[index + 1 :]
+        before = plan[:index]
+        after = plan[index + 1 :]
         yield before + after
         yield before + shifted(after, fault, -1)  # without the fault, its request is not retried, so there is one fewer
         # Without a crash, the controller does not start over, so a later fault may have to hit the first such request.

@@ -41,7 +41,10 @@ from kubesim.testing.search.report import Finding, ReportData
 from kubesim.types import Object
 from kubesim.workload.manifests import Item
 
-COMPARED, SKIPPED, IMMUTABLE, WITHOUT_EFFECT = "compared", "skipped", "immutable", "without effect"
+COMPARED = "compared"
+SKIPPED = "skipped"
+IMMUTABLE = "immutable"
+WITHOUT_EFFECT = "without effect"
 PATIENCE_NS = 3 * MINUTE  # an edit is skipped if the operator fails on the new sample for this long, since an hour of retries is costly
 LONG_RUNNING_KINDS = {"Deployment", "StatefulSet", "DaemonSet"}
 
