@@ -30,7 +30,7 @@ TAR_END = bytes(1024)
 NESTING_MAX = 2  # such as a .tar.gz in a ZIP file
 STORED_CHUNK_BYTES = 1 << 16
 JSON_CUT = "}"  # for ``text_blocks``: a long line of JSON may be cut after this, which is never within a number or a keyword
-_JSON_SEPARATORS = re.compile(r"[\s,:]*")
+_WHITE_SPACE = re.compile(r"\s*")
 
 
 class InputError(ValueError):
@@ -173,7 +173,7 @@ class JsonReader:
     """
 
     blocks: Iterator[str]
-    separators: re.Pattern[str] = _JSON_SEPARATORS  # what is skipped between values
+    separators: re.Pattern[str] = _WHITE_SPACE  # what ``peek`` skips
     decoder: json.JSONDecoder = field(default_factory=json.JSONDecoder)
     line: int = 1  # of the next character
     _text: str = ""
@@ -209,13 +209,26 @@ class JsonReader:
     def elements(self) -> Iterator[int]:
         """Enter the array or object that comes next, and yield the line of each element, which the caller must then read.
 
-        An element is an item of an array, or a key of an object together with its value.
+        An element is an item of an array, or a key of an object together with its colon and its value.
         """
-        closing = "]" if self.peek() == "[" else "}"
-        self._position += 1
-        while self.peek() != closing:
+        closing = "]" if self.take("[{") == "[" else "}"
+        if self.peek() == closing:
+            self._position += 1
+            return
+        yield self.line
+        while self.take("," + closing) == ",":
+            self.peek()
             yield self.line
+
+    def take(self, marks: str) -> str:
+        """Move past the next character, which must be one of ``marks``, and return it."""
+        mark = self._text[self._position : self._position + 1].strip() or self.peek()  # ``peek`` is slower, and rarely needed here
+        if not mark or mark not in marks:
+            error = json.JSONDecodeError(f"Expecting {marks[0]!r} delimiter", "", 0)
+            error.lineno = self.line
+            raise error
         self._position += 1
+        return mark
 
     def _move_to(self, position: int) -> None:
         self.line += self._text.count("\n", self._position, position)

@@ -60,12 +60,12 @@ def test_files_and_directories(tmp_path: Path) -> None:
     for path, message in [
         (tmp_path / "none.yaml", "there is no such file; expected a YAML or JSON manifest"),
         (tmp_path / "empty", "the directory holds no manifest; expected files named *.yaml, *.yml, *.json"),
-        (tmp_path / "bad.yaml", "byte 3 is not valid UTF-8; expected a text file"),
+        (tmp_path / "bad.yaml", "a byte is not valid UTF-8; expected a text file"),
     ]:
         with pytest.raises(ManifestError) as caught:
             for each in sources(path):
                 read(each)
-        assert str(caught.value) == f"{path}: {message}"
+        assert str(caught.value) == f"{path}{':1' * (path.name == 'bad.yaml')}: {message}"
 
 
 def test_values_are_shown_as_json_shows_them() -> None:

@@ -120,7 +120,7 @@ def test_the_items_of_an_array_do_not_depend_on_where_chunks_end(items, indent, 
 
 
 def test_a_database_is_read_in_pieces_also_if_it_is_compressed(tmp_path, monkeypatch):
-    monkeypatch.setattr(azure_packing, "ROWS_PER_FETCH", 2)
+    monkeypatch.setattr("kubesim.workload.traces.tables.database.ROWS_PER_FETCH", 2)
     with closing(sqlite3.connect(tmp_path / "a?.db")) as database, database:
         database.execute(f"CREATE TABLE vm ({', '.join(azure_packing.VM_COLUMNS)})")
         database.executemany("INSERT INTO vm VALUES (?, 1, ?, 0, ?, 20)", [(number, number % 3, number) for number in range(12)])

@@ -100,7 +100,7 @@ def test_all_missing_columns_are_named_at_once():
     [
         ({"A100": 5, "V100": 7, "K80": 9, "delta": -1}, "the duration may also be 'V100', 'K80'; ", 5),
         ({"steps": 3, "runtime_a100": 5, "runtime_v100": 7}, "the duration may also be 'runtime_v100'; ", 5),
-        ({"model": "bert"}, "", 3600),
+        ({"model": "bert", "queued": 0}, "", 3600),
     ],
 )
 def test_the_options_take_the_first_candidate_or_a_constant_and_the_error_names_the_others(row, others, seconds):

@@ -21,10 +21,10 @@ from kubesim.workload.traces.accounting import Work, WorkTotals, add_totals, by_
 from kubesim.workload.traces.dependencies import Edges, read_edges, selected_edges
 from kubesim.workload.traces.job_columns import GPU_MILLI, JobColumns, job_work, origin_of, parse_jobs, skipped_totals
 from kubesim.workload.traces.options import ReadContext
-from kubesim.workload.traces.selection import OUTSIDE_WINDOW, SPAN_NS_MAX, Selection, Times, in_window, select
-from kubesim.workload.traces.tables.cells import Cells
+from kubesim.workload.traces.selection import OUTSIDE_WINDOW, Selection, Times, in_window, select
+from kubesim.workload.traces.tables import Cells
 from kubesim.workload.traces.tables.frame import Frame, NeedsAllRows, RowWarning
-from kubesim.workload.traces.tables.values import TIME_NS_MAX
+from kubesim.workload.traces.tables.values import SPAN_NS_MAX, TIME_NS_MAX
 from kubesim.workload.traces.trace import PODS_MAX, Template, Trace, compact
 
 WHOLE_TABLE = slice(None)  # an index for all rows of a table that is not read in pieces; compared by identity

@@ -18,6 +18,7 @@ AMOUNT_MAX = 10**15
 UNITLESS_MEMORY_BYTES_MIN = 2**20  # a smaller amount of memory without a unit is a mistake
 EXPECTED_UNIT = "a unit, as in 512Mi or 4Gi, or the header memory_mib or memory_gib: a bare number means bytes"
 ROUNDING_TOLERANCE = 2e-7  # the relative error within which an amount is rounded to the nearest millicore or byte, instead of up
+MEMORY_SUFFIXES = ("kB", "MB", "GB", "TB", "KiB", "MiB", "GiB", "TiB")
 # A unit in lower case -> its suffix in a Kubernetes quantity: "gb" -> "G"; "gi" and "gib" -> "Gi".
 BYTE_UNITS = {"b": "", "kb": "k", "mb": "M", "gb": "G", "tb": "T"} | {f"{x}i{b}".lower(): f"{x}i" for x in "KMGT" for b in ("", "b")}
 _NUMBER_AND_UNIT = re.compile(r"(.{0,60}?)\s?([a-zA-Z]{0,3})")
@@ -63,9 +64,12 @@ def amount(row: Row, field: str) -> str:
         return "0"
     value, unit = _number_and_unit(row, field)
     text = "" if value is None else f"{value.normalize():f}{BYTE_UNITS.get(unit.lower(), unit)}"
-    if not quantity.is_quantity(text) or quantity.value(text) > AMOUNT_MAX or (field == "cpu" and unit not in ("", "m")):
+    if not quantity.is_quantity(text) or (field == "cpu" and unit not in ("", "m")):
         raise row.error(field, f"a number, or a quantity such as {'4Gi' if field == 'memory' else '500m'}")
-    if field == "memory" and unit in ("", "m") and 0 < quantity.value(text) < UNITLESS_MEMORY_BYTES_MIN:
+    rounded_up = quantity.value(text)
+    if rounded_up > AMOUNT_MAX:
+        raise row.error(field, "a smaller amount: at most 1P, which is 10^15")
+    if field == "memory" and unit in ("", "m") and 0 < rounded_up < UNITLESS_MEMORY_BYTES_MIN:
         raise row.error(field, EXPECTED_UNIT)
     # Remove floating-point noise, as in 0.30000000001 CPUs: snap to a whole millicore or byte if the amount is very close to one.
     nanos, format_ = quantity.parse(text)
@@ -83,9 +87,12 @@ def flag(row: Row, field: str, default: bool) -> bool:
 
 
 def time_ns(row: Row, field: str) -> int | None:
-    """Return a duration, or a timestamp as the time since 1970; None for an empty cell."""
-    text = row.cells.get(field)
-    if text is None:
+    """Return a duration, or a timestamp as the time since 1970; None for an empty cell.
+
+    A timestamp is in ISO form, unless the column's unit is a format for ``strptime``, such as "%d/%m/%Y %H:%M".
+    """
+    text = row.cells.get(field, "Unknown")
+    if text == "Unknown":  # as Slurm writes it
         return None
     value, unit = _number_and_unit(row, field)
     if value is not None and (unit or "s") in TIME_UNITS:
@@ -93,9 +100,12 @@ def time_ns(row: Row, field: str) -> int | None:
     if clock := _CLOCK_DURATION.fullmatch(text):
         return parse_duration(f"{24 * int(clock[1] or 0) + int(clock[2])}h{clock[3]}m{clock[4]}s")
     try:
-        if "-" not in text and "/" not in text:
+        if "%" in (date_format := row.headers[field][1]):
+            moment = datetime.strptime(text, date_format)  # noqa: DTZ007
+        elif "-" in text or "/" in text:
+            moment = datetime.fromisoformat(text.removesuffix(" UTC").replace("/", "-"))
+        else:
             return parse_duration(text.replace(" ", ""))
-        moment = datetime.fromisoformat(text.removesuffix(" UTC").replace("/", "-"))
         since_1970 = moment.replace(tzinfo=moment.tzinfo or UTC) - datetime.fromtimestamp(0, UTC)
         return since_1970 // timedelta(microseconds=1) * 1000
     except ValueError:

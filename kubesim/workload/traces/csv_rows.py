@@ -5,6 +5,7 @@ A *field* is kubesim's standard name for a column, such as "arrival", whatever t
 """
 
 import re
+import shlex
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from decimal import Decimal
@@ -16,6 +17,7 @@ Warn = Callable[[str], object]
 ROWS_MAX = 30_000_000
 # The lower-case texts that count as an empty cell.
 EMPTY = frozenset(("", "-", "–", "—", "na", "n/a", "nan", "nat", "<na>", "null", "none"))
+OPTIONAL_FIELDS = ("name", "priority", "gpu_model", "labels", "time_limit")  # other tables often mean something else by these
 _NUMBER = re.compile(r"[-+]?(\d{1,30}\.?\d{0,30}|\.\d{1,30})([eE][-+]?\d{1,2})?")
 # A number with thousands separators, such as 1,234,567.8. Group 1 is the separator.
 _GROUPED = re.compile(r"[-+]?[1-9]\d{0,2}([.,' \xa0\u202f’])\d{3}(\1\d{3})*((?!\1)[.,]\d+)?")
@@ -44,6 +46,8 @@ class Row:
     def error(self, field: str, expected: str) -> ValueError:
         """Return the error for a bad cell."""
         header = self.headers[field][0] if field in self.headers else field
+        if field in OPTIONAL_FIELDS:
+            expected += f"; a trace can do without this column (columns= in Python): --column {shlex.quote('ignore=' + header)}"
         return ValueError(f"{self.location}: {header}: {self.cells.get(field, '')!r:.80}; expected {expected}")
 
     def number(self, field: str, text: str | None = None) -> Decimal | None:

@@ -11,8 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from kubesim.workload.traces import cells
-from kubesim.workload.traces.csv_rows import Warn
-from kubesim.workload.traces.tables.frame import Frame
+from kubesim.workload.traces.tables import Frame, Warn
 
 Edges = NDArray[np.int64] | None
 _SEPARATOR = re.compile(r"[\s,;|]+")

@@ -4,7 +4,6 @@ The input is a ``Frame``: a table with one row per job, whose columns have stand
 Times are in nanoseconds; MISSING marks an empty cell, and NEVER an unlimited time.
 """
 
-import shlex
 from collections.abc import Collection
 from dataclasses import replace
 from typing import Any, NamedTuple
@@ -18,11 +17,10 @@ from kubesim.workload.traces import cells as trace_cells
 from kubesim.workload.traces import rows as trace_rows
 from kubesim.workload.traces.accounting import Work, WorkTotals
 from kubesim.workload.traces.options import MACHINE_FRACTION, ReadContext
-from kubesim.workload.traces.selection import SPAN_NS_MAX
 from kubesim.workload.traces.tables import values
 from kubesim.workload.traces.tables.cells import JOINER
 from kubesim.workload.traces.tables.frame import Frame, SkippedRows, combinations
-from kubesim.workload.traces.tables.values import MISSING, TIME_NS_MAX
+from kubesim.workload.traces.tables.values import MISSING, SPAN_NS_MAX, TIME_NS_MAX
 from kubesim.workload.traces.trace import NEVER, PODS_MAX, Template
 
 DAY_NUMBERS = (40_000, 50_000)  # how a spreadsheet stores the dates from 2009 to 2036
@@ -51,10 +49,10 @@ def parse_jobs(frame: Frame, context: ReadContext, first_arrival_ns: int, needs_
     _check_arrivals(frame, arrival_J, first_arrival_ns)
     duration_J = _durations(frame, arrival_J)
     size_J, gang_J = _sizes(frame)
-    _warn_of_gaps(frame, duration_J)
+    frame.warn_about_rows(duration_J == NEVER, "no duration, so the Pod never finishes")
     amounts = _amounts(frame, size_J)
     template_J, templates = _templates(frame, amounts[GPU_MILLI] % WHOLE, duration_J == NEVER)
-    owner_J, owners = frame.cells["owner"].factorized if "owner" in frame else (np.zeros(len(frame), np.int64), [""])
+    owner_J, owners = frame.factorized("owner")
     by_name = {
         "arrival_ns_J": arrival_J,
         "duration_ns_J": duration_J,
@@ -75,32 +73,17 @@ def origin_of(first_arrival_ns: int) -> int:
     return 0 if 0 <= first_arrival_ns <= SPAN_NS_MAX else first_arrival_ns
 
 
-def _unit_of(frame: Frame, field: str) -> str:
-    """Return the unit of the bare numbers in a column, or "" if none was specified."""
-    _, unit = frame.headers[field]
-    return unit
-
-
-def _title_of(frame: Frame, field: str) -> str:
-    """Return a column's header as it is written in the file."""
-    title, _ = frame.headers[field]
-    return title
-
-
 def _resolve_units(frame: Frame, context: ReadContext, fields: Collection[str] = ("cpu", "memory", "gpu")) -> None:
-    """Convert amounts that are fractions of a machine to absolute amounts. Give "start" and "end" the arrival's unit by default."""
+    """Convert amounts that are fractions of a machine to absolute amounts."""
     for field, unit in (("cpu", "m"), ("memory", "b"), ("gpu", "")):  # millicores, bytes and GPUs
-        if field in fields and field in frame and _unit_of(frame, field) == MACHINE_FRACTION:
+        if field in fields and field in frame and frame.unit(field) == MACHINE_FRACTION:
             fractions = frame.numbers(field)
             frame.require(field, ~(fractions < 0), "0 or more")  # unlike >= 0, this accepts NaN, which is an empty cell
-            reason = f"{_title_of(frame, field)} is a fraction of a machine"
+            reason = f"{frame.headers[field][0]} is a fraction of a machine"
             machine_size = context.size(field, frame.source, reason) if (fractions > 0).any() else 0
             scaled = fractions * machine_size
             # Round cpu and memory down, so that fractions that add up to 1 fit one machine. The 1e-12 absorbs floating-point error.
             frame.set(field, scaled.round(3) if field == "gpu" else np.floor(scaled * (1 + 1e-12)), unit)
-    for field in ("start", "end"):  # they are on the same clock as the arrival
-        if field in frame and not _unit_of(frame, field):
-            frame.headers[field] = (_title_of(frame, field), _unit_of(frame, "arrival"))
 
 
 def _check_arrivals(frame: Frame, times_J: Any, first_ns: int) -> None:
@@ -112,7 +95,7 @@ def _check_arrivals(frame: Frame, times_J: Any, first_ns: int) -> None:
     first_day, last_day = DAY_NUMBERS
     are_in_day_range = first_day <= first_ns // SECOND and times_J.max() // SECOND < last_day
     look_like_days = are_in_day_range and (times_J % MILLISECOND).any()  # some have more than three decimals
-    if look_like_days and not _unit_of(frame, "arrival") and frame.row(0).number("arrival") is not None:
+    if look_like_days and not frame.unit("arrival") and frame.row(0).number("arrival") is not None:
         frame.require_all_rows("the arrivals may be day numbers")
         raise frame.row(0).error("arrival", "a timestamp in place of a spreadsheet's day number; for seconds, name the column arrival_s")
 
@@ -142,22 +125,18 @@ def _time_limits(frame: Frame) -> Any:
 def _sizes(frame: Frame) -> tuple[Any, Any]:
     """Return the number of Pods of each job, and whether they are a gang, which must start together."""
     if "nodes" in frame and "instances" in frame:
-        titles = " and ".join(repr(_title_of(frame, field)) for field in ("instances", "nodes"))
+        titles = " and ".join(repr(frame.headers[field][0]) for field in ("instances", "nodes"))
         raise ValueError(f"{frame.source}: columns {titles} both give the number of Pods; expected one")
     size_J = values.integers(frame, "nodes" if "nodes" in frame else "instances", 1, PODS_MAX, default=1)
     is_gang = frame.convert(["gang"], lambda row: trace_cells.flag(row, "gang", default="nodes" in frame), bool)
     return size_J, is_gang & (size_J > 1)
 
 
-def _warn_of_gaps(frame: Frame, duration_J: Any) -> None:
-    frame.warn_about_rows(duration_J == NEVER, "no duration, so the Pod never finishes")
+def _amounts(frame: Frame, size_J: Any) -> dict[str, Any]:
+    """Return each job's requests by resource."""
     for field in ("cpu", "memory"):
         if field in frame:
             frame.warn_about_rows(values.is_empty(frame, field), f"no {field}, so the Pod requests none")
-
-
-def _amounts(frame: Frame, size_J: Any) -> dict[str, Any]:
-    """Return each job's requests by resource."""
     gpus_max = trace_rows.GPUS_MAX * (int(size_J.max()) if "nodes" in frame else 1)
     milli_J = frame.convert(["gpu", "gpu_milli"], lambda row: trace_rows.gpu_milli(row, gpus_max), np.int64)
     if "nodes" in frame:
@@ -174,9 +153,10 @@ def _templates(frame: Frame, share_J: Any, is_endless_J: Any) -> tuple[Any, list
     template_J, first_rows = combinations([base_J, share_J, is_endless_J], len(frame))
     templates = []
     for row in first_rows:  # the first job of each template
-        namespace, labels, spec = bases[base_J[row]]
-        labels = {**labels, SHARE_LABEL: str(share_J[row])} if share_J[row] else labels
-        templates.append(Template(namespace, labels, {**spec, "restartPolicy": "Always" if is_endless_J[row] else "Never"}))
+        template = bases[base_J[row]].restarting("Always" if is_endless_J[row] else "Never")
+        if share_J[row]:
+            template = template._replace(labels={**template.labels, SHARE_LABEL: str(share_J[row])})
+        templates.append(template)
     return template_J, templates
 
 
@@ -193,21 +173,10 @@ def _names(frame: Frame, size_J: Any, namespaces: list[str], template_J: Any) ->
     if may_equal_pod_name or has_duplicates:
         _disambiguate_names(frame, names)
         keys = [(namespaces[template], name) for template, name in zip(template_J.tolist(), names)]
-        row_by_key = _index_unique_names(frame, keys)
+        row_by_key = frame.rows_by_name(keys)
         if may_equal_pod_name:
             _reject_names_of_pods(frame, row_by_key, size_J)
     return np.array(names, bytes)
-
-
-def _index_unique_names(frame: Frame, keys: list[tuple[str, str]]) -> dict[tuple[str, str], int]:
-    """Return the row of each (namespace, name). Raises ValueError for a duplicate."""
-    row_by_key: dict[tuple[str, str], int] = {}
-    for row, key in enumerate(keys):
-        if key in row_by_key:
-            remedy = f"to number the jobs: --column {shlex.quote('ignore=' + _title_of(frame, 'name'))}"
-            raise frame.row(row).error("name", f"a name that differs from the one at {frame.location(row_by_key[key])}; {remedy}")
-        row_by_key[key] = row
-    return row_by_key
 
 
 def _reject_names_of_pods(frame: Frame, row_by_key: dict[tuple[str, str], int], size_J: Any) -> None:
@@ -254,12 +223,9 @@ def skipped_totals(skipped: SkippedRows, context: ReadContext) -> WorkTotals:
         return WorkTotals(skipped.reason, skipped.rows, 0.0, 0.0)
     try:
         _resolve_units(frame, replace(context, warn=lambda _: None), ("cpu", "gpu"))
-        seconds = values.seconds(frame, "duration")
-        if "duration" not in frame:
-            seconds = values.seconds(frame, "end") - values.seconds(frame, "start" if "start" in frame else "arrival")
         size_J = np.nan_to_num(np.maximum(frame.numbers("instances"), 0)) if "instances" in frame else np.ones(len(frame))
         gpu_milli_J = np.nan_to_num(frame.numbers("gpu")) * WHOLE
-        duration_J = np.nan_to_num(seconds) * SECOND
+        duration_J = np.nan_to_num(values.run_seconds(frame)) * SECOND
         return job_work(values.amounts(frame, "cpu"), gpu_milli_J, size_J, duration_J, "nodes" in frame).totals(skipped.reason)
     except ValueError:
         return WorkTotals(skipped.reason, skipped.rows, None, None)

@@ -5,8 +5,8 @@ whose requests are fractions of one), a time window, and a load factor.
 """
 
 import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from math import isfinite
 from typing import Any
 
@@ -16,24 +16,27 @@ from kubesim.api.resources import amounts_of
 from kubesim.types import Object
 from kubesim.workload.nodes import from_count
 from kubesim.workload.traces import cells
-from kubesim.workload.traces.csv_rows import Column, Row, Warn
 from kubesim.workload.traces.rows import POD_FIELDS, TIME_FIELDS
-from kubesim.workload.traces.tables.content import header_key
-from kubesim.workload.traces.tables.headers import CONSTANT_PREFIX, REQUEST_FIELDS, ColumnMapping, Constant
+from kubesim.workload.traces.tables import Column, Frame, Grid, Layout, Row, Warn, header_key, to_frame
+from kubesim.workload.traces.tables.guesses import REQUEST_FIELDS
+from kubesim.workload.traces.tables.headers import CONSTANT_PREFIX, ColumnMapping, Constant
 from kubesim.workload.traces.trace import memory_text
 
 MACHINE_FRACTION = "machine"  # the unit of an amount that is a fraction of a machine
+EXAMPLE_MACHINE = {"cpu": 64, "memory": "256Gi", "gpu": 8}
 Pairs = Mapping[str, Any] | Iterable[str] | str  # a dict, or KEY=VALUE texts
 # The nodes that the trace will run on. A function returns the user's nodes. A number asks for that many nodes, either from the trace or of
 # the default size. None means that the user has given no nodes.
 Target = Callable[[], Sequence[Object]] | int | None
 # An optional factor and an optional unit, as in "0.01", "ms" or "100ms".
 _UNIT = re.compile(r"([\d.]+(?:e-?\d+)?)?\s*([a-zA-Zµ%]*)")
+# The colon between a header and its unit. That is the last colon, unless the unit is a date format such as "%d/%m/%Y %H:%M".
+_BEFORE_UNIT = re.compile(r":(?=%\w|[^:]*$)")
 _AMOUNT = re.compile(r"(\d*\.?\d+) ?([a-zA-Z]*)")  # a number and an optional unit, as in "4Gi"
 _UNITS = {  # the units that each field accepts
     **dict.fromkeys(TIME_FIELDS, (*cells.TIME_UNITS,)),
     "cpu": ("m", "cores", MACHINE_FRACTION),
-    "memory": ("B", "kB", "MB", "GB", "TB", "KiB", "MiB", "GiB", "TiB", "Ki", "Mi", "Gi", "Ti", MACHINE_FRACTION),
+    "memory": ("B", *cells.MEMORY_SUFFIXES, "Ki", "Mi", "Gi", "Ti", MACHINE_FRACTION),
     "gpu": (MACHINE_FRACTION,),
 }
 
@@ -70,7 +73,7 @@ def read_mapping(columns: Pairs) -> ColumnMapping:
         elif text.startswith(CONSTANT_PREFIX) or (name in REQUEST_FIELDS and _AMOUNT.fullmatch(text) and not text.isdecimal()):
             constants[name] = _constant(name, text.removeprefix(CONSTANT_PREFIX).strip())
         else:
-            header, _, unit = text.rpartition(":") if ":" in text else (text, "", "")
+            header, unit, *_ = *_BEFORE_UNIT.split(text, maxsplit=1), ""
             mapping.append((header, _column_with_unit(name, unit)))
     return ColumnMapping(mapping, ignored, constants, reads_dependencies)
 
@@ -87,6 +90,8 @@ def _constant(name: str, text: str) -> Constant:
 
 def _column_with_unit(name: str, text: str) -> Column:
     """Parse the ``UNIT`` of the field ``name``: an optional factor and an optional unit, such as ``0.01``, ``ms`` or ``%``."""
+    if name in TIME_FIELDS and "%" in text:  # a date format
+        return Column(name, text)
     units = _UNITS.get(name, ())
     parts = _UNIT.fullmatch(text)
     factor_text, unit = parts.groups(default="1") if parts is not None else ("", "")  # a missing factor is 1
@@ -154,13 +159,24 @@ class ReadContext:
         """Whether the reader should return the nodes that the trace describes, because the user has given no others."""
         return not callable(self.target)
 
-    def dependency_request(self, header: str) -> tuple[ColumnMapping, bool]:
-        """For a format that encodes dependencies in the column ``header``, return the mapping to read it with, and whether they are wanted.
+    def frames(self, grids: Iterable[Grid], layout: Layout) -> Iterator[Frame]:
+        """Yield each piece of a table with its columns by field, as the user's mapping and the format's ``layout`` assign them."""
+        decimal_marks = set()
+        for grid in grids:
+            frame = to_frame(grid, layout, self.warn, self.mapping)
+            decimal_marks.add(frame.decimal_mark)
+            if len(decimal_marks) > 1:
+                frame.require_all_rows("only some rows show the decimal mark")
+            yield frame
+
+    def dependency_request(self, header: str) -> tuple["ReadContext", bool]:
+        """For a format that encodes dependencies in the column ``header``, return the context to read it with, and whether they are wanted.
 
         ``after=HEADER`` with that header is the same request as ``after=true``.
         """
         kept = [(title, each) for title, each in self.mapping.columns if (each.field, header_key(title)) != ("after", header_key(header))]
-        return self.mapping._replace(columns=kept), bool(self.mapping.reads_dependencies) or len(kept) < len(self.mapping.columns)
+        is_wanted = bool(self.mapping.reads_dependencies) or len(kept) < len(self.mapping.columns)
+        return replace(self, mapping=self.mapping._replace(columns=kept)), is_wanted
 
     def sizes(self, resource: str) -> list[int]:
         """Return the amount of cpu, memory or gpu in ``machine``, or else the distinct amounts of the target nodes, ascending."""
@@ -182,8 +198,10 @@ class ReadContext:
         """
         sizes = self.sizes(resource)
         if len(sizes) != 1:
-            example = {"cpu": "cpu=64", "memory": "memory=256Gi", "gpu": "gpu=8"}[resource]
-            raise ValueError(f"{where}: {what}; expected its size, such as --machine {example} (machine= in Python), or nodes of one size")
+            # Offer cpu and memory together, since a trace that needs one of them usually needs the other next.
+            missing = [each for each in dict.fromkeys((resource, "cpu", "memory")) if each not in self.machine]
+            example = ",".join(f"{each}={EXAMPLE_MACHINE[each]}" for each in missing)
+            raise ValueError(f"{where}: {what}; expected nodes of one size, or its size (machine= in Python): --machine {example}")
         if resource not in self.machine:
             text = {"cpu": quantity.from_milli, "memory": memory_text, "gpu": str}[resource](sizes[0])  # type: ignore[operator]
             self.warn(f"{where}: {what}; taking the nodes' {resource} of {text} as its size (set another with --machine)")

@@ -27,13 +27,11 @@ from kubesim.workload.traces.csv_rows import ROWS_MAX, Source, Warn
 from kubesim.workload.traces.dependencies import selected_edges
 from kubesim.workload.traces.folder import is_trace
 from kubesim.workload.traces.formats import ALIASES, FORMATS, alibaba_spot_2026, philly, plain
-from kubesim.workload.traces.nodes import nodes_from_frame
 from kubesim.workload.traces.options import Pairs, ReadContext, Target, check_load, read_machine, read_mapping, read_window
-from kubesim.workload.traces.selection import SPAN_NS_MAX, Selection, Times, select
-from kubesim.workload.traces.tables import values
-from kubesim.workload.traces.tables.content import Content
-from kubesim.workload.traces.tables.frame import Frame, NeedsAllRows
+from kubesim.workload.traces.selection import Selection, Times, select
+from kubesim.workload.traces.tables import Content, Frame, NeedsAllRows, values
 from kubesim.workload.traces.tables.headers import reject_totals_row, set_constants, to_frame
+from kubesim.workload.traces.tables.values import SPAN_NS_MAX
 from kubesim.workload.traces.trace import NEVER, RUN_FOR, Stay, Trace, TracePod
 
 __all__ = [
@@ -189,15 +187,16 @@ def _apply_mapping(frame: Frame, context: ReadContext) -> None:
 def _format_module(content: Content, name: str | None) -> Any:
     """Return the reader module for the format ``name``, or detect the format if it is None."""
     known = ", ".join(FORMATS)
-    if name is not None and ALIASES.get(name, name) not in FORMATS:
-        raise ValueError(f"the trace format is {name!r}; expected one of {known}")
-    module = None if name is None else FORMATS[ALIASES.get(name, name)]
-    if module is not None and module in NON_TABLE_FORMATS and not module.matches(content):  # such a file cannot be read at all
-        raise ValueError(f"{content.name}:1: this is not in the format {name}")
-    module = module or next((each for each in FORMATS.values() if each.matches(content)), None)
-    if module is None:
+    if name is None:
+        for module in FORMATS.values():
+            if module.matches(content):
+                return module
         raise ValueError(f"{content.name}:1: the format is unknown; expected one of {known}")
-    return module
+    if (named := FORMATS.get(ALIASES.get(name, name))) is None:
+        raise ValueError(f"the trace format is {name!r}; expected one of {known}")
+    if named in NON_TABLE_FORMATS and not named.matches(content):  # such a file cannot be read at all
+        raise ValueError(f"{content.name}:1: this is not in the format {name}")
+    return named
 
 
 def _folder_nodes(folder: Path, module: Any, context: ReadContext) -> list[Object]:
@@ -243,7 +242,7 @@ def read_node_csv(source: Source, warn: Warn = warnings.warn) -> list[Object]:
             return module.read_nodes(content, ReadContext(warn))
     frame = to_frame(content.grid(trace_rows.NODES.headers()), trace_rows.NODES, warn)
     reject_totals_row(frame)
-    return nodes_from_frame(frame)
+    return trace_rows.nodes_from_frame(frame)
 
 
 def replay(kernel: Kernel, send: Callable[[Request], Any], stays: Sequence[TracePod]) -> None:

@@ -1,4 +1,4 @@
-"""The columns that kubesim accepts in a workload trace's table of jobs or nodes, and the conversion of one row to a Pod template or a Node.
+"""The columns that kubesim accepts in a workload trace's table of jobs or nodes, and the conversion of rows to Pod templates and Nodes.
 
 Traces name their columns in many ways, so each accepted *header* (such as "submit_time") maps to a ``Column``: a standard *field* (such as
 "arrival") and optionally a unit. ``headers_for(field, *headers)`` builds such a mapping. The layouts ``PODS`` and ``NODES`` list all
@@ -8,10 +8,9 @@ accepted headers, including those of Alibaba's openb trace. A *fallback* header 
 from kubesim.api.gpus import GPU, MODEL_LABEL, WHOLE
 from kubesim.types import Object
 from kubesim.workload.node_pool import POOL_LABEL, PRICE_ANNOTATION
+from kubesim.workload.nodes import NODES_MAX, from_count, node_factory
 from kubesim.workload.traces import cells
-from kubesim.workload.traces.csv_rows import Column, Row
-from kubesim.workload.traces.tables.headers import Layout, headers_for, ignored_headers
-from kubesim.workload.traces.trace import IMAGE as IMAGE  # noqa: PLC0414
+from kubesim.workload.traces.tables import Column, Frame, Layout, Row, headers_for, ignored_headers, values
 from kubesim.workload.traces.trace import Template
 
 GPUS_MAX = 1024
@@ -88,19 +87,10 @@ def gpu_milli(row: Row, gpus_max: int = GPUS_MAX) -> int:
     return share if share and milli <= WHOLE else milli
 
 
-def _extended_resources(row: Row) -> dict[str, int]:
-    """Return the amounts of the fields that are named like an extended resource, such as "example.com/fpga"."""
-    return {field: cells.integer(row, field, 0, cells.AMOUNT_MAX) for field in sorted(row.cells) if "/" in field}
-
-
 def pod_template(row: Row) -> Template:
     """Return the namespace, labels and partial Pod spec for the ``TEMPLATE_FIELDS`` of a row."""
     namespace = cells.name(row, "namespace", default="") if "namespace" in row.cells else "default"
-    return Template(namespace, cells.labels(row, "labels"), {"terminationGracePeriodSeconds": 0, **_scheduling_fields(row)})
-
-
-def _scheduling_fields(row: Row) -> Object:
-    spec: Object = {}
+    spec: Object = {"terminationGracePeriodSeconds": 0}
     if priority := cells.integer(row, "priority", -PRIORITY_MAX, PRIORITY_MAX):
         spec.update(priority=priority, priorityClassName=f"priority-{priority}")
     if selector := cells.labels(row, "node_selector"):
@@ -109,16 +99,16 @@ def _scheduling_fields(row: Row) -> Object:
         models = [cells.label_value(row, "gpu_model", model.strip()) for model in row.cells["gpu_model"].split("|")]
         required = {"nodeSelectorTerms": [{"matchExpressions": [{"key": MODEL_LABEL, "operator": "In", "values": models}]}]}
         spec["affinity"] = {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": required}}
-    return spec
+    return Template(namespace, cells.labels(row, "labels"), spec)
 
 
-def node_template(row: Row) -> Object:
+def _node_template(row: Row) -> Object:
     """Return the Node of a row, without its name."""
     for field in ("cpu", "memory"):
         if field not in row.cells:
             raise row.error(field, f"the node's {field}")
     counts = {
-        **_extended_resources(row),
+        **{field: cells.integer(row, field, 0, cells.AMOUNT_MAX) for field in sorted(row.cells) if "/" in field},  # as example.com/fpga
         GPU: cells.integer(row, "gpu", low=0, high=GPUS_MAX),
         "pods": cells.integer(row, "pods", low=1, high=100_000, default=110),
     }
@@ -132,3 +122,25 @@ def node_template(row: Row) -> Object:
             raise row.error("price", "a price per hour such as 0.38")
         metadata["annotations"] = {PRICE_ANNOTATION: f"{price.normalize():f}"}
     return {"metadata": metadata, "status": {"capacity": capacity}}
+
+
+def nodes_from_frame(frame: Frame) -> list[Object]:
+    """Return the Nodes that a table describes. Raises ValueError with the file, line, column and value of a bad cell."""
+    if len(frame) > NODES_MAX:
+        raise ValueError(f"{frame.source}: there are {len(frame):,} rows; expected at most {NODES_MAX:,} nodes")
+    names = values.names(frame, "name") if "name" in frame else [f"node-{number}" for number in range(1, len(frame) + 1)]
+    frame.rows_by_name(names)  # raises the error for a repeated name
+    # Rows that differ only in name and count share one Node template.
+    template_fields = [field for field in frame.cells if field not in ("name", "count")]
+    template_indexes, templates = frame.distinct(template_fields, _node_template)
+    counts = values.integers(frame, "count", 0, NODES_MAX, default=1).tolist()
+    node_factories = [node_factory(template) for template in templates]
+    nodes: list[Object] = []
+    for row, (name, template_index, count) in enumerate(zip(names, template_indexes.tolist(), counts)):
+        if len(nodes) + count > NODES_MAX:
+            cells.integer(frame.row(row), "count", 0, NODES_MAX - len(nodes), default=1)  # raises the error for this cell
+        if count == 1:
+            nodes.append(node_factories[template_index](name))
+        else:
+            nodes += from_count(count, templates[template_index], f"{name}-")
+    return nodes

@@ -12,14 +12,12 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from kubesim.kernel.time import DAY, SECOND, format_duration
+from kubesim.kernel.time import SECOND, format_duration
 from kubesim.workload.traces.accounting import Work, WorkTotals
 from kubesim.workload.traces.dependencies import Edges
-from kubesim.workload.traces.tables.values import TIME_NS_MAX
+from kubesim.workload.traces.tables.values import SPAN_NS_MAX, TIME_NS_MAX
 from kubesim.workload.traces.trace import NEVER, compact
 
-# No job or trace lasts longer than this. So a window bound above it must be a Unix timestamp, and not an offset from the trace's start.
-SPAN_NS_MAX = 10 * 365 * DAY
 OUTSIDE_WINDOW = "jobs outside the window"
 Ints = NDArray[np.int64]
 
@@ -97,7 +95,7 @@ def _bounds(selection: Selection, origin_ns: int) -> tuple[int, int]:
     """Return the window relative to the trace's time 0."""
 
     def relative(time_ns: int) -> int:
-        is_timestamp = time_ns > SPAN_NS_MAX
+        is_timestamp = time_ns > SPAN_NS_MAX  # or else it counts from the start of the trace
         return min(time_ns, TIME_NS_MAX) - origin_ns if is_timestamp else time_ns
 
     from_ns, to_ns = selection.window or (None, None)

@@ -22,7 +22,7 @@ from kubesim.kernel.time import format_duration, read_duration
 from kubesim.types import Object
 from kubesim.workload.traces.accounting import Work, WorkTotals
 from kubesim.workload.traces.dependencies import Edges, edges_among
-from kubesim.workload.traces.tables.frame import Frame
+from kubesim.workload.traces.tables import Frame
 
 NEVER = -1  # in an array of times: there is no such time
 IMAGE = "trace:1"
@@ -59,6 +59,10 @@ class Template(NamedTuple):
     namespace: str
     labels: dict[str, str]
     spec: Object
+
+    def restarting(self, policy: str) -> "Template":
+        """Return the template with this ``restartPolicy``."""
+        return self._replace(spec={**self.spec, "restartPolicy": policy})
 
 
 @dataclass(init=False, repr=False, eq=False)
@@ -283,7 +287,7 @@ class Trace:
             changes["duration_ns_J"] = np.full(len(jobs), duration_ns, np.int64)
             # Template i becomes two: 2 * i with restartPolicy Never for jobs that finish, and 2 * i + 1 with Always for the others.
             changes["template_J"] = 2 * changes["template_J"] + (changes["duration_ns_J"] == NEVER)
-            changes["templates"] = [_with_restart_policy(each, policy) for each in self.templates for policy in ("Never", "Always")]
+            changes["templates"] = [each.restarting(policy) for each in self.templates for policy in ("Never", "Always")]
         trace = self._copy_with(**changes)
         if self.objects is not None:
             trace.objects = [self.objects[pod] for pod in pods.tolist()]
@@ -334,16 +338,13 @@ class Trace:
     @cached_property
     def stays(self) -> list[TracePod]:
         """Every Pod as an object, with its times. This is slow for a large trace."""
-        return self._build_trace_pods()
-
-    def _build_trace_pods(self) -> list[TracePod]:
         deletions_ns = [NEVER] * self.pod_count if self.deletion_ns_P is None else self.deletion_ns_P.tolist()
         times = enumerate(zip(self.arrival_ns_P.tolist(), deletions_ns))
         return [TracePod(arrival, None if deletion == NEVER else deletion, self.pod(pod)) for pod, (arrival, deletion) in times]
 
     def refreshed(self) -> "Trace":
         """Return a trace that reflects any changes that the caller has made to the list ``stays``."""
-        if "stays" in vars(self) and (self.objects is not None or self.stays != self._copy_with()._build_trace_pods()):
+        if "stays" in vars(self) and (self.objects is not None or self.stays != self._copy_with().stays):
             return Trace(self.nodes, self.stays)
         return self
 
@@ -390,10 +391,6 @@ def _defaults(job_count: int) -> dict[str, Any]:
     zero_J = np.broadcast_to(np.int64(0), job_count)
     absent = dict.fromkeys(("objects", "deletion_ns_P", "others", "read"))
     return {**absent, "is_pod_per_core": False, "left_out": (), "recorded_wait_ns_J": zero_J, "done_ns_J": zero_J, "row_J": zero_J}
-
-
-def _with_restart_policy(template: Template, policy: str) -> Template:
-    return template._replace(spec={**template.spec, "restartPolicy": policy})
 
 
 def _columns_of(stays: Sequence[TracePod]) -> dict[str, Any]:

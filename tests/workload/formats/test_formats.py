@@ -223,7 +223,7 @@ def test_a_bad_file_is_named_with_its_line(text, message, save):
 
 def test_fractions_of_a_machine_need_its_size(save):
     path, nodes = save(CASES["alibaba 2017"][0]), [{"cpu": 4, "memory": "8Gi"}, {"cpu": 4, "memory": "16Gi"}]
-    with pytest.raises(ValueError, match="plan_mem is a fraction of a machine; expected its size, such as --machine memory="):
+    with pytest.raises(ValueError, match="plan_mem is a fraction of a machine; .*: --machine memory=256Gi,cpu=64$"):
         replay(path, nodes)
     results = replay(path, nodes[:1])
     assert results.pods["memory"] == [2 * GI] * 2

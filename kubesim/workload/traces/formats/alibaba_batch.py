@@ -14,13 +14,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from kubesim.types import Object
-from kubesim.workload.traces.csv_rows import Column
 from kubesim.workload.traces.formats.common import ParsedJobs, deduplicate_names, nodes_from_machines, set_dependencies
 from kubesim.workload.traces.options import MACHINE_FRACTION, ReadContext
-from kubesim.workload.traces.tables.content import Content
-from kubesim.workload.traces.tables.frame import Frame
-from kubesim.workload.traces.tables.grid import Grid
-from kubesim.workload.traces.tables.headers import Layout, headers_for, ignored_headers, to_frame, to_frames
+from kubesim.workload.traces.tables import Column, Content, Frame, Grid, Layout, headers_for, ignored_headers, to_frame
 
 FILES, NODE_FILES = ("batch_task",), ("machine_meta", "server_event")  # the usual file names, without suffixes
 HEADER_2017 = ("create_timestamp", "modify_timestamp", "job_id", "task_id", "instance_num", "status", "plan_cpu", "plan_mem")
@@ -48,12 +44,6 @@ COLUMNS = {
 REQUIRED = (("job",), ("task",), ("arrival",), ("duration", "end"), ("cpu",), ("memory",))
 
 
-def _implied_header(content: Content) -> tuple[str, ...] | None:
-    """Return the header for a file that starts with a data row of a known layout, or None."""
-    _, cells = content.first_row()
-    return _header_of(cells)
-
-
 def _header_of(cells: Sequence[str]) -> tuple[str, ...] | None:
     """Return the 2017 or 2018 header if a data row has its number of cells and a task status in the right cell, or else None."""
     matching = (each for each in (HEADER_2017, HEADER_2018) if len(cells) == len(each) and cells[each.index("status")] in STATUSES)
@@ -62,7 +52,7 @@ def _header_of(cells: Sequence[str]) -> tuple[str, ...] | None:
 
 def _grids(content: Content, context: ReadContext) -> tuple[Sequence[str], Iterator[Grid]]:
     """Return the header and the pieces. The published files have no header, but copies may have one with arbitrary names."""
-    if (implied := _implied_header(content)) is not None:
+    if implied := _header_of(content.first_row()):
         return implied, content.headless_grids(implied)
     grids = content.grids(COLUMNS)
     first = next(grids)
@@ -77,7 +67,7 @@ def _grids(content: Content, context: ReadContext) -> tuple[Sequence[str], Itera
 def matches(content: Content) -> bool:
     """Whether a header or the first row is that of a table of tasks."""
     headers = (("job_id", "task_id", "instances_num", "submit_time", "memory"), HEADER_2017[2:], HEADER_2018)
-    return any(content.has_columns(*each) for each in headers) or _implied_header(content) is not None
+    return any(content.has_columns(*each) for each in headers) or _header_of(content.first_row()) is not None
 
 
 def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
@@ -85,8 +75,8 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
     header, grids = _grids(content, context)
     # The 2018 trace, which has "task_name", gives memory in percent of a machine.
     columns = {**COLUMNS, "plan_mem": Column("memory", MACHINE_FRACTION, factor=0.01)} if "task_name" in header else COLUMNS
-    mapping, reads_dependencies = context.dependency_request("task_name")
-    for frame in to_frames(grids, Layout(columns, REQUIRED), context.warn, mapping):
+    context, reads_dependencies = context.dependency_request("task_name")
+    for frame in context.frames(grids, Layout(columns, REQUIRED)):
         if "end" in frame:
             _drop_incomplete(frame)
         frame.warn_about_rows(frame.numbers("disk") > 0, "disk requests are not modelled")
@@ -118,7 +108,7 @@ def _parse_task(task: str) -> tuple[int | None, list[int]]:
 
 def _read_task_graphs(frame: Frame, has_dependencies: NDArray[np.bool_], context: ReadContext) -> None:
     """Fill "after". A task that depends on others arrives with the first task of its job, since its recorded start includes that wait."""
-    job_codes = frame.cells["job"].factorized[0]
+    job_codes = frame.factorized("job")[0]
     task_codes, tasks = frame.distinct(["task"], lambda row: _parse_task(row.cells.get("task", "")))
     rows = list(zip(job_codes.tolist(), task_codes.tolist()))
     row_by_task = {(job, tasks[task][0]): row for row, (job, task) in enumerate(rows)}
@@ -127,7 +117,8 @@ def _read_task_graphs(frame: Frame, has_dependencies: NDArray[np.bool_], context
     }
     set_dependencies(frame, earlier_rows, context.warn)
     if "end" in frame:
-        start, unit = frame.numbers("arrival"), frame.headers["arrival"][1]
+        start = frame.numbers("arrival")
+        unit = frame.unit("arrival")
         first_start = np.full(job_codes.max() + 1, np.inf)
         np.minimum.at(first_start, job_codes, start)
         if "start" not in frame:
@@ -141,19 +132,17 @@ def _drop_incomplete(frame: Frame) -> None:
     end, memory = frame.numbers("end"), frame.numbers("memory")
     has_ended = (end > 0) & (end >= start) & ~np.isin(frame.texts("status"), ("Waiting", "Ready"))
     is_valid = (frame.numbers("cpu") >= 0) & (memory >= 0) & (frame.numbers("instances") >= 1)
-    _, memory_unit = frame.headers["memory"]
-    is_valid &= (memory <= 1) | (memory_unit != MACHINE_FRACTION)
-    _, arrival_unit = frame.headers["arrival"]
-    frame.set("arrival", start, arrival_unit)  # a negative time is before the trace began
+    is_valid &= (memory <= 1) | (frame.unit("memory") != MACHINE_FRACTION)
+    frame.set("arrival", start, frame.unit("arrival"))  # a negative time is before the trace began
     frame.skip(~(has_ended & is_valid), "tasks without an end, instances or valid requests")
 
 
 def read_nodes(content: Content, context: ReadContext) -> list[Object]:
     """Return a Node for each machine. The file gives memory as a fraction of the largest machine's memory."""
-    _, cells = content.first_row()
+    cells = content.first_row()
     is_2018 = not cells[0].isdecimal()  # the 2017 file starts with a time, and the 2018 file with a machine's name
     header = MACHINES_2018 if is_2018 else MACHINES_2017
-    frame = to_frame(content.headless_grid(header), Layout({each: Column(each) for each in header}), context.warn)
+    frame = to_frame(next(content.headless_grids(header)), Layout({each: Column(each) for each in header}), context.warn)
     memory_fraction = frame.numbers("memory") / (100 if is_2018 else 1)  # the 2018 file has percentages
     # ``size`` returns the memory of one machine. ``where`` and ``what`` are for its error message if that is unknown.
     memory = memory_fraction * context.size("memory", where=content.name, what="memory is a fraction of a machine")

@@ -11,9 +11,7 @@ import numpy as np
 from kubesim.workload.traces.formats.common import ParsedJobs, set_labels
 from kubesim.workload.traces.options import ReadContext
 from kubesim.workload.traces.rows import PODS
-from kubesim.workload.traces.tables import values
-from kubesim.workload.traces.tables.content import Content
-from kubesim.workload.traces.tables.headers import Layout, headers_for, ignored_headers, to_frames
+from kubesim.workload.traces.tables import Content, Layout, headers_for, ignored_headers, values
 
 FILES = ("disaggregated_dlrm_trace",)  # the usual file names, without suffixes
 # Maps each CSV header to a field. ``headers_for(field, header)`` adds one such mapping to those of a standard table of Pods.
@@ -25,9 +23,11 @@ COLUMNS = {
     **headers_for("gpu", "gpu_request"),
     **headers_for("memory", "memory_request", unit="gib"),
     **headers_for("per_node", "max_instance_per_node"),
+    **headers_for("rdma", "rdma_request"),
+    **headers_for("disk", "disk_request"),
     **ignored_headers(f"{resource}_limit" for resource in ("cpu", "gpu", "rdma", "memory", "disk")),
 }
-LAYOUT = Layout(COLUMNS | headers_for("rdma", "rdma_request") | headers_for("disk", "disk_request"), PODS.required)
+LAYOUT = Layout(COLUMNS, PODS.required)
 
 
 def matches(content: Content) -> bool:
@@ -37,7 +37,7 @@ def matches(content: Content) -> bool:
 
 def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
     """Read the instances. An instance that started before the trace arrives at time 0, and one that outlived the trace never finishes."""
-    for frame in to_frames(content.grids(LAYOUT.headers()), LAYOUT, context.warn, context.mapping):
+    for frame in context.frames(content.grids(LAYOUT.headers()), LAYOUT):
         frame.set("arrival", np.nan_to_num(values.seconds(frame, "arrival")))
         for field, what in (("rdma", "RDMA requests"), ("disk", "disk requests"), ("per_node", "limits of instances per node")):
             frame.warn_about_rows(frame.numbers(field) > 0, f"{what} are not modelled")

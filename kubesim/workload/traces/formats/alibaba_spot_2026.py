@@ -13,11 +13,9 @@ import numpy as np
 
 from kubesim.types import Object
 from kubesim.workload.traces.formats.common import ParsedJobs, deduplicate_names, set_labels
-from kubesim.workload.traces.nodes import nodes_from_frame
 from kubesim.workload.traces.options import ReadContext
-from kubesim.workload.traces.rows import NODES, PODS
-from kubesim.workload.traces.tables.content import Content
-from kubesim.workload.traces.tables.headers import Layout, headers_for, to_frame, to_frames
+from kubesim.workload.traces.rows import NODES, PODS, nodes_from_frame
+from kubesim.workload.traces.tables import Content, Layout, headers_for, to_frame
 
 FILES, NODE_FILES = ("job_info_df",), ("node_info_df",)  # the usual file names, without suffixes
 # ``headers_for(field, header)`` maps a header of the file to a standard field. The header defaults to the field's name.
@@ -31,9 +29,7 @@ COLUMNS = {
 # A table must have at least one field from each tuple in ``required``. ``fallbacks`` are headers that are used only if no other header
 # supplies their field. ``can_map=False`` means that the user's ``mapping`` does not apply.
 LAYOUT = Layout({**PODS.columns, **COLUMNS}, PODS.required, PODS.fallbacks)
-MACHINES = Layout(
-    {**NODES.columns, **headers_for("gpu", "gpu_capacity_num")}, required=(("cpu",),), fallbacks=NODES.fallbacks, can_map=False
-)
+MACHINES = NODES._replace(columns={**NODES.columns, **headers_for("gpu", "gpu_capacity_num")}, required=(("cpu",),))
 
 
 def matches(content: Content) -> bool:
@@ -43,7 +39,7 @@ def matches(content: Content) -> bool:
 
 def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
     """Read the jobs. A high-priority job may preempt a spot job."""
-    for frame in to_frames(content.grids(LAYOUT.headers()), LAYOUT, context.warn, context.mapping):
+    for frame in context.frames(content.grids(LAYOUT.headers()), LAYOUT):
         if "job_type" in frame and "priority" not in frame:
             frame.require("job_type", np.isin(frame.texts("job_type"), ("HP", "Spot")), "HP or Spot")
             frame.set("priority", (frame.texts("job_type") == "HP").astype(int))

@@ -5,16 +5,14 @@ have kubesim's standard field names, such as "arrival" and "cpu".
 """
 
 from collections.abc import Iterator, Sequence
-from contextlib import closing
-from pathlib import Path
 from typing import Any
 
 import numpy as np
 
 from kubesim.workload.traces.formats.common import ParsedJobs, new_frame
 from kubesim.workload.traces.options import MACHINE_FRACTION, ReadContext
-from kubesim.workload.traces.tables.content import Content
-from kubesim.workload.traces.tables.grid import in_pieces
+from kubesim.workload.traces.tables import Content
+from kubesim.workload.traces.tables.grid import Piece, in_pieces
 
 FILES = ("packing_trace_zone_a_v1",)  # the usual file names, without suffixes
 VM_COLUMNS = ("vmId", "tenantId", "vmTypeId", "priority", "starttime", "endtime")  # the columns of the table of VMs
@@ -27,23 +25,21 @@ HEADERS = {
     "cpu": ("core", MACHINE_FRACTION),
     "memory": ("memory", MACHINE_FRACTION),
 }
-ROWS_PER_FETCH = 4096
 
 
 def matches(content: Content) -> bool:
-    """Whether this is an SQLite database."""
-    return content.is_database
+    """Whether this is an SQLite database with a table of VMs and one of their types."""
+    return all(_table_with(content, columns) for columns in (VM_COLUMNS, VM_TYPE_COLUMNS))
 
 
 def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
     """Read the VMs that one kind of machine can host: the one given by ``--machine id=N``, or else the one that can host the most."""
-    path = content.files.plain_file()
-    types = np.concatenate(list(_select(path, VM_TYPE_COLUMNS, content.name))).T  # transposed, so that it unpacks into columns
+    types = np.hstack([columns for _, columns in _pieces(content, VM_TYPE_COLUMNS)])  # a row of this array is a column of the table
     type_ids, machine_ids, _, _ = types
     hosted_counts = dict.fromkeys(np.unique(machine_ids).astype(int).tolist(), 0)  # how many VMs each kind of machine can host
-    for vms in _select(path, VM_COLUMNS, content.name):
+    for _, (_, _, vm_type, *_) in _pieces(content, VM_COLUMNS):
         for each in hosted_counts:
-            hosted_counts[each] += np.isin(vms[:, VM_COLUMNS.index("vmTypeId")], type_ids[machine_ids == each]).sum()
+            hosted_counts[each] += np.isin(vm_type, type_ids[machine_ids == each]).sum()
     machine = context.machine.get("id", max(hosted_counts, key=hosted_counts.__getitem__))
     if machine not in hosted_counts:
         raise ValueError(f"{content.name}: there is no machineId {machine}; expected one of {', '.join(map(str, hosted_counts))}")
@@ -51,8 +47,7 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
     hosted_ids, _, cores, memory = hosted_types[:, np.argsort(hosted_types[0])]  # sorted by vmTypeId
     context.warn(f"{content.name}: amounts are those on machineId {machine} (set another with --machine id=N)")
     context.warn(f"{content.name}: disk and network requests are not modelled")
-    for piece in in_pieces(_select(path, VM_COLUMNS, content.name), len, content.piece_rows, content.name):
-        name, tenant, vm_type, priority, start, end = np.concatenate(piece.chunks).T
+    for piece, (name, tenant, vm_type, priority, start, end) in _pieces(content, VM_COLUMNS):
         type_index = np.minimum(np.searchsorted(hosted_ids, vm_type), len(hosted_ids) - 1)  # meaningless if the type is not hosted
         arrival = np.maximum(start, 0)  # a negative start is before the trace began
         pod_priority = (priority == 0).astype(int)  # Azure's priority 0 is the high one
@@ -64,29 +59,17 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
         yield ParsedJobs(frame)
 
 
-def _select(path: Path, columns: Sequence[str], source: str) -> Iterator[Any]:
-    """Yield the rows of the table that has these columns, some at a time, as an array of floats."""
-    import sqlite3
-
-    try:
-        # An immutable database is only read: SQLite takes no lock, and puts no journal beside it.
-        with closing(sqlite3.connect(f"{path.resolve().as_uri()}?immutable=1", uri=True)) as database:
-            table = _table_with(database, columns, source).replace('"', '""')
-            cursor = database.execute(f'SELECT {", ".join(f"CAST({each} AS REAL)" for each in columns)} FROM "{table}"')
-            rows = cursor.fetchmany(ROWS_PER_FETCH)
-            if not rows:
-                raise ValueError(f"{source}: there are no requests or no types; expected at least one of each")
-            while rows:
-                yield np.array(rows, float)
-                rows = cursor.fetchmany(ROWS_PER_FETCH)
-    except sqlite3.Error as error:
-        raise ValueError(f"{source}: the database is cut off or damaged: {error}") from None
+def _pieces(content: Content, columns: Sequence[str]) -> Iterator[tuple[Piece, Any]]:
+    """Yield each piece of the table that has these columns, and its values as an array of floats with a row for each column."""
+    assert content.database
+    numbers = ", ".join(f"CAST({each} AS REAL)" for each in columns)
+    batches = content.database.select(f"SELECT {numbers} FROM {_table_with(content, columns)}")
+    for piece in in_pieces((np.array(rows, float) for rows in batches), len, content.piece_rows, content.name):
+        yield piece, np.concatenate(piece.chunks).T
 
 
-def _table_with(database: Any, columns: Sequence[str], source: str) -> Any:
-    """Return the name of the table that has these columns."""
-    for (table,) in database.execute("SELECT name FROM sqlite_master WHERE type = 'table'").fetchall():
-        found = {name.lower() for (name,) in database.execute("SELECT name FROM pragma_table_info(?)", (table,))}
-        if found.issuperset(map(str.lower, columns)):
-            return table
-    raise ValueError(f"{source}: no table has the columns {', '.join(columns)}; expected Azure's packing trace")
+def _table_with(content: Content, columns: Sequence[str]) -> str | None:
+    """Return the name of the table that has these columns, in any case."""
+    tables = content.database.columns if content.database else {}
+    wanted = set(map(str.lower, columns))
+    return next((table for table, names in tables.items() if wanted.issubset(map(str.lower, names))), None)

@@ -59,6 +59,7 @@ def _jobs(content: Content, members: dict[str, Any]) -> Iterator[JsonRow]:
     with content.json_reader() as reader:
         for _ in reader.elements():
             key = str(reader.value())
+            reader.take(":")
             if reader.peek() == "[" and key == "jobs":
                 yield from (content.json_row(line, reader) for line in reader.elements())
             else:

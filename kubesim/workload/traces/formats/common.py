@@ -15,10 +15,7 @@ from kubesim.api import quantity
 from kubesim.api.gpus import GPU
 from kubesim.types import Object
 from kubesim.workload.nodes import CAPACITY, NODES_MAX, from_count
-from kubesim.workload.traces.csv_rows import Row, Warn
-from kubesim.workload.traces.tables import values
-from kubesim.workload.traces.tables.cells import Cells
-from kubesim.workload.traces.tables.frame import Frame
+from kubesim.workload.traces.tables import Frame, Row, Warn, values
 from kubesim.workload.traces.tables.grid import WHOLE_TABLE, Piece
 from kubesim.workload.traces.trace import memory_text
 
@@ -55,7 +52,7 @@ def make_nodes(counts: Mapping[NodeSize, int], source: str) -> list[Object]:
 def nodes_from_machines(frame: Frame, millicores: Any, memory_bytes: Any) -> list[Object]:
     """Return a Node for each distinct value of the field "machine", with the first valid size in its rows."""
     rows = np.flatnonzero((millicores > 0) & (memory_bytes > 0))
-    machine_codes = frame.cells["machine"].factorized[0]  # an integer per row, equal for equal machines
+    machine_codes = frame.factorized("machine")[0]  # an integer per row, equal for equal machines
     _, first_occurrences = np.unique(machine_codes[rows], return_index=True)
     rows = np.sort(rows[first_occurrences])
     sizes = map(NodeSize, map(round, millicores[rows].tolist()), map(round, memory_bytes[rows].tolist()))
@@ -64,9 +61,10 @@ def nodes_from_machines(frame: Frame, millicores: Any, memory_bytes: Any) -> lis
 
 def new_frame(source: str, lines: Any, piece: Piece = WHOLE_TABLE, **columns: Any) -> Frame:
     """Return a frame whose fields are the keyword arguments. ``lines`` has each row's line number in the file ``source``."""
-    cells = {field: Cells.of(each) for field, each in columns.items()}
-    headers = {field: (field, "") for field in columns}  # (the column's header, the unit of a bare number)
-    return Frame(source, np.asarray(lines), cells, headers, is_piece=piece.is_partial, rows_before=piece.rows_before)
+    frame = Frame(source, np.asarray(lines), {}, {}, is_piece=piece.is_partial, rows_before=piece.rows_before)
+    for field, column in columns.items():
+        frame.set(field, column)
+    return frame
 
 
 def json_frame(source: str, piece: Piece, keys: Mapping[str, str]) -> Frame:

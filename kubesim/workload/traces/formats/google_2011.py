@@ -12,13 +12,9 @@ from numpy.typing import NDArray
 
 from kubesim._core.tables.task_events import TaskEvents
 from kubesim.types import Object
-from kubesim.workload.traces.csv_rows import Column
 from kubesim.workload.traces.formats.common import ParsedJobs, nodes_from_machines, set_labels
 from kubesim.workload.traces.options import MACHINE_FRACTION, ReadContext
-from kubesim.workload.traces.tables import values
-from kubesim.workload.traces.tables.content import Content
-from kubesim.workload.traces.tables.frame import Frame, SkippedRows
-from kubesim.workload.traces.tables.headers import Layout, to_frame, to_frames
+from kubesim.workload.traces.tables import Column, Content, Frame, Layout, SkippedRows, to_frame, values
 
 FILES, NODE_FILES = ("task_events",), ("machine_events",)  # the usual file names, without suffixes
 HEADER = ("time", "missing", "job", "task", "machine", "event", "owner", "class", "priority", "cpu", "memory", "disk", "constraint")
@@ -33,7 +29,7 @@ AFTER_END_US = 9e18  # events after the end of the trace have the timestamp 2^63
 
 def matches(content: Content) -> bool:
     """Whether the first row is a task event."""
-    _, cells = content.first_row()
+    cells = content.first_row()
     if len(cells) != len(HEADER):
         return False
     row = dict(zip(HEADER, cells))
@@ -65,7 +61,7 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
 
 
 def _events(content: Content, context: ReadContext) -> Iterator[Frame]:
-    return to_frames(content.headless_grids(HEADER), LAYOUT, context.warn, context.mapping)
+    return context.frames(content.headless_grids(HEADER), LAYOUT)
 
 
 def _task_ids(frame: Frame) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
@@ -91,7 +87,7 @@ def _add_events(frame: Frame, tasks: TaskEvents) -> None:
 
 def read_nodes(content: Content, context: ReadContext) -> list[Object]:
     """Return a Node for each machine. The file gives cpu and memory as fractions of the largest machine."""
-    frame = to_frame(content.headless_grid(MACHINE_HEADER), Layout({each: Column(each) for each in MACHINE_HEADER}), context.warn)
+    frame = to_frame(next(content.headless_grids(MACHINE_HEADER)), Layout({each: Column(each) for each in MACHINE_HEADER}), context.warn)
     sizes = [frame.numbers(each) * context.size(each, content.name, f"{each} is a fraction of a machine") for each in ("cpu", "memory")]
     context.warn(f"{content.name}: every machine is there from the start, and none is removed")
     return nodes_from_machines(frame, *sizes)

@@ -15,10 +15,7 @@ from kubesim.types import Object
 from kubesim.workload.traces.formats.common import NodeSize, ParsedJobs, deduplicate_names, make_nodes, set_labels
 from kubesim.workload.traces.options import ReadContext
 from kubesim.workload.traces.rows import PODS
-from kubesim.workload.traces.tables import values
-from kubesim.workload.traces.tables.content import Content
-from kubesim.workload.traces.tables.frame import Frame
-from kubesim.workload.traces.tables.headers import Layout, headers_for, ignored_headers, to_frame, to_frames
+from kubesim.workload.traces.tables import Content, Frame, Layout, headers_for, ignored_headers, to_frame, values
 
 FILES, NODE_FILES = ("cluster_log",), ("cluster_gpu_number",)  # the usual file names, without suffixes
 DEFAULT_GPUS_PER_NODE = 8
@@ -49,7 +46,7 @@ def matches(content: Content) -> bool:
 
 def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
     """Read the jobs that started. A job's owner is its virtual cluster (the column "vc"), or else its user."""
-    for frame in to_frames(content.grids(LAYOUT.headers()), LAYOUT, context.warn, context.mapping):
+    for frame in context.frames(content.grids(LAYOUT.headers()), LAYOUT):
         if "start" in frame and "end" in frame:
             _use_start_and_end(frame, context)
         if "nodes" in frame:
@@ -58,8 +55,7 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
             _split_over_nodes(frame, context)
         if "memory_per_pod" in frame and "memory" not in frame:
             frame.set("memory", frame.numbers("memory_per_pod") * np.fmax(frame.numbers("nodes"), 1), "gb")
-        _, arrival_unit = frame.headers["arrival"]
-        if len(frame) and not arrival_unit and frame.row(0).number("arrival") is not None:
+        if len(frame) and not frame.unit("arrival") and frame.row(0).number("arrival") is not None:
             context.warn(f"{frame.source}: the times have no stated unit, and are read as seconds (set another with --column)")
         if "owner" not in frame:
             frame.set("owner", frame.texts("user"))

@@ -14,10 +14,7 @@ from kubesim.types import Object
 from kubesim.workload.traces.formats.common import NodeSize, ParsedJobs, deduplicate_names, json_frame, make_nodes, new_frame, set_labels
 from kubesim.workload.traces.options import ReadContext
 from kubesim.workload.traces.rows import GPUS_MAX
-from kubesim.workload.traces.tables import values
-from kubesim.workload.traces.tables.content import Content
-from kubesim.workload.traces.tables.frame import Frame
-from kubesim.workload.traces.tables.headers import Layout, headers_for, ignored_headers, to_frame
+from kubesim.workload.traces.tables import Content, Frame, Layout, headers_for, ignored_headers, to_frame, values
 
 FILES, NODE_FILES = ("cluster_job_log",), ("cluster_machine_list",)  # the usual file names, without suffixes
 # kubesim's field name -> the key in the log. A "vc" is a virtual cluster: a team's share of the GPUs.
@@ -98,7 +95,7 @@ def _durations(frame: Frame, attempts: _Attempts, log_end: float) -> Any:
 
 def read_nodes(content: Content, context: ReadContext) -> list[Object]:
     """Return a Node for each server. The trace records only GPUs, so cpu and memory are 0 unless the user gives a machine size."""
-    grid = content.grid(MACHINE_HEADER) if content.has_columns("machineId") else content.headless_grid(MACHINE_HEADER)
+    grid = content.grid(MACHINE_HEADER) if content.has_columns("machineId") else next(content.headless_grids(MACHINE_HEADER))
     gpus = values.integers(to_frame(grid, MACHINES, context.warn), "gpu", 0, GPUS_MAX)
     cpu, memory = context.machine.get("cpu", 0), context.machine.get("memory", 0)
     return make_nodes(Counter(NodeSize(cpu, memory, count) for count in gpus.tolist()), content.name)

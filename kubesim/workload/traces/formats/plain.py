@@ -8,43 +8,55 @@ from collections.abc import Iterator
 
 import numpy as np
 
+from kubesim.workload.traces.formats.batch_logs import log_grids
 from kubesim.workload.traces.formats.common import ParsedJobs
 from kubesim.workload.traces.options import ReadContext
 from kubesim.workload.traces.rows import PODS
-from kubesim.workload.traces.tables.cells import Cells
-from kubesim.workload.traces.tables.content import Content
-from kubesim.workload.traces.tables.headers import reject_totals_row, to_frames
+from kubesim.workload.traces.tables import Cells, Content, Frame, values
+from kubesim.workload.traces.tables.guesses import unix_origin
+from kubesim.workload.traces.tables.headers import reject_totals_row
 
 FILES = ("pods", "openb_pod_list_default")  # the usual file names, without suffixes
 NODE_FILES = ("nodes", "openb_node_list_all_node")
-TIME_FIELDS = (("arrival",), ("duration", "end"))  # a table normally needs one field of each group
-# ``PODS`` describes the columns of a table of jobs. In this variant, the time fields are optional.
-PODS_WITHOUT_TIMES = PODS._replace(required=tuple(each for each in PODS.required if each not in TIME_FIELDS))
+# ``PODS`` describes the columns of a table of jobs. In this variant, only a request is required.
+PODS_WITHOUT_TIMES = PODS._replace(required=PODS.required[-1:])
 
 
 def matches(content: Content) -> bool:
     """Return whether the content could be a table. This format is tried last."""
-    return not content.is_database and not content.is_json_object
+    return not content.is_json_object
 
 
 def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
-    """Read the table. It is taken to have no header if the user maps columns only by position, and its first arrival cell is numeric."""
-    # The user's mapping: field -> column title, or column number from 1.
-    titles = {column.field: title for title, column in context.mapping.columns}
-    _, first_row = content.first_row()
-    is_positional = all(map(str.isdecimal, titles.values())) and 1 <= int(titles.get("arrival", 0)) <= len(first_row)
-    if is_positional and first_row[int(titles["arrival"]) - 1][:1].isdigit():
-        grids = content.headless_grids([str(position) for position in range(1, len(first_row) + 1)])
+    """Read the table. If it has no header, the title of each column is its position, counted from 1."""
+    titles = [title for title, _ in context.mapping.columns if not title.isdecimal()]  # those that the user has named
+    if grids := log_grids(content):
+        context.warn(f"{content.name}: of the requests in this log, only cores are read, and for PBS also nodes, GPUs and memory")
+    elif not titles and content.lacks_header(PODS.headers()):
+        grids = content.headless_grids([str(index + 1) for index in range(len(content.first_row()))])
     else:
-        grids = content.grids([*PODS.headers(), *titles.values()])
-    layout = PODS if context.needs_times else PODS_WITHOUT_TIMES
-    for frame in to_frames(grids, layout, context.warn, context.mapping):
+        grids = content.grids([*PODS.headers(), *titles])
+    if content.database:
+        context.warn(f"{content.name}: reading the table with the most rows, {content.database.largest}")
+    for frame in context.frames(grids, PODS if context.needs_times else PODS_WITHOUT_TIMES):
         reject_totals_row(frame)
-        for field, *alternatives in TIME_FIELDS:  # a missing arrival or duration is 0
-            if not any(each in frame for each in (field, *alternatives)):
-                frame.set(field, 0)
-        durations = frame.as_floats("duration") if "duration" in frame else None
-        if durations is not None and (is_unknown := durations == -1).any():  # as in SWF; any other negative one is a mistake
-            frame.cells["duration"] = Cells.of(np.where(is_unknown, np.nan, durations))
-            frame.skip(is_unknown, "jobs whose duration is -1, for unknown")
+        for group in PODS.required:  # where the times are optional, a missing arrival or duration is 0
+            if frame.cells.keys().isdisjoint(group):
+                frame.set(group[0], 0)
+        if any(column.field == "arrival" for _, column in context.mapping.columns):  # often the start, which some jobs never had
+            frame.skip(values.is_empty(frame, "arrival"), "jobs without an arrival")
+        run_time_fields = ["duration"] if "duration" in frame else ["start", "end"]
+        for field in ("arrival", "nodes", *run_time_fields):
+            _skip_unknown(frame, field)
         yield ParsedJobs(frame)
+
+
+def _skip_unknown(frame: Frame, field: str) -> None:
+    """Leave out the jobs with the mark for an unknown value, as a job has that never ran: 0 among Unix times or for nodes, or else -1."""
+    numbers = frame.as_floats(field) if field in frame else None
+    if numbers is None or not (numbers <= 0).any():
+        return
+    mark = 0 if field == "nodes" or (unix_origin(numbers) and not frame.unit(field)) else -1
+    if (is_unknown := numbers == mark).any():
+        frame.cells[field] = Cells.of(np.where(is_unknown, np.nan, numbers))
+        frame.skip(is_unknown, f"jobs whose {field} is {mark}, for unknown")

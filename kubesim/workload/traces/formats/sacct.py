@@ -13,19 +13,25 @@ kubesim's standard field names, such as "arrival" and "cpu". Fields named "asked
 import re
 from collections.abc import Iterator, Sequence
 from itertools import combinations_with_replacement, islice, pairwise
-from typing import Any
 
 import numpy as np
 
 from kubesim.workload.traces import cells as trace_cells
-from kubesim.workload.traces.csv_rows import Row
 from kubesim.workload.traces.formats.common import ParsedJobs, deduplicate_names, set_labels, set_time_limits
 from kubesim.workload.traces.options import ReadContext
-from kubesim.workload.traces.tables import values
-from kubesim.workload.traces.tables.content import Content, header_key
-from kubesim.workload.traces.tables.frame import Frame
-from kubesim.workload.traces.tables.grid import Grid, chunked, text_lines
-from kubesim.workload.traces.tables.headers import Layout, headers_for, ignored_headers, to_frames
+from kubesim.workload.traces.tables import (
+    Content,
+    Frame,
+    Grid,
+    Layout,
+    Row,
+    chunked,
+    header_key,
+    headers_for,
+    ignored_headers,
+    text_lines,
+    values,
+)
 
 FILES = ()  # the format has no usual file name
 FALLBACKS = {  # sacct's headers for each field, the preferred one first
@@ -142,9 +148,10 @@ def _grids(content: Content) -> Iterator[Grid]:
 
 def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
     """Read the jobs that started. Job steps are left out, since they are parts of jobs."""
-    for frame in to_frames(_grids(content), LAYOUT, context.warn, context.mapping):
+    for frame in context.frames(_grids(content), LAYOUT):
         _skip_job_steps(frame)
-        _normalise_times(frame)
+        for field in frame.cells.keys() & ("start", "end", "duration", "time_limit"):
+            frame.set(field, list(map(_time_text, frame.cells[field].texts())), frame.unit(field))
         _skip_jobs_that_never_started(frame)
         if "end" in frame and "duration" in frame:
             frame.warn_about_rows(frame.texts("end") == "", "the job was still running, and ends after its elapsed time")
@@ -152,7 +159,7 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
         _set_amounts(frame)
         frame.skip(~(frame.numbers("cpu") > 0), "jobs that were given no CPU")
         if "time_limit" in frame:
-            set_time_limits(frame, _run_seconds(frame), values.seconds(frame, "time_limit"))
+            set_time_limits(frame, values.run_seconds(frame), values.seconds(frame, "time_limit"))
         set_labels(frame, ("partition", "qos"))
         deduplicate_names(frame)
         yield ParsedJobs(frame)
@@ -172,19 +179,6 @@ def _skip_jobs_that_never_started(frame: Frame) -> None:
     if "start" in frame:
         never_started |= frame.texts("start") == ""
     frame.skip(never_started, "jobs that never started")
-
-
-def _run_seconds(frame: Frame) -> Any:
-    """Return how long each job ran: its elapsed time, or without that column the time from its start (or submission) to its end."""
-    start_to_end = values.seconds(frame, "end") - values.seconds(frame, "start" if "start" in frame else "arrival")
-    return values.seconds(frame, "duration") if "duration" in frame else start_to_end
-
-
-def _normalise_times(frame: Frame) -> None:
-    for field in ("start", "end", "duration", "time_limit"):
-        if field in frame:
-            _, unit = frame.headers[field]
-            frame.set(field, [_time_text(text) for text in frame.cells[field].texts()], unit)
 
 
 def _time_text(text: str) -> str:

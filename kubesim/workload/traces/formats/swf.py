@@ -3,7 +3,7 @@
 Each job becomes a gang (Pods that start together), with one Pod for each processor.
 
 ``read_trace`` calls ``matches`` to detect the format, and ``read`` to convert the file to a ``Frame``: a table of jobs whose columns
-have kubesim's standard field names, such as "arrival" and "cpu". ``frame.headers[field]`` is (the column's title, its unit).
+have kubesim's standard field names, such as "arrival" and "cpu".
 """
 
 import re
@@ -13,7 +13,6 @@ from collections.abc import Iterator
 import numpy as np
 
 from kubesim.types import Object
-from kubesim.workload.traces.csv_rows import Column, Warn
 from kubesim.workload.traces.formats.common import (
     NodeSize,
     ParsedJobs,
@@ -24,11 +23,7 @@ from kubesim.workload.traces.formats.common import (
     set_time_limits,
 )
 from kubesim.workload.traces.options import MACHINE_FRACTION, ReadContext
-from kubesim.workload.traces.tables import values
-from kubesim.workload.traces.tables.content import Content
-from kubesim.workload.traces.tables.frame import Frame
-from kubesim.workload.traces.tables.grid import chunked, text_lines
-from kubesim.workload.traces.tables.headers import Layout, to_frames
+from kubesim.workload.traces.tables import Column, Content, Frame, Layout, Warn, chunked, text_lines, values
 
 FILES = ()  # the format has no usual file name
 FIELDS = {  # SWF's 18 columns in order, and the field that each fills; None if it is ignored
@@ -58,12 +53,13 @@ COMPLETED, CANCELLED = 1, 5  # two other statuses
 # Without a usable node count in the header, each processor becomes a node. If there would be too many nodes, they get more cores.
 SINGLE_CORE_NODES_MAX, CORES_PER_NODE = 4096, 64
 
+# A header comment that gives a size, or else any number of comments and then a line that begins with 18 numbers.
+_SIGNATURE = re.compile(r"(?m)^;\s*Max(Procs|Nodes|Jobs):|\A(\s*;.*\n)*+\s*-?[\d.]+([ \t]+-?[\d.]+){17}(\s|$)")
+
 
 def matches(content: Content) -> bool:
-    """Return whether the first line that is not a comment has 18 numbers, or the file has SWF's header comments."""
-    first = re.search(r"(?m)^[ \t]*[^;\s].*", content.start)
-    has_numbers = first is not None and re.fullmatch(r"\s*-?[\d.]+(\s+-?[\d.]+){17}\s*", first[0]) is not None
-    return has_numbers or any(re.match(r";\s*(MaxProcs|MaxNodes|MaxJobs):", line) for line in content.head)
+    """Return whether the first line that is not a comment begins with 18 numbers, or the file has SWF's header comments."""
+    return bool(_SIGNATURE.search(content.start))
 
 
 def _rows(content: Content, warn: Warn) -> Iterator[tuple[int, list[str]]]:
@@ -83,15 +79,15 @@ def _rows(content: Content, warn: Warn) -> Iterator[tuple[int, list[str]]]:
 def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
     """Read the jobs, and derive the nodes from the header comments."""
     grids = content.grids_of(chunked(_rows(content, context.warn)), " ", list(FIELDS))
-    mapping, reads_dependencies = context.dependency_request("preceding job")
+    context, reads_dependencies = context.dependency_request("preceding job")
     bytes_per_core = 0  # the largest request so far
-    for frame in to_frames(grids, LAYOUT, context.warn, mapping):
+    for frame in context.frames(grids, LAYOUT):
         if "cpu" not in frame:
             frame.set("cpu", 1)
         _merge_partial_runs(frame)
         _keep_jobs_that_ran(frame)
         set_time_limits(frame, frame.numbers("duration"), frame.numbers("time_limit"))
-        _, memory_unit = frame.headers["memory"]
+        memory_unit = frame.unit("memory")
         frame.set("memory", np.fmax(frame.numbers("memory"), 0), memory_unit or "kib")
         frame.set("gang", 1)  # 1 is true: every job is a gang
         set_labels(frame, ("group", "queue", "partition"))
@@ -146,15 +142,15 @@ def _merge_partial_runs(frame: Frame) -> None:
     if not is_partial.any():
         return
     frame.require_all_rows("preempted jobs have several rows")
-    job = frame.cells["name"].factorized[0]  # for each row, an integer that identifies its job
+    job = frame.factorized("name")[0]  # for each row, an integer that identifies its job
     has_summary_line = np.isin(job, job[~is_partial])
     frame.skip(is_partial & has_summary_line, "partial runs of jobs that have a line of their own", is_counted_elsewhere=True)
     # The remaining partial runs belong to jobs without a summary line. ``first_runs`` are indexes into ``partial_rows``.
     partial_rows = np.flatnonzero(np.isin(frame.numbers("status"), PARTIAL_RUN_STATUSES))
-    _, first_runs, job_of_run = np.unique(frame.cells["name"].factorized[0][partial_rows], return_index=True, return_inverse=True)
+    _, first_runs, job_of_run = np.unique(frame.factorized("name")[0][partial_rows], return_index=True, return_inverse=True)
     duration = frame.numbers("duration").copy()
     duration[partial_rows[first_runs]] = np.bincount(job_of_run, np.nan_to_num(duration[partial_rows]))  # the sum for each job
-    frame.set("duration", duration, frame.headers["duration"][1])
+    frame.set("duration", duration, frame.unit("duration"))
     is_later_run = np.isin(np.arange(len(frame)), np.delete(partial_rows, first_runs))
     frame.skip(is_later_run, "further parts of preempted jobs, whose run time is added to the first part", is_counted_elsewhere=True)
 

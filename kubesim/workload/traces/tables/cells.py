@@ -1,9 +1,10 @@
 """``Cells``: compact storage for one unparsed column of a table, such as a CSV trace with millions of rows."""
 
 from bisect import bisect_right
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
-from itertools import accumulate, chain
+from itertools import accumulate, chain, count
 from typing import Any, Self
 
 import numpy as np
@@ -61,6 +62,11 @@ class Cells:
         """The index of the first row of each chunk."""
         return [0, *accumulate(map(cell_count, self.chunks))]
 
+    @property
+    def head(self) -> "Cells":
+        """The first cells, as a sample that is quick to parse. A column of numbers needs no parsing, and is returned whole."""
+        return Cells(self.chunks[:2], self.array)
+
     def joined(self) -> Iterator[str]:
         """Yield the column as chunks of text, even if it stores numbers."""
         if self.array is None:
@@ -98,8 +104,9 @@ class Cells:
         elif self.chunks and (numbered := number_cells(JOINER.join(self.chunks))):
             codes, texts = numbered
         else:
-            index = _AutoNumbering()
-            codes, texts = np.fromiter(map(index.__getitem__, self.texts()), np.int64), list(index)
+            index: dict[str, int] = defaultdict(count().__next__)  # each new text gets the next number
+            codes = np.fromiter(map(index.__getitem__, self.texts()), np.int64)
+            texts = list(index)
         return codes, ["" if text.lower() in EMPTY else text for text in texts]
 
     def take(self, rows: Any) -> "Cells":
@@ -114,14 +121,6 @@ class Cells:
 
 def _in_chunks(texts: list[str]) -> list[str]:
     return [JOINER.join(texts[start : start + CHUNK_ROWS]) for start in range(0, len(texts), CHUNK_ROWS)]
-
-
-class _AutoNumbering(dict[str, int]):
-    """A dict that assigns the next number to each new key."""
-
-    def __missing__(self, text: str) -> int:
-        self[text] = len(self)
-        return len(self) - 1
 
 
 def _text(value: Any) -> str:

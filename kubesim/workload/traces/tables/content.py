@@ -4,6 +4,7 @@ It opens a file, a folder of numbered part files, or a table in memory. The read
 content to recognise its format, and splits it into grids (a header and columns of unparsed cells).
 """
 
+import csv
 import json
 import re
 from collections.abc import Collection, Iterator, Sequence
@@ -16,13 +17,15 @@ from typing import Any
 from kubesim.api.files import source_name, text_blocks
 from kubesim.api.streams import JSON_CUT, JsonReader
 from kubesim.workload.traces.csv_rows import ROWS_MAX, Source, Warn
+from kubesim.workload.traces.tables.database import SQLITE, Database
 from kubesim.workload.traces.tables.files import TableFiles
 from kubesim.workload.traces.tables.grid import Chunk, Grid, Piece, from_chunks, from_memory, in_pieces, split_csv, text_lines
 from kubesim.workload.traces.tables.parquet import PARQUET, ParquetTable, parquet_files
 
 SEPARATORS = ",;\t|"
 TITLE_LINES_MAX = 50  # how many lines are searched for the header, since titles may precede it
-SQLITE = b"SQLite format 3\0"  # the magic bytes at the start of a database
+# A cell that is a value and no title: a number, a date, a clock time, or a duration such as 90s.
+_VALUE = re.compile(r"-?\d[\d.:/ TZ+-]*[smh]?")
 JsonRow = tuple[int, dict[str, Any]]  # an object, after the line on which it begins
 
 
@@ -43,8 +46,8 @@ class Content:
     def __init__(self, source: Source, progress: Warn | None = None) -> None:
         self.name = "<rows>"
         self.piece_rows = ROWS_MAX
-        self.is_text = self.is_database = False
-        self._table: Grid | ParquetTable | None = None  # for any source but text
+        self.database: Database | None = None
+        self._table: Grid | ParquetTable | Database | None = None  # for any source but text
         if not isinstance(source, str | Path):
             self._table = from_memory(source)
             return
@@ -53,23 +56,23 @@ class Content:
             self._table = ParquetTable(data_set, self.name)
             return
         self.files = TableFiles(source, progress or (lambda text: None))
-        self.is_database = self.files.first_bytes.startswith(SQLITE)
+        if self.files.first_bytes.startswith(SQLITE):
+            self._table = self.database = Database(self.files.plain_file(), self.name)
         if self.files.first_bytes.startswith(PARQUET):
             self._table = ParquetTable(self.files.plain_file(), self.name)
-        self.is_text = self._table is None and not self.is_database
 
     def blocks(self, cut_after: str = "\n") -> Iterator[str]:
         """Yield the text in blocks of whole lines, with LF line endings; nothing if the source is not text.
 
         A long line may be cut after the character ``cut_after``.
         """
-        if self.is_text:
+        if not self._table:
             yield from self.files.blocks(self.piece_rows == ROWS_MAX, cut_after)
 
     @cached_property
     def start(self) -> str:
         """The start of the text, whose last line may be cut off; "" if the source is not text."""
-        return "".join(text_blocks([self.files.first_bytes], self.name)) if self.is_text else ""
+        return "" if self._table else "".join(text_blocks([self.files.first_bytes], self.name))
 
     @cached_property
     def head(self) -> list[str]:
@@ -137,11 +140,11 @@ class Content:
         if self._table or self.has_json_rows:
             header = self._table.header if self._table else self._json_header
             return {(0, ","): set(map(header_key, header))}
-        # A comma is tried even if the line has none, so that a header with a single column is found.
-        candidates = {}
+        candidates: dict[tuple[int, str], set[str]] = {self._first_row_place: set()}  # as the first, it wins if no name is known
+        _, likeliest_separator = self._first_row_place
         for index, line in enumerate(self.head):
-            for separator in SEPARATORS:
-                if separator in line or separator == ",":
+            for separator in SEPARATORS + likeliest_separator:
+                if separator in line or separator == likeliest_separator:  # a header with a single column has no separator
                     keys = re.sub(rf"[^\w{separator}]|_", "", line.lower())  # ``header_key`` of all cells at once
                     candidates[index, separator] = set(keys.split(separator))
         return candidates
@@ -154,15 +157,15 @@ class Content:
     def find_header(self, known: Collection[str]) -> tuple[int, str]:
         """Return the index and the separator of the line in ``head`` that has the most of the ``known`` column names."""
         keys = set(map(header_key, known))
-        return max(self._header_candidates, key=lambda each: len(keys & self._header_candidates[each]), default=(0, ","))
+        return max(self._header_candidates, key=lambda each: len(keys & self._header_candidates[each]))
 
     def grids(self, known: Collection[str]) -> Iterator[Grid]:
         """Yield the table, or its pieces. Its header is the line that has the most of the ``known`` column names."""
         skipped, separator = self.find_header(known)
-        if isinstance(self._table, ParquetTable):
-            return self._table.grids(self.piece_rows)
-        if self._table is not None:
+        if isinstance(self._table, Grid):
             return iter([self._table])
+        if self._table:
+            return self._table.grids(self.piece_rows)
         if self.has_json_rows:
             return self._json_grids()
         return self.grids_of(split_csv(self.blocks(), self.name, separator, skipped), separator)
@@ -175,18 +178,30 @@ class Content:
         """Like ``grids``, for a table that is not read in pieces."""
         return next(self.grids(known))
 
-    def first_row(self) -> tuple[str, list[str]]:
-        """Return the separator and the cells of the first line with several cells."""
-        rows = (line for line in self.head if not line.startswith("#"))
-        line = next((line for line in rows if set(line).intersection(SEPARATORS)), "")
-        separator = max(SEPARATORS, key=line.count)
-        return separator, [cell.strip(' "') for cell in line.split(separator)]
+    @cached_property
+    def _first_row_place(self) -> tuple[int, str]:
+        """The index in ``head`` of the first line that has several cells and is no comment, and the commonest separator in it."""
+        lines = [(index, line) for index, line in enumerate(self.head) if not line.startswith("#")]
+        for index, line in lines:
+            if set(line).intersection(SEPARATORS):
+                return index, max(SEPARATORS, key=line.count)
+        # Without any separator, the columns are set apart by spaces, or else there is only one.
+        return next(((index, " ") for index, line in lines if len(line.split()) > 2), (0, ","))
+
+    def first_row(self) -> list[str]:
+        """Return the cells of the first line with several cells."""
+        return self._cells(*self._first_row_place)
+
+    def _cells(self, index: int, separator: str) -> list[str]:
+        return next(csv.reader(self.head[index:], delimiter=separator, skipinitialspace=True), [])
+
+    def lacks_header(self, known: Collection[str]) -> bool:
+        """Whether the line that is most like a header is a row of data: it has a value, and at most one of the ``known`` column names."""
+        place = self.find_header(known)
+        known_count = len(self._header_candidates[place].intersection(map(header_key, known)))
+        return known_count < 2 and not self.has_json_rows and any(map(_VALUE.fullmatch, self._cells(*place)))
 
     def headless_grids(self, header: Sequence[str]) -> Iterator[Grid]:
         """Like ``grids``, for a file that has no header line."""
-        separator, _ = self.first_row()
+        _, separator = self._first_row_place
         return self.grids_of(split_csv(self.blocks(), self.name, separator, lines_before=0), separator, header)
-
-    def headless_grid(self, header: Sequence[str]) -> Grid:
-        """Like ``grid``, for a file that has no header line."""
-        return next(self.headless_grids(header))

@@ -8,10 +8,8 @@ from contextlib import nullcontext
 from itertools import chain, pairwise
 from pathlib import Path, PurePath
 
-import numpy as np
-
 from kubesim import compression
-from kubesim.api.files import STDIN, source_name, text_blocks
+from kubesim.api.files import STDIN, line_count, source_name, text_blocks
 from kubesim.api.streams import DamagedArchive, InputFile, InputReader
 from kubesim.workload.traces.csv_rows import ROWS_MAX, Warn
 from kubesim.workload.traces.tables.cells import JOINER
@@ -100,7 +98,7 @@ class TableFiles:
             for chunk in file.chunks:
                 if reader.unpacked_bytes > EXPANSION_MAX * reader.stored_bytes and not self._has_checked_size:
                     self._check_size()
-                line += _line_count(chunk)
+                line += line_count(chunk)
                 yield chunk
         except compression.Unreadable as error:
             is_damaged = error.__cause__ is not None  # or else the codec's module is missing
@@ -110,15 +108,11 @@ class TableFiles:
         """Refuse a compression bomb at the speed of decompression, which is many times that of reading its rows."""
         self._has_checked_size = True
         reader = _reader(self._progress)
-        line_count = 0
+        lines = 0
         for chunk in self._chunks(reader):
-            line_count += _line_count(chunk)
-            if line_count > 1.1 * ROWS_MAX and reader.unpacked_bytes > EXPANSION_MAX * reader.stored_bytes:  # not every line is a row
+            lines += line_count(chunk)
+            if lines > 1.1 * ROWS_MAX and reader.unpacked_bytes > EXPANSION_MAX * reader.stored_bytes:  # not every line is a row
                 raise ValueError(f"{self._name}: the file is too long; expected at most {ROWS_MAX:,} rows")
-
-
-def _line_count(chunk: bytes) -> int:
-    return int(np.count_nonzero(np.frombuffer(chunk, np.uint8) == ord("\n")))  # ten times as fast as ``bytes.count``
 
 
 def _reader(progress: Warn, is_held_whole: bool = False) -> InputReader:

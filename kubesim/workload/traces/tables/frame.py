@@ -67,6 +67,11 @@ class Frame:
     def __contains__(self, field: str) -> bool:
         return field in self.cells
 
+    def unit(self, field: str) -> str:
+        """Return the unit of the bare numbers in a column, or "" if none is given."""
+        _, unit = self.headers[field]
+        return unit
+
     def location(self, row: int) -> str:
         """Return the file and line of a row."""
         return f"{self.source}:{self.lines[row]}"
@@ -81,6 +86,14 @@ class Frame:
         """Raise ValueError for the first row at which the array ``is_valid`` is false. The message names ``field`` and ``expected``."""
         if not is_valid.all():
             raise self.row(int(is_valid.argmin())).error(field, expected)
+
+    def rows_by_name(self, names: Sequence[T]) -> dict[T, int]:
+        """Return the row of each name. Raises ValueError for a repeated one."""
+        rows: dict[T, int] = {}
+        for row, name in enumerate(names):
+            if rows.setdefault(name, row) != row:
+                raise self.row(row).error("name", f"a name that differs from the one at {self.location(rows[name])}")
+        return rows
 
     def require_all_rows(self, reason: str) -> None:
         """Raise NeedsAllRows if this is only a piece of the table."""
@@ -119,9 +132,13 @@ class Frame:
         values = self.as_floats(field)
         return self.convert([field], number) if values is None else values
 
+    def factorized(self, field: str) -> tuple[Any, list[str]]:
+        """Return each row's index among the distinct texts of a column, and those texts. An absent column has only ""."""
+        return self.cells[field].factorized if field in self else (np.zeros(len(self), np.int64), [""])
+
     def texts(self, field: str) -> Any:
         """Return a column as an array of strings, with "" for an empty cell or an absent column."""
-        codes, texts = self.cells[field].factorized if field in self else (np.zeros(len(self), int), [""])
+        codes, texts = self.factorized(field)
         return np.array(texts, object)[codes]
 
     def set(self, field: str, values: Any, unit: str = "") -> None:

@@ -79,7 +79,7 @@ def split_csv(blocks: Iterator[str], source: str, separator: str, lines_before: 
             yield from _csv_chunks(csv_reader(text_lines(rest)), source, lines_before)
             return
         may_have_oversized_cell = len(lines) > csv.field_size_limit()  # ``csv`` reports such a cell
-        joined = None if may_have_oversized_cell else split_columns(lines, separator)  # None for irregular lines
+        joined = None if may_have_oversized_cell or separator == " " else split_columns(lines, separator)  # None for irregular lines
         if joined:
             first_line = lines_before + 1
             yield np.arange(first_line, first_line + line_count), _Columns(joined)
@@ -241,10 +241,6 @@ def _is_blank(cells: list[str]) -> bool:
 def _take_header(chunks: Iterator[Chunk], source: str) -> tuple[int, list[str], Iterator[Chunk]]:
     """Return the line number and the cells of the first row that is not blank, and the chunks of the rows after it."""
     for line_numbers, chunk in chunks:
-        if isinstance(chunk, _Columns) and len(line_numbers) > 1:  # the usual header is the first row, and the rest can stay joined
-            firsts, _, rests = zip(*(column.partition(JOINER) for column in chunk.joined))
-            if not _is_blank(cells := [cell.strip() for cell in firsts]):
-                return int(line_numbers[0]), cells, chain([(line_numbers[1:], _Columns(list(rests)))], chunks)
         rows = _as_rows(chunk)
         for index, row in enumerate(rows):
             cells = [cell.strip() for cell in row]
@@ -293,10 +289,10 @@ def from_memory(table: Any, source: str = "<rows>", piece: Piece = WHOLE_TABLE) 
 
 def _named_columns(table: Any, source: str) -> list[tuple[Any, Any]]:
     """Return (name, values) for each column. Libraries are recognized by their attributes, so that none has to be imported."""
-    if hasattr(table, "column_names"):  # pyarrow
-        return [(name, _exact(column, column.to_numpy())) for name, column in zip(table.column_names, table.columns)]
-    if hasattr(table, "iloc"):  # pandas
-        return [(name, _exact(column, column.to_numpy())) for name, column in table.items()]
+    is_pandas = hasattr(table, "iloc")
+    if is_pandas or hasattr(table, "column_names"):  # the latter is pyarrow
+        pairs = table.items() if is_pandas else zip(table.column_names, table.columns)
+        return [(name, _exact(column, column.to_numpy())) for name, column in pairs]
     if hasattr(table, "to_dict") or _is_dict_of_columns(table):
         columns = table if isinstance(table, Mapping) else table.to_dict()
         return [(name, _exact(values, np.asarray(values)) if hasattr(values, "dtype") else values) for name, values in columns.items()]

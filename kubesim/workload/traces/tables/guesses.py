@@ -2,33 +2,47 @@
 
 A guess is never applied. It goes into an error or a warning, as an option ``--column`` that the user can check and copy.
 
-A ``Grid`` is the table with its cells unparsed, and columns are identified by their index in it. A *field* is kubesim's name for what a
-column means, such as "arrival". A *demand* is a column that looks like a request or a number of Pods. A *bare* number has no unit.
+A *field* is kubesim's name for what a column means, such as "arrival". A *demand* is a column that looks like a request or a number of
+Pods. A *bare* number has no unit. ``found`` always maps each field that is known so far to its column.
 """
 
 import re
 import shlex
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence, Set
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
+from contextlib import suppress
+from datetime import datetime
 from itertools import product
+from typing import NamedTuple
 
 import numpy as np
 
 from kubesim.kernel.time import SECOND, format_duration
-from kubesim.workload.traces.cells import TIME_UNITS, UNITLESS_MEMORY_BYTES_MIN
-from kubesim.workload.traces.csv_rows import Column
-from kubesim.workload.traces.selection import SPAN_NS_MAX
+from kubesim.workload.traces.cells import MEMORY_SUFFIXES, TIME_UNITS, UNITLESS_MEMORY_BYTES_MIN
+from kubesim.workload.traces.csv_rows import EMPTY
 from kubesim.workload.traces.tables.cells import Cells
-from kubesim.workload.traces.tables.grid import Grid
-from kubesim.workload.traces.tables.values import TIME_NS_MAX, timestamps
+from kubesim.workload.traces.tables.values import SPAN_NS_MAX, TIME_NS_MAX, timestamps
 
-Found = Mapping[str, tuple[int, Column]]  # the index of each field's column, and how to read it
+
+class TitledColumn(NamedTuple):
+    """A column of a table, with the unit and the factor that its header or the user has given."""
+
+    title: str  # in a table without a header, its position counted from 1
+    reference: str  # how an option names it: by its title or, if that is ambiguous, by its position
+    cells: Cells
+    unit: str = ""
+    factor: float = 1
+
+
+Found = Mapping[str, TitledColumn]
+Demands = Mapping[TitledColumn, str]
 _FILLER_WORDS = (  # words that may surround the name of a resource in a header
     "(?:n|nb|no|nr|num|number|of|count|cnt|req|requests?|requested|required|demand|plan|alloc|allocated|total|per|job|pod|task|size|vm|amount)"
 )
+REQUEST_FIELDS = ("cpu", "memory", "gpu")
 REQUEST_HEADERS = {  # field -> a pattern for the words in a header that suggest this field
-    "gpu": r"v?gpus?|accelerators?|cards",
-    "cpu": r"v?cpus?|cores?|cpucores|procs?|processors?",
+    "gpu": r"v?gpus?|acc|accelerators?|cards",
+    "cpu": r"v?cpus?|cores?|cpucores|procs?|processors?|(?:hw)?threads|slots",
     "memory": r"(?:mem|memory|ram)(?:[kmgt]i?b|bytes)?",
     "instances": r"instances?|inst|replicas?|workers?|tasks|pods|nodes?|hosts|machines|servers|parallelism|worldsize",
 }
@@ -36,7 +50,7 @@ _IDENTIFIER_HEADERS = frozenset(("node", "instance", "worker", "replica", "inst"
 # Words that may end the header of a time, as in "created_at".
 _TIME = "(?:time|timestamp|ts|date|datetime|at|on)"
 TIME_HEADERS = {  # field -> patterns for a header without its unit, the likeliest first
-    "arrival": (rf".*(?:submi|arriv|creat|queued|enqueue|release).*|sub{_TIME}", rf".*(?:start|begin|launch).*|(?:job)?{_TIME}|t"),
+    "arrival": (rf".*(?:submi|arriv|creat|queued|enqueue|release).*|(?:sub|q|c){_TIME}", rf".*(?:start|begin|launch).*|(?:job)?{_TIME}|t"),
     "duration": (
         r"(?!.*(?:req|limit|max|est|pred|cpu|gpu|wait|queue)).*(?:duration|(?:run|running|real)time|exec|elapsed|length|servicetime|lifetime|wallclock).*",
         r".*(?:duration|runtime|wall|burst|processing).*|dur|run|len",
@@ -44,148 +58,219 @@ TIME_HEADERS = {  # field -> patterns for a header without its unit, the likelie
     "end": (rf"(?!.*(?:pend|spend|depend)).*(?:end|ended|finish|stop|complet|delet|terminat)(?:ed|ion)?{_TIME}?",),
     "start": (r".*(?:start|begin|launch).*",),
 }
+_CLOCK = r"(?:\d+-)?\d+:\d\d:\d\d"  # such as 1-02:03:04
+_MOMENT = r"\d+[-/.]\d+[-/.]\d+[ T]\d.*|1\d{9}(?:\d{3})*(?:\.\d+)?"  # a date with a time of day, or a Unix time
+VALUE_PATTERNS = {  # for a table without a header: field -> patterns for the cells of its column, the likeliest first
+    "arrival": (_MOMENT, r"[\d.]+[smh]?"),
+    "duration": (_CLOCK,),
+    "end": (_MOMENT,),
+    "start": (_MOMENT,),
+    "cpu": (r"2|4|8|12|16|20|24|28|32|36|40|48|64|96|128|256", r"0?\.\d+", r"[1-9]\d?"),
+}
+# A date that is not in ISO form, as in 05/01/2024, 5-Jan-2024 or Fri Jan 5. The formats that are tried on it have "{}" for the time of day.
+_LOCAL_DATE = r"\d\d?[-/. ]\w+[-/. ]\d|[A-Z][a-z]{2} "
+DATE_FORMATS = ("%m/%d/%Y{}", "%d/%m/%Y{}", "%m/%d/%y{}", "%d/%m/%y{}", "%d.%m.%Y{}", "%d-%m-%Y{}", "%d-%b-%Y{}", "%a %b %d{} %Y")
+TIME_FORMATS = (" %H:%M:%S", " %H:%M", " %H:%M:%S.%f", " %I:%M:%S %p", " %I:%M %p", "")
 CONSTANTS = {"arrival": "0", "duration": "1h"}  # offered where no column could give the field
 _TIME_WORDS = {"ns": "ns|nanos.*", "us": "us|micros.*", "ms": "ms|msecs?|millis.*", "s": "s|secs?|seconds?"}
 _TIME_WORDS |= {"min": "mins?|minutes?", "h": "h|hrs?|hours?", "d": "days?"}
-_BYTE_WORDS = {"B": "bytes"} | {f"{x}{i}B".replace("KB", "kB"): f"{x}{i}b".lower() for x in "KMGT" for i in ("", "i")}
+_BYTE_WORDS = {"B": "bytes"} | {unit: unit.lower() for unit in MEMORY_SUFFIXES}
 # field -> unit -> a pattern for the words in a header that name this unit
 UNIT_WORDS = {"cpu": {"m": "milli.*"}, "memory": _BYTE_WORDS} | dict.fromkeys(TIME_HEADERS, _TIME_WORDS)
 UNIX_MILLISECONDS_MIN = 1e11
 UNIX_TIME_UNITS = ((1e17, "ns"), (1e14, "us"), (UNIX_MILLISECONDS_MIN, "ms"))  # the least value of a Unix time in each
 MEMORY_UNITS = ((2**24, "B"), (2**18, "KiB"), (200, "MiB"), (0, "GiB"))  # the least plausible median in each
-WEEK_SECONDS = 7 * 86400
+WEEK_SECONDS = 604_800
 SPAN_SECONDS_MAX = SPAN_NS_MAX / SECOND
 SAMPLE_ROWS = 10_000
 ROWS_MIN = 100  # fewer durations say little about their unit
 
 
-def advice(
-    grid: Grid,
-    found: Found,
-    missing: Sequence[Sequence[str]] = (),
-    unknown: Iterable[int] = (),
-    demands: Mapping[int, str] | None = None,
-    conflicts: Iterable[int] = (),
-) -> str:
+def advice(found: Found, missing: Sequence[Sequence[str]] = (), unknown: Sequence[TitledColumn] = (), demands: Demands = {}) -> str:  # noqa: B006
     """Return the end of an error: the options with which a table probably loads.
 
-    ``found`` has the columns that were recognised. One field of each ``missing`` group is still needed. ``unknown`` are the other
-    columns, ``demands`` gives the probable field of some of those, and ``conflicts`` are columns whose field another column has already.
+    One field of each ``missing`` group is still needed, and is looked for among the ``unknown`` columns. ``demands`` gives the probable
+    field of some columns; the field "ignore" marks a column whose field another column has already.
     """
-    demands = demands or {}
-    chosen: dict[str, int] = {}  # field -> column
-    for index, field in demands.items():
-        chosen.setdefault(field, index)
-    options = [option(grid, index, "ignore") for index in (*conflicts, *demands) if index not in chosen.values()]
-    if _has_repeated_names(grid, found):
-        options.append(option(grid, found["name"][0], "ignore"))
-    if "instances" in chosen and _splits_totals(grid, found, chosen):
+    chosen: dict[str, TitledColumn] = {}
+    ignored = [found[field] for field in _unusable_fields(found)]
+    for column, field in demands.items():
+        if field == "ignore" or chosen.setdefault(field, column) != column:
+            ignored.append(column)
+    if "instances" in chosen and _splits_totals(found, chosen):
         chosen["nodes"] = chosen.pop("instances")
     remarks = ""
-    candidates = _time_columns(grid, found, missing, [index for index in unknown if index not in demands])
+    candidates = _likely_columns(found, missing, [column for column in unknown if column not in demands])
     for field, (first, *rest) in candidates.items():
         chosen[field] = first
         if rest:
-            remarks += f"the {field} may also be {', '.join(repr(grid.header[index]) for index in rest)}; "
-    for group in missing:
-        if chosen.keys().isdisjoint(group):
-            options.append(f"--column {group[0]}=const:{CONSTANTS.get(group[0], 1)}")
-    units = {field: _unit_in_header(grid.header[index], field) for field, index in chosen.items()}
-    columns = {**found, **{field: (index, Column(field, units[field])) for field, index in chosen.items()}}
-    units |= doubtful_units(grid, columns)
-    mapped = []
+            remarks += f"the {field} may also be {titles(rest)}; "
+    if not chosen and len(missing) > 2:  # options that are all constants would load the table without reading it
+        return "no column looks like one of these; name them, as in --column arrival=HEADER"
+
+    # Each chosen column gets the unit that its header names or its values suggest. Known columns may need a unit too.
+    units = {field: _unit_in_header(column.title, field) for field, column in chosen.items()}
+    columns = {**found, **{field: column._replace(unit=units[field]) for field, column in chosen.items()}}
+    units |= doubtful_units(columns)
+    options = []
     for field, unit in sorted(units.items()):
-        index, column = columns[field]
-        mapped.append(option(grid, index, field, unit))
-        if not column.unit and (unit or field in TIME_HEADERS) and _sample(grid.columns[index].as_floats).size:
-            remarks += f"with the options below, {assumption(grid, index, field, unit)}; "
-    return f"{remarks}check these guesses, and add them (columns= in Python): {' '.join(mapped + options)}"
+        column = columns[field]
+        options.append(option(column, field, unit))
+        if not column.unit and (unit or field in TIME_HEADERS) and _sample(column).size:
+            remarks += f"with the options below, {assumption(column, field, unit)}; "
+    options += [option(column, "ignore") for column in ignored]
+    options += [f"--column {group[0]}=const:{CONSTANTS.get(group[0], 1)}" for group in missing if chosen.keys().isdisjoint(group)]
+    return f"{remarks}check these guesses, and add them (columns= in Python): {' '.join(options)}"
 
 
-def assumption(grid: Grid, index: int, field: str, unit: str = "") -> str:
+def titles(columns: Iterable[TitledColumn]) -> str:
+    """Return the titles of columns as a list for a message."""
+    return ", ".join(repr(column.title) for column in columns)
+
+
+def assumption(column: TitledColumn, field: str, unit: str = "") -> str:
     """Say in which unit a column of bare numbers is read, and what a typical one then means."""
-    median = _median(_sample(grid.columns[index].as_floats))
+    median = _median(_sample(column))
     unit = unit or {"cpu": "cores", "memory": "bytes"}.get(field, "seconds")
     typical = f"{median:g} {unit}"
     if field in TIME_HEADERS:
         time_ns = round(min(median * TIME_UNITS.get(unit, SECOND), TIME_NS_MAX))
         is_date = field != "duration" and time_ns > SPAN_NS_MAX
         typical = str(np.datetime64(time_ns // SECOND, "s")) if is_date else format_duration(time_ns)
-    return f"{grid.header[index]!r} is read as {unit} (a typical value is then {typical})"
+    return f"{column.title!r} is read as {unit} (a typical value is then {typical})"
 
 
 def is_impossible(numbers: np.ndarray, field: str) -> np.ndarray:
     """Return which bare numbers cannot be in the field's default unit."""
     if field == "memory":
         return (numbers > 0) & (numbers < UNITLESS_MEMORY_BYTES_MIN)
-    least = np.nanmin(numbers)
-    is_unix_time = field == "arrival" and SPAN_SECONDS_MAX < least < UNIX_MILLISECONDS_MIN
-    return (numbers - least * is_unix_time > SPAN_SECONDS_MAX) & (field != "cpu")
+    origin = unix_origin(numbers) if field == "arrival" else 0
+    return (numbers - origin > SPAN_SECONDS_MAX) & (field != "cpu")
 
 
-def option(grid: Grid, index: int, field: str, unit: str = "") -> str:
+def unix_origin(numbers: np.ndarray) -> float:
+    """Return the earliest of a column of Unix times in seconds, or 0 for any other column.
+
+    Among Unix times since 2001, a 0 stands for an unknown time. Among smaller numbers, it shows that they count from the trace's start.
+    """
+    earliest: float = np.min(numbers, where=numbers > 0, initial=np.inf)
+    least_plausible = 1e9 if 0 in numbers else SPAN_SECONDS_MAX
+    return earliest if least_plausible < earliest < UNIX_MILLISECONDS_MIN else 0
+
+
+def option(column: TitledColumn, field: str, unit: str = "") -> str:
     """Return the option that maps a column to a field, quoted for a shell."""
-    title = grid.header[index]
-    is_ambiguous = re.search("[:,=]", title) or grid.header.count(title) > 1
-    name = str(index + 1) if is_ambiguous else title
-    return "--column " + shlex.quote(f"{field}={name}:{unit}".removesuffix(":"))
+    return "--column " + shlex.quote(f"{field}={column.reference}:{unit}".removesuffix(":"))
 
 
-def demand_columns(grid: Grid, unknown: Iterable[int], supplied: Set[str]) -> dict[int, str]:
+def demand_columns(header: Sequence[str], unknown: Iterable[TitledColumn], supplied: Set[str]) -> dict[TitledColumn, str]:
     """Return the field of each unknown column that looks like a request or a number of Pods which no other column supplies."""
-    wanted = [field for field in REQUEST_HEADERS if field not in supplied]
-    if "instances" in wanted and supplied & {"nodes", "count"}:
-        wanted.remove("instances")
-    first_words = Counter(word for title in grid.header for word in _words(title)[:1])
-    prefix = "".join(word for word, count in first_words.items() if 2 * count > len(grid.header))  # that most headers share
-    headers = dict(REQUEST_HEADERS)
-    if supplied.isdisjoint(("cpu", "memory", "gpu")):  # then a resource without a name, such as "res_0", is taken for processors
-        headers["cpu"] += "|res(?:ources?)?0?"
-    demands: dict[int, str] = {}
-    for index, field in product(unknown, wanted):
-        key = _without_unit(grid.header[index], field)
+    patterns = {field: pattern for field, pattern in REQUEST_HEADERS.items() if field not in supplied}
+    if supplied & {"nodes", "count"}:
+        patterns.pop("instances", None)
+    if supplied.isdisjoint(REQUEST_FIELDS):  # then a resource without a name, such as "res_0", is taken for processors
+        patterns["cpu"] += "|res(?:ources?)?0?"
+    first_words = Counter(word for title in header for word in _words(title)[:1])
+    prefix = "".join(word for word, count in first_words.items() if 2 * count > len(header))  # that most headers share
+    demands: dict[TitledColumn, str] = {}
+    for column, field in product(unknown, patterns):
+        key = _without_unit(column.title, field)
         # The name of the resource, with any filler words around it, as in "requested_cores_per_node".
-        pattern = f"(?:{prefix})?{_FILLER_WORDS}*(?:{headers[field]}){_FILLER_WORDS}*(?:per(?:node|instance|worker))?"
-        if re.fullmatch(pattern, key) and key not in _IDENTIFIER_HEADERS and _has_amounts(grid.columns[index], field):
-            demands.setdefault(index, field)
+        pattern = f"(?:{prefix})?{_FILLER_WORDS}*(?:{patterns[field]}){_FILLER_WORDS}*(?:per(?:node|instance|worker))?"
+        if re.fullmatch(pattern, key) and key not in _IDENTIFIER_HEADERS and _has_amounts(column.cells, field):
+            demands.setdefault(column, field)
     return demands
 
 
-def doubtful_units(grid: Grid, found: Found) -> dict[str, str]:
+def doubtful_units(found: Found) -> dict[str, str]:
     """Return the unit that the values suggest for each column without one, where that is not the default."""
     units: dict[str, str] = {}
-    arrival_unit = found["arrival"][1].unit if "arrival" in found else ""
+    clock_unit = found["arrival"].unit if "arrival" in found else ""
     for field in ("arrival", "duration", "cpu", "memory"):
-        if field in found and found[field][1] == Column(field):
-            numbers = grid.columns[found[field][0]].as_floats
-            if field == "memory" and numbers is not None and "nodes" in found:  # a total, of which only a node's part shows the unit
-                node_counts = grid.columns[found["nodes"][0]].as_floats
-                numbers = numbers if node_counts is None else numbers / np.fmax(node_counts, 1)
-            units[field] = _unit_of_values(numbers, field, units.get("arrival", arrival_unit))
-    if units.get("arrival") == "" and units.get("duration"):  # a clock that starts near 0 probably has the durations' unit
-        arrivals = _sample(grid.columns[found["arrival"][0]].as_floats)
-        if (arrivals < SPAN_SECONDS_MAX).any():
-            units["arrival"] = units["duration"]
-    if units.get("duration") == "" and _outlasts_arrivals(grid, found):
-        units["duration"] = "ms"
-    return {field: unit for field, unit in units.items() if unit not in ("", "B")}
+        if field in found and not found[field].unit and found[field].factor == 1:
+            units[field] = _unit_of_values(found, field, clock_unit)
+            clock_unit = units.get("arrival", clock_unit)
+    # A clock that starts near 0 probably has the unit of the durations.
+    if units.get("arrival") == "" and units.get("duration") and (_sample(found["arrival"]) < SPAN_SECONDS_MAX).any():
+        clock_unit = units["arrival"] = units["duration"]
+    if "duration" in units:
+        units["duration"] = _unit_of_spans(found, clock_unit) or units["duration"] or _unit_of_long_jobs(found)
+    return {field: unit for field, unit in units.items() if unit not in ("", "B", "s")}
 
 
-def _outlasts_arrivals(grid: Grid, found: Found) -> bool:
-    """Return whether a typical job, read in seconds, runs over an hour and 100 times as long as all jobs take to arrive."""
-    span_seconds = 0.0
-    if "arrival" in found:
-        index, column = found["arrival"]
-        cells = grid.columns[index]
-        times_ns = timestamps(cells) if cells.as_floats is None else cells.as_floats * TIME_UNITS.get(column.unit, SECOND)
-        span_seconds = np.inf if times_ns is None else np.ptp(times_ns / SECOND)
+def _unit_of_values(found: Found, field: str, clock_unit: str) -> str:
+    """Return the unit or the date format that the values of one column suggest, or "" if the default is plausible."""
+    column = found[field]
+    values = _sample(column)
+    if not values.size:
+        return _date_format(column.cells) if field == "arrival" else ""
+    median = _median(values)
+    if field == "memory":
+        if "nodes" in found and (node_counts := found["nodes"].cells.as_floats) is not None:
+            per_node = column.cells.as_floats / np.fmax(node_counts, 1)  # of a job's total, only a node's part shows the unit
+            median = _median(per_node[per_node > 0])
+        return "machine" if values.max() <= 1 else next(unit for least, unit in MEMORY_UNITS if median >= least)
+    if field == "cpu":
+        return "m" if median >= 500 and not (values % 50).any() else ""
+    unit_if_too_long = "ms" if is_impossible(column.cells.as_floats, field).any() else ""
+    if field == "arrival":
+        return next((unit for least, unit in UNIX_TIME_UNITS if median >= least), unit_if_too_long)
+    if clock_unit in ("ms", "us", "ns"):
+        return clock_unit
+    if median > 100 * WEEK_SECONDS:
+        return "us"
+    are_whole_thousands = not (values % 1000).any() and len(set(values)) > 10  # whole seconds, written as milliseconds
+    if median > WEEK_SECONDS or are_whole_thousands:
+        return "ms"
+    is_mostly_fractions = len(values) >= ROWS_MIN and (values % 1 > 0).mean() > 0.5
+    return "h" if median < 5 and is_mostly_fractions else unit_if_too_long
+
+
+def _unit_of_spans(found: Found, clock_unit: str) -> str:
+    """Return the unit in which most durations are about the time from start to end, or "" if there is none."""
+    if "start" not in found or "end" not in found:
+        return ""
+    start, end = (_seconds(found[field].cells.head, found[field].unit or clock_unit) for field in ("start", "end"))
+    for unit in ("s", "ms", "us", "ns", "min", "h"):
+        if np.isclose(_seconds(found["duration"].cells.head, unit), end - start, rtol=0.2).mean() > 0.5:
+            return unit
+    return ""
+
+
+def _unit_of_long_jobs(found: Found) -> str:
+    """Return "ms" if a typical job, read in seconds, runs over an hour and 100 times as long as all jobs take to arrive."""
+    arrival = found.get("arrival")
+    span_seconds = np.ptp(_seconds(arrival.cells, arrival.unit)) if arrival else 0  # NaN if it is unknown, which no duration exceeds
     plausible_seconds = max(100 * span_seconds, 3600) if span_seconds else 36_000  # jobs that arrive at once may well take hours
-    durations = _sample(grid.columns[found["duration"][0]].as_floats)
-    return bool(len(durations) >= ROWS_MIN and (durations > plausible_seconds).mean() > 0.5)  # np.median would import numpy.ma
+    durations = _sample(found["duration"])
+    return "ms" if len(durations) >= ROWS_MIN and _median(durations) > plausible_seconds else ""
 
 
-def _sample(numbers: np.ndarray | None) -> np.ndarray:
+def _date_format(cells: Cells) -> str:
+    """Return the format of a column of dates that are not in ISO form, or "".
+
+    If the day and the month could be swapped, take the order in which the dates are closer together.
+    """
+    if not re.match(_LOCAL_DATE, _first_text(cells)):
+        return ""
+    spans = {}
+    for day, time in product(DATE_FORMATS, TIME_FORMATS):
+        date_format = day.format(time)
+        with suppress(ValueError):
+            moments = [datetime.strptime(text, date_format) for text in cells.texts() if text]  # noqa: DTZ007
+            spans[date_format] = max(moments) - min(moments)
+    return min(spans, key=spans.__getitem__, default="")
+
+
+def _seconds(cells: Cells, unit: str) -> np.ndarray:
+    """Return a column of numbers or ISO timestamps as seconds. For any other column, return one NaN."""
+    times_ns = timestamps(cells) if cells.as_floats is None else cells.as_floats * TIME_UNITS.get(unit, SECOND)
+    return np.array([np.nan]) if times_ns is None else times_ns / SECOND
+
+
+def _sample(column: TitledColumn) -> np.ndarray:
     """Return the first positive numbers of a column, or none if it is not numeric."""
+    numbers = column.cells.as_floats
     return np.empty(0) if numbers is None else numbers[numbers > 0][:SAMPLE_ROWS]
 
 
@@ -194,14 +279,19 @@ def _median(numbers: np.ndarray) -> float:
     return float(np.sort(numbers)[(len(numbers) - 1) // 2])
 
 
+def _first_text(cells: Cells) -> str:
+    """Return the first cell that is not empty."""
+    return next((text for text in cells.texts() if text.lower() not in EMPTY), "")
+
+
 def _words(title: str) -> list[str]:
     """Return the words of a header in lower case. A capital begins a word, except within a unit such as GiB."""
     return re.findall(r"[^\W_]+|%", re.sub(r"(?<=[a-z])(?<![KMGT]i)(?=[A-Z])", " ", title).lower())
 
 
 def _without_unit(title: str, field: str) -> str:
-    units = "|".join(UNIT_WORDS.get(field, {}).values())
-    return "".join(word for word in _words(title) if not re.fullmatch(units, word))
+    """Return the words of a header joined together, without those that name a unit of the field."""
+    return "".join(word for word in _words(title) if not _unit_in_header(word, field))
 
 
 def _unit_in_header(title: str, field: str) -> str:
@@ -212,36 +302,47 @@ def _unit_in_header(title: str, field: str) -> str:
 
 
 def _has_amounts(cells: Cells, field: str) -> bool:
-    harmless = ("", "0", "0.0", "1", "1.0") if field == "instances" else ("", "0", "0.0")
+    """Whether a column has a number that would change the demand: any but 0, and for a number of Pods any but 0 and 1.
+
+    Slurm's amounts per node or per core, such as 4Gn and 4Gc, do not count, since no option could read them.
+    """
+    harmless = r"[01](\.0)?" if field == "instances" else r"0(\.0)?"
     _, distinct_texts = cells.factorized
-    return any(text[0] in "0123456789." for text in distinct_texts if text not in harmless)
+    return any(re.match(rf"(?!{harmless}$|.*[nc]$)[\d.]", text) for text in distinct_texts)
 
 
-def _has_repeated_names(grid: Grid, found: Found) -> bool:
-    """Return whether the names repeat, although no namespace tells them apart and no job refers to them."""
-    if "name" not in found or "namespace" in found or "after" in found:
-        return False
-    codes, distinct_names = grid.columns[found["name"][0]].factorized
-    return len(distinct_names) < len(codes)
+def _unusable_fields(found: Found) -> Iterator[str]:
+    """Yield the optional fields whose columns would cause the next error."""
+    if "priority" in found and re.search(r"[A-Za-z]|\.0*[1-9]", _first_text(found["priority"].cells)):  # such as High or 0.7
+        yield "priority"
+    if "name" in found and found.keys().isdisjoint(("namespace", "after")):  # a namespace may tell names apart, and "after" needs them
+        codes, distinct_names = found["name"].cells.factorized
+        if len(distinct_names) < len(codes) or max(map(len, distinct_names)) > 63:
+            yield "name"
 
 
-def _splits_totals(grid: Grid, found: Found, chosen: Mapping[str, int]) -> bool:
+def _splits_totals(found: Found, chosen: Found) -> bool:
     """Return whether the column of instances is a number of nodes, beside requests that are the totals of a job."""
-    has_requests = not {*found, *chosen}.isdisjoint(("cpu", "memory", "gpu"))
-    has_shares = any("per" in _words(grid.header[index]) for index in chosen.values())
-    counts_nodes = re.search("node|host|machine|server", grid.header[chosen["instances"]].lower())
+    has_requests = not {*found, *chosen}.isdisjoint(REQUEST_FIELDS)
+    has_shares = any("per" in _words(column.title) for column in chosen.values())
+    counts_nodes = re.search("(?i)node|host|machine|server", chosen["instances"].title)
     return has_requests and not has_shares and counts_nodes is not None
 
 
-def _time_columns(grid: Grid, found: Found, missing: Sequence[Sequence[str]], free: list[int]) -> dict[str, list[int]]:
-    """Return the likeliest of the ``free`` columns for each missing time. The first of each list is removed from ``free``."""
+def _likely_columns(found: Found, missing: Sequence[Sequence[str]], free: list[TitledColumn]) -> dict[str, list[TitledColumn]]:
+    """Return the likeliest of the ``free`` columns for each missing field. The first of each list is removed from ``free``.
+
+    Columns are judged by their headers or, in a table without a header, by their values.
+    """
     chosen = {}
     if "start" in found:  # without an arrival, a job arrives when it starts
-        free.append(found["start"][0])
+        free.append(found["start"])
+    is_headless = all(column.title.isdecimal() for column in free)
+    patterns, matching = (VALUE_PATTERNS, _matching_values) if is_headless else (TIME_HEADERS, _matching_headers)
 
     def choose(field: str) -> bool:
-        for pattern in TIME_HEADERS.get(field, ()):
-            if matches := [index for index in free if _is_time(grid, index, field, pattern)]:
+        for pattern in patterns.get(field, ()):
+            if matches := matching(free, field, pattern):
                 chosen[field] = matches
                 free.remove(matches[0])
                 return True
@@ -249,40 +350,31 @@ def _time_columns(grid: Grid, found: Found, missing: Sequence[Sequence[str]], fr
 
     for group in missing:
         has_column = any(map(choose, group))  # stops at the first field that has a column
-        spans = [index for index in free if "duration" in group and _has_spans(grid.columns[index])]
-        if spans and not has_column:  # a duration's header may be anything, such as the model of a GPU
-            chosen["duration"] = spans
+        if "duration" in group and not has_column:  # a duration's header may be anything, such as the model of a GPU
+            spans = [column for column in free if _has_spans(column.cells)]
+            if spans:
+                chosen["duration"] = spans
+                free.remove(spans[0])
     fields = {*found, *chosen}
     if "end" in fields and fields.isdisjoint(("duration", "start")):
         choose("start")
     return chosen
 
 
-def _is_time(grid: Grid, index: int, field: str, pattern: str) -> bool:
-    first_text = next(filter(None, grid.columns[index].texts()), "")
-    return bool(re.fullmatch(pattern, _without_unit(grid.header[index], field)) and re.match(r"-?[\d.]", first_text))
+def _matching_headers(columns: list[TitledColumn], field: str, pattern: str) -> list[TitledColumn]:
+    """Return those columns whose header matches the pattern, and that begin with a number or a date."""
+    named = [column for column in columns if re.fullmatch(pattern, _without_unit(column.title, field))]
+    return [column for column in named if re.match(rf"-?[\d.]|{_LOCAL_DATE}", _first_text(column.cells))]
+
+
+def _matching_values(columns: list[TitledColumn], field: str, pattern: str) -> list[TitledColumn]:
+    """Return those columns in which cells match the pattern, the one with the most matches first."""
+    counts = Counter(column for column in columns for text in column.cells.head.texts() if re.fullmatch(pattern, text))
+    if field in ("start", "end"):  # a row's times are usually in order, so the end is the last and the start precedes it
+        return list(reversed(counts))
+    return [column for column, _ in counts.most_common()]
 
 
 def _has_spans(cells: Cells) -> bool:
-    numbers = cells.as_floats
-    return numbers is not None and (numbers >= 0).all()
-
-
-def _unit_of_values(numbers: np.ndarray | None, field: str, arrival_unit: str) -> str:
-    """Return the unit that bare numbers suggest, or "" if seconds or cores are plausible."""
-    if numbers is None or not (values := _sample(numbers)).size:
-        return ""
-    median = _median(values)
-    if field == "memory":
-        return "machine" if values.max() <= 1 else next(unit for least, unit in MEMORY_UNITS if median >= least)
-    if field == "cpu":
-        return "m" if median >= 500 and not (values % 50).any() else ""
-    unit_if_too_long = "ms" if is_impossible(numbers, field).any() else ""
-    if field == "arrival":
-        return next((unit for least, unit in UNIX_TIME_UNITS if median >= least), unit_if_too_long)
-    if arrival_unit in ("ms", "us", "ns"):
-        return arrival_unit
-    if median > WEEK_SECONDS:
-        return "us" if median > 100 * WEEK_SECONDS else "ms"
-    is_mostly_fractions = len(values) >= ROWS_MIN and (values % 1 > 0).mean() > 0.5
-    return "h" if median < 5 and is_mostly_fractions else unit_if_too_long
+    """Whether every cell is a number that could be a duration."""
+    return cells.as_floats is not None and (cells.as_floats >= 0).all()

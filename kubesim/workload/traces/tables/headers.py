@@ -6,7 +6,7 @@ Headers are compared by their ``header_key``, which ignores case and punctuation
 """
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence, Set
+from collections.abc import Collection, Iterable, Mapping, Sequence, Set
 from dataclasses import replace
 from math import isclose
 from types import MappingProxyType
@@ -21,12 +21,11 @@ from kubesim.workload.traces.tables.cells import Cells
 from kubesim.workload.traces.tables.content import header_key
 from kubesim.workload.traces.tables.frame import Frame
 from kubesim.workload.traces.tables.grid import Grid
-from kubesim.workload.traces.tables.guesses import Found
+from kubesim.workload.traces.tables.guesses import REQUEST_FIELDS, Found, TitledColumn
 
 Columns = Mapping[str, Column | None]  # by header; None is a column to skip without a warning
 # The fields that the simulation itself uses. All other columns of a file are also kept by header, in ``Frame.extra_columns``.
 MODELLED_FIELDS = frozenset(("name", "arrival", "duration", "time_limit", "cpu", "memory", "gpu", "instances", "nodes", "owner"))
-REQUEST_FIELDS = ("cpu", "memory", "gpu")
 NON_AMOUNT_FIELDS = frozenset(("name", "arrival", "duration", "start", "end", "time_limit", "owner"))
 NAME_FIELDS = ("name", "after")  # their cells are never numbers, whatever they look like
 CONSTANT_PREFIX = "const:"
@@ -37,7 +36,6 @@ _EXPECTED_IN_DEFAULT_UNIT = {
 }
 UNKNOWN_COLUMNS = "ignoring unknown columns: "
 _EXTENDED_RESOURCE = re.compile(r"\S+\.\S+/\S+")  # such as "nvidia.com/gpu"
-_TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d")
 
 
 class Layout(NamedTuple):
@@ -70,52 +68,47 @@ class ColumnMapping(NamedTuple):
     reads_dependencies: bool | None = None  # the value of ``after=true|false``
 
 
-def to_frames(grids: Iterable[Grid], layout: Layout, warn: Warn, mapping: ColumnMapping) -> Iterator[Frame]:
-    """Apply ``to_frame`` to each piece of a table."""
-    decimal_marks = set()
-    for grid in grids:
-        frame = to_frame(grid, layout, warn, mapping)
-        decimal_marks.add(frame.decimal_mark)
-        if len(decimal_marks) > 1:
-            frame.require_all_rows("only some rows show the decimal mark")
-        yield frame
-
-
 def to_frame(grid: Grid, layout: Layout, warn: Warn, mapping: ColumnMapping = ColumnMapping()) -> Frame:  # noqa: B008
     """Return the columns of a grid by field. Raises ValueError, with the header's line, for missing, duplicate or suspect columns."""
     where = f"{grid.source}:{grid.header_line}"
-    mapping = _with_numbers_resolved(grid, layout, mapping, warn, where)
-    user_columns = {column.field: (_column_index(grid, title, where), column) for title, column in mapping.columns}
-    claimed_indexes = {index for index, _ in user_columns.values()} | {_column_index(grid, title, where) for title in mapping.ignored}
-    matched, conflicts = _match_layout(grid.header, layout, claimed_indexes, set(user_columns))
-    found = {**user_columns, **matched}  # field -> (index, Column)
-    supplied = found.keys() | mapping.constants.keys()
+    columns = _titled_columns(grid)
+    mapping = _with_numbers_resolved(columns, layout, mapping, warn, where)
+    found, conflicts, unused = _match(columns, layout, mapping, where)
     ignored_keys = {header_key(title) for title, column in layout.columns.items() if column is None}
-    used = claimed_indexes | {index for index, _ in found.values()} | conflicts.keys()
-    # Columns that have a title, but that neither the user nor the layout knows.
-    unknown = [index for index, title in enumerate(grid.header) if title and index not in used and header_key(title) not in ignored_keys]
-    _check_columns(grid, layout, found, supplied, unknown, conflicts, where)
+    unknown = [column for column in unused if column.title and header_key(column.title) not in ignored_keys]
+    _check_columns(grid.header, layout, found, found.keys() | mapping.constants.keys(), unknown, conflicts, where)
     if unknown:
-        warn(f"{where}: {UNKNOWN_COLUMNS}{', '.join(repr(grid.header[index]) for index in unknown)}")
-    unnamed = [index + 1 for index in range(1, len(grid.header)) if index not in used and _is_unnamed_data(grid, index)]
-    if unnamed:
-        warn(f"{where}: ignoring columns without a header, at these positions: {', '.join(map(str, unnamed))}")
-    cells = {field: grid.columns[index] for field, (index, _) in found.items()}
-    headers = {field: (grid.header[index], column.unit) for field, (index, column) in found.items()}
-    dot_may_separate_thousands = grid.separator == ";"
-    frame = Frame(grid.source, grid.lines, cells, headers, _decimal_mark(cells, grid.separator), dot_may_separate_thousands)
-    frame.is_piece = grid.is_piece
-    frame.rows_before = grid.rows_before
+        warn(f"{where}: {UNKNOWN_COLUMNS}{guesses.titles(unknown)}")
+    # A first column without a title is the index that pandas and R write.
+    if unnamed := [column.reference for column in unused if not column.title and column != columns[0] and any(column.cells.texts())]:
+        warn(f"{where}: ignoring columns without a header, at these positions: {', '.join(unnamed)}")
+
+    cells = {field: column.cells for field, column in found.items()}
+    headers = {field: (column.title, column.unit) for field, column in found.items()}
+    if "arrival" in found:
+        for field in found.keys() & ("start", "end"):  # they are on the same clock as the arrival
+            headers[field] = (found[field].title, found[field].unit or found["arrival"].unit)
+    frame = Frame(grid.source, grid.lines, cells, headers, is_piece=grid.is_piece, rows_before=grid.rows_before)
+    frame.point_may_group = grid.separator == ";"
+    frame.decimal_mark = _decimal_mark(frame)
     if layout.is_any_table:
-        _check_units(grid, frame, found, warn, where)
-    modelled = {index for field, (index, _) in found.items() if field in MODELLED_FIELDS}
-    others = {title: grid.columns[index] for index, title in enumerate(grid.header) if title and index not in modelled}
+        _check_units(frame, found, warn, where)
+    modelled = [cells[field] for field in MODELLED_FIELDS.intersection(found)]
+    others = {column.title: column.cells for column in columns if column.title and column.cells not in modelled}
     frame.extra_columns = replace(frame, cells=others, headers={title: (title, "") for title in others}, skipped=[])
-    for field, (_, column) in found.items():
+    for field, column in found.items():
         if column.factor != 1:
             frame.set(field, frame.numbers(field) * column.factor, column.unit)
     set_constants(frame, mapping.constants)
     return frame
+
+
+def _titled_columns(grid: Grid) -> list[TitledColumn]:
+    columns = []
+    for position, (title, cells) in enumerate(zip(grid.header, grid.columns), 1):
+        is_ambiguous = re.search("^$|[:,=]", title) or grid.header.count(title) > 1
+        columns.append(TitledColumn(title, str(position) if is_ambiguous else title, cells))
+    return columns
 
 
 def set_constants(frame: Frame, constants: Mapping[str, Constant]) -> None:
@@ -125,7 +118,7 @@ def set_constants(frame: Frame, constants: Mapping[str, Constant]) -> None:
         frame.set(field, value, unit)
 
 
-def _with_numbers_resolved(grid: Grid, layout: Layout, mapping: ColumnMapping, warn: Warn, where: str) -> ColumnMapping:
+def _with_numbers_resolved(columns: list[TitledColumn], layout: Layout, mapping: ColumnMapping, warn: Warn, where: str) -> ColumnMapping:
     """Decide whether a request that is mapped to a whole number, as in ``cpu=2``, is a position or a constant.
 
     It is a constant if there is no such column, or if that column has times or names.
@@ -133,24 +126,22 @@ def _with_numbers_resolved(grid: Grid, layout: Layout, mapping: ColumnMapping, w
     numbered = [(title, each) for title, each in mapping.columns if each.field in REQUEST_FIELDS and title.isdecimal()]
     if not numbered:
         return mapping
-    columns, constants = [pair for pair in mapping.columns if pair not in numbered], dict(mapping.constants)
-    mapped = {column.field: (_column_index(grid, title, where), column) for title, column in columns}
-    taken = {index for index, _ in mapped.values()}
-    matched, _ = _match_layout(grid.header, layout, taken, {*mapped, *REQUEST_FIELDS})
-    found = {**mapped, **matched}
-    non_amounts = {index for field, (index, _) in found.items() if field in NON_AMOUNT_FIELDS}
-    for title, column in numbered:
-        index = grid.header.index(title) if title in grid.header else int(title) - 1
-        is_column, hint = 0 <= index < len(grid.header), f"{column.field}={CONSTANT_PREFIX}{title}"
-        if is_column and index not in non_amounts:
-            columns.append((title, column))
-            if grid.header[index] != title and not re.search(guesses.REQUEST_HEADERS[column.field], header_key(grid.header[index])):
-                warn(f"{where}: {column.field}={title} is the column {grid.header[index]!r}; for a constant, write {hint}")
+    pairs = [pair for pair in mapping.columns if pair not in numbered]
+    constants = dict(mapping.constants)
+    found, _, _ = _match(columns, layout, ColumnMapping(pairs), where)
+    non_amounts = [found[field].cells for field in NON_AMOUNT_FIELDS.intersection(found)]
+    for number, target in numbered:
+        column = _named_column(columns, number)
+        hint = f"{target.field}={CONSTANT_PREFIX}{number}"
+        if column and column.cells not in non_amounts:
+            pairs.append((number, target))
+            if column.title != number and not re.search(guesses.REQUEST_HEADERS[target.field], header_key(column.title)):
+                warn(f"{where}: {target.field}={number} is the column {column.title!r}; for a constant, write {hint}")
             continue
-        constants[column.field] = Constant(int(title) * column.factor, column.unit)
-        if not is_column:
-            warn(f"{where}: there is no column {title}, so {column.field}={title} is a constant; {hint} says so")
-    return mapping._replace(columns=columns, constants=constants)
+        constants[target.field] = Constant(int(number) * target.factor, target.unit)
+        if not column:
+            warn(f"{where}: there is no column {number}, so {target.field}={number} is a constant; {hint} says so")
+    return mapping._replace(columns=pairs, constants=constants)
 
 
 def drop_ignored_column_warnings(warnings: Iterable[str], used: Collection[str]) -> list[str]:
@@ -166,95 +157,106 @@ def drop_ignored_column_warnings(warnings: Iterable[str], used: Collection[str])
     return kept
 
 
-def _is_unnamed_data(grid: Grid, index: int) -> bool:
-    return not grid.header[index] and any(grid.columns[index].texts())
+def _named_column(columns: list[TitledColumn], name: str) -> TitledColumn | None:
+    """Return the column that the user has named: by its exact title, by its title in any case and punctuation, or by its position."""
+    matches = [column for column in columns if column.title == name]
+    matches += [column for column in columns if header_key(column.title) == header_key(name)]
+    matches += [column for position, column in enumerate(columns, 1) if str(position) == name]
+    return matches[0] if matches else None
 
 
-def _column_index(grid: Grid, title: str, where: str) -> int:
-    """Return the index of the column that the user named: by its exact header, its normalized header, or its position from 1."""
-    for titles, wanted in ((grid.header, title), (list(map(header_key, grid.header)), header_key(title))):
-        if wanted in titles:
-            return titles.index(wanted)
-    if title.isdecimal() and 1 <= int(title) <= len(grid.header):
-        return int(title) - 1
-    raise ValueError(f"{where}: there is no column {title!r}; expected one of {', '.join(grid.header)!r:.300}")
+def _match(
+    columns: list[TitledColumn], layout: Layout, mapping: ColumnMapping, where: str
+) -> tuple[Found, dict[TitledColumn, str], list[TitledColumn]]:
+    """Give the fields their columns: first those that the user has mapped, then those of the layout, and last its fallbacks.
 
-
-def _match_layout(header: Sequence[str], layout: Layout, taken: set[int], given: Set[str]) -> tuple[Found, dict[int, str]]:
-    """Return the first column of each field that the layout matches, except ``taken`` columns and ``given`` fields.
-
-    Also return a message for each further column of a field, by its index. A percentage is a measured use, and no request.
+    Return the column of each field, a message for each further column of a field, and the columns that are left over.
     """
-    by_key = {header_key(title): column for title, column in layout.columns.items()}
-    free = {index: title for index, title in enumerate(header) if index not in taken and "%" not in title}
-    found: dict[str, tuple[int, Column]] = {}
+    found: dict[str, TitledColumn] = {}
     conflicts = {}
-    for index, title in free.items():
-        column = by_key.get(header_key(title), Column(title.lower()) if _EXTENDED_RESOURCE.fullmatch(title) else None)
-        if column is not None and column.field not in given:
-            first, _ = found.setdefault(column.field, (index, column))
-            if first != index:
-                conflicts[index] = f"columns {header[first]!r} and {title!r} both give the {column.field}; expected one"
-    indices = {header_key(title): index for index, title in free.items()}
-    for title, column in layout.fallbacks.items():
-        if column is not None and column.field not in given and header_key(title) in indices:
-            found.setdefault(column.field, (indices[header_key(title)], column))
-    return found, conflicts
+    used = set()
+
+    def use(column: TitledColumn, target: Column) -> None:
+        found[target.field] = column._replace(unit=target.unit, factor=target.factor)
+        used.add(column)
+
+    for name, target in [*mapping.columns, *((name, Column("ignore")) for name in mapping.ignored)]:
+        if (column := _named_column(columns, name)) is None:
+            raise ValueError(f"{where}: there is no column {name!r}; expected one of {guesses.titles(columns):.300}")
+        use(column, target)
+    found.pop("ignore", None)
+    mapped_fields = set(found)
+    free = [column for column in columns if column not in used and "%" not in column.title]  # a percentage is a use, and no request
+    targets = {header_key(title): target for title, target in layout.columns.items()}
+    for column in free:
+        extended_resource = Column(column.title.lower()) if _EXTENDED_RESOURCE.fullmatch(column.title) else None
+        known = targets.get(header_key(column.title), extended_resource)
+        if known and known.field not in found:
+            use(column, known)
+        elif known and known.field not in mapped_fields:
+            conflicts[column] = f"columns {found[known.field].title!r} and {column.title!r} both give the {known.field}; expected one"
+    free_by_key = {header_key(column.title): column for column in free}
+    for title, fallback in layout.fallbacks.items():
+        if fallback and fallback.field not in found and header_key(title) in free_by_key:
+            use(free_by_key[header_key(title)], fallback)
+    return found, conflicts, [column for column in columns if column not in used and column not in conflicts]
 
 
 def _check_columns(
-    grid: Grid, layout: Layout, found: Found, supplied: Set[str], unknown: Sequence[int], conflicts: Mapping[int, str], where: str
+    header: Sequence[str],
+    layout: Layout,
+    found: Found,
+    supplied: Set[str],
+    unknown: list[TitledColumn],
+    conflicts: guesses.Demands,
+    where: str,
 ) -> None:
     """Raise one ValueError for all columns that are missing, conflict, or are unknown and look like demand, with options to mend them.
 
     Ignoring demand would give results that are wrong but look plausible.
     """
     missing = [group for group in layout.required if supplied.isdisjoint(group)]
-    demands = guesses.demand_columns(grid, unknown, supplied)
-    if missing and any(_TIMESTAMP.search(title) for title in grid.header):
-        hint = ", or columns by position, such as --column arrival=4" if layout.can_map else ""
-        raise ValueError(f"{where}: this row has a timestamp; expected a header first (for sacct, leave out --noheader){hint}")
+    demands = guesses.demand_columns(header, unknown, supplied)
     problems = list(conflicts.values())
-    if missing:
+    if missing and all(map(str.isdecimal, header)):
+        problems.append("there is no header; expected one (for sacct, leave out --noheader), or the columns by position")
+    elif missing:
         first, *others = (repr(group[0]) for group in missing)
-        problems.append(f"column {first} is missing from {', '.join(grid.header)!r:.200}")
+        problems.append(f"column {first} is missing from {', '.join(header)!r:.200}")
         problems += [f"so is {other}" for other in others]
     if missing and not layout.is_any_table:
-        titles = _titles(layout.columns, missing[0]) or _titles(layout.fallbacks, missing[0]) or missing[0][:1]
-        problems.append(f"expected one of {', '.join(titles)}")
-    for index, field in demands.items():
-        title = grid.header[index]
+        accepted = [title for title, target in {**layout.columns, **layout.fallbacks}.items() if target and target.field in missing[0]]
+        problems.append(f"expected one of {', '.join(accepted)}")
+    for column, field in demands.items():
         if not layout.can_map:
             target = "count or pods" if field == "instances" else field
-            problems.append(f"column {title!r} looks like an amount, but is unknown; rename it to {target}, or remove it")
+            problems.append(f"column {column.title!r} looks like an amount, but is unknown; rename it to {target}, or remove it")
         elif not missing:
-            problems.append(f"column {title!r} looks like demand, but is unknown (to skip it: {guesses.option(grid, index, 'ignore')})")
+            problems.append(f"column {column.title!r} looks like demand, but is unknown (to skip it: {guesses.option(column, 'ignore')})")
     if problems and layout.can_map:
-        problems.append(guesses.advice(grid, found, missing, unknown, demands, conflicts))
+        problems.append(guesses.advice(found, missing, unknown, dict.fromkeys(conflicts, "ignore") | demands))
     if problems:
         raise ValueError(f"{where}: {'; '.join(problems)}")
 
 
-def _titles(columns: Columns, fields: Sequence[str]) -> list[str]:
-    return [title for title, column in columns.items() if column and column.field in fields]
-
-
-def _check_units(grid: Grid, frame: Frame, found: Found, warn: Warn, where: str) -> None:
+def _check_units(frame: Frame, found: Found, warn: Warn, where: str) -> None:
     """Warn of each column whose values are doubtful in the default unit. Raise ValueError if they are impossible in it."""
-    for field, unit in guesses.doubtful_units(grid, found).items():
-        index, _ = found[field]
-        is_impossible_J = guesses.is_impossible(frame.cells[field].as_floats, field)
+    for field, unit in guesses.doubtful_units(found).items():
+        column = found[field]
+        if "%" in unit:
+            raise frame.row(0).error(field, f"a timestamp such as 2024-05-01 09:30:00, or a format; {guesses.advice(found)}")
+        is_impossible_J = guesses.is_impossible(column.cells.as_floats, field)
         if is_impossible_J.any():
-            frame.require(field, ~is_impossible_J, f"{_EXPECTED_IN_DEFAULT_UNIT[field]}; {guesses.advice(grid, found)}")
-        if not grid.rows_before:
-            remedy = guesses.option(grid, index, field, unit)
-            warn(f"{where}: column {guesses.assumption(grid, index, field)}, but its values suggest another unit, as in {remedy}")
+            frame.require(field, ~is_impossible_J, f"{_EXPECTED_IN_DEFAULT_UNIT[field]}; {guesses.advice(found)}")
+        if not frame.rows_before:
+            remedy = guesses.option(column, field, unit)
+            warn(f"{where}: column {guesses.assumption(column, field)}, but its values suggest another unit, as in {remedy}")
 
 
-def _decimal_mark(cells: Mapping[str, Cells], separator: str) -> str:
+def _decimal_mark(frame: Frame) -> str:
     """Guess whether the table's numbers use "." or "," as the decimal mark."""
-    columns = [column for field, column in cells.items() if field not in NAME_FIELDS]
-    may_use_commas = separator == ";" or any(column.has(",") or _has_dots_as_thousands_separators(column) for column in columns)
+    columns = [column for field, column in frame.cells.items() if field not in NAME_FIELDS]
+    may_use_commas = frame.point_may_group or any(column.has(",") or _has_dots_as_thousands_separators(column) for column in columns)
     if not may_use_commas:
         return "."
     factorized_columns = (column.factorized for column in columns if column.has(".") or column.has(","))

@@ -3,7 +3,7 @@
 Each function has a fast path that converts a regular column with numpy. Any other column, including one with a bad cell, is converted
 cell by cell by ``traces/cells.py``, which defines the results and the error messages.
 
-The table is a trace of recorded jobs. ``frame.headers[field]`` is the (header, unit) of a column. A text column is stored in *chunks*:
+The table is a trace of recorded jobs. A text column is stored in *chunks*:
 strings of many cells that are joined by ``JOINER``, a NUL character. ``frame.as_floats`` returns None unless a column has only plain
 numbers and empty cells, which become NaN.
 """
@@ -14,6 +14,7 @@ from typing import Any
 import numpy as np
 
 from kubesim.api import quantity
+from kubesim.kernel.time import DAY
 from kubesim.workload.traces import cells as trace_cells
 from kubesim.workload.traces.csv_rows import Row
 from kubesim.workload.traces.tables.cells import JOINER, Cells
@@ -21,6 +22,7 @@ from kubesim.workload.traces.tables.frame import Frame
 
 MISSING = np.iinfo(np.int64).min  # the time of an empty cell
 TIME_NS_MAX = 2**62  # later times are clipped to it
+SPAN_NS_MAX = 10 * 365 * DAY  # no job or trace lasts longer, so a later time must be a Unix time
 FLOAT_DIGITS = 15  # the significant decimal digits of a float
 _TIMESTAMP = r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d(?:\.\d{1,6})?"
 _NAME_BYTES = b"abcdefghijklmnopqrstuvwxyz0123456789-\0"
@@ -35,7 +37,7 @@ def times_ns(frame: Frame, field: str) -> Any:
 
     if field not in frame:
         return np.full(len(frame), MISSING)
-    values, unit_ns = frame.as_floats(field), trace_cells.TIME_UNITS.get(frame.headers[field][1] or "s", 0)
+    values, unit_ns = frame.as_floats(field), trace_cells.TIME_UNITS.get(frame.unit(field) or "s", 0)
     if values is not None and unit_ns and not ((values < 0) | (values >= TIME_NS_MAX / unit_ns)).any():
         return np.where(np.isnan(values), MISSING, _to_nanoseconds(_filled(values), unit_ns))
     stamps = timestamps(frame.cells[field])
@@ -80,11 +82,18 @@ def seconds(frame: Frame, field: str) -> Any:
     return np.where(values == MISSING, np.nan, values / 1e9)
 
 
+def run_seconds(frame: Frame) -> Any:
+    """Return how long each job ran: its duration or, without that column, the time from its start (or else its arrival) to its end."""
+    if "duration" in frame:
+        return seconds(frame, "duration")
+    return seconds(frame, "end") - seconds(frame, "start" if "start" in frame else "arrival")
+
+
 def amounts(frame: Frame, field: str) -> Any:
     """Return "cpu" in millicores or "memory" in bytes; 0 for an empty cell or an absent column."""
     if field not in frame:
         return np.zeros(len(frame), np.int64)
-    values, unit = frame.as_floats(field), frame.headers[field][1]
+    values, unit = frame.as_floats(field), frame.unit(field)
     value_of = quantity.milli_value if field == "cpu" else quantity.value
     if values is not None:
         unrounded = _filled(values) * value_of(f"1{trace_cells.BYTE_UNITS.get(unit.lower(), unit)}")

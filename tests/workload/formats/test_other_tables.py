@@ -1,0 +1,158 @@
+"""Tables as other programs write them: without a header, in a database, as a batch system's log, or with local dates."""
+
+import json
+import shlex
+import sqlite3
+from contextlib import closing
+
+import pytest
+
+from kubesim import read_trace
+from kubesim.api.files import text_blocks
+from kubesim.cli.main import main
+
+T = 1714557600  # 2024-05-01 10:00:00
+SECOND = 10**9
+
+
+def grid_engine(submit, start, end, slots):
+    return ":".join(map(str, ["all.q", "n1", "staff", "ann", "run.sh", 7, "sge", 0, submit, start, end, *[0] * 23, slots, *["a,b"] * 10]))
+
+
+def lsf(submit, start, end, processors):
+    return f'"JOB_FINISH" "10.1" {end} 7 500 33 {processors} {submit} 0 0 {start} "ann" "normal" "span[ptile=16]" "" 0'
+
+
+PBS = f"""05/01/2024 10:00:00;Q;1.pbs;queue=batch
+05/01/2024 11:00:00;E;1.pbs;user=ann qtime={T} start={T} Resource_List.mem=4gb Resource_List.ncpus=1 Resource_List.nodect=1 end={T + 3600}
+05/01/2024 11:15:00;E;2.pbs;user=bo qtime={T + 30} start={T + 3600} Resource_List.nodect=2 total_execution_slots=2 end={T + 4500}
+"""
+LOGS = [(T, T, T + 3600, 1), (T + 10, 0, T + 20, 8), (T + 30, T + 3600, T + 4500, 2)]  # the second job never started
+# In each table, two jobs arrive 30 s apart and use 1.5 core-hours in all.
+AS_THEY_ARE = {
+    "PBS": PBS,
+    "Grid Engine": "# Version: 8.1.9\n" + "\n".join(grid_engine(*job) for job in [*LOGS, (0, 0, 0, 1)]),
+    "LSF": "\n".join(lsf(*job) for job in LOGS),
+    "spaces": "arrival  duration cpu\n      0      3600   1\n     30       900   2\n",
+    "SWF with more fields": "1 0 0 3600 1 -1 -1 1 -1 -1 1 1 1 1 1 1 -1 -1 {1,2,3} q\n2 30 0 900 2 -1 -1 2 -1 -1 1 1 1 1 1 1 -1 -1 {4} q\n",
+    "an end of 0": f"arrival,end,cpu\n{T},{T + 3600},1\n{T + 5},0,4\n{T + 30},{T + 930},2",
+    "memory as Slurm writes it": "arrival,duration,cpu,req_mem\n0,3600,1,4Gn\n30,900,2,500Mc",
+    "an unknown start": "arrival,start,end,cpu\n0,Unknown,3600,1\n30,60,960,2",
+    "no nodes": "arrival,duration,cpu,split_over_nodes\n0,3600,1,1\n5,0,0,0\n30,900,2,2",
+}
+WITH_A_LINE = {
+    "sacct without a header": "701|gpu|2024-05-01T10:00:00|01:00:00|1|1|cpu=1,mem=4G\n702|gpu|2024-05-01T10:00:30|00:15:00|1|2|cpu=2",
+    "Unix times without a header": f"a;{T};{T};{T + 3600};1\nb;{T + 30};{T + 3600};{T + 4500};2",
+    "seconds without a header": "0\t3600\t1\n30\t900\t2",
+    "unknown headers between semicolons": "queued;length;procs\n0;3600;1\n30;900,0;2",
+    "HTCondor": f"QDate RequestCpus RemoteWallClockTime\n{T} 1 3600.0\n{T + 30} 2 900.0",
+    "seconds beside milliseconds": "submit,start,end,runtime,cpu\n"
+    + f"{T}000,{T}000,{T + 3600}000,3600,1\n{T + 30}000,{T + 60}000,{T + 960}000,900,2",
+    "a priority in words": "arrival,length,cpu,priority\n0,3600,1,High\n30,900,2,Low",
+    "only a priority in words": "arrival,duration,cpu,priority\n0,3600,1,High\n30,900,2,Low",
+    "a fractional priority": "arrival,length,cpu,priority\n0,3600,1,0.5\n30,900,2,1",
+    "a job without a start": "start_time,end_time,cpu\n0,3600,1\n,Unknown,4\n30,930,2",
+    "a long name": f"name,arrival,length,cpu\n{'x' * 64},0,3600,1\nb,30,900,2",
+    "the day first": "submit,end,cpu\n01/05/2024 23:59:50,02/05/2024 00:59:50,1\n02/05/2024 00:00:20,02/05/2024 00:15:20,2",
+    "the month first": "queued,duration,cpu\n5/1/2024 11:59:50 PM,1h,1\n5/2/2024 12:00:20 AM,15m,2",
+    "dots": "submit;duration;cpu\n01.05.2024 10:00:00;1h;1\n01.05.2024 10:00:30;15m;2",
+    "ctime": "queued,duration,cpu\nWed May  1 10:00:00 2024,1h,1\nWed May  1 10:00:30 2024,15m,2",
+    "fractions of a machine": "arrival,duration,cpu,memory\n0,3600,1,0.01\n30,900,2,0.02",
+}
+
+
+def read(path, **options):
+    warnings = []
+    return read_trace(path, warn=warnings.append, **options), warnings
+
+
+def assert_is_the_two_jobs(trace):
+    assert trace.arrival_ns_J.tolist() == [0, 30 * SECOND]
+    assert trace.duration_ns_J.tolist() == [3600 * SECOND, 900 * SECOND]
+    assert trace.work().totals("").core_hours == 1.5
+
+
+@pytest.mark.parametrize("name", AS_THEY_ARE)
+def test_a_table_loads_as_it_is(name, tmp_path):
+    (tmp_path / "jobs").write_text(AS_THEY_ARE[name])
+    trace, warnings = read(tmp_path / "jobs")
+    assert_is_the_two_jobs(trace)
+    assert sum("leaving out" in each for each in warnings) == len(trace.left_out) == trace.read.rows - 2
+
+
+@pytest.mark.parametrize("name", WITH_A_LINE)
+def test_one_refusal_gives_the_whole_command(name, tmp_path, capsys):
+    (tmp_path / "jobs").write_text(WITH_A_LINE[name])
+    command = ["replay", str(tmp_path / "jobs"), "--json"]
+    assert main(command) == 2
+    options = shlex.split(capsys.readouterr().err.rpartition("in Python): ")[2])
+    assert main([*command, *options]) == 0, options
+    assert json.loads(capsys.readouterr().out)["metrics"]["jobs_unfinished"] == 0
+    assert options[-2] == "--nodes"
+    assert_is_the_two_jobs(read(tmp_path / "jobs", columns=options[1:-2:2], target=1)[0])
+
+
+def test_pbs_memory_is_binary_and_a_cut_record_is_refused(tmp_path):
+    (tmp_path / "jobs").write_text(PBS)
+    assert read(tmp_path / "jobs")[0].requests_PR[0].tolist() == [1000, 4 << 30]
+    (tmp_path / "jobs").write_text(PBS + "05/01/2024 11:20:00;E;3.pbs;user=b")
+    with pytest.raises(ValueError, match="jobs:4: arrival"):
+        read(tmp_path / "jobs")
+
+
+def test_a_table_without_any_likely_column_gets_no_constants():
+    with pytest.raises(ValueError, match="no column looks like one of these") as error:
+        read([{"model": "bert"}])
+    assert "const:" not in str(error.value)
+
+
+def test_the_largest_table_of_a_database_is_read_and_named(tmp_path):
+    with closing(sqlite3.connect(tmp_path / "jobs.db")) as database, database:
+        database.execute("CREATE TABLE version AS SELECT 1 AS number")
+        database.execute('CREATE TABLE "my ""jobs""" (submit_time, duration, cores)')
+        database.execute('INSERT INTO "my ""jobs""" VALUES (0, 3600, 1), (30, \'15m\', 2.0)')
+    trace, warnings = read(tmp_path / "jobs.db")
+    assert_is_the_two_jobs(trace)
+    assert warnings == [f'{tmp_path / "jobs.db"}: reading the table with the most rows, "my ""jobs"""']
+
+
+@pytest.mark.parametrize(
+    "rows",
+    [
+        [{"arrival": T, "start": T, "end": T + 5, "duration": 5000, "cpu": 1}],
+        [{"arrival": T + 600 * row, "duration": 1000 * row, "cpu": 1} for row in range(1, 20)],
+    ],
+)
+def test_milliseconds_that_are_plausible_as_seconds_get_a_warning(rows):
+    (warning,) = read(rows)[1]
+    assert warning.endswith("--column duration=duration:ms")
+
+
+def test_the_start_and_end_of_a_gpu_job_have_the_unit_of_its_arrival():
+    rows = [{"job_id": 1, "gpu_num": 1, "submit_time": 0, "start_time": 1000, "end_time": 6000}]
+    assert read(rows, columns="arrival=submit_time:ms")[0].duration_ns_J.tolist() == [5 * SECOND]
+
+
+def test_a_too_large_amount_is_called_so():
+    with pytest.raises(ValueError, match="'4000Ti'; expected a smaller amount"):
+        read([{"arrival": 0, "duration": 1, "memory": "4000Ti"}])
+
+
+@pytest.mark.parametrize("chunk_bytes", [4, 7, 1000])
+def test_an_invalid_byte_is_reported_with_its_line(chunk_bytes):
+    raw = b"abc\n" * 7 + b"\xff\0\n"
+    with pytest.raises(ValueError, match="^jobs:8: a byte is not valid UTF-8"):
+        list(text_blocks((raw[start : start + chunk_bytes] for start in range(0, len(raw), chunk_bytes)), "jobs"))
+
+
+ROW = '{"arrival": 0, "duration": 1, "cpu": 1}'
+
+
+@pytest.mark.parametrize(
+    "text",
+    [f"[{ROW}\n{ROW}]", f"[{ROW},\n,{ROW}]", f"[{ROW},\n]", f"[{ROW}\n", '{"jobs": [],\n"profiles" {}}', '{"jobs": []\n"profiles": {}}'],
+)
+def test_malformed_json_is_refused_with_its_line(text, tmp_path):
+    (tmp_path / "jobs").write_text(text)
+    with pytest.raises(ValueError, match="jobs:2: Expecting"):
+        read(tmp_path / "jobs")
