@@ -34,7 +34,7 @@ cdef class GpuFitChecker:
         if not request:
             return True
         cdef dict pods_on_row = self.gpus.pods[row]
-        cdef Py_ssize_t gpu_count = self.gpus.compute_free(row, pods_on_row.values(), excluded=None)
+        cdef Py_ssize_t gpu_count = self.gpus.compute_free(row, pods_on_row, excluded=None)
         cdef int64_t *free = &self.gpus.scratch_G[0]  # the free part of each GPU, which ``compute_free`` has written there
         cdef PodBase other
         if not gpu_count:

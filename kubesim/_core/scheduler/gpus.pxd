@@ -33,7 +33,7 @@ cdef class GpuColumns:
     cpdef bint reserve(self, PodInfo info) except -1
     cdef int64_t whole_count(self, PodInfo info) except -1
     cdef int64_t largest_with_pods(self, Py_ssize_t row, pods) except? -1
-    cdef Py_ssize_t compute_free(self, Py_ssize_t row, pods, PodInfo excluded) except -1
+    cdef Py_ssize_t compute_free(self, Py_ssize_t row, dict pods, PodInfo excluded) except -1
     cdef int find_column(self) except -1
     cdef int update(self, Py_ssize_t row) except -1
 

@@ -97,7 +97,7 @@ cdef class GpuColumns:
         return 0
 
     cdef int update(self, Py_ssize_t row) except -1:
-        cdef Py_ssize_t device, count = self.compute_free(row, (<dict> self.pods[row]).values(), excluded=None)
+        cdef Py_ssize_t device, count = self.compute_free(row, self.pods[row], excluded=None)
         if count > self.free_NG.shape[1]:
             self.free_NG = np.pad(self.free_NG, ((0, 0), (0, count - self.free_NG.shape[1])))
         for device in range(self.free_NG.shape[1]):
@@ -107,10 +107,10 @@ cdef class GpuColumns:
 
     cdef int64_t largest_with_pods(self, Py_ssize_t row, pods) except? -1:
         """Return the largest request that would fit on a row if exactly these Pods were on it. ``sync`` must have run once."""
-        cdef Py_ssize_t count = self.compute_free(row, pods, excluded=None)
+        cdef Py_ssize_t count = self.compute_free(row, dict(enumerate(pods)), excluded=None)
         return largest_fitting_request(&self.scratch_G[0], count)
 
-    cdef Py_ssize_t compute_free(self, Py_ssize_t row, pods, PodInfo excluded) except -1:
+    cdef Py_ssize_t compute_free(self, Py_ssize_t row, dict pods, PodInfo excluded) except -1:
         """Write to ``scratch_G`` how much of each GPU of a row the ``pods`` other than ``excluded`` leave free. Return the number of GPUs.
 
         Pods without assigned GPUs, such as nominated Pods, are counted last and in order, each on the fullest GPU on which it fits.
@@ -125,7 +125,7 @@ cdef class GpuColumns:
         cdef int64_t *free = &self.scratch_G[0]
         for device in range(count):
             free[device] = WHOLE_GPU
-        for pod in pods:
+        for pod in pods.values():  # a typed dict needs no view and no iterator
             if pod is excluded:
                 continue
             if pod.gpus is not None or read_assignment(self, pod):
@@ -150,7 +150,7 @@ cdef class GpuColumns:
             raise ValueError(f"pod {info.key} is on no node")
         if self.changes is None:
             self.sync()
-        cdef Py_ssize_t device, count = self.compute_free(info.row, (<dict> self.pods[info.row]).values(), excluded=info)
+        cdef Py_ssize_t device, count = self.compute_free(info.row, self.pods[info.row], excluded=info)
         cdef const int64_t *free = &self.scratch_G[0]
         cdef Py_ssize_t whole_count = self.whole_count(info)
         if largest_fitting_request(free, count) < need or (not whole_count and need > WHOLE_GPU):
