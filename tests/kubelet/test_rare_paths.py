@@ -1,0 +1,98 @@
+"""What the kubelet does after refused writes, reboots and failed hooks, and the lesser branches of its shell."""
+
+import pytest
+
+from kubesim import Cluster
+from kubesim.apiserver.requests import patch
+from tests.controllers.refusal_scenarios import refuse
+from tests.kubelet.test_commands import started, status
+from tests.kubelet.test_static_pods import STATIC
+from tests.kubelet.world import container, pod
+
+VOLUME = {"volumes": [{"name": "v", "emptyDir": {}}]}
+
+
+@pytest.mark.parametrize(
+    ("script", "lines", "code"),
+    [
+        (r"echo -e 'a\nb'", ["a", "b"], 0),
+        ("echo a > /v/f; ls /v/f; ls -d /v", ["/v/f", "/v"], 0),
+        ("echo a | cat -", ["a"], 0),
+        ("echo a > /v/f; echo b >> /v/f; tail -n 1 /v/f; head -n 1 /v/f", ["b", "a"], 0),
+        ("test a", [], 0),
+        ("test ''", [], 1),
+    ],
+)
+def test_what_a_script_prints(script, lines, code):
+    cluster = started({"command": ["sh", "-c", script], "volumeMounts": [{"name": "v", "mountPath": "/v"}]}, **VOLUME)
+    assert (cluster.logs("p"), status(cluster)["state"]["terminated"]["exitCode"]) == (lines, code)
+
+
+def test_a_failed_pre_stop_hook_is_reported():
+    cluster = Cluster(nodes=1)
+    cluster.apply(pod(containers=[container(lifecycle={"preStop": {"exec": {"command": ["false"]}}})]))
+    cluster.run_until_converged().delete("Pod", "web")
+    [event] = cluster.run_until_converged().events(reason="FailedPreStopHook")
+    assert (event["type"], event["message"], cluster.list("Pod")) == ("Warning", "PreStopHook failed", [])
+
+
+def test_a_false_readiness_gate_is_named():
+    cluster = Cluster(nodes=1)
+    cluster.apply(pod(readinessGates=[{"conditionType": "example.com/in"}]))
+    body = {"status": {"conditions": [{"type": "example.com/in", "status": "False"}]}}
+    cluster.run_until_converged().apiserver.call(patch("pods", "default", "web", body, "strategic", "status"))
+    conditions = cluster.run_until_converged().get("Pod", "web")["status"]["conditions"]
+    [ready] = [each for each in conditions if each["type"] == "Ready"]
+    assert ready["message"] == 'the status of pod readiness gate "example.com/in" is not "True", but False'
+
+
+def test_a_pod_that_does_not_tolerate_the_no_execute_taint_of_its_node_is_rejected():
+    taints = [{"key": "own", "effect": "NoExecute"}]
+    cluster = Cluster([{"apiVersion": "v1", "kind": "Node", "metadata": {"name": "a"}, "spec": {"taints": taints}}])
+    manifest = pod(nodeName="a")
+    manifest["metadata"]["finalizers"] = ["example.com/hold"]
+    cluster.run_until_converged().apply(manifest)
+    found = cluster.run_until_converged().get("Pod", "web")["status"]
+    assert (found["phase"], found["reason"]) == ("Failed", "TaintToleration")
+
+
+def test_the_deadline_of_a_pod_outlasts_a_reboot():
+    cluster = Cluster(nodes=1)
+    cluster.apply(pod(activeDeadlineSeconds=100))
+    cluster.run_for("10s").fail_node("node-1")
+    cluster.run_for("5s").restore_node("node-1")
+    assert cluster.run_for("70s").get("Pod", "web")["status"]["phase"] == "Running"
+    assert cluster.run_for("40s").get("Pod", "web")["status"]["reason"] == "DeadlineExceeded"
+
+
+@pytest.mark.parametrize(("operation", "resource"), [("CREATE", "pods"), ("UPDATE", "pods/status")])
+def test_a_refused_write_of_a_mirror_pod_is_tried_again(operation, resource):
+    cluster = Cluster(nodes=1).run_until_converged()
+    refuse(cluster, operation, resource)
+    cluster.add_static_pod("node-1", STATIC)
+    assert "Running" not in [each["status"]["phase"] for each in cluster.run_for("30s").list("Pod")]
+    for each in cluster.list("ValidatingAdmissionPolicyBinding"):
+        cluster.delete("ValidatingAdmissionPolicyBinding", each["metadata"]["name"])
+    assert cluster.run_for("1m").get("Pod", "proxy-node-1")["status"]["phase"] == "Running"
+
+
+@pytest.mark.parametrize(
+    ("source", "phase"),
+    [
+        ({"name": "example.com:ca:one"}, "Running"),
+        ({"name": "other"}, "Pending"),
+        ({"signerName": "example.com/ca", "labelSelector": {"matchLabels": {"live": "yes"}}}, "Running"),
+        ({"signerName": "example.com/ca", "labelSelector": {"matchLabels": {"live": "no"}}}, "Pending"),
+        ({"signerName": "example.com/other", "labelSelector": {}}, "Pending"),
+        ({"signerName": "example.com/ca"}, "Pending"),  # no selector selects nothing
+    ],
+)
+def test_a_pod_waits_for_its_trust_bundle(source, phase):
+    cluster = Cluster(nodes=1, kubernetes_version="1.37")
+    volume = {"name": "v", "projected": {"sources": [{"clusterTrustBundle": {"path": "ca.pem", **source}}]}}
+    cluster.apply(pod(volumes=[volume], containers=[container(volumeMounts=[{"name": "v", "mountPath": "/v"}])]))
+    assert cluster.run_for("1m").get("Pod", "web")["status"]["phase"] == "Pending"
+    metadata = {"name": "example.com:ca:one", "labels": {"live": "yes"}}
+    spec = {"signerName": "example.com/ca", "trustBundle": "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"}
+    cluster.apply({"apiVersion": "certificates.k8s.io/v1", "kind": "ClusterTrustBundle", "metadata": metadata, "spec": spec})
+    assert cluster.run_for("3m").get("Pod", "web")["status"]["phase"] == phase
