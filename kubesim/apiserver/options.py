@@ -29,7 +29,7 @@ def integer(text: str) -> int:
     digits = text[1:] if text[:1] in ("-", "+") else text
     if not (digits.isascii() and digits.isdecimal()):
         raise bad_request(f"strconv.ParseInt: parsing {field.quote(text)}: invalid syntax")
-    if abs(int(text)) > INT64_MAX:
+    if not -INT64_MAX - 1 <= int(text) <= INT64_MAX:
         raise bad_request(f"strconv.ParseInt: parsing {field.quote(text)}: value out of range")
     return int(text)
 

@@ -10,7 +10,7 @@ Upstream: grpc-gateway with ``UseProtoNames``, ``EmitUnpopulated: false`` and ``
 from base64 import b64decode, b64encode
 from binascii import Error as Base64Error
 from collections.abc import Iterator
-from json import JSONDecodeError, JSONDecoder
+from json import JSONDecodeError, JSONDecoder, dumps
 from typing import Any
 
 import orjson
@@ -206,4 +206,4 @@ def _invalid(field: Field, item: Any) -> JsonError:
 
 
 def _excerpt(item: Any) -> str:
-    return orjson.dumps(item).decode()[:100]
+    return dumps(item, separators=(",", ":"))[:100]  # orjson refuses integers beyond 64 bits

@@ -25,7 +25,7 @@ from kubesim.types import ReadOnlyObject
 API_VERSION, KIND = "kubescheduler.config.k8s.io/v1", "KubeSchedulerConfiguration"
 ALL = "*"
 NO_OP_PLUGINS = frozenset({"NodeDeclaredFeatures"})  # upstream plugins that a configuration may name, but kubesim does not implement
-WEIGHT_MAX = (2**63 - 1) // 100  # a weight times the highest score, 100, must fit into an int64
+WEIGHT_MAX = 2**31 - 1  # upstream's field is an int32
 PluginClasses = Mapping[str, type[Plugin]]
 
 
