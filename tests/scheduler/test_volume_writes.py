@@ -71,8 +71,9 @@ def test_a_matching_volume_is_promised_and_the_pod_bound_when_the_claim_is() -> 
     add_volume(world, "n2")
     start(world)
     reference = world.call(get(VOLUMES, "", "v"))["spec"]["claimRef"]
-    assert (reference["namespace"], reference["name"]) == ("default", "c")
-    assert reference["uid"] == world.call(get(CLAIMS, "default", "c"))["metadata"]["uid"]
+    metadata = world.call(get(CLAIMS, "default", "c"))["metadata"]
+    identity = {field: metadata[field] for field in ("namespace", "name", "uid", "resourceVersion")}
+    assert reference == {"apiVersion": "v1", "kind": "PersistentVolumeClaim", **identity}
     assert world.node_of("a") == ""
     assert world.pod("a")["status"]["nominatedNodeName"] == "n2"
     complete(world, "v")
