@@ -200,7 +200,7 @@ async def observe(context: Context, call: Call, message: Fields, send: Callable[
     while True:
         response = await kv.range_(context, call, _oldest_key_request(name))
         header = response["header"]
-        if response["kvs"] and response["kvs"][0].mod_revision > sent_revision:
+        if response["kvs"] and response["kvs"][0].mod_revision != sent_revision:  # a new leader's key may be older
             sent_revision = response["kvs"][0].mod_revision
             send({"header": header, "kv": response["kvs"][0]})
         await _wait_for_change(context, prefix, prefix_end(prefix), header["revision"])
