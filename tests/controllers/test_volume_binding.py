@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from kubesim.api.errors import ApiError
 from kubesim.selftest.lab import Lab
 
 ONE, TWO = ["ReadWriteOnce"], ["ReadWriteOnce", "ReadOnlyMany"]
@@ -81,3 +82,48 @@ def test_a_claim_without_a_class_gets_the_one_that_becomes_the_default(named: di
     lab.create(_class("late"))
     lab.run(1)
     assert lab.get("persistentvolumeclaims", "data")["spec"]["storageClassName"] == gets
+
+
+def _bound(*volumes: Any) -> Lab:
+    """The claim is bound to the volume "disk". The other volumes come later."""
+    lab = Lab()
+    for obj in (_volume("disk"), _claim(), *volumes):
+        lab.create(obj)
+        lab.run(1)
+    return lab
+
+
+def _reference(lab: Lab) -> Any:
+    return {"namespace": "default", "name": "data", "uid": lab.get("persistentvolumeclaims", "data")["metadata"]["uid"]}
+
+
+@pytest.mark.parametrize(
+    ("annotation", "phase", "reference"),
+    [
+        ("pv.kubernetes.io/bound-by-controller", "Available", None),
+        ("example.com/bound-by-hand", "Available", RESERVED["claimRef"]),
+        ("pv.kubernetes.io/provisioned-by", None, None),
+    ],
+)
+def test_a_volume_whose_claim_is_bound_to_another(annotation: str, phase: str, reference: Any) -> None:
+    """syncVolume, unbindVolume."""
+    lab = _bound()
+    second = _volume("second", claimRef=_reference(lab), persistentVolumeReclaimPolicy="Delete")
+    second["metadata"]["annotations"] = {annotation: "elsewhere.example.com"}
+    lab.create(second)
+    lab.run(1)
+    if phase is None:
+        with pytest.raises(ApiError, match="not found"):
+            lab.get("persistentvolumes", "second")
+        return
+    found = lab.get("persistentvolumes", "second")
+    assert (found["status"]["phase"], found["spec"].get("claimRef")) == (phase, reference)
+    assert "pv.kubernetes.io/bound-by-controller" not in found["metadata"].get("annotations", {})
+
+
+def test_a_claim_whose_volume_is_bound_to_another_is_lost() -> None:
+    """syncBoundClaim."""
+    second = _claim(volumeName="disk")
+    second["metadata"] = {"name": "second", "annotations": {"pv.kubernetes.io/bind-completed": "yes"}}
+    lab = _bound(second)
+    assert [lab.get("persistentvolumeclaims", name)["status"]["phase"] for name in ("data", "second")] == ["Bound", "Lost"]

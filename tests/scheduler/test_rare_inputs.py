@@ -1,0 +1,127 @@
+"""Allocations with a configuration or shared devices, tolerations of devices and of numbers, and configurations that are refused."""
+
+import pytest
+
+from kubesim.scheduler.config.configuration import ConfigurationError, read_configuration
+from kubesim.scheduler.plugins.devices.slices import _tolerates
+from kubesim.scheduler.plugins.gang_scheduling import has_lower_min_count
+from kubesim.scheduler.state.toleration import _compares
+from tests.scheduler.builders import pod
+from tests.scheduler.test_dynamic_resources import CLASS, DRIVER, A, B, claim, device, devices_of, engine_with, request, slice_of, user
+
+HOST = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["n2"]}
+
+
+def opaque(text, **more):
+    return {"opaque": {"driver": DRIVER, "parameters": {"text": text}}, **more}
+
+
+def allocation_of(engine):
+    engine.schedule(user("p", "c"))
+    return engine.objects.get("resourceclaims", "default/c")["status"]["allocation"]
+
+
+def test_an_allocation_has_the_configuration_of_its_classes_and_then_its_own():
+    tuned = {"metadata": {"name": "tuned"}, "spec": CLASS["spec"] | {"config": [opaque("class")]}}
+    choice = {"name": "s", "firstAvailable": [{"name": name, "deviceClassName": "gpu"} for name in ("first", "second")]}
+    own = [opaque("all"), opaque("both", requests=["r", "s"]), opaque("parent", requests=["s"]), opaque("unused", requests=["s/second"])]
+    engine = engine_with(tuned, slice_of("n1", A, B), claim("c", request("r", deviceClassName="tuned"), choice, config=own))
+    assert allocation_of(engine)["devices"]["config"] == [
+        opaque("class", source="FromClass", requests=["r"]),
+        opaque("all", source="FromClaim"),
+        opaque("both", source="FromClaim"),
+        opaque("parent", source="FromClaim", requests=["s"]),
+    ]
+
+
+def test_an_allocation_of_shared_devices_has_each_of_their_requirements_once():
+    selector = {"nodeSelectorTerms": [{"matchExpressions": [HOST]}]}
+    engine = engine_with(slice_of("", A, B, nodeSelector=selector), claim("c", request(count=2)))
+    assert allocation_of(engine)["nodeSelector"] == selector
+
+
+def test_a_device_that_fails_the_second_constraint_leaves_the_first_unbound():
+    constraints = [{"matchAttribute": f"{DRIVER}/numa"}, {"matchAttribute": f"{DRIVER}/link"}]
+    linked = [device(name, numa=1) for name in "xy"]
+    for each in linked:
+        each["attributes"][f"{DRIVER}/link"] = {"int": 1}
+    engine = engine_with(slice_of("n1", A, *linked), claim("c", request(count=2), constraints=constraints))
+    allocation_of(engine)
+    assert devices_of(engine, "c") == ["r=x", "r=y"]
+
+
+@pytest.mark.parametrize(("count", "message"), [(32, ""), (33, "number of requested devices 33 exceeds the claim limit of 32")])
+def test_a_claim_has_at_most_32_devices(count, message):
+    engine = engine_with(slice_of("n1", *(device(f"d{number}") for number in range(33))), claim("c", request(count=count)))
+    result = engine.schedule(user("p", "c"))
+    assert message in result.message and bool(result.node_name) == (not message)
+
+
+@pytest.mark.parametrize(("count", "is_placed"), [(255, True), (256, False)])
+def test_a_claim_is_shared_by_at_most_256_pods(count, is_placed):
+    users = [{"resource": "pods", "name": f"u{number}", "uid": f"u{number}"} for number in range(count)]
+    shared = claim("c", request()) | {"status": {"allocation": {"devices": {"results": []}}, "reservedFor": users}}
+    assert bool(engine_with(shared).schedule(user("p", "c")).node_name) == is_placed
+
+
+@pytest.mark.parametrize(
+    ("toleration", "tolerates"),
+    [
+        ({"key": "k", "value": "v", "effect": "NoSchedule"}, True),
+        ({"key": "k", "value": "w"}, False),
+        ({"key": "other", "operator": "Exists"}, False),
+        ({"operator": "Exists", "effect": "NoExecute"}, False),
+    ],
+)
+def test_the_toleration_of_a_devices_taint(toleration, tolerates):
+    assert _tolerates(toleration, {"key": "k", "value": "v", "effect": "NoSchedule"}) == tolerates
+
+
+@pytest.mark.parametrize(("value", "operators"), [("4", ["Lt"]), ("5", []), ("6", ["Gt"]), ("x", [])])
+def test_a_numeric_toleration_is_strict(value, operators):
+    assert [each for each in ("Lt", "Gt") if _compares(each, "5", value)] == operators
+
+
+@pytest.mark.parametrize(("name", "count", "wakes"), [("g", 2, True), ("g", 3, False), ("other", 2, False)])
+def test_only_a_smaller_gang_of_its_own_wakes_a_pod(name, count, wakes):
+    member = engine_with().parse(pod("p", schedulingGroup={"podGroupName": "g"}))
+    metadata = {"name": name, "namespace": "default"}
+    old, new = ({"metadata": metadata, "spec": {"schedulingPolicy": {"gang": {"minCount": each}}}} for each in (3, count))
+    assert has_lower_min_count(member, old, new) == wakes
+
+
+def arguments(plugin, **args):
+    return {"pluginConfig": [{"name": plugin, "args": args}]}
+
+
+def spread(**constraint):
+    constraint = {"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule", **constraint}
+    return arguments("PodTopologySpread", defaultingType="List", defaultConstraints=[constraint])
+
+
+@pytest.mark.parametrize(
+    ("profile", "message"),
+    [
+        (arguments("DefaultPreemption", minCandidateNodesPercentage=101), "Invalid value: 101: not in valid range [0, 100]"),
+        (arguments("DefaultPreemption", minCandidateNodesAbsolute=-1), "Invalid value: -1: not in valid range [0, inf)"),
+        (spread(topologyKey=""), "topologyKey: Required value: can not be empty"),
+        (spread(whenUnsatisfiable=""), "whenUnsatisfiable: Required value: can not be empty"),
+        (spread(whenUnsatisfiable="Wait"), 'whenUnsatisfiable: Unsupported value: "Wait"'),
+        (arguments("NodeResourcesFit", ignoredResources=["a b"]), 'ignoredResources[0]: Invalid value: "a b"'),
+        (arguments("NodeResourcesFit", scoringStrategy={"type": "RequestedToCapacityRatio"}), "requestedToCapacityRatio: Required value"),
+        (arguments("NodeResourcesFit", scoringStrategy={"type": "MostAllocated", "requestedToCapacityRatio": {}}), "Forbidden"),
+        (arguments("Nothing"), 'Invalid value: "Nothing": plugin does not exist'),
+        ({"pluginConfig": [{"name": "NodeAffinity"}] * 2}, 'pluginConfig[1]: Duplicate value: "NodeAffinity"'),
+    ],
+)
+def test_what_a_profile_is_refused_for(profile, message):
+    with pytest.raises(ConfigurationError) as caught:
+        read_configuration({"profiles": [profile]})
+    assert message in str(caught.value)
+
+
+def test_a_trial_places_no_copies_if_none_are_wanted():
+    with engine_with().trial() as trial:
+        assert not trial.copies(pod("p"), limit=0)
+        with pytest.raises(ValueError, match="limit is -1"):
+            trial.copies(pod("p"), limit=-1)
