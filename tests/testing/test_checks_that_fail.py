@@ -1,6 +1,6 @@
 """Each built-in check, shown the fault that it exists for."""
 
-from copy import deepcopy
+import json
 
 import pytest
 
@@ -34,7 +34,7 @@ def healthy():
     ],
 )
 def test_the_invariants_of_replicas(healthy, resource, damage, message):
-    objects = deepcopy(healthy)
+    objects = json.loads(json.dumps(healthy))  # a copy in which no two objects share a template
     damage(objects[resource][0])
     found = [*invariants.replica_sets(objects.get), *invariants.deployments(objects.get)]
     assert [message in each for each in found] == [True] * bool(message)
