@@ -9,7 +9,7 @@ import io
 import json
 import re
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
 from pathlib import Path
 from typing import IO
@@ -18,6 +18,7 @@ from kubesim import compression
 from kubesim.api.documents import BYTES_MAX, Document, TextError, read_documents
 from kubesim.api.problems import ManifestError, Problem, refusal
 
+LineCounter = Callable[[bytes], int]
 STDIN = "-"
 INLINE = "<text>"
 _NOT_UTF8 = re.compile("[\udc80-\udcff]+")  # invalid bytes, as decoding with errors="surrogateescape" represents them
@@ -57,14 +58,19 @@ def decode(raw: bytes, source: str) -> str:
     return "".join(text_blocks([raw], source))
 
 
-def text_blocks(chunks: Iterable[bytes], source: str, cut_after: str = "\n") -> Iterator[str]:
+def _line_count(chunk: bytes) -> int:
+    return len(chunk) - len(chunk.replace(b"\n", b""))  # for long lines ten times as fast as ``bytes.count``, since it uses memchr
+
+
+def text_blocks(chunks: Iterable[bytes], source: str, cut_after: str = "\n", line_count: LineCounter = _line_count) -> Iterator[str]:
     """Yield the text in the chunks of a file as blocks of whole lines, with LF line ends and no byte order marks.
 
     Only the last block may lack its line end, unless ``cut_after`` names a character after which a line that is longer than a chunk may
-    be cut. Raises ManifestError, and passes on the errors of ``chunks``.
+    be cut. Raises ManifestError, and passes on the errors of ``chunks``. Lines are counted for that error, and a caller with very many
+    short lines can pass a faster ``line_count``.
     """
     open_line: list[str] = []
-    for text in _decoded(iter(chunks), source):
+    for text in _decoded(iter(chunks), source, line_count):
         end = text.rfind("\n" if "\n" in text else cut_after) + 1
         if end:
             yield _without_marks("".join([*open_line, text[:end]]))
@@ -80,37 +86,28 @@ def _without_marks(lines: str) -> str:
     return lines.replace("\n\ufeff", "\n").lstrip("\ufeff")
 
 
-def _decoded(chunks: Iterator[bytes], source: str) -> Iterator[str]:
+def _decoded(chunks: Iterator[bytes], source: str, line_count: LineCounter) -> Iterator[str]:
     first = next(chunks, b"")
     encoding = json.detect_encoding(first)
     decoder = codecs.getincrementaldecoder(encoding)()
     newlines = io.IncrementalNewlineDecoder(None, translate=True)
     has_carriage_return = False
-    line = 1  # on which ``previous`` begins
-    previous = b""
+    line = 1
     for chunk in chain([first], filter(None, chunks), [b""]):
-        if previous and chunk:  # so the lines of a file that comes as one chunk are not counted
-            line += line_count(previous)
-            previous = b""
         state = decoder.getstate()
         try:
             text = decoder.decode(chunk, final=not chunk)
         except UnicodeDecodeError as error:
             if b"\0" in chunk or not encoding.startswith("utf-8"):
-                line += line_count(previous + error.object[: error.start])
+                line += line_count(error.object[: error.start])
                 raise refusal(f"{source}:{line}", f"a byte is not valid {error.encoding.upper()}; expected a text file") from None
             decoder.setstate(state)
             decoder.errors = "surrogateescape"
             text = _NOT_UTF8.sub(_as_windows_1252, decoder.decode(chunk, final=not chunk))
             decoder.errors = "strict"
-        previous = chunk
+        line += line_count(chunk)
         has_carriage_return = has_carriage_return or "\r" in text
         yield newlines.decode(text, final=not chunk) if has_carriage_return else text
-
-
-def line_count(chunk: bytes) -> int:
-    """Return the number of line ends. This is several times as fast as ``bytes.count``, since ``replace`` searches with memchr."""
-    return len(chunk) - len(chunk.replace(b"\n", b""))
 
 
 def _as_windows_1252(match: re.Match[str]) -> str:

@@ -30,6 +30,7 @@ TAR_END = bytes(1024)
 NESTING_MAX = 2  # such as a .tar.gz in a ZIP file
 STORED_CHUNK_BYTES = 1 << 16
 JSON_CUT = "}"  # for ``text_blocks``: a long line of JSON may be cut after this, which is never within a number or a keyword
+_COMMA = re.compile(r"\s*,\s*(?=\S)")  # with the white space up to the next value
 _WHITE_SPACE = re.compile(r"\s*")
 
 
@@ -215,14 +216,16 @@ class JsonReader:
         if self.peek() == closing:
             self._position += 1
             return
-        yield self.line
-        while self.take("," + closing) == ",":
-            self.peek()
+        while True:
             yield self.line
+            if not self.skip(_COMMA):  # the element is the last, or a block ends near the comma
+                if self.take("," + closing) == closing:
+                    return
+                self.peek()
 
     def take(self, marks: str) -> str:
         """Move past the next character, which must be one of ``marks``, and return it."""
-        mark = self._text[self._position : self._position + 1].strip() or self.peek()  # ``peek`` is slower, and rarely needed here
+        mark = self.peek()
         if not mark or mark not in marks:
             error = json.JSONDecodeError(f"Expecting {marks[0]!r} delimiter", "", 0)
             error.lineno = self.line

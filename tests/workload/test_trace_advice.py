@@ -138,6 +138,7 @@ def test_a_doubtful_unit_is_named_until_it_is_given(columns, advice):
         ([{"Realtime": 72_000, "cpus": 1}] * 100, "'Realtime' is read as ms (a typical value is then 1m12s)"),
         ([{"Realtime": 7200, "cpus": 1}] * 100, "'Realtime' is read as seconds (a typical value is then 2h0m0s)"),
         ([{"ts": 1714557600000, "duration": "1h", "cpu": 1}], "'ts' is read as ms (a typical value is then 2024-05-01T10:00:00)"),
+        ([{"arrival": 0, "runtime": 7500}], "'runtime' is read as seconds (a typical value is then 2h5m0s)"),
         ([{"arrival": 0, "duration": 60, "mem": 512}], "'mem' is read as MiB (a typical value is then 512 MiB)"),
         ([{"arrival": 0, "duration": 4e8, "cpu": 1}], "'duration' is read as us (a typical value is then 6m40s)"),
     ],

@@ -22,8 +22,7 @@ from kubesim.workload.traces.dependencies import Edges, read_edges, selected_edg
 from kubesim.workload.traces.job_columns import GPU_MILLI, JobColumns, job_work, origin_of, parse_jobs, skipped_totals
 from kubesim.workload.traces.options import ReadContext
 from kubesim.workload.traces.selection import OUTSIDE_WINDOW, Selection, Times, in_window, select
-from kubesim.workload.traces.tables import Cells
-from kubesim.workload.traces.tables.frame import Frame, NeedsAllRows, RowWarning
+from kubesim.workload.traces.tables import Cells, Frame, NeedsAllRows, RowWarning
 from kubesim.workload.traces.tables.values import SPAN_NS_MAX, TIME_NS_MAX
 from kubesim.workload.traces.trace import PODS_MAX, Template, Trace, compact
 
@@ -70,17 +69,19 @@ class TraceBuilder:
         self.has_window_moved = False
         self._context = context
         self._selection = selection
-        self._columns = _Columns()
-        self._amounts = _Columns()
-        self._order = _Columns()
-        self._extra_columns: defaultdict[str, list[Cells]] = defaultdict(list)
-        self._templates: dict[str, tuple[int, Template]] = {}  # the number of each, by its repr
-        self._owners: dict[str, int] = {}
-        # By their text. Here ``rows`` counts only the rows that were checked and then skipped; ``build`` adds ``_read_count`` to it.
+        # These four hold the jobs that have been kept so far.
+        self._columns = _Columns()  # the arrays of the ``Trace``
+        self._amounts = _Columns()  # the requests, by resource
+        self._order = _Columns()  # the sort keys of jobs that arrive together
+        self._extra_columns: defaultdict[str, list[Cells]] = defaultdict(list)  # the columns that are no field, by header
+        self._templates: dict[str, tuple[int, Template]] = {}  # the repr of a template -> (its number, the template)
+        self._owners: dict[str, int] = {}  # the number of each
+        # The warnings about rows, by their text. Each says "N of M rows". M is ``_read_count``, plus the rows that were skipped after the
+        # check that gave the warning. Only that second part is stored as ``rows``.
         self._warnings: dict[str, RowWarning] = {}
         self._left_out: list[WorkTotals] = []
         self._after_E2: Edges = None
-        self._read_count = self._kept_count = 0
+        self._read_count = self._kept_count = 0  # how many jobs the frames had, and how many of those may be in the window
 
     def add(self, frame: Frame, order: Sequence[str] = ()) -> None:
         """Take the jobs of a frame. The numbers in the fields ``order`` decide between jobs that arrive together."""
@@ -96,7 +97,7 @@ class TraceBuilder:
     def _add_jobs(self, frame: Frame, order: Sequence[str]) -> None:
         jobs = parse_jobs(frame, self._context, self.first_arrival_ns, self._selection.warm_start)
         columns = jobs.by_name
-        if "name" not in frame:
+        if "name" not in frame:  # the jobs are then numbered, and the numbers go on from the earlier pieces
             columns["name_J"] += self._read_count
         if "after" in frame:
             self._after_E2 = _dependencies(frame, jobs)
@@ -129,7 +130,7 @@ class TraceBuilder:
             self.has_window_moved = True
         times = _times(jobs.by_name, origin_ns)
         is_kept_J = in_window(self._selection, times, origin_ns)
-        is_kept_J[[times.arrival_ns_J.argmin(), times.arrival_ns_J.argmax()]] = True  # an error names the span of all arrivals
+        is_kept_J[[times.arrival_ns_J.argmin(), times.arrival_ns_J.argmax()]] = True  # the error for an empty window names these two
         if not is_kept_J.all():
             self._left_out.append(self._work(jobs.by_name, jobs.amounts).totals(OUTSIDE_WINDOW, ~is_kept_J))
         return np.flatnonzero(is_kept_J)
@@ -163,7 +164,7 @@ class TraceBuilder:
         del sort_keys
         columns = self._columns.pop_all(rows)
         amounts = self._amounts.pop_all(rows)
-        if self._extra_columns:
+        if self._extra_columns:  # they stay in the order of the file, so each job needs its row in them
             columns["row_J"] = np.arange(self._kept_count)[rows]
         origin_ns = origin_of(self.first_arrival_ns)
         times = _times(columns, origin_ns)
@@ -210,6 +211,7 @@ class TraceBuilder:
 
 
 def _times(columns: dict[str, Any], origin_ns: int) -> Times:
+    """Return the jobs' times, with arrivals counted from ``origin_ns``."""
     arrival_J = columns["arrival_ns_J"] - origin_ns
     none_done_J = np.broadcast_to(np.int64(0), len(arrival_J))
     return Times(arrival_J, columns["recorded_wait_ns_J"], columns["duration_ns_J"], columns["time_limit_ns_J"], none_done_J)
@@ -219,7 +221,7 @@ def _check_across_pieces(name_J: Any, size_J: Any, arrival_J: Any) -> None:
     """Raise NeedsAllRows if jobs of different pieces may be in conflict. Reading the whole table then finds any real error."""
     if arrival_J.max() > SPAN_NS_MAX:
         raise NeedsAllRows("the arrivals span over 10 years")
-    if name_J.dtype.kind != "S":
+    if name_J.dtype.kind != "S":  # the jobs are numbered, not named
         return
     may_equal_pod_name = size_J.max() > 1 and (name_J.view(np.uint8) == ord(".")).any()
     if may_equal_pod_name or has_repeats(name_J):
@@ -227,6 +229,7 @@ def _check_across_pieces(name_J: Any, size_J: Any, arrival_J: Any) -> None:
 
 
 def _dependencies(frame: Frame, jobs: JobColumns) -> Edges:
+    """Return the pairs of jobs that the column "after" gives."""
     names = [name.decode() if isinstance(name, bytes) else f"pod-{name}" for name in jobs.by_name["name_J"].tolist()]
     namespaces = [jobs.templates[template].namespace for template in jobs.by_name["template_J"].tolist()]
     return read_edges(frame, names, namespaces)

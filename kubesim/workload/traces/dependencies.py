@@ -83,7 +83,7 @@ def edges_among(after_E2: Edges, jobs: NDArray[np.int64], job_count: int) -> Edg
     """Return the edges between the selected ``jobs``, by their positions in it. Of a repeated job, only the first copy has edges."""
     if after_E2 is None:
         return None
-    position_J = np.full(job_count, len(jobs))
+    position_J = np.full(job_count, len(jobs))  # a job that is not selected keeps this value, which is past the end
     np.minimum.at(position_J, jobs, np.arange(len(jobs)))
     renumbered_E2 = position_J[after_E2]
     kept_E2 = renumbered_E2[(renumbered_E2 < len(jobs)).all(axis=1)]
@@ -91,7 +91,10 @@ def edges_among(after_E2: Edges, jobs: NDArray[np.int64], job_count: int) -> Edg
 
 
 def selected_edges(after_E2: Edges, jobs: NDArray[np.int64], job_count: int, is_running: NDArray[np.bool_], warn: Warn) -> Edges:
-    """Like ``edges_among``, with a warning of the edges that are cut. A job that ``is_running`` at a warm start waits for no other."""
+    """Like ``edges_among``, but warn if a selected job depends on one that is not selected.
+
+    ``is_running`` says which of ``jobs`` had already started when the time window began. Those wait for no other job.
+    """
     if after_E2 is None:
         return None
     waiting_E2 = after_E2[np.isin(after_E2[:, 0], jobs[~is_running])]

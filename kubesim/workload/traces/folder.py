@@ -22,8 +22,8 @@ _TRACE_SIGNATURES = re.compile(
 )
 SNIFFED_BYTES = 1 << 16  # how much of a file's start is searched for a signature
 # The known stems of the tables of jobs and of nodes, in all trace formats.
-POD_FILES = [*plain.FILES, *(stem for each in FORMATS.values() for stem in each.FILES)]
-NODE_FILES = [*plain.NODE_FILES, *(stem for each in FORMATS.values() for stem in getattr(each, "NODE_FILES", ()))]
+POD_FILES = [stem for each in (plain, *FORMATS.values()) for stem in each.FILES]
+NODE_FILES = [stem for each in (plain, *FORMATS.values()) for stem in getattr(each, "NODE_FILES", ())]
 
 
 def is_trace(source: object) -> bool:
@@ -77,7 +77,7 @@ def find(folder: Path, stems: Sequence[str]) -> Path | None:
     If the entry is a folder, return it if it contains a table in several parts, and otherwise return its only file.
     """
     entries = [each for each in _entries(folder) if each.suffix != ".json" or _is_trace_file(each)]
-    by_stem = {_stem(each): each for each in reversed(entries)}
+    by_stem = {_stem(each): each for each in reversed(entries)}  # reversed, so that the first entry with a stem wins
     found = next(filter(None, map(by_stem.get, stems)), None)
     if found is None or not found.is_dir() or len(parts(found)) > 1 or parquet_files(found):
         return found

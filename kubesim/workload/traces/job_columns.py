@@ -1,6 +1,7 @@
 """Parse and validate the columns of a table of jobs, or of a piece of one. ``builder`` makes a ``Trace`` of the result.
 
 The input is a ``Frame``: a table with one row per job, whose columns have standard field names such as "arrival" and "cpu".
+An array with the suffix ``_J`` has an entry per job, and a *piece* is a frame with only some rows of a long table.
 Times are in nanoseconds; MISSING marks an empty cell, and NEVER an unlimited time.
 """
 
@@ -17,9 +18,7 @@ from kubesim.workload.traces import cells as trace_cells
 from kubesim.workload.traces import rows as trace_rows
 from kubesim.workload.traces.accounting import Work, WorkTotals
 from kubesim.workload.traces.options import MACHINE_FRACTION, ReadContext
-from kubesim.workload.traces.tables import values
-from kubesim.workload.traces.tables.cells import JOINER
-from kubesim.workload.traces.tables.frame import Frame, SkippedRows, combinations
+from kubesim.workload.traces.tables import JOINER, Frame, SkippedRows, combinations, values
 from kubesim.workload.traces.tables.values import MISSING, SPAN_NS_MAX, TIME_NS_MAX
 from kubesim.workload.traces.trace import NEVER, PODS_MAX, Template
 
@@ -40,7 +39,8 @@ class JobColumns(NamedTuple):
 def parse_jobs(frame: Frame, context: ReadContext, first_arrival_ns: int, needs_waits: bool) -> JobColumns:
     """Return the jobs of a frame. Raises ValueError with the file, line, column and value of a bad cell.
 
-    ``first_arrival_ns`` is that of the earlier pieces. A warm start ``needs_waits``, so a bad recorded wait is then an error.
+    ``first_arrival_ns`` is the earliest arrival in the earlier pieces. ``needs_waits`` is true for a warm start, which uses the time that
+    each job waited in the real cluster. A bad cell for that time is then an error, and is otherwise ignored.
     """
     _resolve_units(frame, context)
     arrival_J = values.times_ns(frame, "arrival")
@@ -87,6 +87,7 @@ def _resolve_units(frame: Frame, context: ReadContext, fields: Collection[str] =
 
 
 def _check_arrivals(frame: Frame, times_J: Any, first_ns: int) -> None:
+    """Raise ValueError for arrivals that are probably not in seconds. ``first_ns`` is the earliest in the whole table so far."""
     origin_ns = origin_of(first_ns)
     if origin_ns >= TIME_NS_MAX:
         raise frame.row(0).error("arrival", "seconds; for milliseconds, name the column arrival_ms or map it with a unit")
@@ -106,7 +107,8 @@ def _durations(frame: Frame, arrival_J: Any) -> Any:
     duration_J = values.times_ns(frame, "duration")
     frame.require("duration", (duration_J == MISSING) | ((duration_J >= 0) & (duration_J <= SPAN_NS_MAX)), expected)
     if "end" in frame and (duration_J == MISSING).any():
-        start_J, end_J = values.times_ns(frame, "start"), values.times_ns(frame, "end")
+        start_J = values.times_ns(frame, "start")
+        end_J = values.times_ns(frame, "end")
         lacks_start_J = (start_J == MISSING) | (start_J == 0)
         span_J = end_J - np.where(lacks_start_J, arrival_J, start_J)
         uses_span_J = (duration_J == MISSING) & (end_J != MISSING)
@@ -147,7 +149,7 @@ def _amounts(frame: Frame, size_J: Any) -> dict[str, Any]:
 
 
 def _templates(frame: Frame, share_J: Any, is_endless_J: Any) -> tuple[Any, list[Template]]:
-    """Return each job's index in the list of distinct Pod templates, and that list."""
+    """Return each job's index in the list of distinct Pod templates, and that list. ``share_J`` is in thousandths of one GPU."""
     base_J, bases = frame.distinct(trace_rows.TEMPLATE_FIELDS, trace_rows.pod_template)
     # Jobs share a template if they have the same base (namespace, labels and spec), GPU share and restart policy.
     template_J, first_rows = combinations([base_J, share_J, is_endless_J], len(frame))
@@ -164,6 +166,7 @@ def _names(frame: Frame, size_J: Any, namespaces: list[str], template_J: Any) ->
     """Return each job's name, or its row number if there are no names. Raises ValueError if names of jobs or of their Pods collide."""
     if "name" not in frame:
         return np.arange(1, len(frame) + 1)
+    # The compiled fast path returns None unless it can easily make all names valid.
     name_J = simple_names(JOINER.join(frame.cells["name"].joined()))
     if name_J is not None and not has_repeats(name_J):
         return name_J

@@ -17,8 +17,7 @@ from kubesim.types import Object
 from kubesim.workload.nodes import from_count
 from kubesim.workload.traces import cells
 from kubesim.workload.traces.rows import POD_FIELDS, TIME_FIELDS
-from kubesim.workload.traces.tables import Column, Frame, Grid, Layout, Row, Warn, header_key, to_frame
-from kubesim.workload.traces.tables.guesses import REQUEST_FIELDS
+from kubesim.workload.traces.tables import Column, Frame, Grid, Layout, Row, Warn, guesses, header_key, to_frame
 from kubesim.workload.traces.tables.headers import CONSTANT_PREFIX, ColumnMapping, Constant
 from kubesim.workload.traces.trace import memory_text
 
@@ -58,7 +57,9 @@ def _parse_pairs(given: Pairs, what: str, example: str) -> list[tuple[str, Any]]
 
 def read_mapping(columns: Pairs) -> ColumnMapping:
     """Parse the pairs ``FIELD=HEADER[:UNIT]``, ``FIELD=const:VALUE``, ``ignore=HEADER``, and ``gang`` or ``after`` with true or false."""
-    mapping, ignored, constants = [], [], {}
+    mapping = []
+    ignored = []
+    constants = {}
     reads_dependencies = None
     for name, value in _parse_pairs(columns, "a column mapping", "arrival=submitted:ms"):
         text = str(value)
@@ -70,10 +71,11 @@ def read_mapping(columns: Pairs) -> ColumnMapping:
             reads_dependencies = text.lower() == "true"
         elif name == "gang" and text.lower() in ("true", "false"):
             constants[name] = Constant(int(text.lower() == "true"))
-        elif text.startswith(CONSTANT_PREFIX) or (name in REQUEST_FIELDS and _AMOUNT.fullmatch(text) and not text.isdecimal()):
+        elif text.startswith(CONSTANT_PREFIX) or (name in guesses.REQUEST_FIELDS and _AMOUNT.fullmatch(text) and not text.isdecimal()):
+            # A request such as memory=4Gi is a constant even without the prefix. A whole number may be a column's position.
             constants[name] = _constant(name, text.removeprefix(CONSTANT_PREFIX).strip())
         else:
-            header, unit, *_ = *_BEFORE_UNIT.split(text, maxsplit=1), ""
+            header, unit, *_ = *_BEFORE_UNIT.split(text, maxsplit=1), ""  # without a colon, the unit is ""
             mapping.append((header, _column_with_unit(name, unit)))
     return ColumnMapping(mapping, ignored, constants, reads_dependencies)
 
@@ -94,8 +96,8 @@ def _column_with_unit(name: str, text: str) -> Column:
         return Column(name, text)
     units = _UNITS.get(name, ())
     parts = _UNIT.fullmatch(text)
-    factor_text, unit = parts.groups(default="1") if parts is not None else ("", "")  # a missing factor is 1
-    if parts is not None and factor_text.count(".") <= 1 and factor_text != ".":
+    factor_text, unit = parts.groups(default="1") if parts else ("", "")  # a missing factor is 1
+    if parts and factor_text.count(".") <= 1 and factor_text != ".":
         factor = float(factor_text)
         if unit == "%" and MACHINE_FRACTION in units:
             return Column(name, MACHINE_FRACTION, factor / 100)

@@ -29,8 +29,7 @@ from kubesim.workload.traces.folder import is_trace
 from kubesim.workload.traces.formats import ALIASES, FORMATS, alibaba_spot_2026, philly, plain
 from kubesim.workload.traces.options import Pairs, ReadContext, Target, check_load, read_machine, read_mapping, read_window
 from kubesim.workload.traces.selection import Selection, Times, select
-from kubesim.workload.traces.tables import Content, Frame, NeedsAllRows, values
-from kubesim.workload.traces.tables.headers import reject_totals_row, set_constants, to_frame
+from kubesim.workload.traces.tables import Content, Frame, NeedsAllRows, reject_totals_row, set_constants, to_frame, values
 from kubesim.workload.traces.tables.values import SPAN_NS_MAX
 from kubesim.workload.traces.trace import NEVER, RUN_FOR, Stay, Trace, TracePod
 
@@ -134,9 +133,9 @@ def _select_jobs(trace: Trace, selection: Selection, warn: Warn) -> Trace:
 def _read(source: Source, name: str | None, context: ReadContext, selection: Selection, status: Warn | None) -> Trace:
     """Read a file, folder or table in the format ``name``."""
     folder = Path(source).expanduser() if isinstance(source, str | Path) and Path(source).expanduser().is_dir() else None
-    content = Content(source if folder is None else trace_folder.pod_file(folder), status)
+    content = Content(trace_folder.pod_file(folder) if folder else source, status)
     module = _format_module(content, name)
-    folder_nodes = _folder_nodes(folder, module, context) if folder is not None and context.needs_nodes else []
+    folder_nodes = _folder_nodes(folder, module, context) if folder and context.needs_nodes else []
     if folder_nodes:
         context.target = lambda: folder_nodes
     if module in NON_TABLE_FORMATS and (context.mapping.columns or context.mapping.ignored):
@@ -144,25 +143,28 @@ def _read(source: Source, name: str | None, context: ReadContext, selection: Sel
     content.piece_rows = PIECE_ROWS
     try:
         trace = _build(module, content, context, selection)
-    except NeedsAllRows as reason:
+    except NeedsAllRows as reason:  # read it again as one piece
         content.piece_rows = ROWS_MAX
         try:
             trace = _build(module, content, context, selection)
-        except InputError as error:
+        except InputError as error:  # it is too large to be held whole
             raise ValueError(f"{error}, since {reason}") from None
     trace.nodes = folder_nodes or trace.nodes
     return trace
 
 
 def _build(module: Any, content: Content, context: ReadContext, selection: Selection, first_arrival_ns: int = values.TIME_NS_MAX) -> Trace:
-    """Read the pieces of a table. Warnings are given at the end, and each once."""
-    warnings_given: dict[str, None] = {}
+    """Read the pieces of a table with the reader ``module`` of its format, and return the trace.
+
+    Warnings are held back until the end and given once each, since every piece may repeat them and the table may have to be read again.
+    """
+    warnings_given: dict[str, None] = {}  # an ordered set
     piece_context = replace(context, warn=warnings_given.setdefault)
     builder = TraceBuilder(piece_context, selection, first_arrival_ns)
     for parsed in module.read(content, piece_context):
         _apply_mapping(parsed.frame, context)
         builder.add(parsed.frame, parsed.order)
-    if builder.has_window_moved:
+    if builder.has_window_moved:  # a later piece had the first arrival, from which the window counts
         return _build(module, content, context, selection, builder.first_arrival_ns)
     trace = builder.build()
     trace.nodes = list(parsed.nodes)
@@ -217,14 +219,15 @@ def read_openb(nodes: str | Path, pods: str | Path, limit: int | None = None) ->
     layout = trace_rows.PODS._replace(required=(("arrival",), ("end",)))
     frame = to_frame(Content(pods).grid(layout.headers()), layout, warnings.warn)
     frame.keep(np.arange(len(frame))[:limit])
-    created_ns, deleted_ns = values.times_ns(frame, "arrival"), values.times_ns(frame, "end")
+    created_ns = values.times_ns(frame, "arrival")
+    deleted_ns = values.times_ns(frame, "end")
     frame.drop("duration", "end", "instances", "nodes")
-    # The "share resource" is the one through which a Pod would request a fraction of a GPU.
     builder = TraceBuilder(ReadContext(lambda _: None), Selection())
     builder.add(frame)
-    trace = builder.build(with_share_resource=False)
+    trace = builder.build(with_share_resource=False)  # a fraction of a GPU is then only a label, and no request
     order = np.argsort(created_ns, kind="stable")
-    trace.arrival_ns_J, trace.deletion_ns_P = created_ns[order], np.where(deleted_ns == values.MISSING, NEVER, deleted_ns)[order]
+    trace.arrival_ns_J = created_ns[order]
+    trace.deletion_ns_P = np.where(deleted_ns == values.MISSING, NEVER, deleted_ns)[order]
     trace.read = None  # there is no total of the work that was read, because these jobs have no durations
     return trace.with_nodes(read_node_csv(nodes))
 

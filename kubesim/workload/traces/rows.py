@@ -58,6 +58,7 @@ POD_FALLBACKS = {
         for suffix, unit in _TIME_SUFFIXES.items()
     },
     **headers_for("arrival", "submission_time", "submitted_time", "submitted_at", "submitted", "submit", "subtime", "created_at"),
+    **headers_for("arrival", "ts_submit", unit="ms"),  # the Workflow Trace Archive
     **headers_for("duration", "job_duration", "execution_time", "exec_time", "running_time", "elapsed_time", "elapsed"),
     **_COMMON_FALLBACKS,
     **headers_for("instances", "instance_num", "instances_num", "num_instances", "replicas"),

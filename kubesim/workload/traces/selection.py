@@ -109,7 +109,10 @@ def _require_arrivals(arrival_J: Ints, from_ns: int, to_ns: int, source: str) ->
 
 
 def _with_dependency_waits(times: Times, after_E2: Ints, from_ns: int) -> Times:
-    """Let each job that arrived before ``from_ns`` and has no recorded wait start when the jobs that it comes after have ended."""
+    """Return the times with an estimated wait for each job that arrived before ``from_ns`` and has no recorded one.
+
+    Such a job is assumed to have started as soon as the jobs that it depends on had ended.
+    """
     is_inferred_J = (times.arrival_ns_J < from_ns) & (times.recorded_wait_ns_J == 0)
     predecessors: dict[int, list[int]] = {}
     for job, earlier in after_E2[is_inferred_J[after_E2[:, 0]]].tolist():

@@ -6,6 +6,8 @@ Jobs are in order of arrival, and the Pods of a job are adjacent.
 
 The suffix of an array's name gives its dimensions: ``_J`` has an entry per job, ``_P`` one per Pod, ``_PR`` a row per Pod and a column per
 resource, and ``_E2`` a pair of jobs per dependency.
+
+An *elastic* job may run with more Pods than it was submitted with, as an allocator decides. ``Trace.elastic`` adds the extra Pods.
 """
 
 from collections.abc import Iterator, Sequence
@@ -315,7 +317,8 @@ class Trace:
         if not isinstance(jobs, slice) or jobs.step not in (None, 1) or not (rows := range(self.job_count)[jobs]):
             raise ValueError(f"jobs is {jobs!r}; expected a slice of consecutive jobs among {self.job_count:,}, such as slice(0, 256)")
         trace = self.take(np.arange(rows.start, rows.stop))
-        trace.read, trace.left_out = None, ()
+        trace.read = None
+        trace.left_out = ()
         return trace.with_times(arrival_ns_J=trace.arrival_ns_J - trace.arrival_ns_J[0])
 
     def window(self, from_ns: int, until_ns: int | None) -> Self:
@@ -344,6 +347,7 @@ class Trace:
 
     def refreshed(self) -> "Trace":
         """Return a trace that reflects any changes that the caller has made to the list ``stays``."""
+        # ``stays`` is cached, so it is in ``vars`` only if it has been used. A copy has no cache, and so gives the unchanged list.
         if "stays" in vars(self) and (self.objects is not None or self.stays != self._copy_with().stays):
             return Trace(self.nodes, self.stays)
         return self
@@ -425,7 +429,8 @@ def _columns_of(stays: Sequence[TracePod]) -> dict[str, Any]:
 
 
 def _template_of(pod: Object) -> Template:
-    metadata, spec = pod["metadata"], {key: value for key, value in pod["spec"].items() if key != "containers"}
+    metadata = pod["metadata"]
+    spec = {key: value for key, value in pod["spec"].items() if key != "containers"}
     return Template(metadata.get("namespace", "default"), metadata.get("labels") or {}, spec)
 
 

@@ -48,6 +48,8 @@ WITH_A_LINE = {
     "HTCondor": f"QDate RequestCpus RemoteWallClockTime\n{T} 1 3600.0\n{T + 30} 2 900.0",
     "seconds beside milliseconds": "submit,start,end,runtime,cpu\n"
     + f"{T}000,{T}000,{T + 3600}000,3600,1\n{T + 30}000,{T + 60}000,{T + 960}000,900,2",
+    "the Workflow Trace Archive": "id,ts_submit,runtime,resource_amount_requested\n1,0,3600000,1\n2,30000,900000,2",
+    "an id before the duration": "job_id,arrival,A100,cpu\n1,0,3600,1\n2,30,900,2",
     "a priority in words": "arrival,length,cpu,priority\n0,3600,1,High\n30,900,2,Low",
     "only a priority in words": "arrival,duration,cpu,priority\n0,3600,1,High\n30,900,2,Low",
     "a fractional priority": "arrival,length,cpu,priority\n0,3600,1,0.5\n30,900,2,1",
@@ -55,6 +57,7 @@ WITH_A_LINE = {
     "a long name": f"name,arrival,length,cpu\n{'x' * 64},0,3600,1\nb,30,900,2",
     "the day first": "submit,end,cpu\n01/05/2024 23:59:50,02/05/2024 00:59:50,1\n02/05/2024 00:00:20,02/05/2024 00:15:20,2",
     "the month first": "queued,duration,cpu\n5/1/2024 11:59:50 PM,1h,1\n5/2/2024 12:00:20 AM,15m,2",
+    "a month's name": "submit,duration,cpu\n1 May 2024 10:00:00,1h,1\n1 May 2024 10:00:30,15m,2",
     "dots": "submit;duration;cpu\n01.05.2024 10:00:00;1h;1\n01.05.2024 10:00:30;15m;2",
     "ctime": "queued,duration,cpu\nWed May  1 10:00:00 2024,1h,1\nWed May  1 10:00:30 2024,15m,2",
     "fractions of a machine": "arrival,duration,cpu,memory\n0,3600,1,0.01\n30,900,2,0.02",

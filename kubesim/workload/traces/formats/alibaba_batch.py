@@ -108,7 +108,8 @@ def _parse_task(task: str) -> tuple[int | None, list[int]]:
 
 def _read_task_graphs(frame: Frame, has_dependencies: NDArray[np.bool_], context: ReadContext) -> None:
     """Fill "after". A task that depends on others arrives with the first task of its job, since its recorded start includes that wait."""
-    job_codes = frame.factorized("job")[0]
+    job_codes = frame.factorized("job")[0]  # an integer per row, equal for the tasks of one job
+    # ``tasks`` has (number, numbers that it depends on) for each distinct task name, and ``task_codes`` gives each row's index in it.
     task_codes, tasks = frame.distinct(["task"], lambda row: _parse_task(row.cells.get("task", "")))
     rows = list(zip(job_codes.tolist(), task_codes.tolist()))
     row_by_task = {(job, tasks[task][0]): row for row, (job, task) in enumerate(rows)}
@@ -116,7 +117,7 @@ def _read_task_graphs(frame: Frame, has_dependencies: NDArray[np.bool_], context
         row: [row_by_task.get((job, each)) for each in tasks[task][1]] for row, (job, task) in enumerate(rows) if tasks[task][1]
     }
     set_dependencies(frame, earlier_rows, context.warn)
-    if "end" in frame:
+    if "end" in frame:  # then the table has no submit times, and its "arrival" is the task's start
         start = frame.numbers("arrival")
         unit = frame.unit("arrival")
         first_start = np.full(job_codes.max() + 1, np.inf)
@@ -129,7 +130,8 @@ def _read_task_graphs(frame: Frame, has_dependencies: NDArray[np.bool_], context
 def _drop_incomplete(frame: Frame) -> None:
     """Leave out the tasks that have no end, no instances or invalid requests."""
     start = np.maximum(frame.numbers("arrival"), 0)
-    end, memory = frame.numbers("end"), frame.numbers("memory")
+    end = frame.numbers("end")
+    memory = frame.numbers("memory")
     has_ended = (end > 0) & (end >= start) & ~np.isin(frame.texts("status"), ("Waiting", "Ready"))
     is_valid = (frame.numbers("cpu") >= 0) & (memory >= 0) & (frame.numbers("instances") >= 1)
     is_valid &= (memory <= 1) | (frame.unit("memory") != MACHINE_FRACTION)

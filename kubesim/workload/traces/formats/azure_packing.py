@@ -11,8 +11,7 @@ import numpy as np
 
 from kubesim.workload.traces.formats.common import ParsedJobs, new_frame
 from kubesim.workload.traces.options import MACHINE_FRACTION, ReadContext
-from kubesim.workload.traces.tables import Content
-from kubesim.workload.traces.tables.grid import Piece, in_pieces
+from kubesim.workload.traces.tables import Content, Piece, in_pieces
 
 FILES = ("packing_trace_zone_a_v1",)  # the usual file names, without suffixes
 VM_COLUMNS = ("vmId", "tenantId", "vmTypeId", "priority", "starttime", "endtime")  # the columns of the table of VMs

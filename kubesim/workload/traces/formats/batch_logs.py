@@ -9,6 +9,8 @@ from collections.abc import Iterator
 
 from kubesim.workload.traces.tables import Content, Grid, chunked, text_lines
 
+# In the patterns for jobs, white space is ignored unless it has a backslash. For PBS, each line of the form "(?= ... |)" looks ahead for
+# one optional pair, wherever it is.
 # For each system, the start of a line by which its log is recognised, and the pattern for a job's line. Lines that do not match the
 # pattern are other events. A damaged line matches with empty groups, and so causes an error.
 PATTERNS = {

@@ -12,7 +12,7 @@ import numpy as np
 
 from kubesim.workload.traces.formats.common import NodeSize, ParsedJobs, json_frame, make_nodes
 from kubesim.workload.traces.options import ReadContext
-from kubesim.workload.traces.tables.content import Content, JsonRow
+from kubesim.workload.traces.tables import Content, JsonRow
 
 FILES = ()  # the format has no usual file name
 # kubesim's field name -> Batsim's key
@@ -72,7 +72,8 @@ def _seconds(profiles: Mapping[str, Any], name: str, seconds_by_profile: dict[st
     """Return the run time of a profile that is a delay or a sequence of delays, and NaN for any other. Results are cached."""
     if name not in seconds_by_profile:
         profile = profiles[name] if isinstance(profiles.get(name), dict) and depth < DEPTH_MAX else {}
-        parts, delay = profile.get("seq"), profile.get("delay")
+        parts = profile.get("seq")  # the names of the profiles that a sequence runs in turn
+        delay = profile.get("delay")
         repeat = profile.get("repeat", profile.get("nb", 1))
         if isinstance(parts, list) and isinstance(repeat, int) and "fork" not in str(profile.get("type")).lower():
             seconds_by_profile[name] = repeat * sum(_seconds(profiles, str(part), seconds_by_profile, depth + 1) for part in parts)

@@ -15,8 +15,7 @@ from kubesim.api import quantity
 from kubesim.api.gpus import GPU
 from kubesim.types import Object
 from kubesim.workload.nodes import CAPACITY, NODES_MAX, from_count
-from kubesim.workload.traces.tables import Frame, Row, Warn, values
-from kubesim.workload.traces.tables.grid import WHOLE_TABLE, Piece
+from kubesim.workload.traces.tables import WHOLE_TABLE, Frame, Piece, Row, Warn, values
 from kubesim.workload.traces.trace import memory_text
 
 
@@ -32,8 +31,8 @@ class ParsedJobs(NamedTuple):
 class NodeSize(NamedTuple):
     """The resources of one node."""
 
-    millicores: int = 0
-    memory_bytes: int = 0
+    millicores: int
+    memory_bytes: int
     gpus: int = 0
 
 

@@ -44,8 +44,9 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
     tasks = TaskEvents()
     for frame in _events(content, context):
         _add_events(frame, tasks)
-    pieces = _events(content, context) if frame.is_piece else [frame]
+    pieces = _events(content, context) if frame.is_piece else [frame]  # a short file is one frame, and is not read again
     for frame in pieces:
+        # For each task, one row stands for it. Its duration is NaN if it never ran, and infinite if it never ended.
         rows, arrival, duration = tasks.described_by(*_task_ids(frame), frame.lines)
         frame.skipped.append(SkippedRows("further events of tasks", len(frame) - len(rows), None))
         frame.drop("time", "missing", "machine", "event")  # so that ``keep`` does not copy them

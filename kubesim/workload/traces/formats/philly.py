@@ -22,7 +22,7 @@ KEYS = {"name": "jobid", "arrival": "submitted_time", "owner": "vc", "user": "us
 MACHINE_HEADER = ("machineId", "number of GPUs", "single GPU mem")
 # Of the machine list, only the number of GPUs is read. That column is required.
 MACHINES = Layout(
-    columns={**headers_for("gpu", "number of GPUs"), **ignored_headers(("machineId", "single GPU mem"))},
+    columns=ignored_headers(MACHINE_HEADER) | headers_for("gpu", "number of GPUs"),
     required=(("gpu",),),
     can_map=False,  # the user cannot assign other columns to the fields
 )
@@ -97,5 +97,6 @@ def read_nodes(content: Content, context: ReadContext) -> list[Object]:
     """Return a Node for each server. The trace records only GPUs, so cpu and memory are 0 unless the user gives a machine size."""
     grid = content.grid(MACHINE_HEADER) if content.has_columns("machineId") else next(content.headless_grids(MACHINE_HEADER))
     gpus = values.integers(to_frame(grid, MACHINES, context.warn), "gpu", 0, GPUS_MAX)
-    cpu, memory = context.machine.get("cpu", 0), context.machine.get("memory", 0)
+    cpu = context.machine.get("cpu", 0)
+    memory = context.machine.get("memory", 0)
     return make_nodes(Counter(NodeSize(cpu, memory, count) for count in gpus.tolist()), content.name)

@@ -1,5 +1,7 @@
 """Read a generic table of jobs: kubesim's own format, Alibaba's openb trace, or any table whose columns the user has mapped to fields.
 
+The table may also come from a database, or from the log of a batch system (see ``batch_logs``). It may lack a header.
+
 ``read_trace`` calls ``matches`` to detect the format, and ``read`` to convert the file to a ``Frame``: a table of jobs whose columns
 have kubesim's standard field names, such as "arrival" and "cpu".
 """
@@ -12,9 +14,7 @@ from kubesim.workload.traces.formats.batch_logs import log_grids
 from kubesim.workload.traces.formats.common import ParsedJobs
 from kubesim.workload.traces.options import ReadContext
 from kubesim.workload.traces.rows import PODS
-from kubesim.workload.traces.tables import Cells, Content, Frame, values
-from kubesim.workload.traces.tables.guesses import unix_origin
-from kubesim.workload.traces.tables.headers import reject_totals_row
+from kubesim.workload.traces.tables import Cells, Content, Frame, guesses, reject_totals_row, values
 
 FILES = ("pods", "openb_pod_list_default")  # the usual file names, without suffixes
 NODE_FILES = ("nodes", "openb_node_list_all_node")
@@ -52,11 +52,14 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
 
 
 def _skip_unknown(frame: Frame, field: str) -> None:
-    """Leave out the jobs with the mark for an unknown value, as a job has that never ran: 0 among Unix times or for nodes, or else -1."""
+    """Leave out the jobs whose ``field`` has the number that batch systems write for "unknown", usually because the job never ran.
+
+    That number is 0 in a column of Unix times or of node counts, and otherwise -1. Any other negative number is an error later.
+    """
     numbers = frame.as_floats(field) if field in frame else None
     if numbers is None or not (numbers <= 0).any():
         return
-    mark = 0 if field == "nodes" or (unix_origin(numbers) and not frame.unit(field)) else -1
+    mark = 0 if field == "nodes" or (guesses.unix_origin(numbers) and not frame.unit(field)) else -1
     if (is_unknown := numbers == mark).any():
         frame.cells[field] = Cells.of(np.where(is_unknown, np.nan, numbers))
         frame.skip(is_unknown, f"jobs whose {field} is {mark}, for unknown")

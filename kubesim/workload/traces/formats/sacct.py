@@ -149,7 +149,9 @@ def _grids(content: Content) -> Iterator[Grid]:
 def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
     """Read the jobs that started. Job steps are left out, since they are parts of jobs."""
     for frame in context.frames(_grids(content), LAYOUT):
-        _skip_job_steps(frame)
+        if "name" in frame:  # a step has a JobID such as 42.batch or 42.0
+            is_step = np.array(["." in name for name in frame.cells["name"].texts()])
+            frame.skip(is_step, "steps, whose JobID has a point", is_counted_elsewhere=True, warns=False)
         for field in frame.cells.keys() & ("start", "end", "duration", "time_limit"):
             frame.set(field, list(map(_time_text, frame.cells[field].texts())), frame.unit(field))
         _skip_jobs_that_never_started(frame)
@@ -163,13 +165,6 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
         set_labels(frame, ("partition", "qos"))
         deduplicate_names(frame)
         yield ParsedJobs(frame)
-
-
-def _skip_job_steps(frame: Frame) -> None:
-    """Drop the rows with a JobID such as 42.batch or 42.0, without a warning."""
-    if "name" in frame:
-        is_step = np.array(["." in name for name in frame.cells["name"].texts()])
-        frame.skip(is_step, "steps, whose JobID has a point", is_counted_elsewhere=True, warns=False)
 
 
 def _skip_jobs_that_never_started(frame: Frame) -> None:
@@ -211,7 +206,8 @@ def _set_amounts(frame: Frame) -> None:
 
 def _totals(row: Row) -> tuple[float, float, float, float]:
     """Return a job's nodes, cores, GPUs and bytes of memory. Allocated amounts take precedence over requested ones."""
-    allocated, requested = _resources(row, "allocated"), _resources(row, "requested")
+    allocated = _resources(row, "allocated")
+    requested = _resources(row, "requested")
     nodes = max(_count(row, "nodes") or allocated.get("node") or _count(row, "asked_nodes") or requested.get("node", 1), 1)
     cores = _count(row, "cpu") or allocated.get("cpu") or _count(row, "asked_cpu") or requested.get("cpu", 0)
 

@@ -53,13 +53,13 @@ COMPLETED, CANCELLED = 1, 5  # two other statuses
 # Without a usable node count in the header, each processor becomes a node. If there would be too many nodes, they get more cores.
 SINGLE_CORE_NODES_MAX, CORES_PER_NODE = 4096, 64
 
-# A header comment that gives a size, or else any number of comments and then a line that begins with 18 numbers.
-_SIGNATURE = re.compile(r"(?m)^;\s*Max(Procs|Nodes|Jobs):|\A(\s*;.*\n)*+\s*-?[\d.]+([ \t]+-?[\d.]+){17}(\s|$)")
+# A comment in the first lines that gives a size, or else any number of comments and then a line that begins with 18 numbers.
+_SIGNATURE = re.compile(r"(.*\n){,50}?;\s*Max(Procs|Nodes|Jobs):|(\s*;.*\n)*+\s*-?[\d.]+([ \t]+-?[\d.]+){17}(\s|$)")
 
 
 def matches(content: Content) -> bool:
     """Return whether the first line that is not a comment begins with 18 numbers, or the file has SWF's header comments."""
-    return bool(_SIGNATURE.search(content.start))
+    return bool(_SIGNATURE.match(content.start))
 
 
 def _rows(content: Content, warn: Warn) -> Iterator[tuple[int, list[str]]]:

@@ -1,4 +1,4 @@
-"""A column-oriented reader for tables in CSV, JSON, Parquet or memory. It reads workload traces, lists of nodes and load time series.
+"""A column-oriented reader for tables in CSV, JSON, Parquet, SQLite or memory: workload traces, lists of nodes and load time series.
 
 A table passes through four stages:
 
@@ -6,30 +6,41 @@ A table passes through four stages:
 2. ``Grid`` splits it into columns, each of which is a ``Cells`` object.
 3. The module ``headers`` maps the column headers to kubesim's field names, such as "arrival" or "cpu". The result is a ``Frame``.
 4. The module ``values`` converts the columns of the ``Frame`` to numpy arrays.
+
+The names below are those that the readers of the trace formats use.
 """
 
 from kubesim.workload.traces.csv_rows import Column, Row, Warn
-from kubesim.workload.traces.tables.cells import Cells
-from kubesim.workload.traces.tables.content import Content, header_key
-from kubesim.workload.traces.tables.frame import Frame, NeedsAllRows, SkippedRows
-from kubesim.workload.traces.tables.grid import Grid, chunked, text_lines
-from kubesim.workload.traces.tables.headers import Layout, headers_for, ignored_headers, to_frame
+from kubesim.workload.traces.tables.cells import JOINER, Cells
+from kubesim.workload.traces.tables.content import Content, JsonRow, header_key
+from kubesim.workload.traces.tables.frame import Frame, NeedsAllRows, RowWarning, SkippedRows, combinations
+from kubesim.workload.traces.tables.grid import WHOLE_TABLE, Grid, Piece, chunked, in_pieces, text_lines
+from kubesim.workload.traces.tables.headers import Layout, headers_for, ignored_headers, reject_totals_row, set_constants, to_frame
 
 __all__ = [
+    "JOINER",
+    "WHOLE_TABLE",
     "Cells",
     "Column",
     "Content",
     "Frame",
     "Grid",
+    "JsonRow",
     "Layout",
     "NeedsAllRows",
+    "Piece",
     "Row",
+    "RowWarning",
     "SkippedRows",
     "Warn",
     "chunked",
+    "combinations",
     "header_key",
     "headers_for",
     "ignored_headers",
+    "in_pieces",
+    "reject_totals_row",
+    "set_constants",
     "text_lines",
     "to_frame",
 ]

@@ -40,7 +40,9 @@ class Content:
 
     Attributes:
         name: The source's name, for messages.
-        piece_rows: A table with twice as many rows is split into pieces. By default none is.
+        piece_rows: The approximate length of a *piece*, which is some consecutive rows of a long table. Only a table with at least twice
+            as many rows is split. The default is so large that every table is read whole.
+        database: The SQLite database, if the source is one.
     """
 
     def __init__(self, source: Source, progress: Warn | None = None) -> None:
@@ -118,8 +120,8 @@ class Content:
         return line, row
 
     def json_pieces(self, rows: Iterator[JsonRow]) -> Iterator[Piece]:
-        """Group rows into pieces, in which each chunk is one ``JsonRow``."""
-        return in_pieces(rows, bool, self.piece_rows, self.name)  # ``bool`` counts each as 1
+        """Group JSON rows into pieces. Each item of a piece's ``chunks`` is one row."""
+        return in_pieces(rows, bool, self.piece_rows, self.name)  # ``bool`` returns True, so each item counts as one row
 
     @cached_property
     def _json_header(self) -> list[str]:
@@ -140,10 +142,10 @@ class Content:
         if self._table or self.has_json_rows:
             header = self._table.header if self._table else self._json_header
             return {(0, ","): set(map(header_key, header))}
-        candidates: dict[tuple[int, str], set[str]] = {self._first_row_place: set()}  # as the first, it wins if no name is known
+        candidates: dict[tuple[int, str], set[str]] = {self._first_row_place: set()}  # being first, it wins if no name is known
         _, likeliest_separator = self._first_row_place
         for index, line in enumerate(self.head):
-            for separator in SEPARATORS + likeliest_separator:
+            for separator in dict.fromkeys(SEPARATORS + likeliest_separator):
                 if separator in line or separator == likeliest_separator:  # a header with a single column has no separator
                     keys = re.sub(rf"[^\w{separator}]|_", "", line.lower())  # ``header_key`` of all cells at once
                     candidates[index, separator] = set(keys.split(separator))

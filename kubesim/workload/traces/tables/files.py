@@ -6,10 +6,12 @@ import weakref
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import nullcontext
 from itertools import chain, pairwise
-from pathlib import Path, PurePath
+from pathlib import Path
+
+import numpy as np
 
 from kubesim import compression
-from kubesim.api.files import STDIN, line_count, source_name, text_blocks
+from kubesim.api.files import STDIN, source_name, text_blocks
 from kubesim.api.streams import DamagedArchive, InputFile, InputReader
 from kubesim.workload.traces.csv_rows import ROWS_MAX, Warn
 from kubesim.workload.traces.tables.cells import JOINER
@@ -32,21 +34,24 @@ class TableFiles:
         is_pipe = path == STDIN or Path(path).expanduser().is_fifo()
         self._piped = self._stored(_piped_chunks(path)) if is_pipe else None  # a pipe can be read only once
         self._paths = _consecutive_parts(path) or [path]
-        self._has_checked_size = False
+        self._has_checked_size = False  # whether ``_check_size`` has run
         self.first_bytes = self._first_bytes()
 
     def plain_file(self) -> Path:
         """Return the path of a file with the table's bytes, for libraries that seek in it. Compressed data is first unpacked to disk."""
         path = self._piped or Path(self._paths[0]).expanduser()
         with path.open("rb") as file:
-            if file.read(len(self.first_bytes)) == self.first_bytes:
+            if file.read(len(self.first_bytes)) == self.first_bytes:  # so it is not compressed
                 return path
         return self._stored(self._chunks(_reader(self._progress)))
 
     def blocks(self, is_held_whole: bool, cut_after: str) -> Iterator[str]:
-        """Yield the text in blocks of whole lines. A long line may be cut after the character ``cut_after``."""
+        """Yield the text in blocks of whole lines. A long line may be cut after the character ``cut_after``.
+
+        If the caller will hold the whole table in memory (``is_held_whole``), the limit on its size is stricter.
+        """
         for file in self._files(_reader(self._progress, is_held_whole)):
-            for block in text_blocks(file.chunks, file.name, cut_after):
+            for block in text_blocks(file.chunks, file.name, cut_after, _line_count):
                 lacks_line_end = len(self._paths) > 1 and not block.endswith("\n")
                 yield block.replace(JOINER, "\ufffd") + "\n" * lacks_line_end  # JOINER is reserved as the separator of stored cells
 
@@ -78,6 +83,7 @@ class TableFiles:
         return first[:START_BYTES]
 
     def _members(self, reader: InputReader, path: str | Path) -> Iterator[InputFile]:
+        """Yield the file at ``path``, or its members if it is an archive."""
         try:
             yield from reader.read(self._piped or path, source_name(path))
         except DamagedArchive as error:
@@ -98,29 +104,33 @@ class TableFiles:
             for chunk in file.chunks:
                 if reader.unpacked_bytes > EXPANSION_MAX * reader.stored_bytes and not self._has_checked_size:
                     self._check_size()
-                line += line_count(chunk)
+                line += _line_count(chunk)
                 yield chunk
         except compression.Unreadable as error:
             is_damaged = error.__cause__ is not None  # or else the codec's module is missing
             raise ValueError(f"{file.name}:{line}: {DAMAGED}: {error.__cause__}" if is_damaged else f"{file.name}: {error}") from None
 
     def _check_size(self) -> None:
-        """Refuse a compression bomb at the speed of decompression, which is many times that of reading its rows."""
+        """Raise ValueError if a file that expands unusually much is too large.
+
+        This only decompresses the file and counts its lines, which is many times as fast as parsing it up to the limit.
+        """
         self._has_checked_size = True
         reader = _reader(self._progress)
         lines = 0
         for chunk in self._chunks(reader):
-            lines += line_count(chunk)
+            lines += _line_count(chunk)
             if lines > 1.1 * ROWS_MAX and reader.unpacked_bytes > EXPANSION_MAX * reader.stored_bytes:  # not every line is a row
                 raise ValueError(f"{self._name}: the file is too long; expected at most {ROWS_MAX:,} rows")
 
 
+def _line_count(chunk: bytes) -> int:
+    return int(np.count_nonzero(np.frombuffer(chunk, np.uint8) == ord("\n")))  # ten times as fast as ``bytes.count``
+
+
 def _reader(progress: Warn, is_held_whole: bool = False) -> InputReader:
-    return InputReader(BYTES_MAX, 0 if is_held_whole else EXPANSION_MAX, _is_data, progress, takes_any_zip=True)
-
-
-def _is_data(member: PurePath) -> bool:
-    return not _NO_DATA.search(member.as_posix())
+    expansion_max = 0 if is_held_whole else EXPANSION_MAX
+    return InputReader(BYTES_MAX, expansion_max, lambda member: not _NO_DATA.search(member.as_posix()), progress, takes_any_zip=True)
 
 
 def _piped_chunks(path: str | Path) -> Iterator[bytes]:

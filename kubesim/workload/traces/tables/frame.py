@@ -1,7 +1,8 @@
 """``Frame``: the table of jobs or nodes that was read from a workload trace file, such as a CSV file, before its cells are parsed.
 
 Each column is stored under a *field* name. This is kubesim's standard name for the column, such as "arrival" or "cpu", whatever the file's
-header calls it. The reader of a trace format builds a frame and adjusts it, and ``builder.build`` then converts it to a ``Trace``.
+header calls it. The reader of a trace format builds a frame and adjusts it, and a ``TraceBuilder`` then converts it to a ``Trace``.
+A long table is read as several frames, each with some consecutive rows. Such a frame is called a *piece*.
 
 For speed, conversions work on whole columns, or once per distinct cell. Errors and warnings name the file and line. Most values annotated
 ``Any`` are numpy arrays with one element per row.
@@ -33,9 +34,9 @@ class SkippedRows(NamedTuple):
 class RowWarning(NamedTuple):
     """A warning that concerns some of a frame's rows."""
 
-    location: str  # of the first
-    affected: int
-    rows: int
+    location: str  # the file and line of the first affected row
+    affected: int  # how many rows it concerns
+    rows: int  # how many rows were checked
 
 
 class NeedsAllRows(Exception):
@@ -59,7 +60,7 @@ class Frame:
     skipped: list[SkippedRows] = dataclasses.field(default_factory=list)
     warnings: dict[str, RowWarning] = dataclasses.field(default_factory=dict)  # by what they say
     is_piece: bool = False  # whether the table has other rows too
-    rows_before: int = 0
+    rows_before: int = 0  # in the earlier pieces
 
     def __len__(self) -> int:
         return len(self.lines)
@@ -191,6 +192,7 @@ def combinations(columns: Sequence[Any], count: int) -> tuple[Any, list[int]]:
 
     Return the number of each row, and the index of the first row that has each number.
     """
+    # Combine the columns into one integer key per row, as digits are combined into a number.
     keys = np.zeros(count, np.int64)
     varying = [column for column in columns if column.any()]
     if count and not varying:
@@ -199,6 +201,7 @@ def combinations(columns: Sequence[Any], count: int) -> tuple[Any, list[int]]:
         keys = keys * (int(column.max(initial=0)) + 1) + column
         if keys.max(initial=0) > count:
             keys = np.unique(keys, return_inverse=True)[1]  # renumber, so that no key exceeds ``count``
+    # Find the first row of each key, and number the keys in the order of those rows. ``count`` marks a key that no row has.
     first_of_key = np.full(count + 1, count)
     np.minimum.at(first_of_key, keys, np.arange(count))
     firsts = np.sort(first_of_key[first_of_key < count])

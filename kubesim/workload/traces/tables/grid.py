@@ -79,6 +79,7 @@ def split_csv(blocks: Iterator[str], source: str, separator: str, lines_before: 
             yield from _csv_chunks(csv_reader(text_lines(rest)), source, lines_before)
             return
         may_have_oversized_cell = len(lines) > csv.field_size_limit()  # ``csv`` reports such a cell
+        # Only ``csv`` takes a run of spaces as one separator.
         joined = None if may_have_oversized_cell or separator == " " else split_columns(lines, separator)  # None for irregular lines
         if joined:
             first_line = lines_before + 1
@@ -166,7 +167,8 @@ def from_chunks(
 def in_pieces(chunks: Iterable[Any], row_count: Callable[[Any], int], piece_rows: int, source: str) -> Iterator[Piece]:
     """Group chunks of rows into pieces of about ``piece_rows``. Raises ValueError for no rows or too many.
 
-    Twice as many rows are collected, and the first half is yielded, so that the last piece is never a small one.
+    A chunk is any group of rows, and ``row_count`` returns its length. Twice ``piece_rows`` are collected before the first half of them
+    is yielded, so that the last piece is never a small one.
     """
     held: list[Any] = []
     rows_before = rows_held = 0
@@ -241,6 +243,10 @@ def _is_blank(cells: list[str]) -> bool:
 def _take_header(chunks: Iterator[Chunk], source: str) -> tuple[int, list[str], Iterator[Chunk]]:
     """Return the line number and the cells of the first row that is not blank, and the chunks of the rows after it."""
     for line_numbers, chunk in chunks:
+        if isinstance(chunk, _Columns) and len(line_numbers) > 1:  # the usual header is the first row, and the rest can stay joined
+            firsts, _, rests = zip(*(column.partition(JOINER) for column in chunk.joined))
+            if not _is_blank(cells := [cell.strip() for cell in firsts]):
+                return int(line_numbers[0]), cells, chain([(line_numbers[1:], _Columns(list(rests)))], chunks)
         rows = _as_rows(chunk)
         for index, row in enumerate(rows):
             cells = [cell.strip() for cell in row]
@@ -304,7 +310,11 @@ def _named_columns(table: Any, source: str) -> list[tuple[Any, Any]]:
 
 
 def _exact(column: Any, array: Any) -> Any:
-    """Return ``array``, the column as numpy has it, or the column's own values if a null has made floats of integers that are too large."""
+    """Return the values of a column without loss of precision.
+
+    ``array`` is the column as numpy has it. If an integer column has a null, that is an array of floats, which rounds integers from 2^53
+    on. In that case, return the column's own values.
+    """
     is_arrow = hasattr(column, "to_pylist")
     is_integer = "int" in str(column.type if is_arrow else column.dtype).lower()
     if not is_integer or array.dtype.kind != "f" or not (np.abs(array) >= 2**53).any():

@@ -46,7 +46,7 @@ REQUEST_HEADERS = {  # field -> a pattern for the words in a header that suggest
     "memory": r"(?:mem|memory|ram)(?:[kmgt]i?b|bytes)?",
     "instances": r"instances?|inst|replicas?|workers?|tasks|pods|nodes?|hosts|machines|servers|parallelism|worldsize",
 }
-_IDENTIFIER_HEADERS = frozenset(("node", "instance", "worker", "replica", "inst"))  # as a whole header, these are identifiers, not counts
+_NO_IDENTIFIER = "(?!(?:node|instance|worker|replica|inst)$)"  # as a whole header, these words are identifiers, not counts
 # Words that may end the header of a time, as in "created_at".
 _TIME = "(?:time|timestamp|ts|date|datetime|at|on)"
 TIME_HEADERS = {  # field -> patterns for a header without its unit, the likeliest first
@@ -69,7 +69,17 @@ VALUE_PATTERNS = {  # for a table without a header: field -> patterns for the ce
 }
 # A date that is not in ISO form, as in 05/01/2024, 5-Jan-2024 or Fri Jan 5. The formats that are tried on it have "{}" for the time of day.
 _LOCAL_DATE = r"\d\d?[-/. ]\w+[-/. ]\d|[A-Z][a-z]{2} "
-DATE_FORMATS = ("%m/%d/%Y{}", "%d/%m/%Y{}", "%m/%d/%y{}", "%d/%m/%y{}", "%d.%m.%Y{}", "%d-%m-%Y{}", "%d-%b-%Y{}", "%a %b %d{} %Y")
+DATE_FORMATS = (
+    "%m/%d/%Y{}",
+    "%d/%m/%Y{}",
+    "%m/%d/%y{}",
+    "%d/%m/%y{}",
+    "%d.%m.%Y{}",
+    "%d-%m-%Y{}",
+    "%d-%b-%Y{}",
+    "%d %b %Y{}",
+    "%a %b %d{} %Y",
+)
 TIME_FORMATS = (" %H:%M:%S", " %H:%M", " %H:%M:%S.%f", " %I:%M:%S %p", " %I:%M %p", "")
 CONSTANTS = {"arrival": "0", "duration": "1h"}  # offered where no column could give the field
 _TIME_WORDS = {"ns": "ns|nanos.*", "us": "us|micros.*", "ms": "ms|msecs?|millis.*", "s": "s|secs?|seconds?"}
@@ -113,10 +123,11 @@ def advice(found: Found, missing: Sequence[Sequence[str]] = (), unknown: Sequenc
     columns = {**found, **{field: column._replace(unit=units[field]) for field, column in chosen.items()}}
     units |= doubtful_units(columns)
     options = []
-    for field, unit in sorted(units.items()):
-        column = columns[field]
-        options.append(option(column, field, unit))
-        if not column.unit and (unit or field in TIME_HEADERS) and _sample(column).size:
+    for field, column in sorted(columns.items()):
+        unit = units.get(field, "")
+        if field in units:
+            options.append(option(column, field, unit))
+        if not column.unit and (unit or field in ("arrival", "duration")) and _sample(column).size:
             remarks += f"with the options below, {assumption(column, field, unit)}; "
     options += [option(column, "ignore") for column in ignored]
     options += [f"--column {group[0]}=const:{CONSTANTS.get(group[0], 1)}" for group in missing if chosen.keys().isdisjoint(group)]
@@ -177,7 +188,7 @@ def demand_columns(header: Sequence[str], unknown: Iterable[TitledColumn], suppl
         key = _without_unit(column.title, field)
         # The name of the resource, with any filler words around it, as in "requested_cores_per_node".
         pattern = f"(?:{prefix})?{_FILLER_WORDS}*(?:{patterns[field]}){_FILLER_WORDS}*(?:per(?:node|instance|worker))?"
-        if re.fullmatch(pattern, key) and key not in _IDENTIFIER_HEADERS and _has_amounts(column.cells, field):
+        if re.fullmatch(_NO_IDENTIFIER + pattern, key) and _has_amounts(column.cells, field):
             demands.setdefault(column, field)
     return demands
 
@@ -291,7 +302,8 @@ def _words(title: str) -> list[str]:
 
 def _without_unit(title: str, field: str) -> str:
     """Return the words of a header joined together, without those that name a unit of the field."""
-    return "".join(word for word in _words(title) if not _unit_in_header(word, field))
+    units = "|".join(UNIT_WORDS.get(field, {}).values())
+    return "".join(word for word in _words(title) if not re.fullmatch(units, word))
 
 
 def _unit_in_header(title: str, field: str) -> str:
@@ -351,7 +363,7 @@ def _likely_columns(found: Found, missing: Sequence[Sequence[str]], free: list[T
     for group in missing:
         has_column = any(map(choose, group))  # stops at the first field that has a column
         if "duration" in group and not has_column:  # a duration's header may be anything, such as the model of a GPU
-            spans = [column for column in free if _has_spans(column.cells)]
+            spans = list(filter(_has_spans, free))
             if spans:
                 chosen["duration"] = spans
                 free.remove(spans[0])
@@ -375,6 +387,7 @@ def _matching_values(columns: list[TitledColumn], field: str, pattern: str) -> l
     return [column for column, _ in counts.most_common()]
 
 
-def _has_spans(cells: Cells) -> bool:
-    """Whether every cell is a number that could be a duration."""
-    return cells.as_floats is not None and (cells.as_floats >= 0).all()
+def _has_spans(column: TitledColumn) -> bool:
+    """Whether a column is no identifier, and each of its cells is a number that could be a duration."""
+    numbers = column.cells.as_floats
+    return numbers is not None and (numbers >= 0).all() and "id" not in _words(column.title)

@@ -2,7 +2,7 @@
 
 ``to_frame`` turns a ``Grid`` (columns by position) into a ``Frame`` (columns by field). It applies the user's column mapping first, and
 then the headers that the format's ``Layout`` lists. Unknown columns cause a warning, or an error if they look like resource requests.
-Headers are compared by their ``header_key``, which ignores case and punctuation.
+Headers are compared by their ``header_key``, which ignores case and punctuation. A *title* is the header of one column.
 """
 
 import re
@@ -43,7 +43,7 @@ class Layout(NamedTuple):
 
     columns: Columns
     required: Sequence[Sequence[str]] = ()  # the table needs a column for one field of each group
-    fallbacks: Columns = MappingProxyType({})  # used only for fields that no other column gives, the earliest first
+    fallbacks: Columns = MappingProxyType({})  # used only for fields that no other column gives; an earlier entry is preferred
     can_map: bool = True  # whether the user can pass a mapping
     is_any_table: bool = False  # whether the headers may be anything, so that messages guess what they mean
 
@@ -104,6 +104,7 @@ def to_frame(grid: Grid, layout: Layout, warn: Warn, mapping: ColumnMapping = Co
 
 
 def _titled_columns(grid: Grid) -> list[TitledColumn]:
+    """Return the columns of a grid. An option cannot name one by a title that is empty, is repeated, or has the option's punctuation."""
     columns = []
     for position, (title, cells) in enumerate(zip(grid.header, grid.columns), 1):
         is_ambiguous = re.search("^$|[:,=]", title) or grid.header.count(title) > 1
@@ -186,7 +187,7 @@ def _match(
         use(column, target)
     found.pop("ignore", None)
     mapped_fields = set(found)
-    free = [column for column in columns if column not in used and "%" not in column.title]  # a percentage is a use, and no request
+    free = [column for column in columns if column not in used and "%" not in column.title]  # "%cpu" is measured use, not a request
     targets = {header_key(title): target for title, target in layout.columns.items()}
     for column in free:
         extended_resource = Column(column.title.lower()) if _EXTENDED_RESOURCE.fullmatch(column.title) else None
@@ -213,7 +214,8 @@ def _check_columns(
 ) -> None:
     """Raise one ValueError for all columns that are missing, conflict, or are unknown and look like demand, with options to mend them.
 
-    Ignoring demand would give results that are wrong but look plausible.
+    ``supplied`` has the fields that have a column or a constant. *Demand* is a request or a number of Pods. Ignoring such a column would
+    give results that are wrong but look plausible.
     """
     missing = [group for group in layout.required if supplied.isdisjoint(group)]
     demands = guesses.demand_columns(header, unknown, supplied)
@@ -243,7 +245,7 @@ def _check_units(frame: Frame, found: Found, warn: Warn, where: str) -> None:
     """Warn of each column whose values are doubtful in the default unit. Raise ValueError if they are impossible in it."""
     for field, unit in guesses.doubtful_units(found).items():
         column = found[field]
-        if "%" in unit:
+        if "%" in unit:  # a date format
             raise frame.row(0).error(field, f"a timestamp such as 2024-05-01 09:30:00, or a format; {guesses.advice(found)}")
         is_impossible_J = guesses.is_impossible(column.cells.as_floats, field)
         if is_impossible_J.any():

@@ -37,7 +37,8 @@ def times_ns(frame: Frame, field: str) -> Any:
 
     if field not in frame:
         return np.full(len(frame), MISSING)
-    values, unit_ns = frame.as_floats(field), trace_cells.TIME_UNITS.get(frame.unit(field) or "s", 0)
+    values = frame.as_floats(field)
+    unit_ns = trace_cells.TIME_UNITS.get(frame.unit(field) or "s", 0)  # 0 if the unit is a date format
     if values is not None and unit_ns and not ((values < 0) | (values >= TIME_NS_MAX / unit_ns)).any():
         return np.where(np.isnan(values), MISSING, _to_nanoseconds(_filled(values), unit_ns))
     stamps = timestamps(frame.cells[field])
@@ -63,6 +64,7 @@ def timestamps(cells: Cells) -> Any:
     first = re.search(rf"{_TIMESTAMP}(Z|([+-])([01]\d):([0-5]\d))?", cells.chunks[0]) if cells.chunks else None
     if first is None:
         return None
+    # The suffix is "", "Z" or an offset such as "+02:00". Every cell must have that of the first.
     suffix, sign, offset_hours, offset_minutes = first.groups("")
     chunk_pattern = re.compile(rf"(?:(?:{_TIMESTAMP}{re.escape(suffix)})?\0)*+")
     if not all(chunk_pattern.fullmatch(chunk + JOINER) for chunk in cells.chunks):
@@ -93,7 +95,8 @@ def amounts(frame: Frame, field: str) -> Any:
     """Return "cpu" in millicores or "memory" in bytes; 0 for an empty cell or an absent column."""
     if field not in frame:
         return np.zeros(len(frame), np.int64)
-    values, unit = frame.as_floats(field), frame.unit(field)
+    values = frame.as_floats(field)
+    unit = frame.unit(field)
     value_of = quantity.milli_value if field == "cpu" else quantity.value
     if values is not None:
         unrounded = _filled(values) * value_of(f"1{trace_cells.BYTE_UNITS.get(unit.lower(), unit)}")
@@ -130,11 +133,9 @@ def names(frame: Frame, field: str) -> list[str]:
         chunk_names = text[3:-3].split("-\0-")  # without the two outer separators
         has_valid_characters = text.isascii() and not text.encode().translate(None, _NAME_BYTES)
         if not (has_valid_characters and "--" not in text and max(map(len, chunk_names)) <= 63):
-            numbered = enumerate(chunk.split(JOINER), len(found))
-            chunk_names = [_name(frame, field, index, cell) for index, cell in numbered]
+            chunk_names = [
+                trace_cells.name(frame.row(row, {field: cell.strip()}), field, default=f"pod-{frame.rows_before + row + 1}")
+                for row, cell in enumerate(chunk.split(JOINER), len(found))
+            ]
         found += chunk_names
     return found
-
-
-def _name(frame: Frame, field: str, row: int, cell: str) -> str:
-    return trace_cells.name(frame.row(row, {field: cell.strip()}), field, default=f"pod-{frame.rows_before + row + 1}")
