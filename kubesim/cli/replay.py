@@ -68,7 +68,8 @@ def replay(
         except ValueError as error:
             # If the error ends with options to copy, add the nodes that would be asked for next. A folder may have its own.
             if "in Python): --" in str(error) and options.keys().isdisjoint(("nodes", "pools")) and not isdir(str(trace)):
-                raise BadInput(f"{error} --nodes 100") from None
+                message, _, _ = str(error).partition(" --machine ")  # the nodes give the machine's size, and then the jobs fit them
+                raise BadInput(f"{message} --nodes 100") from None
             raise
         run = workload.start(workload.configure(options), seed)
     with ReplayProgress(run.player) as progress:  # the player submits the jobs of the trace

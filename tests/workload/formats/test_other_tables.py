@@ -95,6 +95,14 @@ def test_one_refusal_gives_the_whole_command(name, tmp_path, capsys):
     assert_is_the_two_jobs(read(tmp_path / "jobs", columns=options[1:-2:2], target=1)[0])
 
 
+def test_fractions_of_a_machine_need_only_the_nodes(tmp_path, capsys):
+    (tmp_path / "jobs").write_text("arrival,duration,cpu,memory\n0,60,0.9,0.9")
+    command = ["replay", str(tmp_path / "jobs"), "--json", "--column", "cpu=cpu:machine,memory=memory:machine"]
+    assert main(command) == 2
+    assert main([*command, *capsys.readouterr().err.rpartition("in Python): ")[2].split()]) == 0
+    assert json.loads(capsys.readouterr().out)["metrics"]["jobs_unfinished"] == 0
+
+
 def test_pbs_memory_is_binary_and_a_cut_record_is_refused(tmp_path):
     (tmp_path / "jobs").write_text(PBS)
     assert read(tmp_path / "jobs")[0].requests_PR[0].tolist() == [1000, 4 << 30]
