@@ -130,12 +130,6 @@ class StaticPodWorker(PodWorker):
         self.state.dirty = True
         self.queue_status()
 
-    def _write_failed(self, error: ApiError) -> None:
-        if error.reason == "NotFound":  # the mirror was deleted; its watch event will recreate it
-            self.state.dirty = False
-            return
-        super()._write_failed(error)
-
 
 def delete_mirror(node: PodHost, mirror: Object) -> None:
     """Delete a mirror Pod at once."""

@@ -160,11 +160,13 @@ def _adopt_and_release(stateful_set: Object, pod_index: PodIndex, view: View) ->
     ownership = plan_ownership(stateful_set, candidates, selector.matches) if candidates else None
     releases = [release_request(stateful_set, "pods", pod) for pod in ownership.release] if ownership is not None else []
     adoptions = [adopt_request(stateful_set, "pods", pod) for pod in ownership.adopt] if ownership is not None else []
+    follow_up = []
     if not metadata.get("deletionTimestamp"):
         for revision in view.indexed(REVISIONS, "orphan", namespace).values():
             if selector.matches(labels_of(revision)) and not is_terminating(revision):
                 adoptions.append(adopt_request(stateful_set, REVISIONS, revision))
-    return ownership_actions(RESOURCE, stateful_set, releases, adoptions)
+                follow_up = [Requeue()]  # no watch event of a revision starts the rest of the sync
+    return [*ownership_actions(RESOURCE, stateful_set, releases, adoptions), *follow_up]
 
 
 class _Sync:
