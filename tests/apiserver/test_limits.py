@@ -4,6 +4,7 @@ import pytest
 
 from kubesim.api.errors import ApiError
 from kubesim.apiserver import api_service_checks, options
+from kubesim.apiserver.admission.pod_resize_validator import _shortages
 from kubesim.apiserver.aggregated_requests import _decode_response
 from kubesim.apiserver.decoding import _body_excerpt
 from kubesim.apiserver.outbound import Reply
@@ -136,3 +137,16 @@ def test_a_deletion_in_the_background_removes_the_finalizer_of_an_earlier_policy
     api(patch("pods", "default", "p", {"metadata": {"finalizers": ["orphan"]}}))
     deleted = api(delete("pods", "default", "p", propagationPolicy="Background"))
     assert "deletionTimestamp" in deleted["metadata"] and "finalizers" not in deleted["metadata"]
+
+
+@pytest.mark.parametrize(("limit", "code"), [("2", 200), ("2001m", 403)])
+def test_a_limit_may_reach_its_ratio_to_the_request(api, limit, code):
+    limit_range(api, "Container", maxLimitRequestRatio={"cpu": "2"})
+    container = {"name": "c", "image": "app:1", "resources": {"requests": {"cpu": "1"}, "limits": {"cpu": limit}}}
+    assert api.outcome(create("pods", "default", pod(spec={"containers": [container]})))[0] == code
+
+
+def test_a_resize_may_ask_for_the_whole_node():
+    specs = ({"containers": [{"name": "c", "resources": {"requests": {"cpu": cpu}}}]} for cpu in ("4", "4001m"))
+    found = [_shortages(spec, {"status": {"allocatable": {"cpu": "4"}}}) for spec in specs]
+    assert found == [[], ["cpu, requested: 4001, allocatable: 4000"]]

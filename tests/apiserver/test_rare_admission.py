@@ -188,3 +188,32 @@ def test_an_update_keeps_the_port_of_a_health_check(api):
     manifest = service(type="LoadBalancer", externalTrafficPolicy="Local")
     port = api(create("services", "default", manifest))["spec"]["healthCheckNodePort"]
     assert api(Request("update", "services", "default", "s", manifest))["spec"]["healthCheckNodePort"] == port
+
+
+def test_the_optional_plugins_pull_always_and_tolerate_extended_resources(strict):
+    container = {"name": "c", "image": "i:1", "resources": {"limits": {"example.com/gpu": "1"}}}
+    volume = {"name": "v", "image": {"reference": "data:1"}}
+    spec = strict(create("pods", "default", pod(spec={"containers": [container], "volumes": [volume]})))["spec"]
+    assert spec["containers"][0]["imagePullPolicy"] == spec["volumes"][0]["image"]["pullPolicy"] == "Always"
+    assert {"key": "example.com/gpu", "operator": "Exists", "effect": "NoSchedule"} in spec["tolerations"]
+
+
+@pytest.mark.parametrize(("names", "subject"), [("a", "a"), ("ba", "a (and 1 other pod)"), ("cba", "a (and 2 other pods)")])
+def test_a_stricter_namespace_warns_of_its_pods(api, names, subject):
+    for name in names:
+        api(create("pods", "default", pod(name, {"hostNetwork": True})))
+    request = patch("namespaces", "", "default", {"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "baseline"}}})
+    request.options = {**request.options, "warnings": []}
+    api(request)
+    assert request.options["warnings"] == [
+        'existing pods in namespace "default" violate the new PodSecurity enforce level "baseline:latest"',
+        f"{subject}: host namespaces",
+    ]
+
+
+def test_a_policy_that_only_warns_admits_the_object(api):
+    policy(api, {"expression": "false", "message": "no"}, actions=("Warn",))
+    request = create("configmaps", "default", config_map())
+    request.options = {**request.options, "warnings": []}
+    api(request)
+    assert request.options["warnings"] == ["Validation failed for ValidatingAdmissionPolicy 'p' with binding 'b': no"]

@@ -9,10 +9,10 @@ from kubesim import Cluster
 from kubesim.api.conditions import get_condition
 from kubesim.controllers import endpoints, pod_gc, pods_by_node
 from kubesim.controllers.cronjob.schedule import _next_midnight, zone
-from kubesim.controllers.deployment.revisions import _extended_history, replica_set_of_revision
+from kubesim.controllers.deployment.revisions import _extended_history, replica_set_of_revision, rolled_back
 from kubesim.controllers.disruption import _prune_disrupted_pods
 from kubesim.controllers.horizontal_pod_autoscaler.behaviour import History
-from kubesim.controllers.horizontal_pod_autoscaler.replicas import _is_warming_up
+from kubesim.controllers.horizontal_pod_autoscaler.replicas import TotalEstimate, _is_warming_up
 from kubesim.controllers.job.indexes import first_missing
 from kubesim.controllers.node_lifecycle import Zones
 from kubesim.controllers.resource_claim import _create_claim_request
@@ -235,3 +235,20 @@ def test_a_claim_gets_the_first_of_the_smallest_volumes_that_it_selects():
     claim = {"metadata": {"name": "c", "namespace": "default", "uid": "u"}, "spec": spec}
     volumes = [volume("small", "1Gi"), volume("slow", "2Gi", "slow"), volume("big", "3Gi"), volume("first", "2Gi"), volume("next", "2Gi")]
     assert best_match(claim, volumes, delayed=False)["metadata"]["name"] == "first"
+
+
+@pytest.mark.parametrize(("value", "replicas"), [(3749, 15), (3750, 20), (6250, 20), (6251, 26)])
+def test_a_metric_at_the_edge_of_the_tolerance_changes_nothing(value, replicas):
+    estimate = TotalEstimate({"type": "AverageValue", "averageValue": "250m"}, int, (), 20, 20, (0.75, 1.25))
+    assert estimate.replicas(value) == replicas
+
+
+def test_a_rollback_takes_the_users_annotations_from_the_old_revision():
+    revision = "deployment.kubernetes.io/revision"
+    new, old = (deployment("web", 1) | {"metadata": {"annotations": {revision: number, "cause": number}}} for number in "21")
+    assert rolled_back(new, old)["metadata"]["annotations"] == {revision: "2", "cause": "1"}
+
+
+def test_evicted_pods_are_collected_first():
+    old, evicted = {"metadata": {"name": "a"}, "status": {}}, {"metadata": {"name": "b"}, "status": {"reason": "Evicted"}}
+    assert sorted([old, evicted], key=pod_gc._deletion_order) == [evicted, old]

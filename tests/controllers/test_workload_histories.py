@@ -5,6 +5,7 @@ import pytest
 from kubesim import Cluster
 from kubesim.apiserver.requests import patch
 from kubesim.controllers.job.policies import match_failure_policy
+from kubesim.kernel.time import SECOND, parse_time
 from kubesim.testing import builders
 from tests.controllers.refusal_scenarios import claim_spec, job_spec, make, names, workload
 from tests.controllers.test_rare_states import messages
@@ -160,3 +161,57 @@ def test_a_run_starts_only_within_its_deadline(late, count):
     cluster.run_for("10m").run_for(late).patch("CronJob", "report", {"spec": {"suspend": False}})
     assert len(cluster.run_for("1m").list("Job")) == count
     assert len(cluster.run_for("9m").list("Job")) == count + 1
+
+
+def test_a_daemon_set_releases_a_pod_that_loses_its_labels():
+    cluster = settled(workload("DaemonSet"))
+    [name] = names(cluster, "Pod")
+    cluster.patch("Pod", name, {"metadata": {"labels": None}}, patch_type="merge")
+    assert "ownerReferences" not in cluster.run_until_converged().get("Pod", name)["metadata"]
+    assert len(cluster.list("Pod")) == 2
+
+
+def test_a_daemon_set_keeps_the_oldest_of_two_pods_on_a_node():
+    cluster = settled(workload("DaemonSet"))
+    [first] = cluster.list("Pod")
+    cluster.run_for("1m").apply(builders.pod("second", labels=first["metadata"]["labels"], nodeName="node-1"))
+    assert names(cluster.run_until_converged(), "Pod") == [first["metadata"]["name"]]
+
+
+@pytest.mark.parametrize(("kind", "child"), [("StatefulSet", "ControllerRevision"), ("Deployment", "ReplicaSet")])
+def test_a_child_that_loses_its_owner_is_adopted_again(kind, child):
+    cluster = settled(workload(kind))
+    [name] = names(cluster, child)
+    cluster.patch(child, name, {"metadata": {"ownerReferences": None}}, patch_type="merge")
+    if kind == "StatefulSet":  # as upstream, its controller does not watch revisions
+        cluster.scale(kind, "web", 1)
+    [found] = cluster.run_until_converged().list(child)
+    assert [each["uid"] for each in found["metadata"]["ownerReferences"]] == uids(cluster, kind)
+
+
+def test_a_resumed_job_starts_its_deadline_again():
+    cluster = Cluster(nodes=1)
+    cluster.apply(make("batch/v1", "Job", "work", spec=job_spec(60, suspend=True, activeDeadlineSeconds=100)))
+    cluster.run_for("10m").patch("Job", "work", {"spec": {"suspend": False}})
+    now = cluster.now
+    status = cluster.run_until_converged().get("Job", "work")["status"]
+    assert (status["startTime"], status["succeeded"]) == (now, 1)
+
+
+@pytest.mark.parametrize("index", ["0", "2"])
+def test_a_pod_with_a_duplicate_or_invalid_index_is_deleted(index):
+    cluster = Cluster(nodes=1)
+    cluster.apply(make("batch/v1", "Job", "work", spec=job_spec(600, completionMode="Indexed", completions=2, parallelism=2)))
+    own = names(cluster.run_for("1m"), "Pod")
+    stray = builders.pod("stray", labels=cluster.get("Pod", own[0])["metadata"]["labels"], nodeSelector={"never": "scheduled"})
+    stray["metadata"]["annotations"] = {"batch.kubernetes.io/job-completion-index": index}
+    cluster.apply(stray)
+    assert names(cluster.run_for("1m"), "Pod") == own
+
+
+def test_the_back_off_of_an_index_starts_at_ten_seconds_and_doubles():
+    spec = job_spec(0, completionMode="Indexed", completions=1, backoffLimitPerIndex=2)
+    spec["template"]["spec"]["containers"][0]["command"] = ["false"]
+    pods = settled(make("batch/v1", "Job", "work", spec=spec)).list("Pod")
+    times = sorted(parse_time(each["metadata"]["creationTimestamp"]) // SECOND for each in pods)
+    assert [times[1] - times[0], times[2] - times[1]] == pytest.approx([10, 20], abs=3)

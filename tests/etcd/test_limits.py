@@ -76,6 +76,7 @@ def test_fragments_are_as_long_as_they_can_be_below_the_limit():
         assert [len(each["events"]) for each in fragments] == counts
         assert [each.get("fragment") for each in fragments] == [True] * (len(counts) - 1) + [None]
     assert list(split_into_fragments({"events": events[:1]}, 1)) == [{"events": events[:1]}]
+    assert len(list(split_into_fragments({"events": events[:2]}, 1))) == 2
 
 
 @pytest.mark.parametrize("bits", [7, 11, 14, 21, 28, 35, 63])

@@ -181,3 +181,21 @@ def test_the_back_off_of_a_crash_loop_doubles_up_to_five_minutes():
     waits = [later - earlier for earlier, later in pairwise(starts.values())]
     assert waits == pytest.approx([0, 10, 20, 40, 80, 160, 300, 300, 300], abs=4)
     assert small.converge()
+
+
+@pytest.mark.parametrize(("used", "is_evicted"), [(100 * MI, False), (100 * MI + 4096, True)])  # usage is counted in pages
+@pytest.mark.parametrize("limit_of", ["volume", "pod", "container"])
+def test_a_pod_may_use_all_of_a_storage_limit(limit_of, used, is_evicted):
+    limited = container(resources={"limits": {"ephemeral-storage": "100Mi"}})
+    if limit_of == "volume":
+        annotations = {"kubesim.dev/usage-volume": f"v {used}"}
+        mounting = container(volumeMounts=[{"name": "v", "mountPath": "/v"}])
+        spec = {"containers": [mounting], "volumes": [{"name": "v", "emptyDir": {"sizeLimit": "100Mi"}}]}
+    else:
+        annotations = {"kubesim.dev/usage-ephemeral-storage.app": f"0s=0,10s={used}"}
+        roomy = container("other", resources={"limits": {"ephemeral-storage": "1Gi"}})
+        spec = {"containers": [limited] if limit_of == "pod" else [limited, roomy]}
+    small = world()
+    small.place(pod(annotations=annotations, **spec))
+    small.run(60)
+    assert small.status().get("reason") == ("Evicted" if is_evicted else None)

@@ -20,6 +20,10 @@ VOLUME = {"volumes": [{"name": "v", "emptyDir": {}}]}
         ("echo a | cat -", ["a"], 0),
         ("echo a > /v/f; echo b >> /v/f; tail -n 1 /v/f; head -n 1 /v/f", ["b", "a"], 0),
         ("test a", [], 0),
+        ("test a != a", [], 1),
+        ("echo a > /v/.f; echo a > /v/g; ls /v; ls -A /v", ["g", ".f", "g"], 0),
+        ("echo a > /v/f; echo a > /v/g; rm /v/f; ls /v", ["g"], 0),
+        ("A=1; env A=2 true; echo $A", ["1"], 0),
         ("test ''", [], 1),
     ],
 )
@@ -96,3 +100,36 @@ def test_a_pod_waits_for_its_trust_bundle(source, phase):
     spec = {"signerName": "example.com/ca", "trustBundle": "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"}
     cluster.apply({"apiVersion": "certificates.k8s.io/v1", "kind": "ClusterTrustBundle", "metadata": metadata, "spec": spec})
     assert cluster.run_for("3m").get("Pod", "web")["status"]["phase"] == phase
+
+
+def test_a_deadline_can_be_added_to_a_running_pod():
+    cluster = Cluster(nodes=1)
+    cluster.apply(pod())
+    cluster.run_for("50s").patch("Pod", "web", {"spec": {"activeDeadlineSeconds": 100}})
+    assert [cluster.run_for(wait).get("Pod", "web")["status"].get("reason") for wait in ("45s", "10s")] == [None, "DeadlineExceeded"]
+
+
+def test_a_container_starts_after_its_post_start_hook():
+    cluster = Cluster(nodes=1)
+    cluster.apply(pod(containers=[container(lifecycle={"postStart": {"exec": {"command": ["sleep", "30"]}}})]))
+    assert [cluster.run_for(wait).get("Pod", "web")["status"]["phase"] for wait in ("29s", "10s")] == ["Pending", "Running"]
+
+
+def test_a_failed_post_start_hook_kills_its_container():
+    cluster = started({"lifecycle": {"postStart": {"exec": {"command": ["false"]}}}})
+    assert [each["message"] for each in cluster.events(reason="Killing")] == ["FailedPostStartHook"]
+
+
+def test_a_probe_of_an_unknown_port_is_reported():
+    cluster = Cluster(nodes=1)
+    cluster.apply(pod(containers=[container(readinessProbe={"httpGet": {"port": "web"}})]))
+    [event] = cluster.run_for("20s").events(reason="Unhealthy")
+    assert event["message"] == 'Readiness probe errored and resulted in unknown state: strconv.Atoi: parsing "web": invalid syntax'
+
+
+def test_a_node_of_a_dump_that_was_down_can_return():
+    cluster = Cluster(nodes=2).run_until_converged()
+    cluster.fail_node("node-1")
+    restored = Cluster.from_snapshot(cluster.run_for("2m").list("Node"))
+    restored.restore_node("node-1")
+    assert not restored.run_for("2m").get("Node", "node-1")["spec"].get("taints")

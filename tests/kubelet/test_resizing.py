@@ -107,3 +107,32 @@ def test_the_most_important_pod_grows_first() -> None:
     world.run(60)
     assert (cpus(world, "high")[0], cpus(world, "low")[0]) == ("3", "1")
     assert "PodResizePending" in resizes(world, "low")
+
+
+def test_a_deferred_resize_is_reported_once_for_each_generation_and_keeps_its_time() -> None:
+    def pending() -> dict[str, Any]:
+        return next(each for each in world.status()["conditions"] if each["type"] == "PodResizePending")
+
+    world = world_of(web={"resources": amounts("1")}, other={"resources": amounts("2")})
+    resize(world, "web", "3")
+    world.run(10)
+    first = pending()
+    resize(world, "web", "4")
+    world.run(10)
+    assert (pending()["observedGeneration"], pending()["lastTransitionTime"]) == (3, first["lastTransitionTime"])
+    deferred = [message for _, reason, message in world.events() if reason == "ResizeDeferred"]
+    assert len(deferred) == 2 and f'"error":"{pending()["message"]}"' in deferred[1]
+    resize(world, "web", "1")
+    world.run(1)
+    assert resizes(world, "web") == {}
+
+
+def test_a_resize_is_in_progress_until_its_container_has_stopped() -> None:
+    world = World(images=IMAGES)
+    world.place(pod(annotations={"kubesim.dev/stop-delay": "10s"}, containers=[container(resources=amounts("1"), resizePolicy=CPU)]))
+    world.run(5)
+    resize(world, "web", "2")
+    world.run(8)
+    assert list(resizes(world, "web")) == ["PodResizeInProgress"]
+    world.run(5)
+    assert (resizes(world, "web"), cpus(world, "web")) == ({}, ("2", "2", 1))

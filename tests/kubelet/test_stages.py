@@ -140,3 +140,12 @@ def test_finalizers(present: list[str], change: dict[str, Any], wanted: list[str
 def test_texts_of_yaml_and_quotes() -> None:
     assert as_yaml({"b": [{"x": "1", "y": {}}, 2], "a": None}, 1) == '\n  "a": null\n  "b":\n    - "x": "1"\n      "y": {}\n    - 2'
     assert quoted('a"b') == '"a\\"b"' and quoted(5) == '"5"' and quoted(None) == '"null"'
+
+
+def test_both_of_two_matching_stages_are_drawn() -> None:
+    stages, stream = [read("a", weight=1), read("b", weight=1)], Stream(0, "x")
+    assert {choose(stages, pod(), stream).name for _ in range(20)} == {"a", "b"}
+
+
+def test_the_next_stage_is_immediate_only_on_request() -> None:
+    assert (read().is_immediate, read(immediateNextStage=True).is_immediate) == (False, True)

@@ -92,3 +92,21 @@ def test_a_json_patch_of_a_custom_resource_is_nested_under_its_root():
     selector = {"matchExpressions": [{"expression": "self.spec.size == 1"}]}
     cluster.run_for("1s").apply(stage("grow", selector, "Site", "example.com/v1", next={"patches": [patch]}))
     assert cluster.run_for("1s").get("Site", "blog")["spec"] == {"size": 2}
+
+
+def test_a_deleted_stage_no_longer_applies():
+    cluster = with_bare_node(stage("run", PENDING, next={"statusTemplate": RUN}), stage("end", DELETED, next={"delete": True}))
+    cluster.delete("Stage", "run")
+    assert start(cluster.run_for("1s"), "a")["status"]["phase"] == "Pending"
+
+
+def test_a_change_of_the_object_restarts_the_delay():
+    cluster = with_bare_node(stage("run", PENDING, delay={"durationMilliseconds": 5000}, next={"statusTemplate": "phase: Running"}))
+    start(cluster, "a")
+    cluster.patch("Pod", "a", {"metadata": {"labels": {"a": "b"}}})
+    assert [cluster.run_for(wait).get("Pod", "a")["status"]["phase"] for wait in ("4500ms", "1s")] == ["Pending", "Running"]
+
+
+def test_a_template_can_ask_for_the_address_of_its_own_pod():
+    cluster = with_bare_node(stage("run", PENDING, next={"statusTemplate": "{phase: Running, podIP: {{ PodIP }} }"}))
+    assert start(cluster, "a")["status"]["podIP"].endswith(".2")

@@ -176,6 +176,7 @@ def test_a_graceful_shutdown() -> None:
     world.kubelets.shut_down("node-0")
     world.run(1)
     assert (conditions(world)["Ready"]["status"], conditions(world)["Ready"]["message"]) == ("False", "node is shutting down")
+    assert ("Normal", "NodeNotReady", "Node node-0 status is now: NodeNotReady") in world.events("node-0")
     quick = world.status("quick")
     message = "Pod was terminated in response to imminent node shutdown."
     assert (quick["phase"], quick["reason"], quick["message"]) == ("Failed", "Terminated", message)

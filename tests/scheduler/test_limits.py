@@ -1,5 +1,6 @@
 """Limits in the scheduler's configuration and plugins, at their edges and one past them."""
 
+import numpy as np
 import pytest
 
 from kubesim.scheduler.config.configuration import ConfigurationError, read_configuration
@@ -7,6 +8,7 @@ from kubesim.scheduler.framework.pod_reads import Reads
 from kubesim.scheduler.plugins.devices.capacity import _is_allowed, _rounded
 from kubesim.scheduler.plugins.node_resources_balanced_allocation import _balance
 from kubesim.scheduler.plugins.node_volume_limits import _has_higher_limit
+from kubesim.scheduler.plugins.volumes.scores import _mean_score
 from kubesim.scheduler.state.node_selector import as_int64
 
 NANO = 10**9
@@ -80,3 +82,9 @@ def test_an_index_beyond_a_list_reads_nothing():
     for index in (-3, -2, 1, 2):
         reads[index]
     assert reads.part_of(["a", "b"]) == {"-3": None, "-2": ["a"], "1": ["b"], "2": None}
+
+
+def test_only_the_classes_of_which_a_node_has_a_request_count_in_its_volume_score():
+    """Each row pair is requested and capacity, on two nodes. The score is 10 more than the percentage in use."""
+    by_class = {"a": np.array([[1, 1], [2, 2]]), "b": np.array([[0, 1], [0, 5]])}
+    assert _mean_score(by_class, range(10, 111)).tolist() == [60, 45]

@@ -1,5 +1,7 @@
 """What a custom plugin returns is checked, and a mistake names the plugin."""
 
+from contextlib import nullcontext
+
 import numpy as np
 import pytest
 
@@ -87,3 +89,12 @@ def test_a_scalar_plugin_may_have_only_a_pre_filter(mode):
 def test_a_resource_that_no_node_can_have_is_named():
     with pytest.raises(PluginError, match="'CPU'; expected cpu"):
         run(ScalarPlugin, score_node=lambda self, pod, node: node.free("example.com/absent") + node.free("CPU"))
+
+
+@pytest.mark.parametrize(("low", "high", "warns"), [(1.5, 2, True), (1.5, 2.5, False), (1.5, 1.5, False), (0.5, 0.5, True)])
+def test_fractions_are_suspect_only_within_one_step(low, high, warns):
+    def score(self, state, rows):
+        return np.where(self.table.index(rows) == 0, low, float(high))
+
+    with pytest.warns(RuntimeWarning) if warns else nullcontext():
+        assert bool(run(Plugin, **SCORES, score=score).warnings) == warns

@@ -9,7 +9,9 @@ import pytest
 import kubesim
 from kubesim import BatchQueue
 from kubesim.studies.compare.custom_metrics import measure, read_metrics
+from kubesim.studies.demand import _resolve_workload
 from kubesim.studies.fault_source import _as_json
+from kubesim.studies.plugins import load_plugin
 from kubesim.studies.replay.batch.assembly import _has_complex_constraints
 from kubesim.studies.replay.external.options import ExternalScheduler, read_external_scheduler
 from kubesim.studies.replay.external.program import _configuration, _filled
@@ -146,3 +148,21 @@ def test_the_configuration_of_an_external_scheduler_is_completed(tmp_path):
         "clientConnection": {"qps": -1, "burst": 5, "kubeconfig": "given"},
         "extenders": [{"port": 80, "url": "http://localhost:80"}],
     }
+
+
+def test_a_recorded_taint_can_be_removed_again(tmp_path):
+    versions = [changed(node("a", taints=[TAINT])), changed(node("a"), resourceVersion="901")]
+    cluster, _ = replayed(tmp_path, [event(10, "patch", versions[0]), event(100, "patch", versions[1])])
+    assert not cluster.get("Node", "a")["spec"].get("taints")
+
+
+def test_a_demand_can_name_the_namespace_of_its_workload():
+    texts = ("shop/Deployment/web", "Deployment/web")
+    assert [_resolve_workload(kubesim.Cluster(nodes=0), text)[1:] for text in texts] == [("web", "shop"), ("web", "default")]
+
+
+def test_an_error_in_a_plugin_file_names_its_line(tmp_path):
+    path = tmp_path / "mine.py"
+    path.write_text("\n\nint('x')\n")
+    with pytest.raises(ValueError, match=r"mine\.py:3"):
+        load_plugin(f"{path}:Mine")

@@ -40,7 +40,7 @@ def test_the_invariants_of_replicas(healthy, resource, damage, message):
     assert [message in each for each in found] == [True] * bool(message)
 
 
-@pytest.mark.parametrize(("setup", "expected"), [("1", 3), ("5", 7)])
+@pytest.mark.parametrize(("setup", "expected"), [("0", 3), ("5", 7)])
 def test_the_watchdog_counts_a_sidecar_beside_all_later_containers(setup, expected):
     def container(cpu, **more):
         return {"resources": {"requests": {"cpu": cpu}}, **more}
@@ -102,6 +102,13 @@ def test_ignored_keys_may_differ_between_runs():
         value = "ab"[next(numbers) % 2]
         quorum.spawn(lambda: quorum.client().put("runs/last", value), name="writer").join()
 
-    with pytest.raises(Violation, match="not deterministic"):
+    with pytest.raises(Violation, match="not deterministic without faults: in a later run"):
         explore_quorum(scenario, faults="pause", budget=0)
     assert explore_quorum(scenario, faults="pause", budget=0, ignore=["runs/*"]).passed
+
+
+def test_a_deployment_whose_replica_sets_want_another_number_is_named(healthy):
+    objects = json.loads(json.dumps(healthy))
+    objects["replicasets.apps"][0]["spec"]["replicas"] = 1
+    [message] = invariants.deployments(objects.get)
+    assert "wants 2 Pods; its ReplicaSets want [1]" in message

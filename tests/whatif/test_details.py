@@ -171,6 +171,8 @@ def test_capacity_says_what_fits_only_by_preemption():
 def test_capacity_counts_whole_sets_of_workloads():
     answer = whatif.capacity(running("a"), deployment("web", 2, cpu="1"), deployment("db", 3, cpu="1"))
     assert (answer.unit, answer.fits, answer.required, answer.harmful) == ("set", 0, 1, True)
+    answer = whatif.capacity(running("a"), deployment("web", 1, cpu="1"), deployment("db", 1, cpu="1"))
+    assert tables(answer)["What fits"] == [(WEB, 2), ("default/Deployment/db", 2)]
 
 
 def test_capacity_keeps_a_pod_on_the_node_that_it_names():
@@ -193,6 +195,8 @@ def test_the_tables_of_a_preflight():
     found = tables(whatif.preflight(cluster))
     [(title, rows), (_, minor)] = found.items()
     assert title.startswith("1. ") and [subject for subject, _, _ in minor if subject == WEB] == [WEB]
+    accepted = tables(whatif.preflight(cluster, accept=[title.removeprefix("1. ")]))["Accepted"]
+    assert accepted == [(title.removeprefix("1. "), rows[0][1])]
     assert rows[1] == ("Change", "default/PodDisruptionBudget/db, spec.minAvailable: allow one Pod to be unavailable, or run 2 replicas")
 
 

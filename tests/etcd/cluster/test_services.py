@@ -6,10 +6,12 @@ from kubesim._core.store.revision_store import Compacted, FutureRevision
 from kubesim.etcd.alarms import CorruptCluster, NoSpace
 from kubesim.etcd.api import concurrency
 from kubesim.etcd.api.calls import start
-from kubesim.etcd.api.context import Call
+from kubesim.etcd.api.context import ApiSettings, Call, Context
+from kubesim.etcd.api.server import BY_PATH, unary
 from kubesim.etcd.api.watch_stream import WatchStream
 from kubesim.etcd.auth import errors
 from kubesim.etcd.auth.store import READ, WRITE, AuthStore, Permission
+from kubesim.kernel.time import SECOND
 from tests.etcd.cluster.test_api import Api
 
 SERVICES = {"Election": "v3electionpb", "Lock": "v3lockpb"}
@@ -159,3 +161,40 @@ def test_a_permission_is_replaced_and_a_deleted_role_leaves_its_users():
     assert (auth.roles["kept"], auth.users["ann"].roles) == ([Permission(b"a", b"", WRITE)], ("kept",))
     with pytest.raises(errors.PermissionNotGranted):
         auth.revoke_permission("kept", b"a", b"b")
+
+
+def test_an_idle_watch_is_told_of_progress_again_and_again(member):
+    messages = []
+    context = Context(member.context.member, member.context.service, ApiSettings(progress_ns=SECOND), 1)
+    context._configure_new_state()
+    WatchStream(context, Call(), messages.append).receive({"create_request": {"key": b"a", "progress_notify": True}})
+    member.ask("KV/Put", key=b"a")
+    member.world.run(3.5)  # the first of three ticks follows an event
+    assert [len(each.get("events", ())) for each in messages] == [0, 1, 0, 0]
+
+
+def test_the_end_of_a_prefix_is_the_next_one():
+    assert list(map(concurrency.prefix_end, (b"a/", b"a\xff", b"\xff"))) == [b"a0", b"b", b"\0"]
+
+
+@pytest.mark.parametrize(
+    ("method", "request_"),
+    [
+        ("Maintenance/Hash", {}),
+        ("Maintenance/Alarm", {"action": "ACTIVATE", "alarm": "NOSPACE"}),
+        ("KV/Txn", {"success": [{"request_range": {"key": b"a"}}]}),
+        ("KV/Txn", {"compare": [{"key": b"a"}]}),
+    ],
+)
+def test_a_user_without_permissions_is_refused(member, method, request_):
+    state = member.context.state
+    for name in ("root", "ann"):
+        state.auth.add_user(name, "")
+        state.tokens.add(name, name, member.world.kernel.now_ns)
+    state.auth.grant_role("root", "root")
+    state.auth.enable()
+    errors_seen = []
+    for name in ("ann", "root"):
+        start(unary(member.context, Call(name), BY_PATH[f"/etcdserverpb.{method}"], request_), lambda _, error: errors_seen.append(error))
+        member.world.run(0.1)
+    assert list(map(type, errors_seen)) == [errors.PermissionDenied, type(None)]
