@@ -6,6 +6,9 @@ import pytest
 
 from kubesim import Cluster
 from kubesim.apiserver.requests import Request
+from kubesim.kernel.time import MINUTE
+from kubesim.scheduler import ScalarPlugin
+from kubesim.scheduler.framework.contract import Wait
 from kubesim.selftest.lab import Lab
 from kubesim.testing import builders
 from tests.property.test_every_controller import begin
@@ -106,6 +109,30 @@ def test_a_pod_that_is_deleted_while_it_is_being_bound_makes_room():
     cluster.apply(builders.pod("first", cpu="5"), builders.pod("second", cpu="5"))
     cluster.run_for("500ms").delete("Pod", "first")  # the scheduler has yet to see either Pod
     assert cluster.run_for("20s").get("Pod", "second")["spec"]["nodeName"] == "node-1"
+
+
+class Stalling(ScalarPlugin):
+    name = "Stalling"
+
+    def permit(self, pod, row):
+        return Wait(10 * MINUTE) if pod.name == "first" else None
+
+
+def test_a_pod_that_is_deleted_while_it_waits_for_its_permit_makes_room():
+    cluster = Cluster(nodes=1, scheduler_plugins=[Stalling])
+    cluster.apply(builders.pod("first", cpu="5"), builders.pod("second", cpu="5"))
+    cluster.run_for("20s").delete("Pod", "first")
+    assert cluster.run_for("20s").get("Pod", "second")["spec"]["nodeName"] == "node-1"
+
+
+def test_freed_cpu_wakes_a_pod_while_another_waits_for_its_affinity():
+    term = {"labelSelector": {"matchLabels": {"app": "absent"}}, "topologyKey": "kubernetes.io/hostname"}
+    beside = {"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}
+    cluster = Cluster(nodes=1, backlog="screened")
+    first = builders.pod("first", cpu="5", restartPolicy="Never")
+    first["metadata"]["annotations"] = {"kubesim.dev/run-for": "20s"}  # its end is a single event, unlike a deletion
+    cluster.apply(first, builders.pod("second", cpu="5"), builders.pod("lonely", affinity=beside))
+    assert cluster.run_for("40s").get("Pod", "second")["spec"]["nodeName"] == "node-1"
 
 
 def test_a_lost_wake_up_is_noticed():
