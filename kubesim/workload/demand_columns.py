@@ -16,8 +16,7 @@ from kubesim.api import quantity
 from kubesim.workload.demand_times import is_time_of_day, unit_in
 from kubesim.workload.traces.cells import BYTE_UNITS
 from kubesim.workload.traces.rows import PODS
-from kubesim.workload.traces.tables.content import header_key
-from kubesim.workload.traces.tables.grid import Grid
+from kubesim.workload.traces.tables import Grid, header_key
 
 RESOURCES = ("cpu", "memory")
 WORKLOAD = "workload"

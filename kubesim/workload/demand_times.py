@@ -10,21 +10,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from kubesim.kernel.time import SECOND
 from kubesim.workload.traces import cells as trace_cells
 from kubesim.workload.traces.csv_rows import Row, decimal_mark
-from kubesim.workload.traces.tables.grid import Grid
+from kubesim.workload.traces.tables import Grid, guesses
 
 CELL = "cell"  # the only field of the rows made here
 EPOCH_MIN_NS = 10**9 * SECOND  # a later time is taken as a Unix timestamp, not as an offset from the start
-EPOCH_UNITS = {"ns": 1e18, "us": 1e15, "ms": 1e12}  # the smallest number that is taken as a Unix timestamp in each unit
 SERIAL_DAYS = (36_526, 54_789)  # the serial day numbers that spreadsheets use for the years 2000 to 2049
-_UNITS = {  # a unit -> a regular expression for its names in a header
-    "ns": "ns|nanos|nanoseconds?",
-    "us": "us|micros|microseconds?",
-    "ms": "ms|millis|milliseconds?",
-    "s": "s|secs?|seconds?",
-    "m": "m|mins?|minutes?",
-    "h": "h|hrs?|hours?",
-    "d": "d|days?",
-}
 # Such as "2026-03-01 1:30:15 PM". The groups are the date, the hour, the minute, the seconds with their colon, and A or P.
 _TIME_OF_DAY = re.compile(r"(?:(.+) )?(\d+):(\d\d)(:\d\d(?:\.\d+)?)?(?:\s?([AP])M)?", re.IGNORECASE)
 # Such as 20260301 or 202603010800. The groups are the year, the month, the day and the time.
@@ -67,7 +57,7 @@ def is_time_of_day(text: str) -> bool:
 
 def unit_in(title: str) -> str:
     """Return the unit of time that a header names, as in ``hour`` or ``time_ms``, or ""."""
-    return next((unit for word in _words(title) for unit, names in _UNITS.items() if re.fullmatch(names, word)), "")
+    return next((unit for word in _words(title) for unit, names in guesses.TIME_WORDS.items() if re.fullmatch(names, word)), "")
 
 
 def _words(title: str) -> list[str]:
@@ -94,14 +84,13 @@ def _with_24_hour_time(text: str) -> str:
 
 def _infer_unit(title: str, rows: Sequence[Row]) -> str:
     """Return the unit of bare numbers: the one in the header, or else the one that makes them Unix timestamps, or else seconds."""
-    words = _words(title)
     header_unit = unit_in(title)
     numbers = [number for row in rows if (number := row.number(CELL)) is not None]
     if not numbers or header_unit not in ("", "s"):
         return header_unit
     are_serial_days = SERIAL_DAYS[0] <= min(numbers) and max(numbers) <= SERIAL_DAYS[1]
-    look_like_dates = "date" in words or any(number % 1 for number in numbers)
+    look_like_dates = "date" in _words(title) or any(number % 1 for number in numbers)
     if not header_unit and are_serial_days and look_like_dates:
         # The numbers could be dates, days or seconds, so ask for real dates or for a unit in the header.
         raise rows[0].error(CELL, expected="a date, or the header days or seconds: this may be a spreadsheet's number for a date")
-    return next((unit for unit, least in EPOCH_UNITS.items() if min(numbers) >= least), "s")
+    return guesses.unix_time_unit(float(min(numbers))) or "s"

@@ -36,6 +36,7 @@ TABLES = {
     "gaps as R writes them": "queued,length,cpu,req_mem\n0,3600,1,NA\n30,900,2,2048",
     "a resource without a name": "submit,duration,requested_number_of_resources\n0,3600,1\n30,900,2",
     "numbered resources": "submit,duration,res_0,res_1\n0,3600,1,5\n30,900,2,5",
+    "a word like a unit": "queued,microservice_duration,cpu\n0,3600,1\n30,900,2",
     "repeated names": "name,arrival,duration,procs\nrun,0,3600,1\nrun,30,900,2",
 }
 
@@ -176,3 +177,77 @@ def test_jobs_of_unknown_duration_are_left_out_and_accounted_for():
         trace = read_trace(rows)
     assert (trace.job_count, trace.read.rows, trace.read.core_hours) == (1, 3, 1)
     assert [(each.reason, each.rows) for each in trace.left_out] == [("jobs whose duration is -1, for unknown", 2)]
+
+
+def advised(rows):
+    """Return the error for a table, and the values of the options that it gives."""
+    with pytest.raises(ValueError, match="check these guesses") as error:
+        read_trace(rows)
+    return str(error.value), shlex.split(str(error.value).rpartition("(columns= in Python): ")[2])[1::2]
+
+
+@pytest.mark.parametrize(
+    ("header", "cells", "memory"),
+    [
+        ("req_tres", ["billing=9,cpu=4,gres/gpumem=16G,gres/gpu=2,mem=3G,node=1", "cpu=1,mem=512M"], ["3Gi", "512Mi"]),
+        ("AllocTRES", ["cpu=4,gres/gpu:a100=2,vmem=9G,mem=1.5G", "cpu=1"], ["1536Mi", "0"]),
+        ("resources", ['{"cpu": "4000m", "memory": "3G", "nvidia.com/gpu": 2}', "{'cpus': 1e0, 'memory': None}"], ["3G", "0"]),
+        ("resource_request", [{"cpus": 4, "gpus": 2, "memory": "1Gi"}, {"cpus": 1}], ["1Gi", "0"]),
+    ],
+)
+def test_requests_in_a_list_read_as_they_do_in_columns(header, cells, memory):
+    rows = [{"arrival": 0, "duration": 3600, header: cell} for cell in cells]
+    _, options = advised(rows)
+    assert options == [f"{field}={header}" for field in ("cpu", "gpu", "memory")]
+    plain = [{"arrival": 0, "duration": 3600, "cpu": cpu, "gpu": gpu, "memory": size} for cpu, gpu, size in zip((4, 1), (2, 0), memory)]
+    assert read_trace(rows, columns=options, warn=lambda text: None) == read_trace(plain)
+
+
+@pytest.mark.parametrize("gres", ["gpu:2", "gpu:1080ti:2", "gpu:2(IDX:0-1)", "tmp:100,gpu:v100:2", "cpu=8,gres/gpu=2"])
+def test_a_table_does_not_load_without_the_gpus_that_it_lists(gres):
+    rows = [{"arrival": 0, "duration": 3600, "procs": 1, "gres": cell} for cell in ("", gres, "tmp:100")]
+    _, options = advised(rows)
+    assert options == ["cpu=procs", "gpu=gres"]
+    assert read_trace(rows, columns=options).read.gpu_hours == 2
+    with pytest.raises(ValueError, match="'gres' looks like demand"):
+        read_trace(rows, columns="cpu=procs")
+    assert read_trace(rows, columns="cpu=procs,ignore=gres").read.gpu_hours == 0
+
+
+@pytest.mark.parametrize("other", [{"average_usage": "{'gpus': 0.5}"}, {"gres": "gpu:0"}, {"tres": "cpu=8,gres/gpumem=4G"}])
+def test_a_list_that_adds_no_request_is_only_an_unknown_column(other):
+    with pytest.warns(UserWarning, match="ignoring unknown columns"):
+        assert read_trace([{"arrival": 0, "duration": 3600, "cpu": 1, **other}]).read.core_hours == 1
+
+
+@pytest.mark.parametrize("cell", ["1:30", "gpu:v100"])
+def test_a_bad_request_with_a_colon_is_no_empty_list(cell):
+    with pytest.raises(ValueError, match="expected a whole number of GPUs"):
+        read_trace([{"arrival": 0, "duration": 60, "gpu": cell}])
+
+
+def test_the_gpus_of_a_node_are_not_offered_to_each_task():
+    error, options = advised([{"arrival": 0, "duration": 60, "ntasks": 12, "cpu": 1, "gres": "gpu:2"}])
+    assert options == ["instances=ntasks", "ignore=gres"]
+    assert "leave out the GPUs" in error
+
+
+@pytest.mark.parametrize(
+    ("times", "unit"),
+    [
+        ([0, 2e11, 9e11, 1.5e12, 2e12, 2.6e12], "us"),  # a month from the trace's start, with a median like a Unix time in ms
+        ([0, 2e14, 9e14, 1.5e15, 2e15, 2.6e15], "ns"),
+        ([1.4e12, 1.45e12, 1.5e12, 1.6e12, 1.7e12], "ms"),  # Unix times over nine years
+    ],
+)
+def test_large_times_since_the_start_are_told_from_unix_times(times, unit):
+    rows = [{"time": time, "duration": "1h", "cpu": 1} for time in times]
+    _, options = advised(rows)
+    assert options == [f"arrival=time:{unit}"]
+    assert read_trace(rows, columns=options).job_count == len(times)
+
+
+@pytest.mark.parametrize(("cpus", "option"), [((0.02, 0.5), "cpu=req_cpu:machine"), ((0.5, 2), "cpu=req_cpu")])
+def test_cpus_below_1_are_fractions_of_a_machine_if_the_memory_is(cpus, option):
+    _, options = advised([{"arrival": 0, "duration": 60, "req_cpu": cpu, "req_mem": 0.01} for cpu in cpus])
+    assert options == [option, "memory=req_mem:machine"]

@@ -45,7 +45,7 @@ class Row:
 
     def error(self, field: str, expected: str) -> ValueError:
         """Return the error for a bad cell."""
-        header = self.headers[field][0] if field in self.headers else field
+        header, _ = self.headers.get(field, (field, ""))
         if field in OPTIONAL_FIELDS:
             expected += f"; a trace can do without this column (columns= in Python): --column {shlex.quote('ignore=' + header)}"
         return ValueError(f"{self.location}: {header}: {self.cells.get(field, '')!r:.80}; expected {expected}")

@@ -25,7 +25,7 @@ COLUMNS = {
     **headers_for("per_node", "max_instance_per_node"),
     **headers_for("rdma", "rdma_request"),
     **headers_for("disk", "disk_request"),
-    **ignored_headers(f"{resource}_limit" for resource in ("cpu", "gpu", "rdma", "memory", "disk")),
+    **ignored_headers(("cpu_limit", "gpu_limit", "rdma_limit", "memory_limit", "disk_limit")),
 }
 LAYOUT = Layout(COLUMNS, PODS.required)
 

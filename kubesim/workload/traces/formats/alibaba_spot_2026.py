@@ -20,6 +20,7 @@ from kubesim.workload.traces.tables import Content, Layout, headers_for, to_fram
 FILES, NODE_FILES = ("job_info_df",), ("node_info_df",)  # the usual file names, without suffixes
 # ``headers_for(field, header)`` maps a header of the file to a standard field. The header defaults to the field's name.
 COLUMNS = {
+    **PODS.columns,
     **headers_for("name", "job_name"),
     **headers_for("owner", "organization"),
     **headers_for("instances", "worker_num"),
@@ -28,7 +29,7 @@ COLUMNS = {
 # A ``Layout`` describes a table's columns. LAYOUT (the jobs) and MACHINES (the nodes) extend the generic layouts PODS and NODES.
 # A table must have at least one field from each tuple in ``required``. ``fallbacks`` are headers that are used only if no other header
 # supplies their field. ``can_map=False`` means that the user's ``mapping`` does not apply.
-LAYOUT = Layout({**PODS.columns, **COLUMNS}, PODS.required, PODS.fallbacks)
+LAYOUT = Layout(COLUMNS, PODS.required, PODS.fallbacks)
 MACHINES = NODES._replace(columns={**NODES.columns, **headers_for("gpu", "gpu_capacity_num")}, required=(("cpu",),))
 
 

@@ -145,7 +145,7 @@ class Frame:
     def set(self, field: str, values: Any, unit: str = "") -> None:
         """Set a field to a sequence with a value for each row, or to one scalar for all rows."""
         self.cells[field] = Cells.of(np.full(len(self), values) if np.isscalar(values) else values)
-        header = self.headers[field][0] if field in self.headers else field
+        header, _ = self.headers.get(field, (field, ""))
         self.headers[field] = (header, unit)
 
     def drop(self, *fields: str) -> None:

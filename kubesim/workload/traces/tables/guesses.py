@@ -46,6 +46,13 @@ REQUEST_HEADERS = {  # field -> a pattern for the words in a header that suggest
     "memory": r"(?:mem|memory|ram)(?:[kmgt]i?b|bytes)?",
     "instances": r"instances?|inst|replicas?|workers?|tasks|pods|nodes?|hosts|machines|servers|parallelism|worldsize",
 }
+_LIST_HEADER = r"(?i).*(?:[gt]res|resources?|requests?)"  # of a column whose cells may list several requests by name
+# Matches a whole cell that is such a list. The group is the amount of the resource "{}", if the list has it.
+_LISTED_AMOUNT = r"""(?x)
+    ^(?= \W*[a-z] .* [:=][ '"]*\d )     # a list begins with a name, and has a number after a colon or an equals sign
+    (?: .*? \b(?:{}) (?::[\w.-]+)?      # the resource, perhaps with a model, as in gpu:v100:2
+        ['"]?[:=][ '"]* (\d[\w.+-]*) )?  # its amount, with any unit or exponent
+    .*"""
 _NO_IDENTIFIER = "(?!(?:node|instance|worker|replica|inst)$)"  # as a whole header, these words are identifiers, not counts
 # Words that may end the header of a time, as in "created_at".
 _TIME = "(?:time|timestamp|ts|date|datetime|at|on)"
@@ -82,11 +89,18 @@ DATE_FORMATS = (
 )
 TIME_FORMATS = (" %H:%M:%S", " %H:%M", " %H:%M:%S.%f", " %I:%M:%S %p", " %I:%M %p", "")
 CONSTANTS = {"arrival": "0", "duration": "1h"}  # offered where no column could give the field
-_TIME_WORDS = {"ns": "ns|nanos.*", "us": "us|micros.*", "ms": "ms|msecs?|millis.*", "s": "s|secs?|seconds?"}
-_TIME_WORDS |= {"min": "mins?|minutes?", "h": "h|hrs?|hours?", "d": "days?"}
+TIME_WORDS = {  # a unit -> a pattern for its names in a header
+    "ns": "ns|nanos|nanosecs?|nanoseconds?",
+    "us": "us|micros|microsecs?|microseconds?",
+    "ms": "ms|msecs?|millis|millisecs?|milliseconds?",
+    "s": "s|secs?|seconds?",
+    "min": "m|mins?|minutes?",
+    "h": "h|hrs?|hours?",
+    "d": "d|days?",
+}
 _BYTE_WORDS = {"B": "bytes"} | {unit: unit.lower() for unit in MEMORY_SUFFIXES}
 # field -> unit -> a pattern for the words in a header that name this unit
-UNIT_WORDS = {"cpu": {"m": "milli.*"}, "memory": _BYTE_WORDS} | dict.fromkeys(TIME_HEADERS, _TIME_WORDS)
+UNIT_WORDS = {"cpu": {"m": "milli.*"}, "memory": _BYTE_WORDS} | dict.fromkeys(TIME_HEADERS, TIME_WORDS)
 UNIX_MILLISECONDS_MIN = 1e11
 UNIX_TIME_UNITS = ((1e17, "ns"), (1e14, "us"), (UNIX_MILLISECONDS_MIN, "ms"))  # the least value of a Unix time in each
 MEMORY_UNITS = ((2**24, "B"), (2**18, "KiB"), (200, "MiB"), (0, "GiB"))  # the least plausible median in each
@@ -107,9 +121,12 @@ def advice(found: Found, missing: Sequence[Sequence[str]] = (), unknown: Sequenc
     for column, field in demands.items():
         if field == "ignore" or chosen.setdefault(field, column) != column:
             ignored.append(column)
-    if "instances" in chosen and _splits_totals(found, chosen):
+    if _splits_totals(found, chosen):
         chosen["nodes"] = chosen.pop("instances")
     remarks = ""
+    if _has_words(chosen, "gpu", "gres") and _has_words(chosen, "instances", "tasks"):  # each task would get all the GPUs of its node
+        ignored.append(chosen.pop("gpu"))
+        remarks += "the options below leave out the GPUs, since GRES are per node and the Pods are tasks; "
     candidates = _likely_columns(found, missing, [column for column in unknown if column not in demands])
     for field, (first, *rest) in candidates.items():
         chosen[field] = first
@@ -169,6 +186,11 @@ def unix_origin(numbers: np.ndarray) -> float:
     return earliest if least_plausible < earliest < UNIX_MILLISECONDS_MIN else 0
 
 
+def unix_time_unit(number: float) -> str:
+    """Return the unit in which a number is a Unix time, or "" if it is too small for any unit but seconds."""
+    return next((unit for least, unit in UNIX_TIME_UNITS if number >= least), "")
+
+
 def option(column: TitledColumn, field: str, unit: str = "") -> str:
     """Return the option that maps a column to a field, quoted for a shell."""
     return "--column " + shlex.quote(f"{field}={column.reference}:{unit}".removesuffix(":"))
@@ -193,6 +215,30 @@ def demand_columns(header: Sequence[str], unknown: Iterable[TitledColumn], suppl
     return demands
 
 
+def demands_in_lists(unknown: Iterable[TitledColumn], supplied: Set[str]) -> dict[TitledColumn, str]:
+    """Return the amounts of each request that is not ``supplied``, but that an unknown column such as "req_tres" lists."""
+    demands = {}
+    for column, field in product(unknown, REQUEST_FIELDS):
+        # Looking for "cpu", "mem" or "gpu" is much quicker than parsing the lists.
+        if field not in supplied and re.fullmatch(_LIST_HEADER, column.title) and column.cells.has(field[:3]):
+            amounts = listed_amounts(column, field)
+            if _has_amounts(amounts.cells, field):
+                demands[amounts] = field
+    return demands
+
+
+def listed_amounts(column: TitledColumn, field: str) -> TitledColumn:
+    """Return a column in which each list of requests is replaced by the amount of one field, or by "" if the list lacks it.
+
+    A list is written as Slurm's TRES (cpu=8,gres/gpu=2), as its GRES (gpu:v100:2), or as a mapping ({'cpus': 0.5}).
+    """
+    if field not in REQUEST_FIELDS or not any(map(column.cells.has, ":=")):
+        return column
+    pattern = _LISTED_AMOUNT.format(REQUEST_HEADERS[field])
+    texts = (re.sub(r"mem=[\d.]+[KMGT]\b", r"\g<0>i", text) for text in column.cells.texts())  # Slurm's 4G is 4Gi
+    return column._replace(cells=Cells.of(re.sub(pattern, r"\1", text) for text in texts))
+
+
 def doubtful_units(found: Found) -> dict[str, str]:
     """Return the unit that the values suggest for each column without one, where that is not the default."""
     units: dict[str, str] = {}
@@ -204,6 +250,8 @@ def doubtful_units(found: Found) -> dict[str, str]:
     # A clock that starts near 0 probably has the unit of the durations.
     if units.get("arrival") == "" and units.get("duration") and (_sample(found["arrival"]) < SPAN_SECONDS_MAX).any():
         clock_unit = units["arrival"] = units["duration"]
+    if units.get("memory") == "machine" and "cpu" in units and 0 < _sample(found["cpu"]).max(initial=0) < 1:
+        units["cpu"] = "machine"
     if "duration" in units:
         units["duration"] = _unit_of_spans(found, clock_unit) or units["duration"] or _unit_of_long_jobs(found)
     return {field: unit for field, unit in units.items() if unit not in ("", "B", "s")}
@@ -225,7 +273,10 @@ def _unit_of_values(found: Found, field: str, clock_unit: str) -> str:
         return "m" if median >= 500 and not (values % 50).any() else ""
     unit_if_too_long = "ms" if is_impossible(column.cells.as_floats, field).any() else ""
     if field == "arrival":
-        return next((unit for least, unit in UNIX_TIME_UNITS if median >= least), unit_if_too_long)
+        # Unix times are close together for their size. Large times that are not count from the trace's start, in the next finer unit.
+        if median >= UNIX_MILLISECONDS_MIN and _median(abs(values - median)) > median / 5:
+            median *= 1000
+        return unix_time_unit(median) or unit_if_too_long
     if clock_unit in ("ms", "us", "ns"):
         return clock_unit
     if median > 100 * WEEK_SECONDS:
@@ -307,6 +358,7 @@ def _without_unit(title: str, field: str) -> str:
 
 
 def _unit_in_header(title: str, field: str) -> str:
+    """Return the unit of the field that a word of the header names, or ""."""
     for unit, pattern in UNIT_WORDS.get(field, {}).items():
         if any(re.fullmatch(pattern, word) for word in _words(title)):
             return unit
@@ -337,8 +389,12 @@ def _splits_totals(found: Found, chosen: Found) -> bool:
     """Return whether the column of instances is a number of nodes, beside requests that are the totals of a job."""
     has_requests = not {*found, *chosen}.isdisjoint(REQUEST_FIELDS)
     has_shares = any("per" in _words(column.title) for column in chosen.values())
-    counts_nodes = re.search("(?i)node|host|machine|server", chosen["instances"].title)
-    return has_requests and not has_shares and counts_nodes is not None
+    return has_requests and not has_shares and _has_words(chosen, "instances", "node|host|machine|server")
+
+
+def _has_words(found: Found, field: str, pattern: str) -> bool:
+    """Return whether a field has a column, with the pattern somewhere in its header."""
+    return field in found and bool(re.search(pattern, found[field].title.lower()))
 
 
 def _likely_columns(found: Found, missing: Sequence[Sequence[str]], free: list[TitledColumn]) -> dict[str, list[TitledColumn]]:

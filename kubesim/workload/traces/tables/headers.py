@@ -178,7 +178,7 @@ def _match(
     used = set()
 
     def use(column: TitledColumn, target: Column) -> None:
-        found[target.field] = column._replace(unit=target.unit, factor=target.factor)
+        found[target.field] = guesses.listed_amounts(column, target.field)._replace(unit=target.unit, factor=target.factor)
         used.add(column)
 
     for name, target in [*mapping.columns, *((name, Column("ignore")) for name in mapping.ignored)]:
@@ -219,6 +219,8 @@ def _check_columns(
     """
     missing = [group for group in layout.required if supplied.isdisjoint(group)]
     demands = guesses.demand_columns(header, unknown, supplied)
+    if layout.is_any_table:
+        demands |= guesses.demands_in_lists(unknown, {*supplied, *demands.values()})
     problems = list(conflicts.values())
     if missing and all(map(str.isdecimal, header)):
         problems.append("there is no header; expected one (for sacct, leave out --noheader), or the columns by position")
