@@ -417,8 +417,6 @@ def _is_omitted(value: Any, field_type: Field, name: str, owner: Definition) -> 
 
 
 def _clean(value: Any, field_type: Field) -> Any:
-    if field_type.code == "s":
-        return value
     if field_type.code in "tu":
         return canonical_time(value, field_type.code)
     if field_type.code == "q":
@@ -434,6 +432,8 @@ def _clean(value: Any, field_type: Field) -> Any:
         if not isinstance(value, dict):
             return value
         inner = field_type.item
+        if inner.code == "s" and None not in value.values():  # labels and annotations
+            return value
         return _reuse_if_unchanged({key: _clean_element(item, inner) for key, item in value.items()}, value)
     if field_type.code != "@":
         return value
@@ -442,12 +442,11 @@ def _clean(value: Any, field_type: Field) -> Any:
         return _clean_custom(value, struct)
     if struct is None or not struct.fields:
         return value
-    fields = struct.fields
-    kept = {
-        key: _clean(item, fields[key])
-        for key, item in value.items()
-        if key in fields and (item or not _is_omitted(item, fields[key], key, struct))
-    }
+    kept = {}
+    for key, item in value.items():
+        inner_type = struct.fields.get(key)
+        if inner_type is not None and (item or not _is_omitted(item, inner_type, key, struct)):
+            kept[key] = item if inner_type.code == "s" else _clean(item, inner_type)  # most fields are strings, so this saves a call
     return _reuse_if_unchanged(kept, value)
 
 

@@ -4,6 +4,7 @@ Upstream: apimachinery/pkg/api/validation/objectmeta.go. The order of checks is 
 """
 
 from collections.abc import Sequence
+from functools import lru_cache
 from typing import Any
 
 from kubesim._core.api.revised import equal_except
@@ -11,6 +12,7 @@ from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import as_struct
 from kubesim.api.kinds.parts.checks import syntax_errors
+from kubesim.api.memo import IdentityMemo
 from kubesim.types import Object
 
 IMMUTABLE = "field is immutable"
@@ -33,9 +35,7 @@ def metadata_errors(
         errs.append(field.required("metadata.name", "name or generateName is required"))
     else:
         errs += syntax_errors(name, "metadata.name", check)
-    namespace = metadata.get("namespace")
-    if namespaced or namespace:
-        errs += _namespace_errors(metadata, namespaced)
+    errs += _namespace_errors(metadata.get("namespace", ""), namespaced)
     if labels := metadata.get("labels"):
         errs += names.label_errors(labels, "metadata.labels")
     if annotations := metadata.get("annotations"):
@@ -47,14 +47,15 @@ def metadata_errors(
     return errs
 
 
+@lru_cache
 def _generate_name_errors(prefix: str, check: names.Check) -> tuple[FieldError, ...]:
     """Validate ``generateName``. It may end in a dash, which upstream replaces with a letter before the check."""
     masked = prefix[:-1] + "a" if len(prefix) > 1 and prefix.endswith("-") else prefix
     return tuple(field.invalid("metadata.generateName", prefix, message) for message in check(masked))
 
 
-def _namespace_errors(metadata: Object, namespaced: bool) -> list[FieldError]:
-    namespace = metadata.get("namespace", "")
+@lru_cache
+def _namespace_errors(namespace: str, namespaced: bool) -> Sequence[FieldError]:
     if not namespaced:
         return [field.forbidden("metadata.namespace", "not allowed on this type")] if namespace else []
     if not namespace:
@@ -62,7 +63,8 @@ def _namespace_errors(metadata: Object, namespaced: bool) -> list[FieldError]:
     return syntax_errors(namespace, "metadata.namespace", names.check_dns_label)
 
 
-def owner_reference_errors(references: Sequence[Object]) -> list[FieldError]:
+@IdentityMemo  # the Pods of one owner share the list
+def owner_reference_errors(references: Sequence[Object]) -> Sequence[FieldError]:
     """Validate that each owner reference is complete, and that at most one is a controller."""
     errs: list[FieldError] = []
     controller = ""
