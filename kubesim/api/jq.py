@@ -119,7 +119,7 @@ class _Parser:
 
         def run(value: Any) -> Iterator[Any]:
             try:
-                truthy_outputs = [output for output in left(value) if output is not None and output is not False]
+                truthy_outputs = [output for output in left(value) if _is_truthy(output)]
             except JqError:
                 truthy_outputs = []
             return iter(truthy_outputs) if truthy_outputs else right(value)

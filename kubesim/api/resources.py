@@ -94,7 +94,8 @@ def aggregate_containers(spec: Object, container_amounts: Callable[[Object], Amo
     return total
 
 
-def _container_requests(container: Object) -> Amounts:
+def own_requests(container: Object) -> Amounts:
+    """Return the requests that a container states, or the Pod-level requests of a Pod's spec."""
     return amounts_of((container.get("resources") or {}).get("requests"))
 
 
@@ -103,7 +104,7 @@ def _container_limits(container: Object) -> Amounts:
 
 
 def _container_scored_requests(container: Object) -> Amounts:
-    requests = _container_requests(container)
+    requests = own_requests(container)
     requests.setdefault(CPU, CPU_DEFAULT_MILLICORES)
     requests.setdefault(MEMORY, MEMORY_DEFAULT_BYTES)
     return requests
@@ -111,7 +112,7 @@ def _container_scored_requests(container: Object) -> Amounts:
 
 def _with_pod_level(spec: Object, total: Amounts, section: str) -> Amounts:
     """Overwrite ``total`` with the Pod-level amounts in ``spec.resources[section]``, where ``section`` is requests or limits."""
-    for name, value in ((spec.get("resources") or {}).get(section) or {}).items():
+    for name, value in quantities_of(spec, section).items():
         if is_pod_level(name):
             total[name] = amount_of(name, value)
     return total
@@ -126,19 +127,20 @@ def container_requests(spec: Object, part: str = "requests") -> dict[str, str]:
     sidecars: dict[str, str] = {}
     peak: dict[str, str] = {}
     for container in spec.get("containers") or ():
-        _add_quantities(total, _quantities_of(container, part))
+        _add_quantities(total, quantities_of(container, part))
     for container in spec.get("initContainers") or ():
-        with_sidecars = dict(_quantities_of(container, part))
+        with_sidecars = dict(quantities_of(container, part))
         _add_quantities(with_sidecars, sidecars)
         if container.get("restartPolicy") == "Always":
-            _add_quantities(total, _quantities_of(container, part))
+            _add_quantities(total, quantities_of(container, part))
             sidecars = with_sidecars
         _maximize_quantities(peak, with_sidecars)
     _maximize_quantities(total, peak)
     return total
 
 
-def _quantities_of(container: Object, part: str) -> Mapping[str, str]:
+def quantities_of(container: Object, part: str) -> Mapping[str, str]:
+    """Return the "requests" or the "limits" of a container, or of the spec of a Pod or a claim."""
     return (container.get("resources") or {}).get(part) or {}
 
 
@@ -154,7 +156,7 @@ def _maximize_quantities(total: dict[str, str], other: Mapping[str, str]) -> Non
 
 
 def _compute_requests(spec: Object) -> Amounts:
-    total = aggregate_containers(spec, _container_requests)
+    total = aggregate_containers(spec, own_requests)
     if "resources" in spec or "overhead" in spec:
         _add(_with_pod_level(spec, total, "requests"), amounts_of(spec.get("overhead")))
     return total

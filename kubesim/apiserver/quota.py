@@ -92,7 +92,7 @@ def _pod_usage(pod: Object) -> Usage:
 def _format_of(spec: Object, section: str, name: str) -> str:
     """The quantity format (binary or decimal) of the first container that specifies this resource."""
     for container in (*(spec.get("containers") or ()), *(spec.get("initContainers") or ())):
-        requested = ((container.get("resources") or {}).get(section) or {}).get(name)
+        requested = resources.quantities_of(container, section).get(name)
         if requested is not None:
             return quantity.parse(quantity.as_text(requested)).format
     return quantity.DECIMAL
@@ -112,7 +112,7 @@ def _service_usage(service: Object) -> Usage:
 
 def _claim_usage(claim: Object) -> Usage:
     spec = claim["spec"]
-    requested = ((spec.get("resources") or {}).get("requests") or {}).get("storage")
+    requested = resources.quantities_of(spec, "requests").get("storage")
     class_name = (claim["metadata"].get("annotations") or {}).get("volume.beta.kubernetes.io/storage-class") or spec.get("storageClassName")
     usage: Usage = {"requests.storage": quantity.as_text(requested)} if requested is not None else {}
     if class_name:

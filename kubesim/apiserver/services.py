@@ -72,10 +72,7 @@ class ServiceExtension:
 
     def _release(self, service: Object, remaining_service: Object | None) -> Generator[Any, Any, None]:
         """Release the cluster IPs and node ports that ``service`` uses and ``remaining_service`` does not."""
-        kept_addresses = _addresses_of(remaining_service) if remaining_service else ()
-        for address in _addresses_of(service):
-            if address not in kept_addresses:
-                yield from self._addresses.release(address)
+        yield from self._release_address(service, remaining_service)
         kept_ports = _allocated_ports_of(remaining_service) if remaining_service else []
         yield from self._ports.release(port for port in _allocated_ports_of(service) if port not in kept_ports)
 

@@ -130,7 +130,7 @@ def _errors(rules: Rules, value: Any, old: Any, path: str, budget: Budget, is_ro
                 yield from _errors(child_rules, item, old_item, child_path, budget)
     elif isinstance(value, list) and rules.values is not None:
         for index, item in enumerate(value):
-            yield from _errors(rules.values, item, _old_item(rules, item, old), f"{path}[{index}]", budget)
+            yield from _errors(rules.values, item, old_item(item, rules.list_keys, old, None), f"{path}[{index}]", budget)
 
 
 def _evaluation_error(rules: Rules, rule: Rule, path: str, error: str) -> FieldError:
@@ -151,14 +151,6 @@ def _root_view(obj: Any) -> Any:
     if not isinstance(obj, dict) or "metadata" not in obj:
         return obj
     return {**obj, "metadata": {key: obj["metadata"][key] for key in ROOT_METADATA if key in obj["metadata"]}}
-
-
-def _old_item(rules: Rules, item: Any, old: Any) -> Any:
-    """The old item with the same list-map keys. Items of other list types cannot be correlated."""
-    if not rules.list_keys or not isinstance(old, list) or not isinstance(item, dict):
-        return None
-    identity = [item.get(key) for key in rules.list_keys]
-    return next((each for each in old if isinstance(each, dict) and [each.get(key) for key in rules.list_keys] == identity), None)
 
 
 def _message(rules: Rules, rule: Rule, path: str, bindings: Object, budget: Budget) -> str:

@@ -132,8 +132,9 @@ def _format_number(value: Any) -> str:
 def _array_errors(value: list[Any], schema: Object, path: str, old: Any) -> Iterator[FieldError]:
     max_items, min_items, items = schema.get("maxItems"), schema.get("minItems"), schema.get("items")
     if isinstance(items, dict):
+        keys = schema.get("x-kubernetes-list-map-keys") or ()  # a structural schema has them exactly if the list's type is "map"
         for index, item in enumerate(value):
-            yield from _errors(item, items, f"{path}[{index}]", _old_item(item, schema, old))
+            yield from _errors(item, items, f"{path}[{index}]", old_item(item, keys, old, MISSING))
     if min_items is not None and len(value) < min_items:
         yield field.invalid(path, len(value), f"{path} in body should have at least {min_items} items")
     if max_items is not None and len(value) > max_items:
@@ -142,13 +143,12 @@ def _array_errors(value: list[Any], schema: Object, path: str, old: Any) -> Iter
         yield field.invalid(path, value, f"{path} in body shouldn't contain duplicates")
 
 
-def _old_item(item: Any, schema: Object, old: Any) -> Any:
-    """The old version of a list item. Only items of list-maps can be correlated, by their keys."""
-    keys = schema.get("x-kubernetes-list-map-keys") or ()
-    if schema.get("x-kubernetes-list-type") != "map" or not isinstance(old, list) or not isinstance(item, dict):
-        return MISSING
+def old_item(item: Any, keys: Sequence[str], old: Any, missing: Any) -> Any:
+    """The item of the list ``old`` with the same list-map ``keys``, or ``missing``. Items of other list types cannot be correlated."""
+    if not keys or not isinstance(old, list) or not isinstance(item, dict):
+        return missing
     identity = [item.get(key) for key in keys]
-    return next((each for each in old if isinstance(each, dict) and [each.get(key) for key in keys] == identity), MISSING)
+    return next((each for each in old if isinstance(each, dict) and [each.get(key) for key in keys] == identity), missing)
 
 
 def _object_errors(value: Object, schema: Object, path: str, old: Any) -> Iterator[FieldError]:

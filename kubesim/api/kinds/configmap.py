@@ -12,7 +12,7 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
+from kubesim.api.kinds.parts.metadata import immutable_data_errors, metadata_errors, metadata_update_errors
 from kubesim.types import Object
 
 SIZE_MAX = 1024 * 1024
@@ -36,15 +36,7 @@ def _validate(config: Object) -> Sequence[FieldError]:
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    errs = metadata_update_errors(new, old)
-    if not old.get("immutable"):
-        return errs
-    if not new.get("immutable"):
-        errs.append(field.forbidden("immutable", "field is immutable when `immutable` is set"))
-    for name in ("data", "binaryData"):
-        if (new.get(name) or {}) != (old.get(name) or {}):
-            errs.append(field.forbidden(name, "field is immutable when `immutable` is set"))
-    return errs
+    return metadata_update_errors(new, old) + immutable_data_errors(new, old, "data", "binaryData")
 
 
 KIND = Kind(

@@ -9,7 +9,7 @@ from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import field_cell, load_balancer_addresses
-from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import enum_errors, required_syntax_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, keep_status, without_status
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
@@ -97,20 +97,14 @@ def _backend_errors(backend: Object, path: str) -> list[FieldError]:
         return _reference_errors(resource, f"{path}.resource")
     if service is None:
         return [field.invalid(path, "", "resource or service backend is required")]
-    errs: list[FieldError] = []
-    name = service.get("name", "")
-    if not name:
-        errs.append(field.required(f"{path}.service.name"))
-    else:
-        errs += syntax_errors(name, f"{path}.service.name", names.check_dns_label)
+    errs = required_syntax_errors(service.get("name"), f"{path}.service.name", names.check_dns_label)
     port = service.get("port") or {}
     if port.get("name") and port.get("number"):
         errs.append(field.invalid(path, "", "cannot set both port name & port number"))
     elif port.get("name"):
         errs += syntax_errors(port["name"], f"{path}.service.port.name", names.check_port_name)
     elif port.get("number"):
-        messages = names.check_port_number(port["number"])
-        errs += [field.invalid(f"{path}.service.port.number", port["number"], message) for message in messages]
+        errs += syntax_errors(port["number"], f"{path}.service.port.number", names.check_port_number)
     else:
         errs.append(field.required(path, "port name or number is required"))
     return errs
@@ -121,10 +115,7 @@ def _reference_errors(reference: Object, path: str) -> list[FieldError]:
     if "apiGroup" in reference:
         errs += syntax_errors(reference["apiGroup"], f"{path}.apiGroup", names.check_dns_subdomain)
     for name in ("kind", "name"):
-        if not reference.get(name):
-            errs.append(field.required(f"{path}.{name}"))
-        else:
-            errs += syntax_errors(reference[name], f"{path}.{name}", names.check_path_segment)
+        errs += required_syntax_errors(reference.get(name), f"{path}.{name}", names.check_path_segment)
     return errs
 
 

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
-from kubesim.api.kinds.parts.cells import TEMPLATE_COLUMNS, count_cell, selector_cell
+from kubesim.api.kinds.parts.cells import REPLICA_COLUMNS, TEMPLATE_COLUMNS, selector_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import keep_all_but_status, keep_status, map_field, map_spec, with_defaults
 from kubesim.api.kinds.parts.metadata import metadata_errors, negative_value_errors
@@ -57,9 +57,7 @@ KIND = Kind(
     validate_status=replica_status_errors,
     columns=(
         NAME,
-        Column("Desired", "integer", count_cell("spec", "replicas")),
-        Column("Current", "integer", count_cell("status", "replicas")),
-        Column("Ready", "integer", count_cell("status", "readyReplicas")),
+        *REPLICA_COLUMNS,
         AGE,
         *TEMPLATE_COLUMNS,
         Column("Selector", "string", selector_cell("spec", "selector"), priority=1),

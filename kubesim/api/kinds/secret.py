@@ -13,7 +13,7 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import with_defaults
-from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
+from kubesim.api.kinds.parts.metadata import immutable_data_errors, immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.types import Object
 
 SIZE_MAX = 1024 * 1024
@@ -75,13 +75,7 @@ def _docker_config_errors(data: Object, key: str) -> list[FieldError]:
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     errs = metadata_update_errors(new, old)
     errs += immutable_errors(new.get("type"), old.get("type"), "type")
-    if not old.get("immutable"):
-        return errs
-    if not new.get("immutable"):
-        errs.append(field.forbidden("immutable", "field is immutable when `immutable` is set"))
-    if (new.get("data") or {}) != (old.get("data") or {}):
-        errs.append(field.forbidden("data", "field is immutable when `immutable` is set"))
-    return errs
+    return errs + immutable_data_errors(new, old, "data")
 
 
 KIND = Kind(

@@ -10,7 +10,7 @@ from typing import Any
 
 from kubesim.api import quantity
 from kubesim.api.memo import IdentityMemo
-from kubesim.api.resources import CPU, MEMORY, container_requests
+from kubesim.api.resources import CPU, MEMORY, container_requests, quantities_of
 from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, ClusterReader, Plugin, refuse
 from kubesim.types import Object
 
@@ -86,7 +86,7 @@ def validate(attributes: Attributes, cluster: ClusterReader) -> None:
 def _claim_violations(claim: Object, item: Object) -> Iterator[str]:
     if item.get("type") != "PersistentVolumeClaim":
         return
-    requests = ((claim.get("spec") or {}).get("resources") or {}).get("requests") or {}
+    requests = quantities_of(claim.get("spec") or {}, "requests")
     for name, minimum in sorted((item.get("min") or {}).items()):
         yield from _min_violations("PersistentVolumeClaim", name, minimum, requests, {})
     for name, maximum in sorted((item.get("max") or {}).items()):
@@ -150,7 +150,7 @@ def _ratio_violations(kind: str, name: str, ratio: str, requests: Amounts, limit
 
 def _pod_totals(spec: Object, section: str) -> dict[str, str]:
     """A Pod's total requests or limits. Pod-level resources take precedence over the sum of its containers."""
-    pod_level = (spec.get("resources") or {}).get(section) or {}
+    pod_level = quantities_of(spec, section)
     return container_requests(spec, section) | {name: amount for name, amount in pod_level.items() if name in (CPU, MEMORY)}
 
 

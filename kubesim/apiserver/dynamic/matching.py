@@ -11,6 +11,7 @@ from typing import Any
 
 from kubesim.api import selectors
 from kubesim.api.errors import not_found
+from kubesim.api.meta import labels_of
 from kubesim.api.views import view_of_stored
 from kubesim.apiserver.dynamic.operation import DELETE, Operation
 from kubesim.apiserver.registry import Resource
@@ -93,11 +94,7 @@ def object_matches(selector: Mapping[str, Any] | None, operation: Operation) -> 
     if not selector:
         return True
     matches = selectors.from_object(selector).matches
-    return any(obj is not None and "metadata" in obj and matches(_labels(obj)) for obj in (operation.obj, operation.old))
-
-
-def _labels(obj: Object) -> Mapping[str, str]:
-    return obj["metadata"].get("labels") or {}
+    return any(obj is not None and "metadata" in obj and matches(labels_of(obj)) for obj in (operation.obj, operation.old))
 
 
 def namespace_matches(selector: Mapping[str, Any] | None, operation: Operation, namespaces: Namespaces) -> bool:
@@ -107,13 +104,13 @@ def namespace_matches(selector: Mapping[str, Any] | None, operation: Operation, 
     matches = selectors.from_object(selector).matches
     if operation.is_namespace:
         obj = operation.old if operation.operation == DELETE else operation.obj
-        return matches(_labels(obj or {"metadata": {}}))
+        return matches(labels_of(obj or {"metadata": {}}))
     if not operation.namespace:
         return True
     found = namespaces(operation.namespace)
     if found is None:
         raise not_found("namespaces", operation.namespace)
-    return matches(_labels(found))
+    return matches(labels_of(found))
 
 
 def matched_version(match: Mapping[str, Any], operation: Operation, versions: Sequence[str], namespaces: Namespaces) -> str:

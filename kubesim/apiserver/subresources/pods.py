@@ -7,11 +7,10 @@ Upstream: pkg/registry/core/pod/strategy.go (podEphemeralContainersStrategy, pod
 ValidatePodResize.
 """
 
-
 from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import EPHEMERAL_CONTAINER, diff
-from kubesim.api.resources import qos_class
+from kubesim.api.resources import qos_class, quantities_of
 from kubesim.apiserver.admission.contract import UPDATE, Attributes
 from kubesim.apiserver.pipeline import Pipeline
 from kubesim.apiserver.registry import Resource
@@ -106,8 +105,8 @@ def _removal_errors(container: Object, before: Object, path: str) -> list[FieldE
     """A resize may change a request or a limit, but not remove it."""
     errors = []
     for section in ("requests", "limits"):
-        old_amounts = (before.get("resources") or {}).get(section) or {}
-        new_amounts = (container.get("resources") or {}).get(section) or {}
+        old_amounts = quantities_of(before, section)
+        new_amounts = quantities_of(container, section)
         if any(name not in new_amounts for name in old_amounts):
             errors.append(field.forbidden(f"{path}.{section}", f"resource {section} cannot be removed"))
     return errors

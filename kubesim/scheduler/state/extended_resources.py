@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping
 
 from kubesim.api import quantity
 from kubesim.api.meta import annotations_of, name_of
+from kubesim.api.resources import quantities_of
 from kubesim.scheduler.state.requests import is_sidecar
 from kubesim.types import Object
 
@@ -39,7 +40,7 @@ def requests_and_mappings(spec: Object, classes: Mapping[str, str]) -> tuple[lis
         counts: dict[int, int] = {}  # by the index of the container
         lacking, lacking_index = 0, 0
         for index, container in reversed(containers):
-            wanted = quantity.value(_requests_of(container).get(resource, "0"))
+            wanted = quantity.value(quantities_of(container, "requests").get(resource, "0"))
             if index >= len(init_containers) or is_sidecar(container):
                 counts[index] = wanted
             elif wanted - sum(counts.values()) > lacking:
@@ -48,15 +49,11 @@ def requests_and_mappings(spec: Object, classes: Mapping[str, str]) -> tuple[lis
             counts[lacking_index] = lacking
         for index, container in containers:
             if counts.get(index):
-                name = f"container-{index}-request-{sorted(_requests_of(container)).index(resource)}"
+                name = f"container-{index}-request-{sorted(quantities_of(container, 'requests')).index(resource)}"
                 exactly = {"deviceClassName": class_name, "allocationMode": "ExactCount", "count": counts[index]}
                 requests.append({"name": name, "exactly": exactly})
                 mappings.append({"containerName": container.get("name"), "resourceName": resource, "requestName": name})
     return sorted(requests, key=lambda request: request["name"]), mappings
-
-
-def _requests_of(container: Object) -> Object:
-    return (container.get("resources") or {}).get("requests") or {}
 
 
 def new_claim(pod: Object, uid: str, requests: list[Object]) -> Object:

@@ -25,6 +25,7 @@ from kubesim.api.resources import (
     amount_of,
     amounts_of,
     is_pod_level,
+    own_requests,
     pod_requests,
     pod_scored_requests,
 )
@@ -53,7 +54,7 @@ def requests_of(spec: Object) -> PodRequests:
         real, nonzero = summed_requests(spec.get("containers") or (), amount_of, CPU_DEFAULT_MILLICORES, MEMORY_DEFAULT_BYTES)
         return PodRequests(real, nonzero, nonzero)
     scored = pod_scored_requests(spec)
-    pod_level = amounts_of((spec.get("resources") or {}).get("requests"))
+    pod_level = own_requests(spec)
     used = _used_with_pod_level(spec, pod_level) if pod_level else scored
     return PodRequests(dict(pod_requests(spec)), (used.get(CPU, 0), used.get(MEMORY, 0)), (scored.get(CPU, 0), scored.get(MEMORY, 0)))
 
@@ -61,14 +62,10 @@ def requests_of(spec: Object) -> PodRequests:
 def _used_with_pod_level(spec: Object, pod_level: Amounts) -> Amounts:
     """Return the non-zero requests that a Pod with the pod-level requests ``pod_level`` adds to its node."""
     containers = [*(spec.get("containers") or ()), *(spec.get("initContainers") or ())]
-    requested_names = {name for container in containers for name in _container_requests(container)}
+    requested_names = {name for container in containers for name in own_requests(container)}
     missing = {name: amount for name, amount in DEFAULTS.items() if name not in requested_names and name not in pod_level}
-    used = aggregate_containers(spec, lambda container: {**missing, **_container_requests(container)})
+    used = aggregate_containers(spec, lambda container: {**missing, **own_requests(container)})
     used.update({name: amount for name, amount in pod_level.items() if is_pod_level(name)})
     for name, amount in amounts_of(spec.get("overhead")).items():
         used[name] = used.get(name, 0) + amount
     return used
-
-
-def _container_requests(container: Object) -> Amounts:
-    return amounts_of((container.get("resources") or {}).get("requests"))

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors, wildcard_list_errors
 from kubesim.api.kinds.parts.copy_on_write import map_field, map_field_items, with_defaults
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.policy_expressions import condition_errors
@@ -41,21 +41,15 @@ def default_policy_spec(spec: Object) -> Object:
 def rule_errors(rule: Object, path: str) -> list[FieldError]:
     """Validate one rule: its operations, API groups, API versions, resources and scope."""
     operations = rule.get("operations") or []
-    errs = _wildcard_errors(operations, f"{path}.operations", "operations")
+    errs = wildcard_list_errors(operations, f"{path}.operations", "operations")
     for index, operation in enumerate(operations):
         errs += enum_errors(operation, f"{path}.operations[{index}]", OPERATIONS)
-    errs += _wildcard_errors(rule.get("apiGroups") or [], f"{path}.apiGroups", "API groups")
+    errs += wildcard_list_errors(rule.get("apiGroups") or [], f"{path}.apiGroups", "API groups")
     versions = rule.get("apiVersions") or []
-    errs += _wildcard_errors(versions, f"{path}.apiVersions", "API versions")
+    errs += wildcard_list_errors(versions, f"{path}.apiVersions", "API versions")
     errs += [field.required(f"{path}.apiVersions[{index}]") for index, version in enumerate(versions) if not version]
     errs += _resource_errors(rule.get("resources") or [], f"{path}.resources")
     return errs + enum_errors(rule.get("scope"), f"{path}.scope", SCOPES)
-
-
-def _wildcard_errors(values: Sequence[str], path: str, what: str) -> list[FieldError]:
-    if not values:
-        return [field.required(path)]
-    return [field.invalid(path, values, f"if '*' is present, must not specify other {what}")] if "*" in values and len(values) > 1 else []
 
 
 def _resource_errors(resources: Sequence[str], path: str) -> list[FieldError]:

@@ -56,4 +56,9 @@ def load_balancer_addresses(obj: Object) -> list[str]:
     return sorted({entry.get("ip") or entry.get("hostname") or "" for entry in entries} - {""})
 
 
+REPLICA_COLUMNS = (
+    Column("Desired", "integer", count_cell("spec", "replicas")),
+    Column("Current", "integer", count_cell("status", "replicas")),
+    Column("Ready", "integer", count_cell("status", "readyReplicas")),
+)
 TEMPLATE_COLUMNS = (Column("Containers", "string", container_names, priority=1), Column("Images", "string", container_images, priority=1))

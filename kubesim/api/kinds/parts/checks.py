@@ -54,7 +54,7 @@ def port_errors(port: int | str | None, path: str) -> list[FieldError]:
     """Validate a port, given as a number or as a name."""
     if isinstance(port, str):
         return syntax_errors(port, path, names.check_port_name)
-    return [field.invalid(path, port or 0, message) for message in names.check_port_number(port or 0)]
+    return syntax_errors(port or 0, path, names.check_port_number)
 
 
 def path_backstep_errors(file_path: str, path: str) -> list[FieldError]:
@@ -91,8 +91,15 @@ def domain_path_errors(text: str, path: str) -> list[FieldError]:
     host, _, rest = text.partition("/")
     if not host or not rest:
         return [field.invalid(path, text, 'must be a domain-prefixed path (such as "acme.io/foo")')]
-    errs = [field.invalid(path, host, message) for message in names.check_dns_subdomain(host)]
+    errs = syntax_errors(host, path, names.check_dns_subdomain)
     if not re.fullmatch(_URL_PATH_PATTERN, rest):
         detail = f"Invalid path (regex used for validation is '{_URL_PATH_PATTERN}')"
         errs.append(field.invalid(path, rest, detail))
     return errs
+
+
+def wildcard_list_errors(values: Sequence[str], path: str, what: str, when_empty: str = "") -> list[FieldError]:
+    """Validate that the list is not empty, and that a wildcard, if present, is its only entry. ``what`` names the entries."""
+    if not values:
+        return [field.required(path, when_empty)]
+    return [field.invalid(path, values, f"if '*' is present, must not specify other {what}")] if "*" in values and len(values) > 1 else []

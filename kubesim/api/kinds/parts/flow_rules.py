@@ -3,11 +3,9 @@
 Upstream: pkg/apis/flowcontrol/validation/validation.go.
 """
 
-from collections.abc import Sequence
-
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import required_syntax_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import required_syntax_errors, syntax_errors, wildcard_list_errors
 from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.types import Object
 
@@ -66,16 +64,9 @@ def _subject_errors(subject: Object, path: str) -> list[FieldError]:
     return errs
 
 
-def _wildcard_list_errors(values: Sequence[str], path: str, when_empty: str, what: str) -> list[FieldError]:
-    """Validate that the list is not empty, and that a wildcard, if present, is its only entry."""
-    if not values:
-        return [field.required(path, when_empty)]
-    return [field.invalid(path, values, f"if '*' is present, must not specify other {what}")] if "*" in values and len(values) > 1 else []
-
-
 def _verb_errors(rule: Object, path: str) -> list[FieldError]:
     verbs = rule.get("verbs") or []
-    errs = _wildcard_list_errors(verbs, f"{path}.verbs", "verbs must contain at least one value", "verbs")
+    errs = wildcard_list_errors(verbs, f"{path}.verbs", "verbs", "verbs must contain at least one value")
     if "*" not in verbs and any(verb not in VERBS for verb in verbs):
         errs.append(field.not_supported(f"{path}.verbs", verbs, VERBS))
     return errs
@@ -84,13 +75,13 @@ def _verb_errors(rule: Object, path: str) -> list[FieldError]:
 def _resource_errors(rule: Object, path: str) -> list[FieldError]:
     errs = _verb_errors(rule, path)
     missing = "resource rules must supply at least one"
-    errs += _wildcard_list_errors(rule.get("apiGroups") or [], f"{path}.apiGroups", f"{missing} api group", "api groups")
-    errs += _wildcard_list_errors(rule.get("resources") or [], f"{path}.resources", f"{missing} resource", "resources")
+    errs += wildcard_list_errors(rule.get("apiGroups") or [], f"{path}.apiGroups", "api groups", f"{missing} api group")
+    errs += wildcard_list_errors(rule.get("resources") or [], f"{path}.resources", "resources", f"{missing} resource")
     namespaces = rule.get("namespaces") or []
     at = f"{path}.namespaces"
     if namespaces or not rule.get("clusterScope"):
         detail = "resource rules that are not cluster scoped must supply at least one namespace"
-        errs += _wildcard_list_errors(namespaces, at, detail, "namespaces")
+        errs += wildcard_list_errors(namespaces, at, "namespaces", detail)
     if "*" in namespaces:
         return errs
     for index, name in enumerate(namespaces):
@@ -101,9 +92,7 @@ def _resource_errors(rule: Object, path: str) -> list[FieldError]:
 def _url_rule_errors(rule: Object, path: str) -> list[FieldError]:
     urls = rule.get("nonResourceURLs") or []
     at = f"{path}.nonResourceURLs"
-    errs = _verb_errors(rule, path) + _wildcard_list_errors(
-        urls, at, "nonResourceURLs must contain at least one value", "non-resource URLs"
-    )
+    errs = _verb_errors(rule, path) + wildcard_list_errors(urls, at, "non-resource URLs", "nonResourceURLs must contain at least one value")
     if "*" in urls:
         return errs
     for index, url in enumerate(urls):

@@ -12,11 +12,12 @@ def label_selector_errors(selector: Object | None, path: str, allow_invalid_valu
         return []
     errs = names.label_errors(selector.get("matchLabels"), f"{path}.matchLabels")
     for index, expression in enumerate(selector.get("matchExpressions") or ()):
-        errs += _expression_errors(expression, f"{path}.matchExpressions[{index}]", allow_invalid_values)
+        errs += expression_errors(expression, f"{path}.matchExpressions[{index}]", allow_invalid_values)
     return errs
 
 
-def _expression_errors(expression: Object, path: str, allow_invalid_values: bool) -> list[FieldError]:
+def expression_errors(expression: Object, path: str, allow_invalid_values: bool) -> list[FieldError]:
+    """Validate one entry of ``matchExpressions``."""
     errs: list[FieldError] = []
     operator, values = expression.get("operator", ""), expression.get("values") or []
     if operator in ("In", "NotIn"):

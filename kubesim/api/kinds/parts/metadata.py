@@ -164,6 +164,15 @@ def immutable_spec_errors(new: Object, old: Object) -> list[FieldError]:
     return metadata_update_errors(new, old) + immutable_errors(new.get("spec"), old.get("spec"), "spec")
 
 
+def immutable_data_errors(new: Object, old: Object, *data_fields: str) -> list[FieldError]:
+    """Validate an update of a ConfigMap or a Secret. Once ``immutable`` is set, neither that nor the ``data_fields`` may change."""
+    if not old.get("immutable"):
+        return []
+    changed = [] if new.get("immutable") else ["immutable"]
+    changed += [name for name in data_fields if (new.get(name) or {}) != (old.get(name) or {})]
+    return [field.forbidden(name, "field is immutable when `immutable` is set") for name in changed]
+
+
 def negative_value_errors(value: int | None, path: str) -> list[FieldError]:
     """Return an error if the number is below zero. None is valid."""
     return [field.invalid(path, value, names.NOT_NEGATIVE)] if value is not None and value < 0 else []

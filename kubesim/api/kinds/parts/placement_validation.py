@@ -9,7 +9,7 @@ from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors
 from kubesim.api.kinds.parts.label_keys import label_key_errors
-from kubesim.api.kinds.parts.label_selector import label_selector_errors
+from kubesim.api.kinds.parts.label_selector import expression_errors, label_selector_errors
 from kubesim.types import Object
 
 EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
@@ -69,19 +69,12 @@ def _node_term_errors(term: Object, path: str, *, is_required: bool = True) -> l
 
 
 def _node_expression_errors(expression: Object, path: str) -> list[FieldError]:
-    operator, values = expression.get("operator", ""), expression.get("values") or ()
-    errs: list[FieldError] = []
-    if operator in ("In", "NotIn"):
-        if not values:
-            errs.append(field.required(f"{path}.values", "must be specified when `operator` is 'In' or 'NotIn'"))
-    elif operator in ("Exists", "DoesNotExist"):
-        if values:
-            errs.append(field.forbidden(f"{path}.values", "may not be specified when `operator` is 'Exists' or 'DoesNotExist'"))
-    elif operator in ("Gt", "Lt"):
-        if len(values) != 1:
-            errs.append(field.required(f"{path}.values", "must be specified single value when `operator` is 'Lt' or 'Gt'"))
-    else:
-        errs.append(field.invalid(f"{path}.operator", operator, "not a valid selector operator"))
+    """Validate an expression of a node selector, which has the operators of a label selector, and Gt and Lt."""
+    if expression.get("operator") not in ("Gt", "Lt"):
+        return expression_errors(expression, path, allow_invalid_values=True)
+    errs = []
+    if len(expression.get("values") or ()) != 1:
+        errs.append(field.required(f"{path}.values", "must be specified single value when `operator` is 'Lt' or 'Gt'"))
     return errs + syntax_errors(expression.get("key", ""), f"{path}.key", names.check_qualified_name)
 
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import syntax_errors
-from kubesim.api.resources import container_requests, is_extended, is_native, is_pod_level
+from kubesim.api.resources import container_requests, is_extended, is_native, is_pod_level, quantities_of
 from kubesim.types import Object
 
 _CONTAINER_RESOURCES = frozenset(("cpu", "memory", "ephemeral-storage"))
@@ -167,7 +167,7 @@ def pod_resources_errors(spec: Object, path: str) -> list[FieldError]:
             detail = f"must be greater than or equal to aggregate container requests of {amount}"
             errs.append(field.invalid(f"{path}.requests[{name}]", pod_request, detail))
     for index, container in enumerate(spec.get("containers") or ()):
-        for name, limit in sorted(((container.get("resources") or {}).get("limits") or {}).items()):
+        for name, limit in sorted(quantities_of(container, "limits").items()):
             if name in limits and quantity.compare(limit, limits[name]) > 0:
                 at = f"{path}.containers[{index}][{name}].limits"
                 errs.append(field.invalid(at, limit, f"must be less than or equal to pod limits of {limits[name]}"))

@@ -17,7 +17,16 @@ from typing import Any, NamedTuple
 
 from kubesim.scheduler.plugins.devices.capacity import Amounts, as_quantities, consumed, fits, is_shared, share_id, shares_in_use
 from kubesim.scheduler.plugins.devices.counters import Counters
-from kubesim.scheduler.plugins.devices.slices import Device, DeviceError, NodeFailure, Pool, attribute, is_tolerated, matches_selectors
+from kubesim.scheduler.plugins.devices.slices import (
+    Device,
+    DeviceError,
+    NodeFailure,
+    Pool,
+    allocation_results,
+    attribute,
+    is_tolerated,
+    matches_selectors,
+)
 from kubesim.types import Object
 
 RESULTS_MAX = 32  # devices per claim
@@ -380,8 +389,7 @@ def devices_in_use(claims: Iterable[Object]) -> DevicesInUse:
     known = list(claims)
     found = []
     for claim in known:
-        allocation = (claim.get("status") or {}).get("allocation") or {}
-        for result in (allocation.get("devices") or {}).get("results") or ():
+        for result in allocation_results(claim):
             if not result.get("adminAccess") and not result.get("shareID"):
                 found.append(f"{result['driver']}/{result['pool']}/{result['device']}")
     return DevicesInUse(found, shares_in_use(known))

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from kubesim.api import quantity
-from kubesim.scheduler.plugins.devices.slices import Device
+from kubesim.scheduler.plugins.devices.slices import Device, allocation_results
 from kubesim.types import ReadOnlyObject
 
 Amounts = dict[str, int]  # capacity -> nanos
@@ -51,8 +51,7 @@ def shares_in_use(claims: Iterable[ReadOnlyObject]) -> dict[str, list[Amounts]]:
     """Return, by device id, the amounts that each claim sharing the device consumes."""
     shares_by_device: dict[str, list[Amounts]] = {}
     for claim in claims:
-        allocation = (claim.get("status") or {}).get("allocation") or {}
-        for result in (allocation.get("devices") or {}).get("results") or ():
+        for result in allocation_results(claim):
             if result.get("shareID") and not result.get("adminAccess"):
                 amounts = {name: _nanos(text) for name, text in (result.get("consumedCapacity") or {}).items()}
                 shares_by_device.setdefault(f"{result['driver']}/{result['pool']}/{result['device']}", []).append(amounts)

@@ -15,7 +15,7 @@ import numpy as np
 
 from kubesim.api.memo import evict_if_full
 from kubesim.scheduler.plugins.devices.allocation import Allocator, devices_in_use
-from kubesim.scheduler.plugins.devices.slices import DeviceError, Pool, pools_of
+from kubesim.scheduler.plugins.devices.slices import DeviceError, Pool, allocation_results, pools_of
 from kubesim.scheduler.state.arrays import Ints
 from kubesim.scheduler.state.change_log import ChangeLog
 from kubesim.scheduler.state.node_table import NodeTable
@@ -125,7 +125,7 @@ class DeviceInventory:
             self._invalidate(self._rows_of(_pool_of(each), _node_of(each)), devices_changed=True)
 
     def _claim_changed(self, old: Object | None, new: Object | None) -> None:
-        if _results(old) == _results(new):
+        if allocation_results(old) == allocation_results(new):
             return
         key = key_of("resourceclaims", new or old or {})
         for pool in _pools_used_by(old):
@@ -177,10 +177,5 @@ def _pool_of(resource_slice: Object) -> str:
     return f"{resource_slice['spec']['driver']}/{resource_slice['spec']['pool']['name']}"
 
 
-def _results(claim: Object | None) -> Sequence[Object]:
-    allocation = ((claim or {}).get("status") or {}).get("allocation") or {}
-    return (allocation.get("devices") or {}).get("results") or ()
-
-
 def _pools_used_by(claim: Object | None) -> Iterator[str]:
-    return iter(dict.fromkeys(f"{result['driver']}/{result['pool']}" for result in _results(claim)))
+    return iter(dict.fromkeys(f"{result['driver']}/{result['pool']}" for result in allocation_results(claim)))

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from kubesim.api import cel
 from kubesim.api.cel.values import Quantity
 from kubesim.scheduler.state.node_selector import compile_terms, term_matches
-from kubesim.types import Object
+from kubesim.types import Object, ReadOnlyObject
 
 NO_LABELS: Mapping[str, str] = {}
 
@@ -223,3 +223,9 @@ def _tolerates(toleration: Mapping[str, Any], taint: Mapping[str, Any]) -> bool:
     if (toleration.get("operator") or "Equal") == "Exists":
         return True
     return (toleration.get("value") or "") == (taint.get("value") or "")
+
+
+def allocation_results(claim: ReadOnlyObject | None) -> Sequence[Object]:
+    """Return an entry for each device that is allocated to a claim."""
+    allocation = ((claim or {}).get("status") or {}).get("allocation") or {}
+    return (allocation.get("devices") or {}).get("results") or ()

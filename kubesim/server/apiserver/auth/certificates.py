@@ -39,7 +39,8 @@ def _x509_name(common_name: str, organizations: Sequence[str] = ()) -> x509.Name
     return x509.Name([*parts, x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
 
 
-def _key_pem(key: Key) -> bytes:
+def key_pem(key: Key) -> bytes:
+    """Return a private key as unencrypted PEM."""
     return key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
 
 
@@ -72,7 +73,7 @@ def make_authority(common_name: str = CA_COMMON_NAME, is_always_valid: bool = Fa
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .sign(key, hashes.SHA256())
     )
-    return KeyPair(certificate.public_bytes(serialization.Encoding.PEM), _key_pem(key))
+    return KeyPair(certificate.public_bytes(serialization.Encoding.PEM), key_pem(key))
 
 
 def _sign(authority: KeyPair, builder: x509.CertificateBuilder, key: Key) -> KeyPair:
@@ -82,7 +83,7 @@ def _sign(authority: KeyPair, builder: x509.CertificateBuilder, key: Key) -> Key
     identifier = signer_certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
     builder = builder.add_extension(x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(identifier), critical=False)
     certificate = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True).sign(signer, hashes.SHA256())
-    return KeyPair(certificate.public_bytes(serialization.Encoding.PEM), _key_pem(key))
+    return KeyPair(certificate.public_bytes(serialization.Encoding.PEM), key_pem(key))
 
 
 def make_server(authority: KeyPair, addresses: Sequence[str], is_always_valid: bool = False) -> KeyPair:

@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from jwt.algorithms import ECAlgorithm, RSAAlgorithm
 from jwt.utils import base64url_encode
 
-from kubesim.server.apiserver.auth.certificates import write_private
+from kubesim.server.apiserver.auth.certificates import key_pem, write_private
 from kubesim.types import Object
 
 KEY_BITS = 2048
@@ -42,8 +42,7 @@ class TokenKeys:
             return read_private_key(self._path)
         key = rsa.generate_private_key(65537, KEY_BITS)
         if self._path is not None:
-            pem = key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-            write_private(self._path, pem)
+            write_private(self._path, key_pem(key))
         return key
 
     @cached_property

@@ -63,13 +63,8 @@ def decode_value(data: bytes) -> Any:
 
 def records_of(kvs: Iterable[dict[str, Any]]) -> list[KeyValue]:
     """Convert the key-values of an etcd response to store records. ``sub``, the sub-revision, orders the records of one revision."""
-    records: list[KeyValue] = []
-    for kv in sorted(kvs, key=lambda kv: int(kv["mod_revision"])):
-        revision = kv["mod_revision"]
-        sub = records[-1].sub + 1 if records and records[-1].mod_revision == revision else 0
-        value = decode_value(kv.get("value", b""))
-        records.append(record_of(kv["key"], value, kv["create_revision"], revision, kv["version"], kv.get("lease", 0), sub))
-    return records
+    oldest_first = sorted(kvs, key=lambda kv: int(kv["mod_revision"]))
+    return changes_of({"kv": kv} for kv in oldest_first)
 
 
 def changes_of(events: Iterable[dict[str, Any]]) -> list[KeyValue]:
