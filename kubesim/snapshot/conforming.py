@@ -59,11 +59,10 @@ class Conformer:
         """
         self._missing_required.clear()
         conformed: Object = self.struct(obj, kind.schema)
-        errors = kind.validate(kind.default(conformed)) if self._missing_required else ()
-        for error in errors:
-            path_elements = tokens(error.field)
-            if not self._missing_required.isdisjoint(path_elements):
-                raise ValueError(f"{error.field}: {error.message}")
+        if self._missing_required:
+            for error in kind.validate(kind.default(conformed)):
+                if not self._missing_required.isdisjoint(tokens(error.field)):  # the error's path names a missing field
+                    raise ValueError(f"{error.field}: {error.message}")
         return conformed
 
     def struct(self, value: Any, name: str) -> Any:
@@ -101,9 +100,10 @@ class Conformer:
         return result
 
     def _conform_non_struct(self, value: Any, field: Field) -> Any:
+        """Conform a quantity, a scalar, a list or a map. Raises ValueError."""
         if field.code == "q":
             text = quantity.as_text(value)
-            quantity.parse(text)
+            quantity.parse(text)  # raises if it is malformed
             return text
         if field.item is None:  # a scalar; only lists and maps have an item type
             if type(value) is not _SCALARS.get(field.code, type(value)):
@@ -114,10 +114,15 @@ class Conformer:
         if isinstance(value, list):
             conformed: Any = [self._conform_cached(item, field.item) for item in value]
             if field.item.ref.endswith("Condition"):
-                condition_fields, _, _ = _struct_schema(field.item.ref)
-                if "status" in condition_fields:
-                    # Drop conditions without a type, and default a missing status.
-                    conformed = [each if "status" in each else {**each, "status": "Unknown"} for each in conformed if "type" in each]
+                conformed = _repaired_conditions(conformed, field.item.ref)
         else:
             conformed = {key: self._conform_cached(item, field.item) for key, item in value.items() if item is not None}
         return value if conformed == value else conformed  # an unchanged value stays shared with its equals
+
+
+def _repaired_conditions(conditions: list[Object], type_name: str) -> list[Object]:
+    """Drop the conditions without a type, and default a missing status. A type that has no status, such as MatchCondition, is left."""
+    fields, _, _ = _struct_schema(type_name)
+    if "status" not in fields:
+        return conditions
+    return [each if "status" in each else {**each, "status": "Unknown"} for each in conditions if "type" in each]

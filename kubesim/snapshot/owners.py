@@ -59,6 +59,8 @@ def add_owners(snapshot: Snapshot, pods: PodsByOwner, replace_pods: bool) -> Non
 
     A missing ReplicaSet or DaemonSet is rebuilt. With ``replace_pods``, any other owner that is not simulated is registered, so that its
     deleted Pods are replaced by copies. Owners that are still missing are then recorded as existing.
+
+    Last, the counts in statuses are read: they show Pods that the dump lacks, and how many Pods each PodDisruptionBudget expects.
     """
     simulated_uids = {uid_of(owner) for owner in snapshot.all(*POD_OWNERS)}
     rebuilt = []
@@ -81,10 +83,7 @@ def add_owners(snapshot: Snapshot, pods: PodsByOwner, replace_pods: bool) -> Non
     snapshot.warn("absent ReplicaSets and DaemonSets are rebuilt from their Pods", rebuilt)
     snapshot.warn("deleted Pods of absent or custom controllers are replaced by copies", copied)
     _record_absent_owners(snapshot)
-    undercounted = (each for each in snapshot.all(*POD_OWNERS) if _reported_pods(each) > len(pods.get(uid_of(each), ())))
-    names = map(key_of, undercounted)
-    # A ``general`` warning is shown by every what-if analysis, not only by those that involve the named objects.
-    snapshot.warn("workloads report more Pods than the dump has, so nodes may look emptier than they are", names, general=True)
+    _warn_of_missing_pods(snapshot, pods)
     # The ``status.expectedPods`` of each PodDisruptionBudget, by its uid.
     snapshot.expected_pods = {uid_of(each): count for each in snapshot.all(BUDGETS) if (count := _expected_pods(each))}
 
@@ -97,6 +96,13 @@ def is_placeholder(obj: Object) -> bool:
 def filter_active(pods: list[Object]) -> list[Object]:
     """The Pods that have neither ended nor been deleted."""
     return [pod for pod in pods if not is_terminal(pod) and not is_terminating(pod)]
+
+
+def _warn_of_missing_pods(snapshot: Snapshot, pods: PodsByOwner) -> None:
+    """Warn of the workloads whose status counts more Pods than the dump has."""
+    names = (key_of(each) for each in snapshot.all(*POD_OWNERS) if _reported_pods(each) > len(pods.get(uid_of(each), ())))
+    # A ``general`` warning is shown by every what-if analysis, not only by those that involve the named objects.
+    snapshot.warn("workloads report more Pods than the dump has, so nodes may look emptier than they are", names, general=True)
 
 
 def _reported_pods(owner: Object) -> int:
@@ -139,11 +145,17 @@ def _rebuild_replica_set(snapshot: Snapshot, owner: Object, pods: list[Object], 
 
 
 def _rebuild_daemon_set(snapshot: Snapshot, owner: Object, pods: list[Object], active_pods: list[Object]) -> None:
-    """Rebuild a DaemonSet from its Pods.
+    """Rebuild a DaemonSet from its Pods. Its update strategy is OnDelete, so that it replaces none of them."""
+    template = template_from(active_pods[-1])
+    _guess_node_selection(snapshot, owner, pods, template)
+    _add_placeholder_owner(snapshot, DAEMON_SETS, owner, pods, template, updateStrategy={"type": "OnDelete"})
+
+
+def _guess_node_selection(snapshot: Snapshot, owner: Object, pods: list[Object], template: Object) -> None:
+    """Change a rebuilt DaemonSet's template so that it selects no node that is without one of its ``pods``.
 
     The controller overwrites each Pod's node affinity, so the original is guessed from the labels of the nodes that have a Pod.
     """
-    template = template_from(active_pods[-1])
     spec = template["spec"]
     affinity = {key: value for key, value in spec.pop("affinity", {}).items() if key != "nodeAffinity"}
     # Parse the template as the DaemonSet controller does. The first result of its ``fits`` says whether a node should get a Pod.
@@ -164,7 +176,6 @@ def _rebuild_daemon_set(snapshot: Snapshot, owner: Object, pods: list[Object], a
         affinity["nodeAffinity"] = {REQUIRED: {"nodeSelectorTerms": [{"matchFields": fields}]}}
     if affinity:
         spec["affinity"] = affinity
-    _add_placeholder_owner(snapshot, DAEMON_SETS, owner, pods, template, updateStrategy={"type": "OnDelete"})
 
 
 _BUILDERS = {"ReplicaSet": _rebuild_replica_set, "DaemonSet": _rebuild_daemon_set}
@@ -177,7 +188,8 @@ def _link_to_deployments(snapshot: Snapshot) -> None:
     """
     newest_first = sorted(snapshot.all(REPLICA_SETS), key=creation_time, reverse=True)
     up_to_date = set()  # the uids of the Deployments that have a ReplicaSet with their current template
-    for replica_set in sorted(newest_first, key=lambda each: controller_of(each) is None):  # those that have a controller come first
+    # The dump's own ReplicaSets, which have a controller, come first. They only fill ``up_to_date``, which the rebuilt ones then read.
+    for replica_set in sorted(newest_first, key=lambda each: controller_of(each) is None):
         metadata = replica_set["metadata"]
         template_hash = labels_of(replica_set).get(HASH_LABEL)  # a Deployment names its ReplicaSets "NAME-HASH"
         is_rebuilt = template_hash is not None and is_placeholder(replica_set) and "ownerReferences" not in metadata

@@ -68,7 +68,7 @@ def parse_script(text: str) -> tuple[list[Block], list[str]]:
     blocks: list[Block] = []
     before: list[str] = []
     lines = text.splitlines()
-    index = 0
+    index = 0  # of the next line to read, which is also the number of the last line read, counted from 1
     while index < len(lines):
         line = lines[index]
         index += 1

@@ -4,7 +4,8 @@ The drain runs on a copy of the cluster. ``upgrades.py`` drains one *batch* of n
 the workloads, and this module turns both into a ``Drain``.
 
 ``Outsiders`` are the webhooks and policies of the real cluster that are not simulated. Those that could change the result are listed in the
-answer's ``unchecked``, and are called its *conditions*. A *budget* is a PodDisruptionBudget.
+answer's ``unchecked``, and are called its *conditions*. A *budget* is a PodDisruptionBudget. In this module, a *scenario* is the
+``Drain`` of one simulation; ``each="node"`` gives one per node.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -174,9 +175,11 @@ def drain(
     timeout_ns = duration_ns("timeout", timeout)
 
     def experiment(show: Progress) -> Drain | Drains:
+        """Run the drains on the copy, judge each, and add the caveats: what the simulation may get wrong about these Pods."""
         caveats = DisruptionCaveats(cluster, names)
+        # ``run(upgrade, names, show)`` simulates one drain, and returns its ``Drain``.
         run = partial(_drain, cluster, ImpactTracker(cluster), Outsiders(cluster, trust), timeout_ns)
-        if each:
+        if each:  # every node on a further copy, without progress lines of its own
             scenarios = run_each(cluster, "drain", names, lambda name: run(upgrade, [name], lambda text: None), show)
         elif rolling and surge_zone == "same" and _depends_on_zones(cluster, caveats.pods):
             # A provider may start a fresh node in any zone, so that case is played too, on a copy of its own.
@@ -215,6 +218,7 @@ def _obstacles(answer: Drain) -> Iterator[Finding]:
 
 
 def _drains(scenarios: list[Drain]) -> Drains:
+    """Combine the drains of single nodes into one answer."""
     scenarios.sort(key=lambda scenario: not scenario.harmful)
     harmful_nodes = [scenario.nodes[0] for scenario in scenarios if scenario.harmful]
     return Drains(harmful_nodes=harmful_nodes, scenarios=scenarios, **totals_of(scenarios))
@@ -286,6 +290,7 @@ def _step(batch: Batch) -> Object:
 
 
 def _warnings(answer: Drain, batches: list[Batch], is_idle: bool, timeout_ns: int) -> list[str]:
+    """Return each of these warnings that has subjects, that is, Pods, nodes, labels or workloads to which it applies."""
     dropped_labels = {label for batch in batches for label in batch.dropped_labels}
     subjects_by_warning: dict[str, Collection[str]] = {
         "Pods tolerate the cordon or name their node, and come back to it; a provider's upgrade can fail on them": answer.returned,

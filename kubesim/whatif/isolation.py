@@ -60,6 +60,7 @@ def _stop_endpoint_controllers(cluster: Cluster) -> None:
 
     Experiments derive a Service's availability from its Pods, so writing endpoints would only double the run time.
     """
+    # A halted link is one whose requests do not reach the apiserver.
     if cluster.parts.hosts is not None or cluster.parts.controllers.link.is_halted:  # type: ignore[attr-defined]
         return
     has_webhooks = any(any(cluster.objects(resource)) for resource in WEBHOOKS)
@@ -90,12 +91,18 @@ def run_each(cluster: Cluster, what: str, names: Sequence[str], trial: Callable[
         return trial(names[number])
 
     if len(names) >= SHARING_TRIALS_MIN:
-        _build_lazy_state(cluster)
+        _fill_pod_caches(cluster)
+        if isinstance(cluster.apiserver, ApiServer):  # otherwise the control plane runs on several hosts
+            _stop_compaction(cluster.apiserver)
+            _fill_daemon_set_caches(cluster)
     return cluster.branches([partial(run, number) for number in range(len(names))], progress=show)
 
 
-def _build_lazy_state(cluster: Cluster) -> None:
-    """Fill, before the cluster is forked, the caches that each copy would otherwise fill at its first change. This only saves time."""
+def _fill_pod_caches(cluster: Cluster) -> None:
+    """Fill, before the cluster is forked, the caches that each copy would otherwise fill at its first change. This only saves time.
+
+    The results of the calls are dropped, since the objects that compute them also cache them.
+    """
     for agent in cluster.parts.kubelets.nodes.values():
         _ = agent.workers  # on this first use, the kubelet takes over the dumped Pods of its node
     snapshot = cluster.config.snapshot
@@ -104,13 +111,16 @@ def _build_lazy_state(cluster: Cluster) -> None:
             typical_pod = workload.pods_by_label_set[0][-1]
             workload.changes(typical_pod)
             snapshot.derived(DumpedStartUps).is_unknown(workload.newest)
-    if not isinstance(cluster.apiserver, ApiServer):  # the control plane runs on several hosts
-        return
-    # Stop etcd's compaction, which writes to all records and so would make each forked process copy their memory.
-    compactor = cluster.apiserver.compactor
-    compactor.timer.cancel()
-    compactor.is_armed = True  # so that no write starts the timer again
-    # The first reconcile of a DaemonSet examines every node. It changes nothing here, because the actions that it returns are dropped.
+
+
+def _stop_compaction(apiserver: ApiServer) -> None:
+    """Stop etcd's compaction, which writes to all records and so would make each forked process copy their memory."""
+    apiserver.compactor.timer.cancel()
+    apiserver.compactor.is_armed = True  # so that no write starts the timer again
+
+
+def _fill_daemon_set_caches(cluster: Cluster) -> None:
+    """Make the first reconcile of each DaemonSet, which examines every node. Nothing changes, because its actions are dropped."""
     for worker in cluster.parts.controllers.workers:
         if worker.controller.resource == DAEMON_SETS:
             for daemon_set in cluster.objects(DAEMON_SETS):
@@ -118,6 +128,6 @@ def _build_lazy_state(cluster: Cluster) -> None:
 
 
 def run_until_idle(cluster: Cluster, timeout: Duration) -> None:
-    """Run until the cluster is idle, or for ``timeout``."""
+    """Run until the cluster is idle, or for ``timeout``. An integer is marked as ``Nanoseconds``, so that it raises no warning."""
     with suppress(NotConverged):
         cluster.run_until_converged(Nanoseconds(timeout) if isinstance(timeout, int) else timeout)

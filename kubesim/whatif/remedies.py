@@ -2,6 +2,9 @@
 
 There is one function ``for_*`` for each kind of finding. For missing Pods, the cause is recognised in the message of the scheduler, the
 kubelet or admission, by the patterns in ``CAUSES``.
+
+A workload is named ``namespace/Kind/name``. Its ``Readiness`` has the ``reason`` why Pods are missing, how many of them are ``pending``
+without a node, and how many were ready ``before`` the experiment. A *budget* is a PodDisruptionBudget.
 """
 
 import re
@@ -84,7 +87,7 @@ def _known_cause(reason: str) -> tuple[Remedy, str]:
     for pattern, remedy in CAUSES.items():
         found = re.search(pattern, reason)
         if found:
-            return remedy, found[found.lastindex or 0]
+            return remedy, found[found.lastindex or 0]  # without a group this is the whole match, which the remedy does not use
     return UNKNOWN_CAUSE, ""
 
 

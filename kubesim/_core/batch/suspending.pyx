@@ -12,6 +12,7 @@ last. B keeps running. Nothing is left for C, so it is suspended before A starts
 
 If the scheduler deviates from the plan, the rest of the decision is planned again.
 
+A unit is identified by the index of its first Pod, and its other Pods follow that one.
 A node's *row* is its index. The suffix of an array's name gives its dimensions: J jobs, P Pods, N nodes, C resource columns.
 """
 
@@ -51,15 +52,18 @@ cdef class SuspendingStrategy(Strategy):
         self.plan = Plan(fit, Misfits(shape_J), blocking, None if quota is None else quota.copy())
 
     cdef int unit_changed(self, Py_ssize_t unit) except -1:
+        """Keep the unit's job in the order for as long as it has waiting or active Pods."""
         cdef Py_ssize_t job = self.jobs.job_P[unit]
         return self.order.update(job, self.jobs.queued_J[job] or self.jobs.active_J[job])
 
     cdef int begin(self, int64_t now_ns) except -1:
+        """Begin a decision. Its plan is made when the first action is asked for."""
         self.order.begin(now_ns)
         self.needs_plan = True
         return self.plan.read_order(self.order)
 
     cdef Action next_action(self) except *:
+        """Return the plan's next action: first the suspension of all victims, then each start, and last FINISH."""
         cdef Py_ssize_t unit
         while True:
             if self.needs_plan:
@@ -108,7 +112,7 @@ cdef class Plan:
     cdef int64_t number                # counts the plans
     cdef int64_t[::1] decided_P        # per unit, the ``number`` of the last plan that handled it
     cdef Quota quota                   # charged with the jobs that the plan lets run; None without quotas
-    cdef Misfits misfits
+    cdef Misfits misfits               # the shapes of the jobs that did not fit in this plan, which need no second test
     cdef int64_t[:, ::1] unclaimed_NC  # the capacity minus what the plan has assigned to earlier units
     cdef int64_t[:, ::1] free_NC       # that amount minus the usage of later running units; negative where one must be suspended
 
@@ -233,7 +237,7 @@ cdef class Plan:
             return False
         if self.blocking and self.first_blocked >= 0:  # it may not overtake a unit that could not start
             return False
-        if is_misfit(self.misfits, job, run_time_ns=0):
+        if is_misfit(self.misfits, job, run_time_ns=0):  # run times matter only to backfilling
             return False
         cdef UnitRequest request = resources.upper_request(unit)  # treats all its Pods as equal, normally to the largest
         if not resources.fits(self.unclaimed_NC, &request):  # not all its Pods fit
@@ -284,8 +288,8 @@ cdef class Plan:
             if not request.allowed_N[row]:
                 continue
             while len(rows) < request.count and resources.count_on_node(&self.free_NC[row, 0], request):
-                # Subtract the Pod from both arrays. The third argument (what is free now) and the fourth (``starts_later``) make both
-                # calls choose the GPUs that the scheduler would choose for a Pod that starts now.
+                # Subtract the Pod from both arrays, on the same GPUs. Each call picks the GPUs from its third argument, so ``free_NC`` must
+                # change last. False means that the Pod starts now, so the choice is that of the scheduler.
                 resources.subtract_pod(&self.unclaimed_NC[row, 0], request, &self.free_NC[row, 0], False)
                 resources.subtract_pod(&self.free_NC[row, 0], request, &self.free_NC[row, 0], False)
                 rows.append(row)

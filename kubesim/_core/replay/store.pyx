@@ -26,8 +26,8 @@ cdef class DirectPodStore(PodStore):
         self.feed = feed
         self.log = AttemptLog(pod_count)
         self.watch = PodWatch(steps, self.log, latency_ns)
-        self.ended = Fifo()
-        self.notification = Step(steps, self, 0)
+        self.ended = Fifo()  # the ends that the feed has yet to hear of
+        self.notification = Step(steps, self, 0)  # an event that calls ``self.act(0)``
 
     cdef int64_t now_ns(self) noexcept:
         """Return the time since the start of the trace."""
@@ -96,7 +96,7 @@ cdef class DirectPodStore(PodStore):
         return 0 if attempt is None else self.end(attempt, state)
 
     cpdef int end(self, Attempt attempt, int state) except -1:
-        """End an attempt now in ``state``."""
+        """End an attempt now in ``state``. ``steps.again`` schedules one call of ``act``, later in this instant, to tell the feed."""
         if attempt.has_ended:
             return 0
         self.log.end(attempt, state, self.now_ns())

@@ -1,7 +1,18 @@
 """Build the report of a ``Comparison``: the summary sentences, the tables of metrics and the charts.
 
-A comparison runs one workload on several variants of a cluster; the first variant is the baseline. The ``table`` arguments have a row
-per metric and variant, with the mean, the difference from the baseline, the bounds of that difference, and a verdict such as "better".
+A comparison runs one workload on several variants of a cluster, and compares each with a *baseline*, normally the first variant. If an
+option is varied too, there is a baseline for each of its values. For example, "fifo" and "fair" at the loads 1 and 2 are four variants, and
+"fair" at load 2 is compared with "fifo" at load 2. The ``Setting`` of that variant has the ``series`` "fair", the ``labels``
+{"load": "2"}, and the ``text`` "load=2".
+
+The ``table`` arguments have a row per metric and variant. These are its main keys:
+
+- ``mean``, and ``difference`` from the baseline's mean. ``high`` is the upper bound of the difference, and ``ratio_low`` and ``ratio_high``
+  bound the ratio of the two.
+- ``verdict``, such as "better" or "same".
+- ``pairs``: the number of seeds with a value in both variants. ``varies`` is False if no seed changes the values.
+- ``detectable``: how large a difference these seeds would probably have shown.
+
 Charts are drawn from the *details* that ``details_of`` extracts from each variant's run with the first seed.
 """
 
@@ -44,12 +55,13 @@ SUMMARY_ORDER = (  # the metrics that a summary sentence prefers to name, most i
     *(TOTAL_WAIT, "job_wait_mean_seconds", "wait_mean_seconds"),
     *("makespan_seconds", "cost", "cost_per_hour", "preemptions"),
 )
-COLOURS = {"better": "good", "worse": "bad"}
-CLEAR = (*COLOURS, "higher", "lower")
+COLOURS = {"better": "good", "worse": "bad"}  # the style of a cell, by verdict
+CLEAR = (*COLOURS, "higher", "lower")  # the verdicts that find a difference
+# The verdicts that find none, each with its wording in a sentence.
 UNCLEAR = {"same": "the same", WITHIN_NOISE: "within the noise", TOO_FEW_FAILURES: "undecided"}
 VARIANT_COLUMNS_MAX = 4
 OVERVIEW_METRICS_MAX = 4
-FIXED = "no spread"
+FIXED = "no spread"  # stands in a cell in place of the confidence interval
 FIXED_NOTE = f'"{FIXED}": no seed varies this metric, so it has no interval; --slice and --shuffle-nodes vary the input.'
 
 
@@ -79,7 +91,7 @@ def _service_details(results: Results) -> dict[str, Any]:
 
 
 def rows_to_show(table: Table) -> dict[str, list[Row]]:
-    """Return the rows of each metric that is worth showing. Total cost is shown if the work finishes, and cost per hour otherwise."""
+    """Return the rows of each metric that is worth showing, with the most important metrics first."""
     rows: dict[str, list[Row]] = {}
     for row in table:
         rows.setdefault(row["metric"], []).append(row)
@@ -87,6 +99,7 @@ def rows_to_show(table: Table) -> dict[str, list[Row]]:
     hidden = {*ALWAYS_HIDDEN, *_irrelevant_metrics(means), *_redundant_waits(means)}
     shown = [metric for metric in rows if metric not in hidden]
     waits = [metric for metric in (TOTAL_WAIT, "job_wait_mean_seconds", "wait_mean_seconds") if metric in shown]
+    # These metrics lead, with only one of the waits. The others follow in the order of the table.
     first = ["unserved_demand", "availability", COMPLETION, "jobs_unfinished"]
     if any(means["pods_unscheduled"]):
         first.append("pods_unscheduled")
@@ -96,6 +109,7 @@ def rows_to_show(table: Table) -> dict[str, list[Row]]:
 
 def _irrelevant_metrics(means: Mapping[str, list[Any]]) -> list[str]:
     """Return the metrics that say nothing about this study. ``means`` has each variant's mean, and [] for a missing metric."""
+    # Total cost is shown if the work finishes, and cost per hour otherwise.
     found = ["cost_per_hour", "cost_in_use_per_hour"] if means["makespan_seconds"] else ["cost", "cost_in_use"]
     found += [metric for metric in HIDDEN_IF_ZERO if not any(means[metric])]
     found += [metric for metric, pod_metric in POD_EQUIVALENTS.items() if means[metric] == means[pod_metric]]
@@ -132,6 +146,7 @@ def sentences(table: Table, settings: Mapping[str, Setting]) -> dict[str, str]:
         if name == baseline:
             continue
         pairs = [(rows[name], rows[baseline]) for rows in shown]
+        # If both have the same values of the varied options, say those once: "At load=2: Against fifo, fair is ...".
         if settings[name].labels and settings[name].labels == settings[baseline].labels:
             lines[name] = f"At {settings[name].text}: {_summary_sentence(settings[name].series, settings[baseline].series, pairs)}"
         else:
@@ -143,24 +158,30 @@ def _summary_sentence(name: str, baseline: str, pairs: list[Pair]) -> str:
     """Describe how the variant ``name`` differs from the baseline. ``pairs`` has the rows of each metric."""
     clauses = list(_clauses(pairs))
     differences = ", and ".join(clauses)
-    withheld = sorted(_with_verdict(pairs, NOT_COMPARABLE), key=_importance)
+    withheld = sorted(_with_verdict(pairs, NOT_COMPARABLE), key=_importance)  # the metrics that get no verdict
     if withheld:
         metrics = f"{_means(*withheld[0])}{_others(len(withheld) - 1)}"
         unlike = f"{name} and {baseline} did not do the same work, so there is no verdict on {metrics}."
         return f"{unlike} Against {baseline}, {name} is {differences}." if differences else unlike
-    if differences:
-        # A gain in anything else must not read as if the jobs finished sooner.
-        unclear = [pair for pair in _with_verdict(pairs, *UNCLEAR) if pair[0]["metric"] == COMPLETION]
-        lead = [f"{UNCLEAR[row['verdict']]} in {_means(row, base)}" for row, base in unclear]
-        parts = [*lead, differences] if lead else clauses
-        return f"Against {baseline}, {name} is {', but '.join(parts)}.{_reach(unclear)}"
-    verdicts = {row["verdict"] for row, _ in pairs if row["pairs"]}  # "pairs" counts the seeds with a value in both variants
+    if not differences:
+        return _sentence_without_difference(name, baseline, pairs)
+    # A gain in anything else must not read as if the jobs finished sooner. So an unclear completion time comes first:
+    # "... is the same in completion time (...), but better in cost (...)".
+    unclear = [pair for pair in _with_verdict(pairs, *UNCLEAR) if pair[0]["metric"] == COMPLETION]
+    completion = [f"{UNCLEAR[row['verdict']]} in {_means(row, base)}" for row, base in unclear]
+    parts = [*completion, differences] if completion else clauses
+    return f"Against {baseline}, {name} is {', but '.join(parts)}.{_detectable_sentence(unclear)}"
+
+
+def _sentence_without_difference(name: str, baseline: str, pairs: list[Pair]) -> str:
+    """Say why no difference was found: there is none, or the runs cannot show one."""
+    verdicts = {row["verdict"] for row, _ in pairs if row["pairs"]}
     if verdicts == {"same"}:
         return f"{name} gives the same results as {baseline}."
     if TOO_FEW_FAILURES in verdicts:
-        return f"There is no verdict on {name} against {baseline}.{_reach(pairs)}"
+        return f"There is no verdict on {name} against {baseline}.{_detectable_sentence(pairs)}"
     if WITHIN_NOISE in verdicts:
-        return f"Every difference between {name} and {baseline} is within the noise.{_reach(pairs)}"
+        return f"Every difference between {name} and {baseline} is within the noise.{_detectable_sentence(pairs)}"
     return f"There are too few runs to tell {name} from {baseline}."
 
 
@@ -180,7 +201,7 @@ def _clauses(pairs: list[Pair]) -> Iterator[str]:
         yield f"{verdict} in {_means(*first)}{_others(len(rest))}"
 
 
-def _reach(pairs: list[Pair]) -> str:
+def _detectable_sentence(pairs: list[Pair]) -> str:
     """Return a sentence on how large a difference the seeds could have shown, for the most important undecided metric; or ""."""
     undecided = [pair for pair in _with_verdict(pairs, WITHIN_NOISE, TOO_FEW_FAILURES) if pair[0]["detectable"]]
     if not undecided:
@@ -218,7 +239,7 @@ def metrics_sections(table: Table, settings: Mapping[str, Setting], seed_count: 
     """Return a table for each baseline, with a row per metric and a column per variant. For many variants, an overview comes first."""
     shown = rows_to_show(table)
     baselines = list(dict.fromkeys(table["baseline"])) if len(table) else [next(iter(settings))]
-    is_split = len(baselines) > 1
+    is_split = len(baselines) > 1  # then each table's title names the varied options' values, and its columns leave them out
     found = []
     if shown and (is_split or len(settings) > VARIANT_COLUMNS_MAX):
         found.append(_overview(shown, seed_count))
@@ -226,7 +247,7 @@ def metrics_sections(table: Table, settings: Mapping[str, Setting], seed_count: 
         rows = {metric: [row for row in each if row["baseline"] == baseline] for metric, each in shown.items()}
         variants = [row["variant"] for row in next(iter(rows.values()), ())]
         baseline_name, *names = (settings[name].series if is_split else name for name in (baseline, *variants))
-        cells = {describe(metric).label: list(map(_cell, each)) for metric, each in rows.items()}
+        cells = {describe(metric).label: list(map(_cell, each)) for metric, each in rows.items()}  # a cell per variant, by metric
         text = f"Means of {format_count(seed_count, 'seed')}, with the difference from {baseline_name}, "
         text += "and the paired 95 % confidence interval of that difference, or of the ratio (×)."
         if any(FIXED in cell.note for each in cells.values() for cell in each):
@@ -323,6 +344,7 @@ def detail_sections(details: Mapping[str, Row], seed: int) -> list[Section]:
 
 
 def _ready_over_time(details: Mapping[str, Row], seed: int) -> list[Section]:
+    """Return a chart of the ready Pods of each Service or workload, with a line per variant."""
     first = next(iter(details.values()))
     charts = []
     for name in first.get("ready", ()):
@@ -332,6 +354,7 @@ def _ready_over_time(details: Mapping[str, Row], seed: int) -> list[Section]:
 
 
 def _over_time(details: Mapping[str, Row], seed: int) -> Section:
+    """Return four charts with a line per variant: the allocated share, the Pods in the queue, the stranded share, the nodes in use."""
     first = next(iter(details.values()))
     resource = first["resources"][0]  # the scarcest
     charts = []

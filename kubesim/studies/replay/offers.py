@@ -64,21 +64,28 @@ class PodOffers:
         Pods that fit nowhere, and Pods that are not part of the trace, are left to the scheduler.
         """
         while (paused := self._scheduler.paused_pod) is not None:
-            pod = self._pod_of(paused.info)
-            is_in_gang = bool(paused.info.facts.group)  # ``facts`` is the parsed Pod spec, and ``group`` names its gang
-            if pod is not None and self._placement is None and (is_in_gang or self._node_limits):
-                self._placement = self._begin_placement(pod)
-            if self._placement is not None:  # offer the next Pod of the tentative placement
-                pod = self._pod_of(self._placement.info)
-                feasible_N = self._placement.feasible()
-            elif pod is not None and not is_in_gang:  # offer a single Pod
-                feasible_N = self._engine.feasible_N(paused.info)
-            else:  # a gang that does not fit, or a Pod from outside the trace
-                pod = None
-            if pod is not None and b"\1" in feasible_N.tobytes():  # the same as feasible_N.any(), but several times as fast
-                return pod, feasible_N
+            if offer := self._offer_at(paused.info):
+                _, feasible_N = offer
+                if b"\1" in feasible_N.tobytes():  # the same as feasible_N.any(), but several times as fast
+                    return offer
             self.choose(None)
         return None
+
+    def _offer_at(self, info: PodInfo) -> tuple[int, Bools] | None:
+        """Return the Pod to offer while the scheduler is paused at ``info``, and its feasible nodes.
+
+        Return None for a Pod from outside the trace, and for a gang that does not fit.
+        """
+        pod = self._pod_of(info)
+        is_in_gang = bool(info.facts.group)  # ``facts`` is the parsed Pod spec, and ``group`` names its gang
+        if pod is not None and self._placement is None and (is_in_gang or self._node_limits):
+            self._placement = self._begin_placement(pod)
+        if self._placement is not None:  # offer the next Pod of the tentative placement
+            pod = self._pod_of(self._placement.info)
+            return None if pod is None else (pod, self._placement.feasible())
+        if pod is None or is_in_gang:
+            return None
+        return pod, self._engine.feasible_N(info)
 
     def choose(self, row: int | None) -> None:
         """Place the offered Pod on the feasible node at ``row``. If ``row`` is None, the scheduler chooses."""
@@ -94,6 +101,7 @@ class PodOffers:
         self._placement = None
         if not placement.is_complete:
             self.dead_end_count += 1
+        # If nobody has influenced the tentative placement, drop it, so that the run is the same as one without offers.
         uses_placement = placement.is_complete and self._overrides_scheduler
         self._resume(placement.rows if uses_placement else None)
 

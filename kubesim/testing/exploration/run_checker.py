@@ -139,17 +139,25 @@ class RunChecker(Subject):
             violation = finding and run.violation(finding)
         if run.interruption is not None:
             run.doubts.append(set_aside(run.interruption, RAN_AHEAD_REASON))
-            # If repeating the scenario's writes is no substitute for the scenario, nothing after the interruption can be judged.
-            if not self._is_script_faithful(run.interrupted_step):
-                violation = None
-                run.step_states = {step: state for step, state in run.step_states.items() if step < run.interrupted_step}
-            # Try the plan again with time to recover after each step. If the assertion still fails, the bug is real.
-            if not run.is_misled and self._passes_with_convergence:
-                violation = self._run_with_convergence(run.plan) or violation
+            violation = self._violation_after_interruption(run, violation)
         if violation := violation or self._steps.check(run):
             known = run.trace.known_kopf_failure  # a bug of the framework, which the user cannot fix
             return Evidence(doubts=[Finding(known, frameworks.EXPLANATIONS[known])]) if known else Evidence(violation)
-        # The run has passed. That counts only if all its faults have hit where they were planned.
+        return self._evidence_of_pass(run)
+
+    def _violation_after_interruption(self, run: Run, violation: Violation | None) -> Violation | None:
+        """Return what counts against a run in which an assertion was set aside. ``violation`` is what the checks at its end found."""
+        # If repeating the scenario's writes is no substitute for the scenario, nothing after the interruption can be judged.
+        if not self._is_script_faithful(run.interrupted_step):
+            violation = None
+            run.step_states = {step: state for step, state in run.step_states.items() if step < run.interrupted_step}
+        # Try the plan again with time to recover after each step. If the assertion still fails, the bug is real.
+        if not run.is_misled and self._passes_with_convergence:
+            return self._run_with_convergence(run.plan) or violation
+        return violation
+
+    def _evidence_of_pass(self, run: Run) -> Evidence:
+        """Return what a run without a violation has shown. It counts only if all its faults have hit where they were planned."""
         is_misplaced = not self.is_deterministic and programs.is_fault_misplaced(run, self.trace)
         is_reached = run.trace.fault_count >= len(run.plan) and not is_misplaced
         is_compared = run.interruption is None and self.reference.is_comparable(run)

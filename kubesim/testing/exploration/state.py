@@ -1,7 +1,10 @@
 """A snapshot of a cluster's objects that ``explore`` can compare with the snapshot of another run.
 
 Values that a cluster generates differ between correct runs: random names, uids, times, addresses and the node of a Pod. They are replaced
-with placeholders (normalized) before a comparison.
+with placeholders (normalized) before a comparison. For example, the Pod "web-x7k2p" gets the normalized name "Pod default/web-*".
+
+The *scenario* is the user's test function, and the *controllers* are all other writers, the user's and the built-in ones. A ``Trace`` is
+the record of one run's writes. It tells which names were generated, and which Pods the scheduler has placed.
 """
 
 import re
@@ -113,6 +116,7 @@ class State:
         names = defaultdict(list)
         for write in self.trace.controller_creations:
             name = meta.name_of(write.obj)
+            # The right side replaces only times, uids and addresses. So the two are equal unless the name holds a generated name.
             if self.normalize(name) == _GENERATED.sub(self._placeholder, name):
                 names[write.resource].append(name)
         return names
@@ -130,14 +134,22 @@ class State:
 
     @cached_property
     def _name_placeholders(self) -> dict[str, list[tuple[str, str]]]:
-        """The pairs of a generated name and its placeholder, indexed by the name's last characters to make ``_replace_names`` fast."""
+        """The pairs of a generated name and its placeholder, indexed by the name's last characters to make ``_replace_names`` fast.
+
+        Names that are too short for that are under "", and are always tried.
+        """
         by_ending = defaultdict(list)
         for name, placeholder in dict(self._generated_names()).items():
             by_ending[name[-RANDOM_CHARS_MIN:] if len(name) >= RANDOM_CHARS_MIN else ""].append((name, placeholder))
         return dict(by_ending)
 
     def _generated_names(self) -> Iterator[tuple[str, str]]:
-        """Yield each generated name, or random part of a name, with the placeholder that replaces it."""
+        """Yield each generated name, or random part of a name, with the placeholder that replaces it.
+
+        - A name from ``generateName``: "web-x7k2p" becomes "web-*", or "web-*(deleted)" if the object is gone.
+        - A name that matches a ``NamePattern`` is treated alike. Its random part also becomes "*" wherever it occurs alone.
+        - The hash that ends the name of a ReplicaSet or a ControllerRevision becomes "*".
+        """
         for uid, creation in self.trace.creations.items():
             name = meta.name_of(creation.obj)
             prefix = creation.obj["metadata"].get("generateName")
@@ -178,6 +190,7 @@ class State:
         return "<address>" if value in self._addresses else value
 
     def _normalize_field(self, obj: Object, path: str, value: Any) -> str:
+        """Return a field's value as a normalized text. Of an observed generation, only whether it is current matters."""
         if path.endswith("observedGeneration") and path.startswith("status"):
             return "<current>" if value == meta.generation_of(obj) else "<outdated>"
         if path == "spec.nodeName" and meta.uid_of(obj) in self.trace.scheduled:
@@ -212,16 +225,18 @@ class State:
             for name in sorted({*expected_by_name, *found_by_name}):
                 expected = expected_by_name.get(name, [])
                 found = found_by_name.get(name, [])
-                expected_fields, found_fields = (
-                    Counter(_masked(name, fields, mask) if mask else fields for fields, _ in side) for side in (expected, found)
-                )
-                if expected_fields != found_fields:
-                    # If the numbers of objects differ, no fields are listed. Differences that only come from placement do not count.
-                    has_same_count = expected_fields.total() == found_fields.total()
-                    changed = _changed_fields(expected_fields - found_fields, found_fields - expected_fields) if has_same_count else []
-                    remaining = changed and without_placement(changed, self._placement, other._placement)
-                    if remaining or not changed:
-                        result.append(Difference(name, [obj for _, obj in expected], [obj for _, obj in found], remaining))
+                expected_fields = _multiset(name, expected, mask)
+                found_fields = _multiset(name, found, mask)
+                if expected_fields == found_fields:
+                    continue
+                changed = []  # no fields are listed if the numbers of objects differ
+                if len(expected) == len(found):
+                    changed = _changed_fields(expected_fields - found_fields, found_fields - expected_fields)
+                if changed:
+                    changed = without_placement(changed, self._placement, other._placement)
+                    if not changed:  # the objects differ only because Pods got other nodes
+                        continue
+                result.append(Difference(name, [obj for _, obj in expected], [obj for _, obj in found], changed))
         return result
 
     @cached_property
@@ -241,6 +256,11 @@ def _sorted_if_json(text: str) -> str:
         with suppress(ValueError):
             return orjson.dumps(orjson.loads(text), option=orjson.OPT_SORT_KEYS).decode()
     return text
+
+
+def _multiset(name: str, objects: list[tuple[Fields, Object]], mask: Mask | None) -> Counter[Fields]:
+    """Count how many of the objects called ``name`` have each combination of fields."""
+    return Counter(_masked(name, fields, mask) if mask else fields for fields, _ in objects)
 
 
 def _masked(name: str, fields: Fields, mask: Mask) -> Fields:

@@ -12,10 +12,11 @@ LOG_LINES_BEFORE = 4
 LOG_CHARS_MAX = 200
 FRAMES_MAX = 2
 Entry = tuple[int, str]  # the cluster's time in ns, and a message
-# The first line of a traceback's frame, the key of an error in a JSON or logfmt line, and the paths of code that is not the operator's.
-_FRAME = re.compile(r'\s*File "[^"]*", line \d+')
-_ERROR_KEY = re.compile(r'"err(?:or)?":|\berr(?:or)?=')
+_FRAME = re.compile(r'\s*File "[^"]*", line \d+')  # the first line of a traceback's frame
+_ERROR_KEY = re.compile(r'"err(?:or)?":|\berr(?:or)?=')  # the key of an error in a JSON or logfmt line
+# The lines of a traceback that say nothing about the error.
 _HEADINGS = ("Traceback (most recent call last)", "During handling of the above exception", "The above exception was the direct cause")
+# The paths of code that is not the operator's: installed packages, Python's library, the clients and servers, and "<string>".
 _LIBRARY_PATH = re.compile(
     r"-packages[/\\]|[/\\]lib[/\\]python3|[/\\](?:kubesim[/\\]server|kopf[/\\]_\w+|kubernetes\w*[/\\]client)[/\\]|^<"
 )
@@ -24,7 +25,7 @@ _LIBRARY_PATH = re.compile(
 def writes(entries: Sequence[Entry], start_ns: int) -> list[str]:
     """Format the writes and faults in order. For a long run, keep only the lines around the first fault and the last lines."""
     first = next((index for index, (_, text) in enumerate(entries) if text.startswith("FAULT")), 0)
-    return _shortened(_with_timestamps(entries, start_ns), first - LINES_MAX // 4)
+    return _shortened(_with_timestamps(entries, start_ns), first - LINES_MAX // 4)  # a quarter of the lines precede the fault
 
 
 def log(entries: Sequence[Entry], first_fault: int | None, start_ns: int) -> list[str]:

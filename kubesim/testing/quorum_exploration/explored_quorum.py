@@ -2,6 +2,9 @@
 
 It differs from an ordinary one in two ways. Each ``run_*`` call is a *step*, whose end it reports to the ``Run``. That run may then wait
 there until the *programs*, the etcd clients under test, have recovered from a fault. And its timeouts are extended by such a recovery.
+
+Programs may call this object too. ``_environment.process_name()`` tells the callers apart: it is the name of the calling program, or None
+for the scenario.
 """
 
 from collections.abc import Callable
@@ -44,12 +47,13 @@ class ExploredQuorum(Quorum):
         run = self._exploration_run
         while True:
             is_disturbed = run.is_recovering
-            hit_count = run.hit_count
+            hit_count = run.hit_count  # how many of the planned faults have happened so far
             try:
-                with run.renewing_leases():
+                with run.renewing_leases():  # the scenario's own leases must not expire merely because a recovery takes time
                     super().run_until(condition, timeout)
                 return self._end_step()
             except TimeoutError as error:
+                # A timeout that a program has met or raised is its own, and is never extended.
                 is_program_timeout = self._environment.process_name() or any(error is each.error for each in self.processes)
                 if is_program_timeout or not (is_disturbed or run.hit_count > hit_count):
                     raise
@@ -57,7 +61,7 @@ class ExploredQuorum(Quorum):
     def spawn(self, *arguments: Any, **options: Any) -> Process:
         """Return a program whose ``join`` waits through a crash for the restarted program."""
         program = super().spawn(*arguments, **options)
-        vars(program)["join"] = partial(self._join, program, program.join)
+        vars(program)["join"] = partial(self._join, program, program.join)  # overrides the method on this one object
         return program
 
     def _join(self, program: Process, join: Callable[[Duration], object], timeout: Duration = "1h") -> object:

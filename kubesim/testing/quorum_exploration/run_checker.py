@@ -153,35 +153,47 @@ class RunChecker(Subject):
     # -- the checks
 
     def run(self, plan: Plan) -> Evidence:
-        """Run a plan, and check it.
+        """Run a plan, and check it."""
+        run, violation, doubts = self._play_with_waits(plan)
+        if run.finding is None:
+            violation = self._violation_after_end(run)
+        elif reason := self._excuse(run, run.finding):
+            doubts.insert(0, set_aside(run.finding, reason))
+            violation = None
+        if violation is not None:
+            return Evidence(violation)
+        doubts += filter(None, [run.doubt])
+        return Evidence(None, doubts, run.hit_count == len(plan), run.finding is None, run.supervisor.warnings, (), *self._extensions(run))
+
+    def _play_with_waits(self, plan: Plan) -> tuple[Run, Violation | None, list[Finding]]:
+        """Play a plan as often as needed. Return the last run, its violation, and the failures of the earlier runs as doubts.
 
         If the scenario raises while the programs are still recovering, repeat the run with a wait before that statement. Go on so until the
         scenario ends, or fails even after its wait.
         """
-        waits: dict[int, int] = {}
+        waits: dict[int, int] = {}  # step -> the shortest wait at its end in ns; with 0, it lasts until the programs have recovered
         doubts: list[Finding] = []
         while True:
             run, violation = self._play(plan, waits)
-            step = len(run.step_leases)
-            finding = run.finding
-            if finding is None or not run.is_premature or not step or step in waits:
-                break
-            if not isinstance(finding.cause, Unavailable):  # that is no failed check, but the fault's effect on the scenario's client
-                doubts.append(set_aside(finding, LATE_REASON))
+            step = len(run.step_leases)  # the last step that has ended, counted from 1
+            if run.finding is None or not run.is_premature or not step or step in waits:
+                return run, violation, doubts
+            if not isinstance(run.finding.cause, Unavailable):  # that is no failed check, but the fault's effect on the scenario's client
+                doubts.append(set_aside(run.finding, LATE_REASON))
             if len(waits) >= SINGLE_WAITS_MAX:
                 waits |= dict.fromkeys(range(step, len(self._step_leases) + 1), 0)
             waits[step] = 0
-        if finding is not None and (reason := self._excuse(run, finding)):
-            doubts.insert(0, set_aside(finding, reason))
-        elif violation is not None:
-            return Evidence(violation)
-        if finding is None and run.has_ended_early and step and step not in waits:
-            # The scenario's last assertions have held, but perhaps only because the fault had yet to do its harm.
-            later, violation = self._play(plan, waits | {step: 0})
-            if later.finding is not None and not self._excuse(later, later.finding):
-                return Evidence(violation)
-        doubts += filter(None, [run.doubt])
-        return Evidence(None, doubts, run.hit_count == len(plan), finding is None, run.supervisor.warnings, (), *self._extensions(run))
+
+    def _violation_after_end(self, run: Run) -> Violation | None:
+        """Repeat a run that passed with a wait at its last step, if it ended before the programs had recovered.
+
+        The scenario's last assertions may have held only because the fault had yet to do its harm.
+        """
+        step = len(run.step_leases)
+        if not run.has_ended_early or not step or step in run.waits:
+            return None
+        later, violation = self._play(run.plan, dict.fromkeys([*run.waits, step], 0))
+        return None if later.finding is None or self._excuse(later, later.finding) else violation
 
     def _play(self, plan: Plan, waits: Mapping[int, int]) -> tuple[Run, Violation | None]:
         with Run(self.setup, plan, waits, self._step_leases) as run:

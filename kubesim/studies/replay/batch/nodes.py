@@ -2,7 +2,7 @@
 
 The model is read from the scheduler's node table, which has one row per node. It has the capacity that is available to the trace's Pods,
 and *masks*: the sets of nodes that each kind of Pod may use. If the nodes are interchangeable, as when every Pod takes one processor, they
-are merged into one *pool* of Pod slots. That gives the same results and is faster.
+are *merged* into one row of Pod slots, of which each Pod requests one. That gives the same results and is faster.
 
 The suffix of an array's name gives its dimensions: J jobs, P Pods, T Pod templates, N nodes, M masks; R the requested resources, followed
 by the Pod count; C the columns of R, followed by one column for each GPU of a node.
@@ -43,7 +43,7 @@ class QueueNodes:
 
     Attributes:
         node_resources: The free resources of each node.
-        request_PR: What each Pod requests of a node, or of the pool.
+        request_PR: What each Pod requests of a node, or one slot if the nodes are merged.
         smallest_pod_JR: The requests of each job's last Pod, which is its smallest.
         has_unequal_pods_J: Whether a job's Pods have different requests.
         count_J: How many Pods of each job must start together.
@@ -74,13 +74,29 @@ class QueueNodes:
         self._peak_NR = np.zeros((0, len(self.resource_names) + 1), np.int64)
         self._ever_allowed_MN = np.zeros((len(sample_jobs), 0), bool)
         self._size_NC, self._allowed_MN = self._read_nodes()
-        pool_size = self._pool_size() if may_merge_nodes and not self.may_change else None
-        if pool_size is not None:  # one row of that many slots replaces all nodes, and each Pod requests one slot
-            self.request_PR = np.ones((trace.pod_count, 1), np.int64)
-            self._size_NC = np.array([[pool_size]], np.int64)
+        if may_merge_nodes and not self.may_change:
+            self._merge_nodes()
+
+        self._group_jobs()
+        self.node_resources = NodeResources(jobs, self.request_PR, self._gpu_milli_P(), self.mask_J)
+        self.node_resources.resize(self._size_NC, self._allowed_MN)
+        self.timeline: Timeline | None = None
+
+    def _merge_nodes(self) -> None:
+        """Replace the nodes by one row of Pod slots, unless it matters which Pods run or where they go."""
+        if SHARE_RESOURCE in self.resource_names or (self._allowed_MN != self._allowed_MN[0]).any():
+            return
+        # If a node holds as many of the largest Pod as of the smallest, it holds that many of any mix.
+        most_N = pod_counts(self._size_NC, self.request_PR.min(axis=0))
+        fewest_N = pod_counts(self._size_NC, self.request_PR.max(axis=0))
+        if np.array_equal(most_N, fewest_N):
+            self.request_PR = np.ones((len(self.request_PR), 1), np.int64)
+            self._size_NC = np.array([[most_N.sum()]], np.int64)
             self._allowed_MN = np.ones((len(self._allowed_MN), 1), bool)
 
-        # The shapes of the jobs.
+    def _group_jobs(self) -> None:
+        """Set ``shape_J``, and the facts about each job's Pods from which it follows."""
+        trace = self._player.trace
         largest_JR = self.request_PR[trace.first_pod_J]
         self.smallest_pod_JR = self.request_PR[trace.first_pod_J + trace.size_J - 1]
         self.has_unequal_pods_J: Bools = (largest_JR != self.smallest_pod_JR).any(axis=1)
@@ -88,9 +104,6 @@ class QueueNodes:
         # Each job with unequal Pods gets a shape of its own.
         uneven_id_J = self.has_unequal_pods_J * (np.arange(trace.job_count) + 1)  # 0 for a job whose Pods are equal
         self.shape_J = _group_numbers(self.mask_J, self.count_J, uneven_id_J, *largest_JR.T)
-        self.node_resources = NodeResources(jobs, self.request_PR, self._gpu_milli_P(), self.mask_J)
-        self.node_resources.resize(self._size_NC, self._allowed_MN)
-        self.timeline: Timeline | None = None
 
     def add_timeline(self) -> Timeline:
         """Create and return a ``Timeline``, which tracks when running Pods are expected to end. Backfilling needs it."""
@@ -102,7 +115,7 @@ class QueueNodes:
         """Read the node table again. If anything has changed, update the model and call the ``on_change`` callbacks."""
         size_NC, allowed_MN = self._read_nodes()
         # Never shrink the arrays, because a removed node may still have Pods.
-        padding = np.maximum(np.subtract(self._size_NC.shape, size_NC.shape), 0)
+        padding = np.maximum(np.subtract(self._size_NC.shape, size_NC.shape), 0)  # how many rows and columns were lost
         if padding.any():
             size_NC = np.pad(size_NC, [(0, each) for each in padding])
             allowed_MN = np.pad(allowed_MN, ((0, 0), (0, padding[0])))
@@ -121,11 +134,14 @@ class QueueNodes:
         return [name for name in compress(self._table.names, self._is_open_N) if name]
 
     def is_open_N(self, count: int) -> Bools:
-        """Return whether some job may use each of the first ``count`` rows of the node table."""
+        """Return whether some job may use each of the first ``count`` rows of the node table. Rows that are not read yet are False."""
         return self._is_open_N if len(self._is_open_N) == count else np.append(self._is_open_N, np.zeros(count, bool))[:count]
 
     def room_for(self, job: int, request_R: Ints, on_empty: bool) -> tuple[int, int]:
-        """Return how many Pods with a request fit by amounts alone, and how many more would if faults ended and other Pods left.
+        """Return two counts of Pods with a request, on the nodes that ``job`` may use, going by amounts alone.
+
+        The first is how many fit now. The second is how many more would fit if every node were back at its peak, because its faults had
+        ended and the Pods from outside the trace had left. It tells whether a job that does not fit has reason to wait.
 
         With ``on_empty``, the Pods of the trace that are on the nodes do not count.
         """
@@ -154,7 +170,10 @@ class QueueNodes:
     # ---- reading the node table ----------------------------------------------------------------------------------------------
 
     def _read_nodes(self) -> tuple[Ints, Bools]:
-        """Return each node's available capacity, and the masks. There is at least one row. A node that no Pod may use has no capacity."""
+        """Return each node's available capacity, and the masks. A node that no Pod may use has no capacity.
+
+        Both arrays cover at least one node, which is empty if the table has none. This also updates the peaks and ``_is_open_N``.
+        """
         table = self._table
         count = self._table.row_count
         columns = [table.column(name) for name in self.resource_names]
@@ -165,7 +184,7 @@ class QueueNodes:
             self._update_peak(size_NR, allowed_MN)
         self._is_open_N: Bools = np.asarray(allowed_MN.any(axis=0))
         size_NC *= self._is_open_N[:, None]
-        padding = (0, 0 if count else 1)  # add an empty row if there is no node
+        padding = (0, 0 if count else 1)  # how many empty nodes to add before and after the others
         return np.ascontiguousarray(np.pad(size_NC, (padding, (0, 0))), np.int64), np.pad(allowed_MN, ((0, 0), padding))
 
     def _update_peak(self, size_NR: Ints, allowed_MN: Bools) -> None:
@@ -210,15 +229,6 @@ class QueueNodes:
         if engine.has_profile(pod.facts.scheduler_name):
             return engine.filters.allowed_when_empty_N(pod)
         return np.asarray(self._table.alive_N[: engine.row_count] != 0)
-
-    def _pool_size(self) -> int | None:
-        """Return how many Pods fit on all nodes together, or None if that depends on which Pods they are or where they go."""
-        if SHARE_RESOURCE in self.resource_names or (self._allowed_MN != self._allowed_MN[0]).any():
-            return None
-        # If a node holds as many of the largest Pod as of the smallest, it holds that many of any mix.
-        most_N = pod_counts(self._size_NC, self.request_PR.min(axis=0))
-        fewest_N = pod_counts(self._size_NC, self.request_PR.max(axis=0))
-        return int(most_N.sum()) if np.array_equal(most_N, fewest_N) else None
 
 
 def pod_counts(amounts_NC: Ints, request_R: Ints) -> Ints:

@@ -120,35 +120,42 @@ class EditComparison:
             return EditResult(COMPARED, edit, run.report_data(), finding=run.finding)
 
     def _compare(self, edit: Edit, is_thorough: bool) -> EditResult:
-        sample = edit.sample
-        old = self._new_cluster(sample, edit.before)
-        absent = self._new_cluster(sample, None)
+        """Make the runs that the module's docstring lists. Skip the edit if either body does not work even in a new cluster."""
+        old = self._new_cluster(edit.sample, edit.before)
+        absent = self._new_cluster(edit.sample, None)
         if old.problem:
             return EditResult(SKIPPED, edit, reason=old.problem)
-        run = self._start(sample, edit.after)
-        backward = []
-        forward = []
+        run = self._start(edit.sample, edit.after)
+        backward = []  # the result of the edit from B to A
+        forward = []  # the results of the edit from A to B, and of a deletion after it
         with run.cluster:
             new = _play(run)
-            if not new.problem and _unready_count(new.reference.state) > _unready_count(old.reference.state):
-                new = new._replace(problem="some of its Pods do not become ready")
-            if new.problem:
-                return EditResult(SKIPPED, edit, reason=new.problem)
+            if new.problem or _unready_count(new.reference.state) > _unready_count(old.reference.state):
+                return EditResult(SKIPPED, edit, reason=new.problem or "some of its Pods do not become ready")
             if is_thorough:
                 backward = [_try_edit(run, edit.reversed(), old, old, absent)]
                 if backward[0].is_exact:  # the cluster now equals a new one with the old body, so it can take that one's place
                     forward = _try_edit_and_deletion(run, edit, new, old, absent)
-        # Unless that has passed, make the edit in a fresh cluster, so that a finding can be repeated in two steps: create A, edit to B.
         if not forward or not all(each.is_exact for each in forward):
-            run = self._start(sample, edit.before)
-            with run.cluster:
-                _play(run)
-                forward = _try_edit_and_deletion(run, edit, new, old, absent) if is_thorough else [_try_edit(run, edit, new, old, absent)]
-        # The effects of the edit are how the children differ between the two new clusters. Report the most telling result.
+            forward = self._try_in_fresh_cluster(edit, new, old, absent, is_thorough)
+        return self._most_telling(forward + backward, edit.sample, old, new)
+
+    def _try_in_fresh_cluster(
+        self, edit: Edit, new: NewCluster, old: NewCluster, absent: NewCluster, is_thorough: bool
+    ) -> list[EditResult]:
+        """Make the edit in a cluster without earlier edits, so that a finding can be repeated in two steps: create A, edit to B."""
+        run = self._start(edit.sample, edit.before)
+        with run.cluster:
+            _play(run)
+            return _try_edit_and_deletion(run, edit, new, old, absent) if is_thorough else [_try_edit(run, edit, new, old, absent)]
+
+    def _most_telling(self, results: list[EditResult], sample: Sample, old: NewCluster, new: NewCluster) -> EditResult:
+        """Judge the results of one edit, and return the one to report: a finding if there is one, or else a completed comparison."""
+        # The effects of the edit are how the children differ between the two new clusters.
         changes = without_history(old.reference.differences_between(old.reference.state, new.reference.state))
         effects = [each for each in changes if each.name != sample.display_name]
-        results = [self._judged(each, old, new, effects) for each in forward + backward]
-        result = max(results, key=lambda each: (each.finding is not None, each.outcome == COMPARED))
+        judged = [self._judged(each, old, new, effects) for each in results]
+        result = max(judged, key=lambda each: (each.finding is not None, each.outcome == COMPARED))
         if effects or result.finding or result.outcome == IMMUTABLE:
             return result
         return result._replace(outcome=WITHOUT_EFFECT)
