@@ -325,22 +325,17 @@ def _problems(value: Any, field_type: Field, location: _LinkedPath) -> Iterator[
         return
     if field_type.code == "@":
         yield from _definition_problems(value, field_type, location)
-    elif field_type.code == "a":
+    elif field_type.code in ("a", "m"):  # an array or a map
         assert field_type.item is not None
-        if not isinstance(value, list):
+        if not isinstance(value, list if field_type.code == "a" else dict):
             if not field_type.is_custom:
                 yield _type_problem(value, field_type, location)
-            return
-        for index, item in enumerate(value):
-            yield from _problems(item, field_type.item, (location, index, ""))
-    elif field_type.code == "m":
-        assert field_type.item is not None
-        if not isinstance(value, dict):
-            if not field_type.is_custom:
-                yield _type_problem(value, field_type, location)
-            return
-        for key, item in value.items():
-            yield from _problems(item, field_type.item, (location, str(key), ""))
+        elif isinstance(value, list):
+            for index, item in enumerate(value):
+                yield from _problems(item, field_type.item, (location, index, ""))
+        else:
+            for key, item in value.items():
+                yield from _problems(item, field_type.item, (location, str(key), ""))
     elif field_type.code == "q":
         if message := _scalar_parse_error(value, "q"):
             yield Problem(_format_path(location), "type", value, _EXPECTED["q"], message, field_type)

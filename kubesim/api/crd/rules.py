@@ -15,7 +15,7 @@ from kubesim.api.cel.charges import CANCELLED, Budget, OutOfBudget
 from kubesim.api.cel.values import NONE, Optional
 from kubesim.api.content_cache import ContentCache
 from kubesim.api.crd.declared import Convert, converter
-from kubesim.api.crd.values import NO_PATH
+from kubesim.api.crd.values import NO_PATH, matching_item
 from kubesim.api.errors import FieldError
 from kubesim.types import Object
 
@@ -130,7 +130,7 @@ def _errors(rules: Rules, value: Any, old: Any, path: str, budget: Budget, is_ro
                 yield from _errors(child_rules, item, old_item, child_path, budget)
     elif isinstance(value, list) and rules.values is not None:
         for index, item in enumerate(value):
-            yield from _errors(rules.values, item, old_item(item, rules.list_keys, old, None), f"{path}[{index}]", budget)
+            yield from _errors(rules.values, item, matching_item(item, rules.list_keys, old, None), f"{path}[{index}]", budget)
 
 
 def _evaluation_error(rules: Rules, rule: Rule, path: str, error: str) -> FieldError:

@@ -134,7 +134,7 @@ def _array_errors(value: list[Any], schema: Object, path: str, old: Any) -> Iter
     if isinstance(items, dict):
         keys = schema.get("x-kubernetes-list-map-keys") or ()  # a structural schema has them exactly if the list's type is "map"
         for index, item in enumerate(value):
-            yield from _errors(item, items, f"{path}[{index}]", old_item(item, keys, old, MISSING))
+            yield from _errors(item, items, f"{path}[{index}]", matching_item(item, keys, old, MISSING))
     if min_items is not None and len(value) < min_items:
         yield field.invalid(path, len(value), f"{path} in body should have at least {min_items} items")
     if max_items is not None and len(value) > max_items:
@@ -143,7 +143,7 @@ def _array_errors(value: list[Any], schema: Object, path: str, old: Any) -> Iter
         yield field.invalid(path, value, f"{path} in body shouldn't contain duplicates")
 
 
-def old_item(item: Any, keys: Sequence[str], old: Any, missing: Any) -> Any:
+def matching_item(item: Any, keys: Sequence[str], old: Any, missing: Any) -> Any:
     """The item of the list ``old`` with the same list-map ``keys``, or ``missing``. Items of other list types cannot be correlated."""
     if not keys or not isinstance(old, list) or not isinstance(item, dict):
         return missing

@@ -9,7 +9,7 @@ from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import field_cell
-from kubesim.api.kinds.parts.checks import domain_path_errors, enum_errors, required_syntax_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import domain_path_errors, enum_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, map_field, with_defaults
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
@@ -55,7 +55,7 @@ def _parameter_errors(parameters: Object, path: str) -> list[FieldError]:
         if not namespace:
             errs.append(field.required(f"{path}.namespace", "`parameters.scope` is set to 'Namespace'"))
         else:
-            errs += required_syntax_errors(namespace, f"{path}.namespace", names.check_dns_label)
+            errs += syntax_errors(namespace, f"{path}.namespace", names.check_dns_label)
     elif scope == "Cluster" and namespace is not None:
         errs.append(field.forbidden(f"{path}.namespace", "`parameters.scope` is set to 'Cluster'"))
     return errs

@@ -7,6 +7,7 @@ Upstream: pkg/kubelet/eviction/eviction_manager.go (localStorageEviction), qos/p
 """
 
 from kubesim.api import quantity
+from kubesim.api.resources import quantities_of
 from kubesim.kubelet.contract import Worker
 from kubesim.kubelet.eviction.ranking import CRITICAL_PRIORITY, amount
 from kubesim.kubelet.eviction.usage import DISK, MEMORY, TrackedContainer
@@ -23,13 +24,13 @@ BURSTABLE_OOM_SCORE_ADJ_MIN, BURSTABLE_OOM_SCORE_ADJ_MAX = 3, 999  # killed afte
 
 def request_of(spec: Object, resource: str) -> int:
     """Return a container's request for a resource in bytes, or 0 if it has none."""
-    requests = (spec.get("resources") or {}).get("requests") or {}
+    requests = quantities_of(spec, "requests")
     return quantity.value(requests[resource]) if resource in requests else 0
 
 
 def limit_of(spec: Object, resource: str) -> str:
     """Return a container's limit for a resource as a quantity string, or "" if it has none."""
-    return str(((spec.get("resources") or {}).get("limits") or {}).get(resource, ""))
+    return str(quantities_of(spec, "limits").get(resource, ""))
 
 
 def oom_score_adjust(container: TrackedContainer, capacity: int) -> int:

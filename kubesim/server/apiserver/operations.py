@@ -189,7 +189,6 @@ class Operations:
         if view is not None:
             body = view.stored(body)
         old = call.run_once(self.server.peek, resource.name, _namespace(resource, target), target.name)  # the stored object, or None
-        existed = old is not None
         bodies.check_micro_times(resource.kind, call.decoded, old)
         if old is None and resource.kind.allow_create_on_update and not target.subresource:
             self.writes.check_create(call, resource.name)
@@ -199,7 +198,7 @@ class Operations:
         obj = call.run_once(self.server.call, self._request(call, resource, "update", body, options))
         if not takes_whole_object:
             return self.subresource_response(call, obj)
-        return self.object_response(call, resource.kind, obj, view, 200 if existed else 201)
+        return self.object_response(call, resource.kind, obj, view, 201 if old is None else 200)
 
     def patch(self, call: Call) -> Response:
         """Patch an object or one of its subresources."""
@@ -214,7 +213,6 @@ class Operations:
             is_in_requested_version = isinstance(body, dict) and body.get("apiVersion") == view.kind.api_version
             body = view.stored(body) if is_in_requested_version else body
         old = call.run_once(self.server.peek, resource.name, _namespace(resource, target), target.name)
-        existed = old is not None
         if old is None and patch_type == "apply" and not target.subresource:
             self.writes.check_create(call, resource.name)
         # Some permission checks need the patched object. If so, a dry run computes it.
@@ -230,7 +228,7 @@ class Operations:
             obj = call.run_once(self.server.call, self._request(call, resource, "patch", body, options))
         if target.subresource == "scale":
             return self.subresource_response(call, obj)
-        return self.object_response(call, resource.kind, obj, view, 200 if existed else 201)
+        return self.object_response(call, resource.kind, obj, view, 201 if old is None else 200)
 
     def delete(self, call: Call) -> Response:
         """Delete an object or a collection."""

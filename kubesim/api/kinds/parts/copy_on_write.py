@@ -97,7 +97,7 @@ def keep_status(new: Object, old: Object) -> Object:
     if new.get("status") is status:
         return new
     if status is None:
-        return {key: value for key, value in new.items() if key != "status"}
+        return without_status(new)
     return {**new, "status": status}
 
 
@@ -128,4 +128,4 @@ def empty_status(obj: Object) -> Object:
 
 def without_status(obj: Object) -> Object:
     """Return the object without a status."""
-    return {key: value for key, value in obj.items() if key != "status"} if "status" in obj else obj
+    return without_key(obj, "status")

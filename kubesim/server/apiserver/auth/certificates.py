@@ -12,7 +12,7 @@ from pathlib import Path
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from kubesim.filesystem import FileSystem
@@ -39,7 +39,7 @@ def _x509_name(common_name: str, organizations: Sequence[str] = ()) -> x509.Name
     return x509.Name([*parts, x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
 
 
-def key_pem(key: Key) -> bytes:
+def key_pem(key: Key | rsa.RSAPrivateKey) -> bytes:
     """Return a private key as unencrypted PEM."""
     return key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
 

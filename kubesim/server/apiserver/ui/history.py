@@ -2,6 +2,7 @@
 
 from typing import NamedTuple
 
+from kubesim.api.kinds.parts.copy_on_write import without_status
 from kubesim.api.meta import controller_of
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.control_plane import ControlPlane
@@ -48,7 +49,8 @@ class History:
         namespace, _, name = key.rpartition("/")
         obj = self._plane.apiserver.peek(resource, namespace, name) if resource in OWNERS else None
         if obj is not None:
-            self._reconciles[obj["metadata"]["uid"]] = Reconcile(time_ns, controller, resource, _without_status(obj))
+            # An owner is kept without its status, whose counters say nothing about one Pod.
+            self._reconciles[obj["metadata"]["uid"]] = Reconcile(time_ns, controller, resource, without_status(obj))
 
     def _on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
         resource = request.resource
@@ -57,7 +59,7 @@ class History:
         elif resource == "pods":
             writes = self._writes_of(self._pods, request, obj)
         elif resource in OWNERS and request.subresource != "status":
-            writes, obj = self._writes_of(self._owners, request, obj), _without_status(obj)
+            writes, obj = self._writes_of(self._owners, request, obj), without_status(obj)
         else:
             return
         if writes is not None:
@@ -107,8 +109,3 @@ class History:
             writes += [each for each in self._owners[owner["uid"]] if each.revision < created]
             obj = self._owners[owner["uid"]][0].object
         return sorted(writes, key=lambda write: (write.time_ns, write.revision))
-
-
-def _without_status(obj: Object) -> Object:
-    """Return an owner without its counters, which say nothing about one Pod."""
-    return {key: value for key, value in obj.items() if key != "status"}
