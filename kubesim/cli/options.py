@@ -142,7 +142,7 @@ trace_options = option_group(
         metavar="FIELD=HEADER[:UNIT]",
         help="Map a column of the trace. Also FIELD=const:VALUE, ignore=HEADER, and after=true for its dependencies. Repeatable.",
     ),
-    click.option("--machine", multiple=True, metavar="cpu=N,memory=SIZE", help="The machine that the trace's amounts are fractions of."),
+    click.option("--machine", multiple=True, metavar="cpu=N,memory=SIZE", help="What amounts are fractions of; or size=fit, for nodes."),
     click.option("--window", metavar="FROM..TO", help="Use only the jobs that arrive in this time, such as 2d..3d."),
     click.option("--warm-start", is_flag=True, help="Start the window with the jobs that ran or waited at its beginning."),
     cluster_option("--overcommit", type=float, metavar="F", help="Multiply the nodes' cpu and memory by F."),

@@ -2,7 +2,6 @@
 
 import time
 from dataclasses import asdict, replace
-from os.path import isdir
 from textwrap import fill
 from typing import TYPE_CHECKING, Any
 
@@ -63,14 +62,7 @@ def replay(
         options = shared.cluster_arguments()
         seed = options.get("seed", 0)
         source = trace if generate is None else generate_trace(generate, seed)
-        try:
-            workload = read_workload(source, nodes=options.get("nodes"), status=status, **inputs)
-        except ValueError as error:
-            # If the error ends with options to copy, add the nodes that would be asked for next. A folder may have its own.
-            if "in Python): --" in str(error) and options.keys().isdisjoint(("nodes", "pools")) and not isdir(str(trace)):
-                message, _, _ = str(error).partition(" --machine ")  # the nodes give the machine's size, and then the jobs fit them
-                raise BadInput(f"{message} --nodes 100") from None
-            raise
+        workload = read_workload(source, nodes=options.get("nodes"), status=status, **inputs)
         run = workload.start(workload.configure(options), seed)
     with ReplayProgress(run.player) as progress:  # the player submits the jobs of the trace
         pending = run.play(progress.update)

@@ -224,7 +224,10 @@ class Workload(ClusterContents):
             subset = variant.node_subset(self.trace.nodes, nodes)
             return {"nodes": GeneratedNodes(subset) if self.has_generated_nodes else subset}
         if self.trace and nodes is None:
-            raise ValueError("the trace has no nodes; expected --nodes-file FILE or --nodes N (nodes= in Python)")
+            raise ValueError(
+                "the trace has no nodes; expected --nodes-file FILE, --nodes N, or nodes that fit its Pods (nodes= or machine= in Python): "
+                "--machine size=fit"
+            )
         if nodes is None:
             self.warn_of_default_nodes(DEFAULT_NODES)
         return {"nodes": DEFAULT_NODES if nodes is None else nodes}
@@ -362,9 +365,15 @@ def read_workload(
             # Pass a function, so that the nodes are built only if the trace's format needs their size. The lambda discards warnings.
             target = cache(partial(make_nodes, nodes, lambda _: None))
         needs_times = saturate is None or trace_options.get("window") is not None
-        workload.trace = read_trace(
-            trace, warn=workload.warnings.append, limit=limit, target=target, needs_times=needs_times, status=status, **trace_options
-        )
+        try:
+            workload.trace = read_trace(
+                trace, warn=workload.warnings.append, limit=limit, target=target, needs_times=needs_times, status=status, **trace_options
+            )
+        except ValueError as error:
+            # If the error ends with options to copy, add the nodes that would be asked for next.
+            if "in Python): --" in str(error) and nodes is None:
+                raise ValueError(f"{error} --machine size=fit") from None
+            raise
         workload.has_generated_nodes = isinstance(trace, str | Path)
     else:
         _reject_trace_options(trace_options)

@@ -226,12 +226,6 @@ def test_a_bad_request_with_a_colon_is_no_empty_list(cell):
         read_trace([{"arrival": 0, "duration": 60, "gpu": cell}])
 
 
-def test_the_gpus_of_a_node_are_not_offered_to_each_task():
-    error, options = advised([{"arrival": 0, "duration": 60, "ntasks": 12, "cpu": 1, "gres": "gpu:2"}])
-    assert options == ["instances=ntasks", "ignore=gres"]
-    assert "leave out the GPUs" in error
-
-
 @pytest.mark.parametrize(
     ("times", "unit"),
     [

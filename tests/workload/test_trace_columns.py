@@ -81,8 +81,11 @@ def test_an_unknown_column_that_looks_like_demand_is_refused_until_it_is_ignored
 
 
 def test_columns_that_only_sound_like_demand_are_a_warning(save):
-    with pytest.warns(UserWarning, match="'gpu_time', 'node', 'cpu_limit', 'num_nodes'"):
-        read_trace(save("arrival,duration,cpu,gpu_time,node,cpu_limit,num_nodes\n0,1,1,40,17,2,1\n"))
+    warnings = []
+    read_trace(save("arrival,duration,cpu,gpu_time,node,cpu_limit,num_nodes\n0,1,1,40,17,2,1\n"), warn=warnings.append)
+    ignored, options = warnings
+    assert "'gpu_time', 'node', 'cpu_limit', 'num_nodes'" in ignored
+    assert options.endswith("--column gpu=gpu_time --column nodes=num_nodes")
 
 
 JOBS = [{"arrival": f"2024-05-0{day}", "duration": 5, "cpu": 1, "instances": day} for day in (3, 1, 2, 4)]

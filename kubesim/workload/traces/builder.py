@@ -11,6 +11,7 @@ cores are the job's total, and are split into 3 and 2.
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -19,7 +20,16 @@ from kubesim._core.tables.columns import has_repeats
 from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE
 from kubesim.workload.traces.accounting import Work, WorkTotals, add_totals, by_reason
 from kubesim.workload.traces.dependencies import Edges, read_edges, selected_edges
-from kubesim.workload.traces.job_columns import GPU_MILLI, JobColumns, job_work, origin_of, parse_jobs, skipped_totals
+from kubesim.workload.traces.job_columns import (
+    GPU_MILLI,
+    JobColumns,
+    job_work,
+    origin_of,
+    parse_jobs,
+    set_job_totals,
+    skip_bad_rows,
+    skipped_totals,
+)
 from kubesim.workload.traces.options import ReadContext
 from kubesim.workload.traces.selection import OUTSIDE_WINDOW, Selection, Times, in_window, select
 from kubesim.workload.traces.tables import Cells, Frame, NeedsAllRows, RowWarning
@@ -86,16 +96,22 @@ class TraceBuilder:
     def add(self, frame: Frame, order: Sequence[str] = ()) -> None:
         """Take the jobs of a frame. The numbers in the fields ``order`` decide between jobs that arrive together."""
         self._frame = frame
-        self._left_out += [skipped_totals(each, self._context) for each in frame.skipped]
         if len(frame):
             self._add_jobs(frame, order)
+        self._left_out += [skipped_totals(each, self._context) for each in frame.skipped]
         for what, new in frame.warnings.items():
             old = self._warnings.get(what, RowWarning("", 0, 0))
             self._warnings[what] = RowWarning(old.location or new.location, old.affected + new.affected, old.rows + new.rows - len(frame))
         self._read_count += len(frame)
 
     def _add_jobs(self, frame: Frame, order: Sequence[str]) -> None:
-        jobs = parse_jobs(frame, self._context, self.first_arrival_ns, self._selection.warm_start)
+        set_job_totals(frame, self._context.mapping.per_node)
+        parse = partial(parse_jobs, frame, self._context, self.first_arrival_ns, self._selection.warm_start)
+        try:
+            jobs = parse()
+        except ValueError:  # bad rows are looked for only now, so that a clean table does not pay for it
+            skip_bad_rows(frame)
+            jobs = parse()
         columns = jobs.by_name
         if "name" not in frame:  # the jobs are then numbered, and the numbers go on from the earlier pieces
             columns["name_J"] += self._read_count

@@ -97,6 +97,9 @@ def time_ns(row: Row, field: str) -> int | None:
     value, unit = _number_and_unit(row, field)
     if value is not None and (unit or "s") in TIME_UNITS:
         return round(value * TIME_UNITS[unit or "s"])
+    # 12:34 may be minutes and seconds, or hours and minutes. The column's unit is that of the second number.
+    if unit in ("s", "sec", "m", "min") and (pair := re.fullmatch(r"(\d+):([0-5]\d)", text)):
+        return (60 * int(pair[1]) + int(pair[2])) * TIME_UNITS[unit]
     if clock := _CLOCK_DURATION.fullmatch(text):
         return parse_duration(f"{24 * int(clock[1] or 0) + int(clock[2])}h{clock[3]}m{clock[4]}s")
     try:

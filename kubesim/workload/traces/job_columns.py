@@ -5,6 +5,7 @@ An array with the suffix ``_J`` has an entry per job, and a *piece* is a frame w
 Times are in nanoseconds; MISSING marks an empty cell, and NEVER an unlimited time.
 """
 
+import re
 from collections.abc import Collection
 from dataclasses import replace
 from typing import Any, NamedTuple
@@ -19,11 +20,15 @@ from kubesim.workload.traces import rows as trace_rows
 from kubesim.workload.traces.accounting import Work, WorkTotals
 from kubesim.workload.traces.options import MACHINE_FRACTION, ReadContext
 from kubesim.workload.traces.tables import JOINER, Frame, SkippedRows, combinations, values
+from kubesim.workload.traces.tables.frame import WORK_FIELDS
 from kubesim.workload.traces.tables.values import MISSING, SPAN_NS_MAX, TIME_NS_MAX
 from kubesim.workload.traces.trace import NEVER, PODS_MAX, Template
 
 DAY_NUMBERS = (40_000, 50_000)  # how a spreadsheet stores the dates from 2009 to 2036
 GPU_MILLI = "gpu_milli"
+BASE_UNITS = {"cpu": "m", "memory": "b", "gpu": ""}  # millicores, bytes and GPUs
+_NEGATIVE = re.compile(r"-[\d.]*[1-9]")
+BAD_SHARE_MAX = 0.05  # of the rows, for each kind of fault
 
 
 class JobColumns(NamedTuple):
@@ -68,14 +73,54 @@ def parse_jobs(frame: Frame, context: ReadContext, first_arrival_ns: int, needs_
     return JobColumns(by_name, amounts, templates, owners, first_arrival_ns)
 
 
+def set_job_totals(frame: Frame, per_node: Collection[str]) -> None:
+    """Turn the requests into totals, which are later split over a job's nodes. Those in ``per_node`` are given for each node.
+
+    With "tasks_per_node", the instances are tasks that are packed onto nodes, and the other requests are given for each task.
+    For example, 24 tasks of 1 CPU at 12 per node, with 2 GPUs per node, are 24 CPUs and 4 GPUs over 2 nodes.
+    """
+    if not per_node and "tasks_per_node" not in frame:
+        return
+    if ("instances" in frame) != ("tasks_per_node" in frame):
+        raise ValueError(f"{frame.source}: expected tasks_per_node with instances, and per_node with both or with nodes")
+    tasks_J = np.nan_to_num(frame.numbers("instances"), nan=1)
+    if "tasks_per_node" in frame:
+        tasks_per_node_J = values.integers(frame, "tasks_per_node", 1, PODS_MAX, default=PODS_MAX)  # if unknown, one node has all
+        frame.set("nodes", np.ceil(tasks_J / tasks_per_node_J))
+        frame.drop("instances")
+    nodes_J = np.fmax(frame.numbers("nodes"), 1)
+    for field, unit in BASE_UNITS.items():
+        if field in frame:
+            if unit and frame.as_floats(field) is None:  # quantities such as 4Gi
+                frame.set(field, values.amounts(frame, field), unit)
+            count_J = nodes_J if field in per_node else tasks_J
+            frame.set(field, frame.numbers(field) * count_J, frame.unit(field))
+
+
+def skip_bad_rows(frame: Frame) -> None:
+    """Leave out the rows whose times or requests are impossible, if they are few. Many such rows suggest a wrong column instead."""
+
+    def skip_if_few(is_bad_J: Any, what: str) -> None:
+        if is_bad_J.mean() <= BAD_SHARE_MAX:
+            frame.skip(is_bad_J, f"jobs {what}")
+        else:
+            frame.require_all_rows(f"many are jobs {what}")
+
+    skip_if_few(values.is_empty(frame, "arrival"), "whose arrival is empty")
+    for field in (*WORK_FIELDS, "memory"):
+        is_negative_J = frame.convert([field], lambda row: any(map(_NEGATIVE.match, row.cells.values())), bool)
+        skip_if_few(is_negative_J, f"whose {field} is negative")
+    skip_if_few(values.run_seconds(frame) < 0, "that end before they start")
+
+
 def origin_of(first_arrival_ns: int) -> int:
     """Return the time in the file that is the trace's time 0. Timestamps, unlike small numbers, count from the first arrival."""
     return 0 if 0 <= first_arrival_ns <= SPAN_NS_MAX else first_arrival_ns
 
 
-def _resolve_units(frame: Frame, context: ReadContext, fields: Collection[str] = ("cpu", "memory", "gpu")) -> None:
+def _resolve_units(frame: Frame, context: ReadContext, fields: Collection[str] = BASE_UNITS) -> None:
     """Convert amounts that are fractions of a machine to absolute amounts."""
-    for field, unit in (("cpu", "m"), ("memory", "b"), ("gpu", "")):  # millicores, bytes and GPUs
+    for field, unit in BASE_UNITS.items():
         if field in fields and field in frame and frame.unit(field) == MACHINE_FRACTION:
             fractions = frame.numbers(field)
             frame.require(field, ~(fractions < 0), "0 or more")  # unlike >= 0, this accepts NaN, which is an empty cell
@@ -226,8 +271,8 @@ def skipped_totals(skipped: SkippedRows, context: ReadContext) -> WorkTotals:
         return WorkTotals(skipped.reason, skipped.rows, 0.0, 0.0)
     try:
         _resolve_units(frame, replace(context, warn=lambda _: None), ("cpu", "gpu"))
-        size_J = np.nan_to_num(np.maximum(frame.numbers("instances"), 0)) if "instances" in frame else np.ones(len(frame))
-        gpu_milli_J = np.nan_to_num(frame.numbers("gpu")) * WHOLE
+        size_J = np.fmax(frame.numbers("instances"), 0) if "instances" in frame else np.ones(len(frame))
+        gpu_milli_J = np.fmax(frame.numbers("gpu"), 0) * WHOLE
         duration_J = np.nan_to_num(values.run_seconds(frame)) * SECOND
         return job_work(values.amounts(frame, "cpu"), gpu_milli_J, size_J, duration_J, "nodes" in frame).totals(skipped.reason)
     except ValueError:

@@ -56,15 +56,21 @@ def _parse_pairs(given: Pairs, what: str, example: str) -> list[tuple[str, Any]]
 
 
 def read_mapping(columns: Pairs) -> ColumnMapping:
-    """Parse the pairs ``FIELD=HEADER[:UNIT]``, ``FIELD=const:VALUE``, ``ignore=HEADER``, and ``gang`` or ``after`` with true or false."""
+    """Parse the pairs ``FIELD=HEADER[:UNIT]``, ``FIELD=const:VALUE``, ``ignore=HEADER``, and ``gang`` or ``after`` with true or false.
+
+    ``per_node=FIELD`` says that the request ``FIELD`` is that of each of a job's nodes.
+    """
     mapping = []
     ignored = []
+    per_node = []
     constants = {}
     reads_dependencies = None
     for name, value in _parse_pairs(columns, "a column mapping", "arrival=submitted:ms"):
         text = str(value)
         if name == "ignore":
             ignored.append(text)
+        elif name == "per_node" and text in guesses.REQUEST_FIELDS:
+            per_node.append(text)
         elif name not in POD_FIELDS and "/" not in name:  # a qualified name is that of an extended resource
             raise ValueError(f"the column mapping has the field {name!r}; expected FIELD=HEADER with ignore, {', '.join(POD_FIELDS)}")
         elif name == "after" and text.lower() in ("true", "false"):
@@ -77,7 +83,7 @@ def read_mapping(columns: Pairs) -> ColumnMapping:
         else:
             header, unit, *_ = *_BEFORE_UNIT.split(text, maxsplit=1), ""  # without a colon, the unit is ""
             mapping.append((header, _column_with_unit(name, unit)))
-    return ColumnMapping(mapping, ignored, constants, reads_dependencies)
+    return ColumnMapping(mapping, ignored, constants, reads_dependencies, per_node)
 
 
 def _constant(name: str, text: str) -> Constant:
@@ -112,16 +118,21 @@ def _as_row(option: str, texts: dict[str, str]) -> Row:
 
 
 def read_machine(machine: Pairs) -> dict[str, int]:
-    """Return a machine's cpu (millicores), memory (bytes), gpu and id (a machine type of Azure's packing trace), where given."""
-    found = {}
+    """Return a machine's cpu (millicores), memory (bytes), gpu and id (a machine type of Azure's packing trace), where given.
+
+    The key "size" is there if the user has asked, with ``size=fit``, for nodes that fit the Pods.
+    """
+    found: dict[str, int] = {}
     for name, value in _parse_pairs(machine, "machine", "cpu=64,memory=256Gi"):
         row = _as_row("machine", {name: str(value)})
         if name in ("cpu", "memory"):
             found[name] = (quantity.milli_value if name == "cpu" else quantity.value)(cells.amount(row, name))
         elif name in ("gpu", "id"):
             found[name] = cells.integer(row, name, low=0, high=10**9)
+        elif (name, value) == ("size", "fit"):
+            found[name] = True
         else:
-            raise ValueError(f"machine has {name!r}; expected cpu, memory, gpu or id")
+            raise ValueError(f"machine has {name!r}; expected cpu, memory, gpu or id, or size=fit")
         if not found[name] and name != "id":
             raise row.error(name, "more than 0")
     return found
@@ -186,7 +197,7 @@ class ReadContext:
             return [self.machine[resource]]
         if callable(self.target):
             nodes = self.target()
-        elif self.target is None:
+        elif self.target is None and "size" not in self.machine:
             nodes = []
         else:  # a number of nodes of the default size, for which one stands
             nodes = from_count(1)

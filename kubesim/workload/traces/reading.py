@@ -26,7 +26,7 @@ from kubesim.workload.traces.builder import TraceBuilder
 from kubesim.workload.traces.csv_rows import ROWS_MAX, Source, Warn
 from kubesim.workload.traces.dependencies import selected_edges
 from kubesim.workload.traces.folder import is_trace
-from kubesim.workload.traces.formats import ALIASES, FORMATS, alibaba_spot_2026, philly, plain
+from kubesim.workload.traces.formats import ALIASES, FORMATS, alibaba_spot_2026, common, philly, plain
 from kubesim.workload.traces.options import Pairs, ReadContext, Target, check_load, read_machine, read_mapping, read_window
 from kubesim.workload.traces.selection import Selection, Times, select
 from kubesim.workload.traces.tables import Content, Frame, NeedsAllRows, reject_totals_row, set_constants, to_frame, values
@@ -79,6 +79,7 @@ def read_trace(
         columns: The header and unit of each field, as in ``{"arrival": "submitted:ms", "ignore": ["gpus_used"]}``. ``{"cpu": "const:2"}``
             is a constant. ``{"after": True}`` reads the dependencies of an SWF log or of Alibaba's tasks.
         machine: For amounts that are fractions of a machine, its size, as in ``{"cpu": 64, "memory": "256Gi"}``.
+            ``{"size": "fit"}`` gives a trace that has no nodes some on which every job fits.
         window: Read only the jobs that arrive in this half-open interval: "2d..3d", or a pair of times. Its start becomes time 0.
         warm_start: Also include the jobs that were running or waiting when the window began, with their remaining duration.
         load: Arrival times are divided by this.
@@ -150,6 +151,8 @@ def _read(source: Source, name: str | None, context: ReadContext, selection: Sel
         except InputError as error:  # it is too large to be held whole
             raise ValueError(f"{error}, since {reason}") from None
     trace.nodes = folder_nodes or trace.nodes
+    if "size" in context.machine and not trace.nodes:
+        trace.nodes = common.fitting_nodes(trace, context.warn)
     return trace
 
 

@@ -17,7 +17,21 @@ GPUS_MAX = 1024
 PRIORITY_MAX = 1_000_000_000
 TIME_FIELDS = ("arrival", "duration", "start", "end", "time_limit")
 TEMPLATE_FIELDS = ("namespace", "labels", "priority", "node_selector", "gpu_model")
-POD_FIELDS = ("name", *TIME_FIELDS, "cpu", "memory", "gpu", "gpu_milli", "instances", "nodes", "gang", "owner", "after", *TEMPLATE_FIELDS)
+POD_FIELDS = (
+    "name",
+    *TIME_FIELDS,
+    "cpu",
+    "memory",
+    "gpu",
+    "gpu_milli",
+    "instances",
+    "nodes",
+    "tasks_per_node",
+    "gang",
+    "owner",
+    "after",
+    *TEMPLATE_FIELDS,
+)
 
 _COMMON = {
     **headers_for("cpu", "cpu", "cpus", "cores", "cpu_cores", "cpu_request"),

@@ -91,7 +91,7 @@ def test_one_refusal_gives_the_whole_command(name, tmp_path, capsys):
     options = shlex.split(capsys.readouterr().err.rpartition("in Python): ")[2])
     assert main([*command, *options]) == 0, options
     assert json.loads(capsys.readouterr().out)["metrics"]["jobs_unfinished"] == 0
-    assert options[-2] == "--nodes"
+    assert options[-2:] == ["--machine", "size=fit"]
     assert_is_the_two_jobs(read(tmp_path / "jobs", columns=options[1:-2:2], target=1)[0])
 
 

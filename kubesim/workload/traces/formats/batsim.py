@@ -12,7 +12,7 @@ import numpy as np
 
 from kubesim.workload.traces.formats.common import NodeSize, ParsedJobs, json_frame, make_nodes
 from kubesim.workload.traces.options import ReadContext
-from kubesim.workload.traces.tables import Content, JsonRow
+from kubesim.workload.traces.tables import Content
 
 FILES = ()  # the format has no usual file name
 # kubesim's field name -> Batsim's key
@@ -28,7 +28,7 @@ def matches(content: Content) -> bool:
 def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
     """Read the jobs whose profile has a fixed run time. Unless the user gives a size, each of the ``nb_res`` machines has one CPU."""
     members: dict[str, Any] = {}
-    job_count = sum(1 for _ in _jobs(content, members))  # a first pass, since the profiles may follow the jobs
+    job_count = sum(1 for _ in content.json_jobs(members))  # a first pass, since the profiles may follow the jobs
     profiles = members.get("profiles")
     if not job_count or not isinstance(profiles, dict):
         raise ValueError(f'{content.name}: expected at least one object in "jobs", and an object "profiles"')
@@ -41,7 +41,7 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
     node_size = NodeSize(millicores, context.machine.get("memory", 0))
     nodes = make_nodes({node_size: machine_count}, content.name) if context.needs_nodes and isinstance(machine_count, int) else ()
     seconds_by_profile: dict[str, float] = {}
-    for piece in content.json_pieces(_jobs(content, {})):
+    for piece in content.json_pieces(content.json_jobs({})):
         frame = json_frame(content.name, piece, KEYS)
         names = list(frame.cells["profile"].texts())
         frame.require("profile", np.array([name in profiles for name in names]), 'a name in "profiles"')
@@ -52,20 +52,6 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
         frame.set("cpu", millicores, "m")
         frame.set("gang", 1)  # true for every job
         yield ParsedJobs(frame, nodes)
-
-
-def _jobs(content: Content, members: dict[str, Any]) -> Iterator[JsonRow]:
-    """Yield the items of the file's list "jobs". Its other members, such as "profiles", are put into ``members``."""
-    with content.json_reader() as reader:
-        for _ in reader.elements():
-            key = str(reader.value())
-            reader.take(":")
-            if reader.peek() == "[" and key == "jobs":
-                yield from (content.json_row(line, reader) for line in reader.elements())
-            else:
-                members[key] = reader.value()
-        if reader.peek():
-            raise ValueError(f"{content.name}:{reader.line}: there is more text after the workload; expected one JSON object")
 
 
 def _seconds(profiles: Mapping[str, Any], name: str, seconds_by_profile: dict[str, float], depth: int = 0) -> float:

@@ -12,11 +12,11 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from kubesim.api import quantity
-from kubesim.api.gpus import GPU
+from kubesim.api.gpus import GPU, MODEL_LABEL, SHARE_RESOURCE
 from kubesim.types import Object
 from kubesim.workload.nodes import CAPACITY, NODES_MAX, from_count
 from kubesim.workload.traces.tables import WHOLE_TABLE, Frame, Piece, Row, Warn, values
-from kubesim.workload.traces.trace import memory_text
+from kubesim.workload.traces.trace import Trace, memory_text
 
 
 class ParsedJobs(NamedTuple):
@@ -45,6 +45,35 @@ def make_nodes(counts: Mapping[NodeSize, int], source: str) -> list[Object]:
         capacity = {**CAPACITY, "cpu": quantity.from_milli(size.millicores), "memory": memory_text(size.memory_bytes)}
         capacity |= {GPU: str(size.gpus)} if size.gpus else {}
         nodes += from_count(count, {"status": {"capacity": capacity}}, first=len(nodes) + 1)
+    return nodes
+
+
+def fitting_nodes(trace: Trace, warn: Warn) -> list[Object]:
+    """For ``--machine size=fit``, return nodes on which every job can run.
+
+    They are default nodes, enlarged to the largest request of each resource. There are 100, or one for each Pod of the largest gang.
+    Each GPU model and each node selector that jobs ask for gets its own set of such nodes.
+    """
+    capacity: dict[str, str] = {}
+    for resource, amount in zip(trace.resources, trace.requests_PR.max(axis=0).tolist()):
+        if resource == SHARE_RESOURCE:  # a node's shares are derived from its GPUs, so it needs at least one
+            capacity.setdefault(GPU, "1")
+        else:
+            text = quantity.from_milli(amount) if resource == "cpu" else str(amount)
+            capacity[resource] = max(CAPACITY.get(resource, "0"), text, key=quantity.value)
+    label_sets = {}
+    for template in trace.templates:
+        labels = dict(template.spec.get("nodeSelector", {}))
+        if affinity := template.spec.get("affinity"):  # as ``rows.pod_template`` writes it
+            (term,) = affinity["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]["nodeSelectorTerms"]
+            labels[MODEL_LABEL] = term["matchExpressions"][0]["values"][0]
+        label_sets[repr(labels)] = labels
+    largest_gang = int(trace.size_J.max(where=trace.gang_J, initial=100))
+    count = min(largest_gang, NODES_MAX // len(label_sets))
+    nodes: list[Object] = []
+    for labels in label_sets.values():
+        nodes += from_count(count, {"metadata": {"labels": labels}, "status": {"capacity": capacity}}, first=len(nodes) + 1)
+    warn(f"{trace.source}: size=fit makes {len(nodes):,} nodes with {capacity}; waits on the real nodes will differ")
     return nodes
 
 

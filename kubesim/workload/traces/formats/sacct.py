@@ -153,7 +153,8 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
             is_step = np.array(["." in name for name in frame.cells["name"].texts()])
             frame.skip(is_step, "steps, whose JobID has a point", is_counted_elsewhere=True, warns=False)
         for field in frame.cells.keys() & ("start", "end", "duration", "time_limit"):
-            frame.set(field, list(map(_time_text, frame.cells[field].texts())), frame.unit(field))
+            texts = ["" if text.lower() in TIME_PLACEHOLDERS else text for text in frame.cells[field].texts()]
+            frame.set(field, texts, frame.unit(field) or "s")  # the unit makes 12:34 minutes and seconds
         _skip_jobs_that_never_started(frame)
         if "end" in frame and "duration" in frame:
             frame.warn_about_rows(frame.texts("end") == "", "the job was still running, and ends after its elapsed time")
@@ -174,13 +175,6 @@ def _skip_jobs_that_never_started(frame: Frame) -> None:
     if "start" in frame:
         never_started |= frame.texts("start") == ""
     frame.skip(never_started, "jobs that never started")
-
-
-def _time_text(text: str) -> str:
-    """Normalise a time cell: a placeholder such as "Unknown" becomes empty, and MM:SS becomes 0:MM:SS."""
-    if text.lower() in TIME_PLACEHOLDERS:
-        return ""
-    return f"0:{text}" if text.count(":") == 1 and "-" not in text else text
 
 
 def _warn_of_other_resources(frame: Frame) -> None:

@@ -12,7 +12,7 @@ The names below are those that the readers of the trace formats use.
 
 from kubesim.workload.traces.csv_rows import Column, Row, Warn
 from kubesim.workload.traces.tables.cells import JOINER, Cells
-from kubesim.workload.traces.tables.content import Content, JsonRow, header_key
+from kubesim.workload.traces.tables.content import Content, header_key
 from kubesim.workload.traces.tables.frame import Frame, NeedsAllRows, RowWarning, SkippedRows, combinations
 from kubesim.workload.traces.tables.grid import WHOLE_TABLE, Grid, Piece, chunked, in_pieces, text_lines
 from kubesim.workload.traces.tables.headers import Layout, headers_for, ignored_headers, reject_totals_row, set_constants, to_frame
@@ -25,7 +25,6 @@ __all__ = [
     "Content",
     "Frame",
     "Grid",
-    "JsonRow",
     "Layout",
     "NeedsAllRows",
     "Piece",

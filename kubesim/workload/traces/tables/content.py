@@ -26,6 +26,8 @@ SEPARATORS = ",;\t|"
 TITLE_LINES_MAX = 50  # how many lines are searched for the header, since titles may precede it
 # A cell that is a value and no title: a number, a date, a clock time, or a duration such as 90s.
 _VALUE = re.compile(r"-?\d[\d.:/ TZ+-]*[smh]?")
+# The start of a JSON object with a list "jobs", and without the keys of a Batsim workload.
+_WRAPPED_ROWS = re.compile(r'(?s)\s*\{(?!.*"(?:profiles?|nb_res)"\s*:)[^[{]*"jobs"\s*:\s*\[\s*\{')
 JsonRow = tuple[int, dict[str, Any]]  # an object, after the line on which it begins
 
 
@@ -84,9 +86,9 @@ class Content:
 
     @cached_property
     def has_json_rows(self) -> bool:
-        """Whether the text is a JSON array of objects, or has an object on each line (JSON Lines)."""
+        """Whether the text is a JSON array of objects, has an object on each line (JSON Lines), or wraps its rows in a list "jobs"."""
         # Either "[{", or a line from "{" to "}" that is followed by another "{".
-        return bool(re.match(r'\s*(\[\s*\{|\{\s*".*\}\s*\n\s*\{)', self.start))
+        return bool(re.match(r'\s*(\[\s*\{|\{\s*".*\}\s*\n\s*\{)', self.start) or _WRAPPED_ROWS.match(self.start))
 
     @cached_property
     def is_json_object(self) -> bool:
@@ -106,11 +108,27 @@ class Content:
             raise ValueError(f"{self.name}:{reader.line}: the JSON is nested too deeply") from None
 
     def json_rows(self) -> Iterator[JsonRow]:
-        """Yield the objects of a JSON array or of JSON Lines."""
+        """Yield the objects of a JSON array, of JSON Lines, or of a list "jobs"."""
+        if _WRAPPED_ROWS.match(self.start):
+            yield from self.json_jobs({})
+            return
         with self.json_reader() as reader:
             while first_character := reader.peek():
                 for line in reader.elements() if first_character == "[" else [reader.line]:
                     yield self.json_row(line, reader)
+
+    def json_jobs(self, members: dict[str, Any]) -> Iterator[JsonRow]:
+        """Yield the items of the list "jobs" in a JSON object. Its other members are put into ``members``."""
+        with self.json_reader() as reader:
+            for _ in reader.elements():
+                key = str(reader.value())
+                reader.take(":")
+                if reader.peek() == "[" and key == "jobs":
+                    yield from (self.json_row(line, reader) for line in reader.elements())
+                else:
+                    members[key] = reader.value()
+            if reader.peek():
+                raise ValueError(f"{self.name}:{reader.line}: there is more text after the workload; expected one JSON object")
 
     def json_row(self, line: int, reader: JsonReader) -> JsonRow:
         """Read the next value, which must be an object."""

@@ -53,6 +53,15 @@ _LISTED_AMOUNT = r"""(?x)
     (?: .*? \b(?:{}) (?::[\w.-]+)?      # the resource, perhaps with a model, as in gpu:v100:2
         ['"]?[:=][ '"]* (\d[\w.+-]*) )?  # its amount, with any unit or exponent
     .*"""
+_PER_NODE = r"per.?node|^(?!.*alloc).*gres"  # in the header of a request for each node. Slurm's GRES are such, unless they are allocated
+_HINTS = {  # field -> a pattern for any part of a header
+    "arrival": "submi|arriv",
+    "duration": "duration|elapsed|run.?time",
+    "gpu": "gpu|[gt]res",
+    "cpu": r"(?<!%)cpu|(?<!s)core",
+    "memory": "mem",
+    "nodes": "nodes|node.?(?:count|num)",
+}
 _NO_IDENTIFIER = "(?!(?:node|instance|worker|replica|inst)$)"  # as a whole header, these words are identifiers, not counts
 # Words that may end the header of a time, as in "created_at".
 _TIME = "(?:time|timestamp|ts|date|datetime|at|on)"
@@ -121,12 +130,15 @@ def advice(found: Found, missing: Sequence[Sequence[str]] = (), unknown: Sequenc
     for column, field in demands.items():
         if field == "ignore" or chosen.setdefault(field, column) != column:
             ignored.append(column)
-    if _splits_totals(found, chosen):
-        chosen["nodes"] = chosen.pop("instances")
     remarks = ""
-    if _has_words(chosen, "gpu", "gres") and _has_words(chosen, "instances", "tasks"):  # each task would get all the GPUs of its node
-        ignored.append(chosen.pop("gpu"))
-        remarks += "the options below leave out the GPUs, since GRES are per node and the Pods are tasks; "
+    if _has_words(chosen, "instances", "node|host|machine|server") and _splits_totals({**found, **chosen}):
+        chosen["nodes"] = chosen.pop("instances")
+    elif _has_words(chosen, "instances", "tasks"):
+        if packing := [column for column in unknown if re.search("(?i)tasks?.?per.?node", column.title)]:
+            chosen["tasks_per_node"] = packing[0]
+        elif _has_words(chosen, "gpu", _PER_NODE):  # as Pods, the tasks would each get all the GPUs of their node
+            chosen["tasks_per_node"] = chosen["instances"]
+            remarks += "with the options below, each job runs on one node; "
     candidates = _likely_columns(found, missing, [column for column in unknown if column not in demands])
     for field, (first, *rest) in candidates.items():
         chosen[field] = first
@@ -146,7 +158,9 @@ def advice(found: Found, missing: Sequence[Sequence[str]] = (), unknown: Sequenc
             options.append(option(column, field, unit))
         if not column.unit and (unit or field in ("arrival", "duration")) and _sample(column).size:
             remarks += f"with the options below, {assumption(column, field, unit)}; "
-    options += [option(column, "ignore") for column in ignored]
+    if columns.keys() & ("nodes", "tasks_per_node"):
+        options += [f"--column per_node={field}" for field in REQUEST_FIELDS if _is_per_node(columns, field)]
+    options += [option(column, "ignore") for column in ignored if column not in chosen.values()]
     options += [f"--column {group[0]}=const:{CONSTANTS.get(group[0], 1)}" for group in missing if chosen.keys().isdisjoint(group)]
     return f"{remarks}check these guesses, and add them (columns= in Python): {' '.join(options)}"
 
@@ -215,6 +229,18 @@ def demand_columns(header: Sequence[str], unknown: Iterable[TitledColumn], suppl
     return demands
 
 
+def unread_options(found: Found, unknown: Sequence[TitledColumn]) -> list[str]:
+    """Return an option for each unknown column of numbers whose header hints at a request or a time that no column gives.
+
+    The hints are far looser than those of ``demand_columns``, so they only go into a warning.
+    """
+    return [
+        option(column, field, _unit_in_header(column.title, field))
+        for field, column in product(_HINTS, unknown)
+        if field not in found and re.search(_HINTS[field], column.title.lower()) and _first_text(column.cells)[:1].isdecimal()
+    ]
+
+
 def demands_in_lists(unknown: Iterable[TitledColumn], supplied: Set[str]) -> dict[TitledColumn, str]:
     """Return the amounts of each request that is not ``supplied``, but that an unknown column such as "req_tres" lists."""
     demands = {}
@@ -262,13 +288,16 @@ def _unit_of_values(found: Found, field: str, clock_unit: str) -> str:
     column = found[field]
     values = _sample(column)
     if not values.size:
-        return _date_format(column.cells) if field == "arrival" else ""
+        if field == "duration" and any(re.fullmatch(r"\d+:\d\d", text) for text in column.cells.head.texts()):
+            return "sec"  # MM:SS
+        return date_format(column.cells) if field == "arrival" else ""
     median = _median(values)
     if field == "memory":
-        if "nodes" in found and (node_counts := found["nodes"].cells.as_floats) is not None:
+        if "nodes" in found and not _is_per_node(found, field) and (node_counts := found["nodes"].cells.as_floats) is not None:
             per_node = column.cells.as_floats / np.fmax(node_counts, 1)  # of a job's total, only a node's part shows the unit
             median = _median(per_node[per_node > 0])
-        return "machine" if values.max() <= 1 else next(unit for least, unit in MEMORY_UNITS if median >= least)
+        unit = "machine" if values.max() <= 1 else next(unit for least, unit in MEMORY_UNITS if median >= least)
+        return "MiB" if unit == "KiB" and _has_words(found, field, "req_mem|mem_req") else unit  # as Slurm names and counts it
     if field == "cpu":
         return "m" if median >= 500 and not (values % 50).any() else ""
     unit_if_too_long = "ms" if is_impossible(column.cells.as_floats, field).any() else ""
@@ -308,7 +337,7 @@ def _unit_of_long_jobs(found: Found) -> str:
     return "ms" if len(durations) >= ROWS_MIN and _median(durations) > plausible_seconds else ""
 
 
-def _date_format(cells: Cells) -> str:
+def date_format(cells: Cells) -> str:
     """Return the format of a column of dates that are not in ISO form, or "".
 
     If the day and the month could be swapped, take the order in which the dates are closer together.
@@ -317,10 +346,10 @@ def _date_format(cells: Cells) -> str:
         return ""
     spans = {}
     for day, time in product(DATE_FORMATS, TIME_FORMATS):
-        date_format = day.format(time)
+        candidate = day.format(time)
         with suppress(ValueError):
-            moments = [datetime.strptime(text, date_format) for text in cells.texts() if text]  # noqa: DTZ007
-            spans[date_format] = max(moments) - min(moments)
+            moments = [datetime.strptime(text, candidate) for text in cells.texts() if text]  # noqa: DTZ007
+            spans[candidate] = max(moments) - min(moments)
     return min(spans, key=spans.__getitem__, default="")
 
 
@@ -385,11 +414,16 @@ def _unusable_fields(found: Found) -> Iterator[str]:
             yield "name"
 
 
-def _splits_totals(found: Found, chosen: Found) -> bool:
-    """Return whether the column of instances is a number of nodes, beside requests that are the totals of a job."""
-    has_requests = not {*found, *chosen}.isdisjoint(REQUEST_FIELDS)
-    has_shares = any("per" in _words(column.title) for column in chosen.values())
-    return has_requests and not has_shares and _has_words(chosen, "instances", "node|host|machine|server")
+def _splits_totals(found: Found) -> bool:
+    """Return whether there are requests, and they are those of a whole job or of each node, unlike cpus_per_task."""
+    headers = [found[field].title.lower() for field in REQUEST_FIELDS if field in found]
+    return bool(headers) and not re.search(r"per(?!.?node)", " ".join(headers))
+
+
+def _is_per_node(found: Found, field: str) -> bool:
+    """Return whether a request seems to be that of each node. In a table of Slurm's tasks, so are the memory and the GPUs."""
+    is_slurm_default = "tasks_per_node" in found and field != "cpu" and not _has_words(found, field, "per")
+    return field in found and (is_slurm_default or _has_words(found, field, _PER_NODE))
 
 
 def _has_words(found: Found, field: str, pattern: str) -> bool:

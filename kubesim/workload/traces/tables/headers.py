@@ -66,6 +66,7 @@ class ColumnMapping(NamedTuple):
     ignored: Sequence[str] = ()  # the columns to skip without a warning
     constants: Mapping[str, Constant] = MappingProxyType({})  # by field
     reads_dependencies: bool | None = None  # the value of ``after=true|false``
+    per_node: Sequence[str] = ()  # the requests that are given for each of a job's nodes
 
 
 def to_frame(grid: Grid, layout: Layout, warn: Warn, mapping: ColumnMapping = ColumnMapping()) -> Frame:  # noqa: B008
@@ -93,6 +94,10 @@ def to_frame(grid: Grid, layout: Layout, warn: Warn, mapping: ColumnMapping = Co
     frame.decimal_mark = _decimal_mark(frame)
     if layout.is_any_table:
         _check_units(frame, found, warn, where)
+        if options := guesses.unread_options(found, unknown):
+            warn(f"{where}: some ignored columns may be requests or times; these options would read them: {' '.join(options)}")
+    elif "arrival" in found:  # a known format has fixed units, but its dates may be local
+        _check_units(frame, {"arrival": found["arrival"]}, warn, where)
     modelled = [cells[field] for field in MODELLED_FIELDS.intersection(found)]
     others = {column.title: column.cells for column in columns if column.title and column.cells not in modelled}
     frame.extra_columns = replace(frame, cells=others, headers={title: (title, "") for title in others}, skipped=[])
@@ -247,8 +252,9 @@ def _check_units(frame: Frame, found: Found, warn: Warn, where: str) -> None:
     """Warn of each column whose values are doubtful in the default unit. Raise ValueError if they are impossible in it."""
     for field, unit in guesses.doubtful_units(found).items():
         column = found[field]
-        if "%" in unit:  # a date format
-            raise frame.row(0).error(field, f"a timestamp such as 2024-05-01 09:30:00, or a format; {guesses.advice(found)}")
+        if column.cells.as_floats is None:  # local dates, or durations such as 12:34
+            expected = "an ISO timestamp or a format, or for a duration the unit sec (MM:SS) or min (HH:MM)"
+            raise frame.row(0).error(field, f"{expected}; {guesses.advice(found)}")
         is_impossible_J = guesses.is_impossible(column.cells.as_floats, field)
         if is_impossible_J.any():
             frame.require(field, ~is_impossible_J, f"{_EXPECTED_IN_DEFAULT_UNIT[field]}; {guesses.advice(found)}")
