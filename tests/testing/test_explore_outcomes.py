@@ -87,6 +87,8 @@ def test_no_run_and_an_unreached_replay_are_errors(search, build):
 
 
 @pytest.mark.slow
+# The interrupt may land in a weak reference's callback. Python then reports and drops it, and the deadline raises it again.
+@pytest.mark.filterwarnings("ignore:(?s).*TimeIsUp:pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.parametrize(("search", "build"), [(explore, on_a_cluster), (explore_quorum, on_a_quorum)])
 def test_the_time_limit_ends_a_run_that_spins(search, build, monkeypatch):
     def spin_if(step, is_disturbed):
