@@ -10,8 +10,11 @@ from kubesim.apiserver.decoding import _body_excerpt
 from kubesim.apiserver.outbound import Reply
 from kubesim.apiserver.requests import Request, create, delete, get, list_, patch
 from kubesim.apiserver.subresources.eviction import _decremented, _may_evict_unready
+from kubesim.apiserver.warnings.pods import _port_warnings
+from kubesim.kernel.time import MINUTE
 
 from .builders import config_map, pod, service
+from .conftest import Api
 from .test_dynamic_admission import mutation, policy
 
 PODS = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}
@@ -150,3 +153,20 @@ def test_a_resize_may_ask_for_the_whole_node():
     specs = ({"containers": [{"name": "c", "resources": {"requests": {"cpu": cpu}}}]} for cpu in ("4", "4001m"))
     found = [_shortages(spec, {"status": {"allocatable": {"cpu": "4"}}}) for spec in specs]
     assert found == [[], ["cpu, requested: 4001, allocatable: 4000"]]
+
+
+def test_a_watch_resumes_after_a_compaction_as_far_back_as_the_cache_reaches():
+    api = Api(watch_history_events_max=2, compaction_ns=MINUTE)
+    revisions = [int(api(create("configmaps", "default", config_map(name)))["metadata"]["resourceVersion"]) for name in "abcd"]
+    api.run(10 * MINUTE)
+    assert api.server.store.compact_revision == revisions[3]
+    events = api.server.watch("configmaps", revision=revisions[1], on_ready=lambda: None).take()
+    assert [each.obj["metadata"]["name"] for each in events] == ["c", "d"]
+    with pytest.raises(ApiError, match="too old"):
+        api.server.watch("configmaps", revision=revisions[0], on_ready=lambda: None)
+
+
+@pytest.mark.parametrize(("addresses", "warns"), [(("", "10.0.0.1"), True), (("10.0.0.2", "10.0.0.1"), False)])
+def test_a_host_port_with_and_without_an_address_is_ambiguous(addresses, warns):
+    ports = [({"containerPort": 80, "hostPort": 80, "hostIP": each}, path) for each, path in zip(addresses, "ab")]
+    assert list(_port_warnings(ports)) == ["b: dangerously ambiguous port definition with a"] * warns

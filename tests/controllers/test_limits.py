@@ -1,6 +1,7 @@
 """Limits and waits of the controllers, at their edges and one past them, as the source of Kubernetes 1.36 has them."""
 
 from datetime import datetime
+from types import SimpleNamespace
 from zoneinfo import ZoneInfo
 
 import pytest
@@ -8,9 +9,11 @@ import pytest
 from kubesim import Cluster
 from kubesim.api.conditions import get_condition
 from kubesim.controllers import endpoints, pod_gc, pods_by_node
+from kubesim.controllers.cronjob import CronJobController
 from kubesim.controllers.cronjob.schedule import _next_midnight, zone
 from kubesim.controllers.deployment.revisions import _extended_history, replica_set_of_revision, rolled_back
 from kubesim.controllers.disruption import _prune_disrupted_pods
+from kubesim.controllers.endpoint_plan import _distribute_endpoints
 from kubesim.controllers.horizontal_pod_autoscaler.behaviour import History
 from kubesim.controllers.horizontal_pod_autoscaler.replicas import TotalEstimate, _is_warming_up
 from kubesim.controllers.job.indexes import first_missing
@@ -252,3 +255,16 @@ def test_a_rollback_takes_the_users_annotations_from_the_old_revision():
 def test_evicted_pods_are_collected_first():
     old, evicted = {"metadata": {"name": "a"}, "status": {}}, {"metadata": {"name": "b"}, "status": {"reason": "Evicted"}}
     assert sorted([old, evicted], key=pod_gc._deletion_order) == [evicted, old]
+
+
+@pytest.mark.parametrize(("count", "created"), [(99, 0), (100, 1)])
+def test_a_full_batch_of_endpoints_gets_a_new_slice_even_beside_an_empty_one(count, created):
+    family = SimpleNamespace(slices={"empty": {}}, slice_ports={"empty": ()})
+    assert len(_distribute_endpoints(family, (), [{}] * count, {}, [])) == created
+
+
+def test_a_deleted_cron_job_is_forgotten():
+    controller = CronJobController()
+    controller._schedules["default/gone"] = ("uid", "* * * * *", "")
+    controller.reconcile("default/gone", SimpleNamespace(get=lambda resource, key: None), 0)
+    assert controller._schedules == {}

@@ -1,6 +1,7 @@
 """Each limit of the kubelet, at its edge and one past it."""
 
 from itertools import pairwise
+from types import SimpleNamespace
 
 import pytest
 
@@ -17,6 +18,7 @@ from kubesim.kubelet.exec_rules import ExecResult
 from kubesim.kubelet.interfaces.cni import CniPlugin, pod_cidr
 from kubesim.kubelet.models.distribution import Distribution, parse_distribution
 from kubesim.kubelet.models.settings import _parse_crash_loop, parse_code
+from kubesim.kubelet.pod_machine import _wake_time
 from kubesim.testing import builders
 from tests.kubelet.test_eviction import MI, world
 from tests.kubelet.world import container, pod
@@ -199,3 +201,8 @@ def test_a_pod_may_use_all_of_a_storage_limit(limit_of, used, is_evicted):
     small.place(pod(annotations=annotations, **spec))
     small.run(60)
     assert small.status().get("reason") == ("Evicted" if is_evicted else None)
+
+
+@pytest.mark.parametrize(("now_ns", "wake_ns"), [(4, 5), (5, 10), (10, 0)])
+def test_a_failed_container_is_woken_to_show_its_back_off_and_then_to_start(now_ns, wake_ns):
+    assert _wake_time(SimpleNamespace(history=SimpleNamespace(show_backoff_ns=5, due_ns=10)), now_ns) == wake_ns

@@ -71,6 +71,9 @@ def test_a_status_that_was_wiped_is_written_again(lab, resource):
     resync_lab(lab)
 
 
+CROWD = [builders.pod(f"huge-{number}", cpu="99") for number in range(10)]  # the first eight Pods that wait are not screened
+
+
 def draw_pod(rng, name):
     term = {"labelSelector": {"matchLabels": {"app": rng.choice("ab")}}, "topologyKey": "kubernetes.io/hostname"}
     required = {"requiredDuringSchedulingIgnoredDuringExecution": [term]}
@@ -89,8 +92,11 @@ def draw_pod(rng, name):
 def test_no_pod_waits_although_it_fits(seed, backlog):
     rng = random.Random(seed)
     cluster = Cluster(nodes=2, seed=seed, backlog=backlog)
+    if seed % 2:
+        cluster.apply(CROWD)
     for number in range(24):
-        pod = rng.choice([each["metadata"]["name"] for each in cluster.objects("pods")] or [None])
+        names = [each["metadata"]["name"] for each in cluster.objects("pods")]
+        pod = rng.choice([name for name in names if name.startswith("pod-")] or [None])
         action = rng.choice(["create", "create", "create", "delete", "label pod", "label node"]) if pod else "create"
         if action == "create":
             cluster.apply(draw_pod(rng, f"pod-{number}"))
@@ -131,7 +137,7 @@ def test_freed_cpu_wakes_a_pod_while_another_waits_for_its_affinity():
     cluster = Cluster(nodes=1, backlog="screened")
     first = builders.pod("first", cpu="5", restartPolicy="Never")
     first["metadata"]["annotations"] = {"kubesim.dev/run-for": "20s"}  # its end is a single event, unlike a deletion
-    cluster.apply(first, builders.pod("second", cpu="5"), builders.pod("lonely", affinity=beside))
+    cluster.apply(first, CROWD, builders.pod("second", cpu="5"), builders.pod("lonely", affinity=beside))
     assert cluster.run_for("40s").get("Pod", "second")["spec"]["nodeName"] == "node-1"
 
 

@@ -5,6 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from kubesim import Cluster
+from kubesim.api.errors import WebhookFailed
 from kubesim.faults.interceptor import RequestInfo
 from kubesim.kernel.time import MINUTE, SECOND
 from kubesim.testing import builders, scripts, strategies, watchdog
@@ -12,6 +13,7 @@ from kubesim.testing.exploration import causes, programs, timeline
 from kubesim.testing.exploration.candidates import _plans_with_stale_restart
 from kubesim.testing.exploration.edits.differences import _is_larger_claim
 from kubesim.testing.exploration.edits.drawing import TEXTS, Drawing
+from kubesim.testing.exploration.explored_cluster import ExploredCluster
 from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.stable_values import StableValues
 from kubesim.testing.exploration.state import NamePattern, State
@@ -275,3 +277,33 @@ def test_each_step_of_a_history_has_its_effect():
     assert after("delete", "a") == after("delete", "a") == ([], both)
     assert after("fail", 2) == ([], ["node-1"])
     assert after("restore", 2) == ([], both)
+
+
+@pytest.mark.parametrize(("prefix", "name", "text"), [("key-", "key-abcde", "key-*"), ("key-", "chosen", "chosen")])
+def test_a_name_is_generated_only_if_it_begins_with_its_prefix(prefix, name, text):
+    secret = make("Secret", name)
+    secret["metadata"]["generateName"] = prefix
+    assert state_after(secret).normalize(name) == text
+
+
+def test_what_a_program_leaves_unchecked_is_named():
+    codes = {"date": "operator", "webhooks-not-called": "webhook check.example.com", "other": "Pod web"}
+    cluster = SimpleNamespace(warnings=[SimpleNamespace(code=code, source=source) for code, source in codes.items()])
+    assert programs.caveats(SimpleNamespace(controllers=(), programs=["operator"], cluster=cluster)) == {
+        "date": "operator runs on the real clock, and start_time gives the cluster another date",
+        "webhooks-not-called/check.example.com": "webhook check.example.com is not served by the operator",
+    }
+
+
+def test_the_scenario_waits_for_a_webhook_that_a_fault_has_taken_down():
+    cluster = ExploredCluster(nodes=0)
+    cluster._exploration_run = SimpleNamespace(trace=SimpleNamespace(fault_count=1), injector=SimpleNamespace(is_controller_down=False))
+    start_ns = cluster.kernel.now_ns
+
+    def send():
+        waited_ns = cluster.kernel.now_ns - start_ns
+        if waited_ns < 10 * SECOND:
+            raise WebhookFailed(500, "InternalError", "failed calling webhook")
+        return waited_ns
+
+    assert cluster._retrying(send) == (3 + 10) * SECOND

@@ -10,7 +10,7 @@ import pytest
 from kubesim.drive.deadline import Deadline
 from kubesim.etcd import Compacted, Key, LeaseNotFound, OutcomeUnknown, Put, Unavailable
 from kubesim.testing import Violation, explore_quorum
-from kubesim.testing.quorum_exploration.run import Setup
+from kubesim.testing.quorum_exploration.run import Run, Setup
 from kubesim.testing.quorum_exploration.run_checker import RunChecker
 from kubesim.testing.search.selection import Selection
 from tests.quorum.test_aimed_faults import Gateway, encoded
@@ -347,3 +347,13 @@ def test_the_further_fault_of_a_retry_hits_a_write():
     checker = RunChecker(Setup(transfer, (), 0, (), None, {}, Selection(), Deadline(None)))
     [plan] = [each for each in checker.candidates() if each[0].kind == "lost-request"]
     assert [each[-1].verb for each in checker.run(plan).retry_extensions] == ["txn"]
+
+
+def test_the_writes_of_a_scenario_are_listed_without_its_reads():
+    def scenario(quorum):
+        quorum.client().put("a", "1")
+        quorum.client().get("a")
+
+    with Run(Setup(scenario, (), 0, (), None, {}, Selection(), Deadline(None))) as run:
+        run.play()
+        assert [(kind, value) for kind, _, value in run.scenario_writes()] == [("put", b"1")]

@@ -8,6 +8,7 @@ from kubesim import Cluster, whatif
 from kubesim.whatif import demand, remedies, spare
 from kubesim.whatif.comparison import Readiness
 from kubesim.whatif.drains import _compare_zones
+from kubesim.whatif.forecast import Forecast
 from kubesim.whatif.growing import _later_stateful_pods
 from kubesim.whatif.isolation import SimulationRunner
 from kubesim.whatif.planning import NO_EXCHANGE, Plan
@@ -16,7 +17,7 @@ from kubesim.whatif.rehearsal import _interruptions
 from kubesim.whatif.shapes import read_manifest
 from kubesim.whatif.shrinking import NodeRemovalSearch
 from kubesim.workload.pools import Pool
-from tests.snapshot.objects import budget, deployment, job, node, obj, pod, service
+from tests.snapshot.objects import budget, deployment, job, node, obj, pod, service, stateful_set
 from tests.whatif import dumps
 
 WEB = "default/Deployment/web"
@@ -266,3 +267,16 @@ def test_a_dumped_policy_is_a_condition_if_it_matches_the_replaced_pods(has_poli
     objects = [dumps.namespace(), dumps.node("a"), dumps.node("b"), *dumps.app("web", "ab", dumps.spec()), binding, *[policy] * has_policy]
     unchecked = whatif.drain(dumps.load(*objects), "a").unchecked
     assert [(name, text.startswith(effect)) for name, text in unchecked.items()] == ([("policy p", True)] if effect else [])
+
+
+def test_a_plan_numbers_and_counts_its_simulations():
+    runner = SimulationRunner(running("a"), (lines := []).append)
+    assert [runner.run(what, int) for what in ("first", "second")] == [0, 0]
+    assert (lines, runner.count) == (["simulation 1: first", "simulation 2: second"], 2)
+
+
+def test_a_forecast_gives_another_replica_of_a_stateful_set_its_own_claim():
+    database = stateful_set("db", 1)
+    cluster = running("a", database)
+    volumes = Forecast(cluster).make_replica(cluster.get("Pod", "db-0"), "db-1")["spec"]["volumes"]
+    assert [each["persistentVolumeClaim"]["claimName"] for each in volumes] == ["data-db-1"]

@@ -212,6 +212,7 @@ def test_a_target_version_names_what_it_refuses():
     cluster = Cluster.from_snapshot([namespace(), *map(node, "abc"), *guarded(), policy], kubernetes_version="1.35")
     (finding,) = whatif.preflight(cluster, target_version="1.36").findings
     assert (finding.id, finding.field) == ("refused:shop/NetworkPolicy/office", "spec.ingress[0].from[0].ipBlock.cidr")
+    assert finding.is_new
     assert not whatif.preflight(cluster, target_version="1.35").findings
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from kubesim._core.store.revision_store import Compacted, FutureRevision
-from kubesim.etcd.alarms import CorruptCluster, NoSpace
+from kubesim.etcd.alarms import RECORD_BYTES, CorruptCluster, NoSpace
 from kubesim.etcd.api import concurrency
 from kubesim.etcd.api.calls import start
 from kubesim.etcd.api.context import ApiSettings, Call, Context
@@ -198,3 +198,20 @@ def test_a_user_without_permissions_is_refused(member, method, request_):
         start(unary(member.context, Call(name), BY_PATH[f"/etcdserverpb.{method}"], request_), lambda _, error: errors_seen.append(error))
         member.world.run(0.1)
     assert list(map(type, errors_seen)) == [errors.PermissionDenied, type(None)]
+
+
+def test_a_deletion_takes_space_too(member):
+    member.ask("KV/Put", key=b"a")
+    before = member.context.state.backend.used_bytes
+    member.ask("KV/DeleteRange", key=b"a")
+    assert member.context.state.backend.used_bytes == before + RECORD_BYTES + len(b"a")
+
+
+def test_only_a_user_may_revoke_a_lease_without_keys(member):
+    lease = member.ask("Lease/LeaseGrant", TTL=60)["ID"]
+    auth = member.context.state.auth
+    auth.add_user("root", "")
+    auth.grant_role("root", "root")
+    auth.enable()
+    with pytest.raises(errors.UserEmpty):
+        member.ask("Lease/LeaseRevoke", ID=lease)
