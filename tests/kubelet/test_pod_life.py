@@ -229,6 +229,18 @@ def test_a_container_is_stopped(annotations: dict[str, str], grace: int, hook: b
     assert not world.has()
 
 
+@pytest.mark.parametrize(
+    ("script", "phase"), [("sleep 600", "Failed"), ("sleep infinity", "Succeeded"), ("while true; do sleep 5; done", "Succeeded")]
+)
+def test_a_script_that_is_stopped_before_its_end_has_not_succeeded(script: str, phase: str) -> None:
+    world = World(images=IMAGES)
+    world.place(pod(containers=[container(command=["sh", "-c", script])]))
+    world.run(10)
+    world.delete()
+    world.run(60)
+    assert world.reports()[-1][1]["phase"] == phase
+
+
 def test_a_shorter_grace_period_wins() -> None:
     world = World(images=IMAGES)
     world.place(pod(annotations={"kubesim.dev/stop-delay": "never"}, terminationGracePeriodSeconds=600))

@@ -163,11 +163,14 @@ class DefaultModel:
     def stop(self, stream: Stream, behaviour: ContainerBehaviour, container: ParsedContainerSpec) -> tuple[int, int, int]:
         """Return (duration of the preStop hook, time from SIGTERM to exit, exit code) for a container that is stopped.
 
-        It exits shortly after SIGTERM with 0, or with 143 if ``run-for`` is set. ``stop-delay`` and ``stop-exit-code`` override this.
+        It exits shortly after SIGTERM with 0, or with 143 if that cuts its work short: it has ``run-for``, or a script that would end.
+        ``stop-delay`` and ``stop-exit-code`` override this.
         """
         hook_ns = stream.between(*self.latencies.hook_ns) + container.pre_stop_sleep_ns if container.has_pre_stop else 0
         delay_ns = stream.between(*self.latencies.stop_ns) if behaviour.stop_delay_ns is None else behaviour.stop_delay_ns
-        code = 0 if behaviour.run_for_ns is None else 128 + SIGTERM
+        script = container.predicted_exit or NO_SCRIPT
+        has_work_left = behaviour.run_for_ns is not None or script.code is not None
+        code = 128 + SIGTERM if has_work_left else 0
         return hook_ns, delay_ns, code if behaviour.stop_exit_code is None else behaviour.stop_exit_code
 
     def probe(self, behaviour: ContainerBehaviour, container: ParsedContainerSpec, kind: int, started_ns: int, now_ns: int) -> Answer:
