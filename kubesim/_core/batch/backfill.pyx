@@ -23,7 +23,12 @@ from kubesim._core.replay.position cimport ENDLESS
 
 @cython.final
 cdef class Reservations:
-    """The reservations of one decision. They are booked in ``timeline``, which also has the expected ends of the running Pods."""
+    """The reservations of one decision. They are booked in ``timeline``, which also has the expected ends of the running Pods.
+
+    ``units`` are the blocked units that get a reservation, and the first ``booked_count`` of them are booked. Some reservations can be
+    checked only by a trial, as with Pod affinity. ``trial_start_ns`` is the start of such a reservation, or ENDLESS. A unit that would
+    still run then needs a *joint trial*, a dry run that places both units.
+    """
 
     def __init__(self, FitTest fit not None, Timeline timeline not None, bint is_conservative):
         self.fit = fit
@@ -97,6 +102,7 @@ cdef int reserve(Reservations self, Py_ssize_t unit) except -1:
     cdef int64_t length_ns = self.jobs.estimate_ns_P[unit]
     cdef UnitRequest upper = self.resources.upper_request(unit)
     cdef UnitRequest lower = self.resources.minimum_request(unit)
+    # By amounts, the unit can start no earlier than its ``lower`` request fits, and it fits once its ``upper`` request does.
     cdef bint may_use_trial = need and not self.booked_count
     cdef int64_t lower_bound_ns = self.timeline.earliest(&lower, length_ns) if may_use_trial else 0
     cdef int64_t start_ns = self.timeline.earliest(&upper, length_ns)

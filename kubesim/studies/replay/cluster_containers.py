@@ -66,7 +66,7 @@ class ClusterContainers(Containers):
         """Return whether the kubelet must end a Pod: it is set to crash, or some Pod of its unit does not run as the record expects."""
         first, *others = (container.parsed for container in worker.state.containers)
         unit = self._progress.unit_of(pod)
-        run_ns, _ = self._progress.planned_ns(unit)
+        run_ns, _ = self._progress.planned_ns(unit)  # the run time of this attempt, and its time limit
         if worker.behaviour.of(first.name).crashes is not None:
             return True
         expected_exit = None if run_ns == ENDLESS_NS else (run_ns, 0)

@@ -42,12 +42,14 @@ class ElasticTrace(Trace):
 
         ``nodes`` limit the number of spare Pods. Pass None if nodes may be added during the replay.
         """
+        # How many Pods each job may need beyond its own. The cap only keeps a huge ``size_max`` from overflowing before it is refused.
         growth_J = np.maximum(min(size_max, PODS_MAX + 1) - nominal.size_J, 0)
         spare_count = int(growth_J.sum())
         if nodes is not None and spare_count:
             spare_count = min(spare_count, 2 * _capacity(nominal, nodes))  # twice, since a suspended job's Pods may be slow to end
         if max(size_max, nominal.pod_count + spare_count) > PODS_MAX:
             raise ValueError(f"max_pods is {size_max:,} for {nominal.job_count:,} jobs; expected at most {PODS_MAX:,} Pods in all")
+        # Copy the nominal trace, make every job a gang, and append the spare Pods to the arrays by Pod.
         trace = cls.from_columns(**nominal.__getstate__())
         trace.inelastic = nominal
         trace.gang_J = np.ones(nominal.job_count, bool)
@@ -91,7 +93,8 @@ class ElasticTrace(Trace):
         for name in ("running_ns_P", "cost_ns_P", "lost_ns_P"):
             totals[name] = np.zeros(settled.pod_count, np.int64)
             totals[name][own_pods] = getattr(times, name)[: nominal.pod_count]
-        return settled, np.append(own_pods, lent_pods)[number_A], times._replace(**totals)
+        pod_by_lasting_number = np.append(own_pods, lent_pods)
+        return settled, pod_by_lasting_number[number_A], times._replace(**totals)
 
 
 def _capacity(trace: Trace, nodes: Sequence[Object]) -> int:

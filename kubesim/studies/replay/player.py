@@ -16,6 +16,7 @@ import numpy as np
 
 from kubesim._core.replay.feed import SETBACKS_MAX, TraceFeed
 from kubesim._core.replay.progress import ENDLESS_NS
+from kubesim.api.meta import with_metadata
 from kubesim.report.units import format_count
 from kubesim.results import Results
 from kubesim.scheduler import PodInfo, SchedulingEngine
@@ -120,8 +121,8 @@ class Player(TraceFeed):
     def pod(self, pod: int) -> Object:
         """Return a Pod as a read-only object without a node. It has its name in the trace, and its uid is ``namespace/name``."""
         obj = self.pods.submitted_object(pod)
-        metadata = {**obj["metadata"], "name": self.trace.pod_name(pod)}
-        return {**obj, "metadata": {**metadata, "uid": f"{metadata['namespace']}/{metadata['name']}"}}
+        name = self.trace.pod_name(pod)
+        return with_metadata(obj, name=name, uid=f"{obj['metadata']['namespace']}/{name}")
 
     def gang_pods(self, pod: int) -> Sequence[int]:
         """Return the Pods that start together with ``pod``: its whole gang, or only ``pod`` itself."""
@@ -196,7 +197,7 @@ class Player(TraceFeed):
         is_late = max(self.kernel.next_time() - self.origin_ns, self.now_ns) >= TIMEOUT_NS
         if is_late and not self.kernel.is_idle:
             yield f"the run stopped at its limit of 100 years, and {unfinished} had not ended"
-        if self.is_over:
+        if self.is_over:  # jobs are left, so it was the limit on futile failures that ended the run
             yield f"the run stopped after {FUTILE_FAILURES_MAX:,} failures during which no job with an end ran; {unfinished} had not ended"
         if self.speeds is not None and (idle := self.speeds.jobs_at_rest()):
             yield f"{self.first_of(idle)} did not end, because its speed stayed at 0"

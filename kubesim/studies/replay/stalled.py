@@ -49,6 +49,7 @@ class StallDetector:
 
     def _on_pod_end(self, pod: int, state: int) -> None:
         """Count the node expiries after which a Pod's unit was interrupted without having saved more work."""
+        # A Pod that ended in any other way than by losing its node is progress, and so is the arrival of a job.
         if state not in DISPLACED or self._arrived_count != self._player.arrived_count:
             self._arrived_count = self._player.arrived_count  # the replay has made progress, so start counting again
             self._interruptions = {}

@@ -1,8 +1,9 @@
 """Track the total time that Pods have waited for a node during the replay of a recorded trace of jobs.
 
 ``SteppedReplay``, which lets user code make the scheduling decisions, reports this total, for example as a reinforcement learning reward.
-The total needs no loop over the waiting Pods. It is their number times the present time, plus an offset. The offset loses the present time
-when a Pod starts to wait, and gains it when a Pod stops.
+The total needs no loop over the waiting Pods. It is their number times the present time, plus an offset. The present time is subtracted
+from the offset when a Pod starts to wait, and added when it stops. For a Pod that waits from 10 s on, the total is 1 * now - 10. If it is
+bound at 25 s, the total becomes 0 * now - 10 + 25 = 15.
 
 Pods and jobs are identified by their indices in the trace. An array whose name ends in ``_J`` has one entry per job, and ``_P`` one per
 Pod.
@@ -65,6 +66,7 @@ class WaitTracker:
             self._total_wait_offset_ns -= delta * now_ns
 
     def _on_bind(self, pod: int, node_name: str) -> None:
+        """End a Pod's wait, which began at its arrival or at its latest interruption."""
         # An allocator changes the size of a job, so only the job's first Pod counts. The others may not have existed while it waited.
         if self._is_elastic and self._player.progress.unit_of(pod) != pod:
             return
@@ -81,6 +83,7 @@ class WaitTracker:
             self._adjust_waiting(self._player.trace.first_pod_J.item(job), -1, self._player.now_ns)
 
     def _on_end(self, pod: int, state: int) -> None:
+        """Begin a new wait for a Pod that was interrupted. A Pod that ends for good while it still waits stops waiting."""
         now_ns = self._player.now_ns
         was_bound = pod in self._interrupted_ns and self._interrupted_ns[pod] is None
         # The Pod is not created again if it has finished, or if the trace records deletion times.

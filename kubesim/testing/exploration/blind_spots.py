@@ -2,6 +2,13 @@
 
 ``explore`` compares runs with faults against the run without faults, so it sees only what the scenario exercises. For example, if the
 scenario never deletes an object, a missing clean-up cannot show. The report prints these blind spots as "not checked".
+
+Four blind spots are recognized in the writes of the run without faults:
+
+- ``edits``: the scenario writes a custom resource, but a search with faults does not try to edit its fields.
+- ``result``: the controller writes something. The run without faults is taken as correct, so only the user's assertions check it.
+- ``cleanup``: an object that the controller has created remains at the end, and has no owner that would take it along.
+- ``drift``: the controller creates an object, and no run has shown that it repairs the object after someone else has changed it.
 """
 
 from collections.abc import Container, Iterable, Iterator
@@ -30,9 +37,10 @@ def blind_spots(state: State, repaired_uids: Container[str]) -> Iterator[tuple[s
     if kinds := _kinds(each for each in remaining if not meta.owner_references_of(state.objects_by_uid[each.uid])):
         yield "cleanup", f"whether objects without an owner are deleted in the end ({kinds}); delete their parent in a last step"
     # Repair is tested for an object if the search has seen it repaired, or if the controller wrote it after the scenario had changed it.
-    latest = {each.object_key: each.revision for each in work}
-    changes = (each for each in trace.scenario_writes if each.verb != "create")
-    rewritten = {each.object_key for each in changes if each.revision < latest.get(each.object_key, 0)}
+    last_controller_revision = {each.object_key: each.revision for each in work}
+    scenario_changes = (each for each in trace.scenario_writes if each.verb != "create")
+    rewritten = {each.object_key for each in scenario_changes if each.revision < last_controller_revision.get(each.object_key, 0)}
+    # Compare by normalized name, in which generated parts are wildcards, so that one repaired Pod stands for all its siblings.
     repaired = {state.normalize(display_name(each.obj)) for each in created if each.uid in repaired_uids}
     untouched = (each for each in created if each.object_key not in rewritten)
     if kinds := _kinds(each for each in untouched if state.normalize(display_name(each.obj)) not in repaired):

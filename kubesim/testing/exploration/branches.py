@@ -28,7 +28,10 @@ BATCH_MIN, BATCH_MAX = 8, 64  # the number of plans for each trunk; it starts sm
 
 
 class BranchingRunner:
-    """Tries plans from branches where that pays, and the others from the start."""
+    """Tries plans from branches where that pays, and the others from the start.
+
+    ``_steps`` are the steps at which a fork is possible and worthwhile. ``_trials`` runs one plan from the start, in this process.
+    """
 
     def __init__(self, checker: RunChecker) -> None:
         self._checker = checker
@@ -83,9 +86,15 @@ class BranchingRunner:
 
 
 def _branch(steps: dict[Plan, int], passed: dict[Plan, Outcome], deadline: Deadline, until_exit: ExitStack, run: Run) -> None:
-    """Fork for each plan that begins in this step. The child returns with the plan adopted; the parent waits for its outcome."""
+    """Fork for each plan that begins in this step. The trunk calls this at the start of each of its steps.
+
+    The child returns with the plan adopted, and so plays the rest of the scenario with those faults. The parent waits for the child, and
+    adds its outcome to ``passed``. ``steps`` has the step at which each plan branches. ``until_exit`` is never closed: it keeps the child's
+    deadline in force until the child exits.
+    """
     for plan, step in steps.items():
         if step == run.trace.step and not is_in_detour() and run.injector.can_adopt(plan) and not deadline.has_passed:
+            # This forks. From here on there are two processes: ``is_in_detour`` is true in the child, and false in the parent.
             detour = Detour()
             if is_in_detour():
                 until_exit.enter_context(deadline.interrupting())
@@ -95,4 +104,5 @@ def _branch(steps: dict[Plan, int], passed: dict[Plan, Outcome], deadline: Deadl
 
 
 def _requests(trace: Trace) -> list[tuple[str, str]]:
+    """Return the verb and the resource of each request and watch event of a run, by which two runs are compared."""
     return [(each.request.verb, each.request.resource) for each in trace.points]

@@ -6,6 +6,11 @@ The plans are derived from the ``Trace`` of an earlier run of the *scenario*, th
 
 An ``Injection`` counts the requests or steps before it in ``after``. If it has ``through``, it lasts until that step. ``lag`` is how many
 revisions an apiserver is behind when the controller restarts on it.
+
+There are two groups of plans. The first has a simple fault at each point: a request fails or loses its answer, the controller crashes just
+before or after a write, or a watch event is delayed or *coalesced* (merged with later events of its object). The second group has faults
+that reach across steps, such as a controller that is down while the scenario edits an object twice. Each ``_plans_...`` function builds one
+pattern.
 """
 
 from collections.abc import Iterator, Mapping
@@ -24,6 +29,7 @@ LONG_FAULT_SECONDS = 60  # outlasts the start of a Pod, a short Job and the defa
 
 def candidates(trace: Trace, controllers: Mapping[str, Program]) -> list[Plan]:
     """Return the fault plans for the part of a run after its last fault."""
+    # The simple faults: at each write or command, at each read, at each watch event, and with a cache that lacks a write.
     write_points = _points(trace, *api.WRITES)
     writes_by_step: WritesByStep = {}
     for write in trace.scenario_writes:
@@ -32,6 +38,7 @@ def candidates(trace: Trace, controllers: Mapping[str, Program]) -> list[Plan]:
     plans += [(_injection_at(point, api.INTERNAL),) for point in _points(trace, *api.READS)]
     plans += [plan for point in _points(trace, "event") for plan in _plans_at_event(point)]
     plans += [plan for point in write_points for plan in _plans_with_stale_own_write(trace, point)]
+    # The faults that depend on the steps of the scenario.
     for name, controller in controllers.items():
         controller_points = [point for point in write_points if point.request.user == name]
         # The steps after the last fault in which the scenario wrote something and the controller had already started.
@@ -40,6 +47,8 @@ def candidates(trace: Trace, controllers: Mapping[str, Program]) -> list[Plan]:
         plans += [(Injection("restart", name, after=step),) for step in later_steps]
         if name in trace.stale_readers:  # it lists or watches with resourceVersion=0, and so accepts stale data
             plans += [plan for step in later_steps for plan in _plans_with_stale_restart(trace, controller_points, step)]
+        # A level-triggered controller works from the current state, so it must cope with missing any event. These faults are tried only as
+        # the first fault of a run.
         if Capability.LEVEL_TRIGGERED in controller.capabilities and not trace.fault_count:
             plans += _plans_with_missed_step(name, {step: writes_by_step[step] for step in later_steps})
             plans += _plans_until_deletion(trace, controller_points)
@@ -56,6 +65,7 @@ def _points(trace: Trace, *verbs: str) -> list[FaultPoint]:
 def _plans_with_lost_lease(trace: Trace, controllers: Mapping[str, Program]) -> Iterator[Plan]:
     """Yield plans in which a leader cannot renew its Lease. A process without a rival would only exit, as in a crash."""
     for renewal in trace.renewals.values():
+        # Each ``renewal`` is a ready-made ``lose-lease`` fault at the first renewal of a Lease in some step.
         is_lone_process = len(controllers) == 1 and Capability.OS_PROCESS in controllers[renewal.user].capabilities
         if not trace.fault_count and not is_lone_process:
             yield (renewal._replace(seconds=LONG_FAULT_SECONDS),)
@@ -99,6 +109,7 @@ def _plans_with_stale_restart(trace: Trace, writes: list[FaultPoint], step: int)
 
     States before a finalized deletion are skipped: any controller would then provision again for the deleted object.
     """
+    # Find the latest deletion, up to this step, after which the controller has written the deleted object (to remove its finalizer).
     oldest_revision = 0
     for write in trace.controller_writes:
         deletion = trace.deletions.get(write.uid)
@@ -128,14 +139,15 @@ def _plans_until_deletion(trace: Trace, writes: list[FaultPoint]) -> Iterator[Pl
 
 def _plans_with_unseen_edit(trace: Trace, name: str, writes_by_step: WritesByStep) -> Iterator[Plan]:
     """Yield plans in which the cache still lacks the scenario's edit when the next step makes the controller write that object."""
+    # The objects that the controller writes in each step. ``edited`` are the resources of those that the scenario edits one step before.
     written = {(each.step, each.object_key) for each in trace.controller_writes if each.user == name}
     for step, step_writes in writes_by_step.items():
         edited = {each.resource for each in step_writes if each.verb != "create" and (step + 1, each.object_key) in written}
         # Leave out the resources that the scenario writes again in the next step, or all of them if it writes nothing in that step.
         for resource in sorted(edited - {each.resource for each in writes_by_step.get(step + 1, step_writes)}):
             events = (each for each in _points(trace, "event") if each.step == step and each.request.resource == resource)
-            if first := next((each for each in events if each.request.user == name), None):
-                yield (_injection_at(first, api.COALESCE, LONG_FAULT_SECONDS)._replace(through=step + 1),)
+            if first_event := next((each for each in events if each.request.user == name), None):
+                yield (_injection_at(first_event, api.COALESCE, LONG_FAULT_SECONDS)._replace(through=step + 1),)
 
 
 def _plans_with_unseen_create(trace: Trace, name: str, writes_by_step: WritesByStep) -> Iterator[Plan]:

@@ -38,6 +38,7 @@ def likely_cause(differences: Sequence[Difference], is_deterministic: bool, is_r
     if not fields:
         return LEFTOVER if is_deterministic else RACE
     old_values, new_values = zip(*fields)
+    # The same words in another order, as in "a,b" and "b,a".
     if sorted(_words(" ".join(old_values))) == sorted(_words(" ".join(new_values))):
         return ORDER
     if any(TIME_LIKE.search(old) and TIME_LIKE.search(new) for old, new in fields):
@@ -63,11 +64,12 @@ def fight_hint(trace: Trace, ignore: Ignore) -> str:
 
 
 def _words(value: str) -> list[str]:
+    """Return the runs of letters and digits in a value. An escaped line break separates words too."""
     return re.findall(r"[^\W_]+", value.replace("\\n", " "))
 
 
 def _is_count(old: str, new: str) -> bool:
-    """Whether a value differs only in short numbers that have grown, or is set in one run only."""
+    """Whether two values look like a counter that went on from one run to the next: they differ only in short numbers that have grown."""
     for one, two in zip(_words(old), _words(new)):
         are_short_numbers = (one + two).isdecimal() and len(one) < 6
         if one != two and not (are_short_numbers and int(one) < int(two)):

@@ -8,6 +8,9 @@ function) up to a *step* (a ``run_*`` call) after which the child exists, and th
 - It never repairs the child. That may be intended, so it is no finding.
 
 A *plan* is the faults of one run. Here it has one ``Injection``, which says which child to delete or edit, and after which step.
+
+The result of a run is its ``Evidence``. An empty one means that nothing was tested. With ``is_reached`` and ``is_compared``, the fault was
+injected and the check was made. A *steady state* is the objects after a step at whose end the cluster had come to rest.
 """
 
 from collections import Counter
@@ -42,12 +45,14 @@ def child_plans(trace: Trace, steady_states: Mapping[int, State]) -> Iterator[Pl
     for fault, creation in _children(trace):
         for step, state in steady_states.items():
             obj = state.objects_by_uid.get(creation.uid)
-            if obj is not None and not meta.is_terminating(obj) and not state.ignore.ignores_object(obj):
-                if (name := state.normalize(display_name(obj))) not in seen:
-                    kinds = (DELETE_CHILD, EDIT_CHILD) if _edit_of(obj) else (DELETE_CHILD,)
-                    yield from ((fault._replace(kind=kind, after=step),) for kind in kinds)
-                seen.add(name)
-                break
+            if obj is None or meta.is_terminating(obj) or state.ignore.ignores_object(obj):
+                continue
+            name = state.normalize(display_name(obj))  # a generated part of the name becomes a wildcard
+            if name not in seen:
+                kinds = (DELETE_CHILD, EDIT_CHILD) if _edit_of(obj) else (DELETE_CHILD,)
+                yield from ((fault._replace(kind=kind, after=step),) for kind in kinds)
+            seen.add(name)
+            break
 
 
 def try_child(reference: Reference, fault: Injection) -> Evidence:
@@ -56,7 +61,8 @@ def try_child(reference: Reference, fault: Injection) -> Evidence:
     with run.cluster:
         run.play()
         run.injector.plan = (fault,)  # only for the report
-        creation = next((write for each, write in _children(run.trace) if each == fault._replace(kind="", after=0)), None)
+        wanted = fault._replace(kind="", after=0)  # the child, in the form in which ``_children`` identifies it
+        creation = next((write for each, write in _children(run.trace) if each == wanted), None)
         child = creation and run.state().objects_by_uid.get(creation.uid)
         evidence = _disturb_and_restart(reference, run, fault, child) if child and run.finding is None else Evidence()
     return evidence if run.finding is None else Evidence(doubts=[set_aside(run.finding, FAILED_REASON)])
@@ -72,7 +78,7 @@ def _disturb_and_restart(reference: Reference, run: Run, fault: Injection, child
         return Evidence(is_reached=True, is_compared=True, checked=[child_key(fault)])
     run.trace.on_fault(f"restart of {fault.user}")
     run.converge(partial(run.injector.restart, fault.user))
-    if _damage(run, fault, child) >= damage:
+    if _damage(run, fault, child) >= damage:  # the restart has repaired nothing, so the controller does not mean to
         return Evidence(is_reached=True, is_compared=True)
     change = "deleted" if fault.kind == DELETE_CHILD else "edited"
     summary = f"{fault.user} repairs {display_name(child)} only after a restart: it does not watch for that object to be {change}"
@@ -135,6 +141,7 @@ def _damage(run: Run, fault: Injection, child: Object) -> int:
     if fault.kind == EDIT_CHILD:
         edits = {*fields.flatten(_edit_of(child))}
         return sum(field in edits for each in objects if meta.uid_of(each) == meta.uid_of(child) for field in fields.flatten(each))
+    # The child counts as recreated if any object of its resource and namespace was created after the deletion, under whatever name.
     creations = run.trace.creations
     deletion = run.trace.deletions[meta.uid_of(child)]
     return int(not any(creations[uid].revision > deletion.revision for uid in map(meta.uid_of, objects) if uid in creations))

@@ -32,6 +32,7 @@ class _Command(NamedTuple):
         return f"`{' '.join(self.words)}` in Pod {self.target}"
 
     def matches(self, other: "_Command") -> bool:
+        """Whether ``other`` ran in the same container with the same words. An ``ANY_WORD`` in this command matches any word."""
         same_shape = (self.target, len(self.words)) == (other.target, len(other.words))
         return same_shape and all(word in (ANY_WORD, each) for word, each in zip(self.words, other.words))
 
@@ -40,7 +41,9 @@ class _Command(NamedTuple):
         return all(any(value in " ".join(ran.words) for ran in commands if self.matches(ran)) for value in values)
 
     def finding(self, oracle: str, summary: str) -> Finding:
-        return Finding(oracle, summary, symptom=self.words[0].rpartition("/")[2], places=[(f"Pod/{self.target}", " ".join(self.words))])
+        """Return a finding about this command. ``oracle`` names the check, and the symptom is the name of the executable."""
+        executable = self.words[0].rpartition("/")[2]
+        return Finding(oracle, summary, symptom=executable, places=[(f"Pod/{self.target}", " ".join(self.words))])
 
 
 class ExpectedCommands:
@@ -53,9 +56,11 @@ class ExpectedCommands:
     def __init__(self, reference: State, variations: Sequence[State], generated: GeneratedValues) -> None:
         self._generated = generated
         self._commands = _succeeded(reference)
+        # Keep only the commands that every variation has too, with wildcards for the words that differ.
         for variation in variations:
             others = _succeeded(variation)
-            self._commands = [*filter(None, (_generalized(each, self._commands, others) for each in self._commands))]
+            generalized = (_generalized(each, self._commands, others) for each in self._commands)
+            self._commands = [*filter(None, generalized)]
         # Find the generated fields whose value a command contains in every run. The command must contain it under faults too.
         runs = [(generated.source_values(state), _succeeded(state)) for state in (reference, *variations)]
         self._copied_fields: dict[_Command, list[ObjectField]] = {each: [] for each in self._commands}
@@ -75,7 +80,8 @@ class ExpectedCommands:
             if not any(each.matches(ran) and ran.change_count >= each.change_count for ran in found):
                 problem = f"does not succeed in or after step {each.step + 1}"
             elif field := next((field for field in self._copied_fields[each] if not each.has_run_with(values[field], found)), None):
-                problem = f"does not get the value of {field[1]} of {field[0]}"
+                object_name, path = field
+                problem = f"does not get the value of {path} of {object_name}"
             else:
                 continue
             summary = f"{each} {problem}, as it does in the run without faults"
@@ -89,6 +95,7 @@ class ExpectedCommands:
 
 
 def _succeeded(state: State) -> list[_Command]:
+    """Return the distinct commands of a run that exited with code 0, except those that the user ignores."""
     commands = []
     for each in state.trace.commands:
         if not each.exit_code and each.text and not state.ignore.ignores_command(each.text):
@@ -102,10 +109,13 @@ def _generalized(command: _Command, own: Sequence[_Command], others: Sequence[_C
 
     ``own`` are all commands of the run that has ``command``, and ``others`` those of the other run.
     """
+    # The peers are the commands of the other run with the same container, moment in the scenario, and executable.
     place = command.target, command.change_count, command.words[0]
     peers = [each for each in others if (each.target, each.change_count, each.words[0]) == place]
     if any(map(command.matches, peers)):
         return command
+    # A peer that both runs have is another command, and no variant of this one. Of the others, choose the one that needs the fewest
+    # wildcards.
     merged = []
     for peer in peers:
         if len(peer.words) == len(command.words) and peer not in own:

@@ -32,13 +32,14 @@ def check(run: Run, warnings: dict[str, str]) -> list[Finding]:
         # If the cluster did not converge, a controller that keeps failing is the more useful thing to report.
         may_be_caused_by_failures = run.finding.oracle == "convergence"
         raise run.violation(serious[0] if serious and may_be_caused_by_failures else _with_periodic_hint(run, run.finding))
-    for error in filter(None, run.invariants.unevaluated.values()):
+    for error in filter(None, run.invariants.unevaluated.values()):  # the 404 of an invariant that was never evaluated
         raise run.violation(Finding("invariant", f"an invariant never found its object: {error}", cause=error))
     return (serious or _check_controllers_did_work(run, warnings)) + _stuck_or_leaked(run)
 
 
 def check_repetition(reference: Reference, run: Run, differences: Sequence[Difference]) -> None:
     """Raise Violation if a second run without faults has failed, has ended with ``differences``, or has made other writes."""
+    # The writes of the first and of this run, such as "create pods", and the first pair of them that differs.
     first_writes, writes = ([f"{each.verb} {each.resource}" for each in trace.writes] for trace in (reference.state.trace, run.trace))
     first_mismatch = next((pair for pair in zip_longest(first_writes, writes, fillvalue="nothing") if pair[0] != pair[1]), None)
     if run.finding is not None:
@@ -56,6 +57,7 @@ def check_repetition(reference: Reference, run: Run, differences: Sequence[Diffe
 
 
 def _stuck_or_leaked(run: Run) -> list[Finding]:
+    """Return a finding for each object that is stuck terminating, or that outlives the object for which it was created."""
     state = run.state()
     return [*oracles.find_stuck(state), *oracles.find_leaked(state)]
 
@@ -64,6 +66,7 @@ def _check_controllers_did_work(run: Run, warnings: dict[str, str]) -> list[Find
     """Return a finding if the controllers changed nothing. Raises OperatorError if, unexpectedly, an operator wrote nothing."""
     if not run.controllers:
         return []
+    # A reconcile function, which kubesim calls itself, cannot have failed to start. A separate process can.
     is_called = any(Capability.CALLED_DIRECTLY in each.capabilities for each in run.controllers)
     if not run.trace.controller_writes and not run.trace.commands and not is_called and not run.setup.accepts_idle:
         patience = max(each.patience for each in run.controllers)

@@ -1,4 +1,8 @@
-"""Flattens objects into (path, value) pairs, and applies the ``ignore`` patterns of ``explore``, which leave fields out of a comparison."""
+"""Flattens objects into (path, value) pairs, and applies the ``ignore`` patterns of ``explore``, which leave fields out of a comparison.
+
+For example, ``{"spec": {"containers": [{"name": "web", "image": "nginx"}]}}`` has the pair ``("spec.containers[web].image", "nginx")``. The
+pattern ``Pod:spec.containers.image`` leaves that pair out for every Pod, and the pattern ``Pod`` leaves out whole Pods.
+"""
 
 import re
 from base64 import b64decode

@@ -36,6 +36,7 @@ def is_bookkeeping(before: Object, after: Object) -> bool:
 
 
 def _without_bookkeeping(obj: Object) -> Object:
+    """Return an object without its finalizers, kopf's annotations, ``status.kopf``, and the metadata that changes with each write."""
     metadata = {key: value for key, value in obj["metadata"].items() if key not in (*IGNORED_METADATA, "finalizers")}
     metadata["annotations"] = {key: value for key, value in metadata.get("annotations", {}).items() if not _is_progress(key, value)}
     status: Any = obj.get("status") or {}

@@ -6,6 +6,9 @@ between these runs counts as generated.
 A generated value may be anything, but it must be used consistently. For example, if a Secret has a random password, and a ConfigMap
 contains that password in every run without faults, then the Secret's field is a *source* and the ConfigMap's a *copy*. A run with faults
 in which the two differ has a bug.
+
+Names are handled first. Objects whose names differ between the runs are paired, and a ``NamePattern`` replaces the differing part with a
+wildcard. Objects can then be compared by name, and the fields that still differ form the *mask* of ignored values.
 """
 
 import re
@@ -29,6 +32,8 @@ class GeneratedValues:
     def __init__(self, reference: State, variations: Sequence[State]) -> None:
         self._patterns = name_patterns(reference, variations)
         states = [*map(self.with_name_patterns, (reference, *variations))]
+
+        # Find the generated fields, in which some variation differs from the reference, ``states[0]``.
         differences = (each for state in states[1:] for each in states[0].differences(state))
         # Each item is (object name, field path, whether the field is set in both of the compared runs).
         changes = {(each.name, path, bool(old and new)) for each in differences for path, old, new in each.fields}
@@ -67,9 +72,11 @@ class GeneratedValues:
             copy_name, copy_path = copy
             originals = _values(state, source)
             found = _values(state, copy)
+            # Two fields with equal values are copies of each other. Report such a pair only once.
             if found and not _is_copied(originals, found) and not {source, copy} <= reported:
                 reported |= {source, copy}
-                field = copy_path, f"a copy of {source_path} of {source_name}", ", ".join(value for _, value in state.values(*copy))
+                found_text = ", ".join(value for _, value in state.values(*copy))
+                field = copy_path, f"a copy of {source_path} of {source_name}", found_text  # the path, what is expected, what is found
                 expected_objects, found_objects = ([obj for obj, _ in each.values(*copy)] for each in (reference, state))
                 yield Difference(copy_name, expected_objects, found_objects, [field])
 
@@ -95,6 +102,7 @@ def _is_copied(originals: list[str], copies: list[str]) -> bool:
 
 
 def _values(state: State, field: ObjectField) -> list[str]:
+    """Return the values of a field in all objects of that name, without the quotes in which a ``State`` shows strings."""
     return [value.strip("'\"") for _, value in state.values(*field)]
 
 
@@ -103,6 +111,7 @@ def name_patterns(reference: State, variations: Sequence[State]) -> tuple[NamePa
     patterns = set()
     for resource, reference_names in reference.controller_chosen_names.items():
         names_by_variation = [each.controller_chosen_names.get(resource, []) for each in variations]
+        # The names that every run has are not generated, even if they happen to match a pattern.
         fixed_names = frozenset(reference_names).intersection(*names_by_variation)
         for variation_names in names_by_variation:
             lost_names = [name for name in reference_names if name not in variation_names]
@@ -122,4 +131,5 @@ def _split_names(one: str, two: str) -> tuple[str, str, str]:
     suffix = re.sub(r"^[^-.]*", "", common_end)
     # Each word of the middle stands for any word of its length.
     middle_patterns = {re.sub(r"[^-.]+", lambda word: f"[^-.]{{{len(word[0])}}}", each.removesuffix(suffix)) for each in rests}
-    return prefix, middle_patterns.pop() if len(middle_patterns) == 1 else ".+", suffix
+    middle = middle_patterns.pop() if len(middle_patterns) == 1 else ".+"  # any text, if the lengths of the words differ
+    return prefix, middle, suffix

@@ -114,8 +114,10 @@ class Injector:
     def on_request(self, request: RequestInfo, kind: str) -> None:
         """Observe a request. If a planned fault of this ``kind`` has hit it and has a lasting effect, begin that effect."""
         for each in self.plan:
+            # A lost Lease begins with one failed renewal. From then on, all requests of that controller for Leases fail.
             if each.kind == LOSE_LEASE and kind == INTERNAL and each.target == (request.user, request.verb, request.resource):
                 self._cluster.faults.start({"fault": UNAVAILABLE, "user": each.user, "resource": each.resource, "duration": each.seconds})
+            # A fault that lasts until a later step either stalls a watch, or is a crash after which the controller stays down.
             if each.through and each.kind == kind:
                 if each.verb == "watch":
                     self.is_watch_stalled = True

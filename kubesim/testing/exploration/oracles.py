@@ -3,6 +3,13 @@ surplus.
 
 ``reference`` is always the run without faults. A ``State`` holds the objects of a run, and a ``Trace`` its writes. The scenario is the
 user's test function, and a step is one of its ``run_*`` calls. ``USER`` is the user name of the scenario's own requests.
+
+- *Stuck*: the object is being deleted, and a finalizer is never removed.
+- *Leaked*: the object has no owner, and remains after the object for which it was created is gone.
+- *Recreated*: a fault made a controller delete the object and create it again. For a volume claim, that is a loss of data.
+- *Surplus*: a fault made a controller create an extra object, which it later deleted again.
+
+An *oracle* is the name of a check. A finding's ``places`` are the objects that it is about, and its name is made of them.
 """
 
 import re
@@ -69,6 +76,7 @@ def find_leaked(state: State) -> Iterator[Finding]:
 
 
 def _mentions(obj: Object, name: str) -> bool:
+    """Whether ``name`` occurs as a whole word in an object's name, labels or annotations."""
     texts = " ".join([meta.name_of(obj), *meta.labels_of(obj).values(), *meta.annotations_of(obj).values()])
     return re.search(rf"(?<![a-z0-9]){re.escape(name)}(?![a-z0-9])", texts) is not None
 
@@ -81,6 +89,7 @@ def find_lost(reference: State, state: State) -> Finding | None:
     trace = state.trace
     losses = []
     recreations = []
+    # The objects that were deleted more often than in the run without faults.
     extra_deletions = Counter(each.object_key for each in trace.deletions.values())
     extra_deletions -= Counter(each.object_key for each in reference.trace.deletions.values())
     for uid, deletion in trace.deletions.items():
@@ -107,6 +116,7 @@ def find_surplus(reference: Trace, trace: Trace, ignore: Ignore) -> list[Finding
 
 
 def _count_created_and_deleted(trace: Trace, ignore: Ignore) -> Counter[str]:
+    """Count, by kind, the objects with ``generateName`` that a controller has both created and deleted."""
     creates = (each for each in trace.controller_writes if each.verb == "create" and "generateName" in each.obj["metadata"])
     deleted_objects = (each.obj for each in creates if each.uid in trace.deletions and trace.deletions[each.uid].user == each.user)
     return Counter(obj["kind"] for obj in deleted_objects if not ignore.ignores_object(obj))

@@ -39,11 +39,12 @@ def without_repeats(plans: Sequence[Plan], trace: Trace) -> list[Plan]:
 def likeliest_first(plans: Sequence[Plan], trace: Trace) -> list[Plan]:
     """Return the plans by tier. Within a tier their families take turns, so that no long family delays the others."""
     first_effects = _first_effects(trace)
-    turns: Counter[tuple[int, str]] = Counter()
+    turns: Counter[tuple[int, str]] = Counter()  # by tier and family, the plans that have been ranked so far
     ranks = {}
     for plan in sorted(plans, key=lambda each: _rank_in_family(each[0], trace)):
         tier, family = _classify(plan, trace, first_effects)
-        ranks[plan] = tier, turns[tier, family] // (CRASHES_PER_TURN if family == api.CRASH_AFTER else 1)
+        plans_per_turn = CRASHES_PER_TURN if family == api.CRASH_AFTER else 1
+        ranks[plan] = tier, turns[tier, family] // plans_per_turn
         turns[tier, family] += 1
     return sorted(ranks, key=ranks.__getitem__)
 
@@ -67,11 +68,11 @@ def _classify(plan: Plan, trace: Trace, first_effects: set[int]) -> tuple[int, s
         return LIKELY if is_distinct else PLAUSIBLE, family
     if fault.kind in CHILD_KINDS:
         return LAST, family
-    if point is None or fault.through:
+    if point is None or fault.through:  # it is placed at a step, or lasts until one
         return LIKELY if fault.kind in ("pause", "crash") else PLAUSIBLE, "missed-step"
-    if fault.lag:
+    if fault.lag:  # after a crash, the controller reads from an apiserver that lacks its last write
         return PLAUSIBLE if point.number in first_effects else UNLIKELY, "stale-own-write"
-    if point.number in first_effects and fault.kind != api.CRASH_BEFORE:  # that is nearly a crash after the previous write
+    if point.number in first_effects and fault.kind != api.CRASH_BEFORE:  # a crash before a write is much like one after the last
         return LIKELY if fault.kind == api.CRASH_AFTER else PLAUSIBLE, family
     return PLAUSIBLE if fault.kind == api.COALESCE else UNLIKELY, family
 
@@ -86,6 +87,7 @@ def _rank_in_family(fault: Injection, trace: Trace) -> tuple[int, int]:
 
 
 def _rank_of_point(point: FaultPoint) -> tuple[int, int]:
+    """Return a sort key: 0 for a deletion, 2 for a write of a status and 1 for any other request, and then the later step first."""
     request = point.request
     if request.verb.startswith("delete"):
         return 0, -point.step

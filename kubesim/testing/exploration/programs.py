@@ -59,6 +59,7 @@ def late_timer_warnings(setup: Setup, trace: Trace) -> Iterator[tuple[str, str]]
     This repeats the scenario several times. Each run stops at a step after which the scenario would write an object, or at the last step.
     The cluster then runs for another day without faults, to see whether the program writes anything.
     """
+    # A write's ``step`` is the number of steps that were over when it was made, and ``trace.step`` is the number of all steps.
     steps = sorted({each.step for each in trace.scenario_writes} - {0} | {trace.step})
     for step_count in steps:
         run = Run(replace(setup, steps=step_count))

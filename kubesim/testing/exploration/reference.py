@@ -7,6 +7,16 @@ A *variation* repeats the reference with another seed, start time and revision n
 *generated* (random, or read from the clock), and are ignored. A ``Difference`` has the objects of one name: ``expected`` from the
 reference, and ``found`` from the run with faults. A *step* is one ``run_*`` call of the scenario, and ``missed_steps`` is the range of
 steps in which the controller was down.
+
+``Reference.differences`` is the main check. It tries one explanation after another, the cheapest first, and reports only what is left:
+
+1. The values are generated.
+2. The end state depends on the order in which objects are reconciled, even without faults.
+3. The controller is only late, and catches up within an hour.
+4. The run without faults changes in the same way within that hour.
+
+The other methods look for what an end state does not show: a missing watch, a lost command, or a password that was generated twice. A
+program is *exclusive* if only one copy of it can run at a time. It has to be killed before a further run is made.
 """
 
 from dataclasses import replace
@@ -37,6 +47,7 @@ class Reference:
         self.controllers = dict(run.cluster.supervisor.controllers)
         self.is_deterministic = all(each.is_deterministic for each in self.controllers.values())
         self._variation_count = variation_count if self.is_deterministic else 1
+        # Whether a run can be forked (see ``branches.py``), which requires that all controllers are plain reconcile functions.
         self.can_be_copied = all(Capability.CALLED_DIRECTLY in each.capabilities for each in self.controllers.values())
 
     def prepare(self) -> None:
@@ -48,7 +59,10 @@ class Reference:
             self._generated_values  # noqa: B018 (evaluates the cached property)
 
     def is_comparable(self, run: Run) -> bool:
-        """False if the scenario went on while the controller was still recovering from a fault, and made other writes as a result."""
+        """Return whether a run can be compared with the reference.
+
+        It cannot if the scenario went on while the controller was still recovering from a fault, and made other writes as a result.
+        """
         reference_writes, run_writes = (
             [(each.verb, each.resource) for each in trace.scenario_writes] for trace in (self.state.trace, run.trace)
         )
@@ -84,9 +98,10 @@ class Reference:
             for _ in range(2):
                 run.converge(partial(run.injector.restart, *self.controllers))
                 states.append(run.state())
-        if run.finding is not None or self.differences_between(states[1], states[2]):
+        before, after_restart, after_second_restart = states
+        if run.finding is not None or self.differences_between(after_restart, after_second_restart):
             return []
-        return self.differences_between(states[1], states[0])
+        return self.differences_between(after_restart, before)
 
     def hidden_by_timers(self, step: int, expected: State, state: State, trace: Trace) -> list[Difference]:
         """Return the differences after ``step`` that went away only because the controller changes those objects again later.
@@ -95,7 +110,7 @@ class Reference:
         morning, although it never had the ``expected`` state. ``trace`` shows how the run with ``state`` went on.
         """
         generated = self._generated_values
-        history = generated.with_name_patterns(state.written_after(step, trace))
+        history = generated.with_name_patterns(state.written_after(step, trace))  # all object versions written after the step
         # The differences with fields that never had their expected value later in the run.
         unreached = [(each, paths) for each in generated.differences(expected, state) if (paths := _unreached_paths(each, history))]
         if not unreached:
@@ -111,8 +126,12 @@ class Reference:
         state = run.state()
         if not self.state.differences(state) or not self._unexplained_differences(run, self.state, state):
             return []
+
+        # Another order of reconciliation may lead to this state without any fault.
         if any(not self._unexplained_differences(run, other, state) for other in self._reordered_states):
             return []
+
+        # The controller may only be late. After an hour, the state may equal the reference's, either as it was or as it is by then.
         run.run_extra_hour()
         state = run.state()
         kill_exclusive_programs(run)
@@ -121,6 +140,7 @@ class Reference:
         return self._unexplained_differences(run, self._state_an_hour_later, state)
 
     def _unexplained_differences(self, run: Run, reference: State, state: State) -> list[Difference]:
+        """Return how ``state`` differs from ``reference``, apart from generated values and objects that a skipped step would have made."""
         differences = self._generated_values.differences(reference, state)
         return [each for each in differences if not (run.scenario_ran_ahead and _is_missing_due_to_skipped_step(run, reference, each))]
 
@@ -201,6 +221,7 @@ def _unreached_paths(difference: Difference, history: State) -> set[str]:
     versions = history.fields_of(difference.name)
     if difference.fields:
         return {path for path, expected, _ in difference.fields if all(each.get(path) != expected for each in versions)}
+    # Otherwise the number of objects differs. A missing object may have been written later, and an extra one may have been deleted.
     if len(difference.found) < len(difference.expected):
         return set() if versions else {""}
     is_deleted = any(meta.uid_of(obj) in history.trace.deletions for obj in difference.found)
@@ -208,7 +229,11 @@ def _unreached_paths(difference: Difference, history: State) -> set[str]:
 
 
 def _is_missing_due_to_skipped_step(run: Run, reference: State, difference: Difference) -> bool:
-    """Return whether objects are missing only because the scenario moved on before any controller could have created them."""
+    """Return whether objects are missing only because the scenario moved on before any controller could have created them.
+
+    For example, the scenario creates an object and deletes it again while the controller is down. The controller never sees the object, so
+    it rightly creates nothing for it.
+    """
     missing_count = len(difference.expected) - len(difference.found)
     creations = filter(None, (reference.trace.creations.get(meta.uid_of(obj)) for obj in difference.expected))
     write_pairs = zip(reference.trace.scenario_writes, run.trace.scenario_writes)
@@ -222,14 +247,16 @@ def _is_missing_due_to_skipped_step(run: Run, reference: State, difference: Diff
     down_steps = run.injector.missed_steps
     missed = [step for step in down_steps if not _is_created_once_per_parent(reference.trace, step, down_steps.stop, difference)]
     last_step_without_finalizer = max(steps_without_finalizer, default=-1)
-    return 0 < missing_count <= sum(creation.step in missed or creation.step <= last_step_without_finalizer for creation in creations)
+    excused_count = sum(creation.step in missed or creation.step <= last_step_without_finalizer for creation in creations)
+    return 0 < missing_count <= excused_count
 
 
 def _is_created_once_per_parent(trace: Trace, step: int, later_step: int, difference: Difference) -> bool:
-    """Whether an edit of their parent does not make the controller create more objects of the kind in ``difference``.
+    """Whether the controller creates the objects in ``difference`` once for a parent, and not once for each version of that parent.
 
-    The parent is an object that the scenario creates in ``step`` and edits in ``later_step``. A controller that missed ``step`` must still
-    create such objects. It need not if it creates one for each version of the parent, as a Deployment does with ReplicaSets.
+    The parent is an object that the scenario creates in ``step`` and edits in ``later_step``. If the edit creates no further object of
+    their kind, they are made once, and a controller that missed ``step`` must still create them. Otherwise it need not: a Deployment has no
+    ReplicaSet for a version that its controller never saw.
     """
     created = {each.uid for each in trace.scenario_writes if (each.step, each.verb) == (step, "create")}
     is_edited = any(each.uid in created and each.step == later_step and each.verb != "delete" for each in trace.scenario_writes)

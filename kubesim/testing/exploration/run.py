@@ -227,6 +227,7 @@ class Run:
         return ReportData(timeline.writes(trace.lines, start_ns), self._supervisor.errors(), logs, patience)
 
     def _run_until_converged(self) -> None:
+        """Run until the cluster has converged, without counting as a step. Raises NotConverged, unless a CronJob explains that."""
         try:
             Cluster.run_until_converged(self.cluster)
         except NotConverged as error:
@@ -257,6 +258,7 @@ class Run:
             self.finding = self.finding or self._convergence_finding(error)
             return
         finding = scenario_finding(error, _error_symptom(error))
+        # The scenario may have checked too early: the controller is down, or has not had the time to recover.
         is_premature = is_suspended or self.is_misled or (self.scenario_ran_ahead and not self.setup.converges_after_each_step)
         if is_premature and error is not self._supervisor.last_failure:  # no fault excuses an error that a controller has raised
             if self.interruption is None:
@@ -286,8 +288,10 @@ class Run:
             yield
             return
         trace = self.trace
+        # ``setup.steps`` can cut the scenario off, either here or at the end of this function.
         if self.setup.skips_last_wait and not self._has_scenario_ended and trace.step + 1 == self.setup.steps:
             raise _StopScenario
+        # ``copy_obstacle`` says why the cluster cannot be forked now, and is empty if it can.
         if not self.cluster.copy_obstacle:
             self.revisions_at_copyable_steps[trace.step] = self.cluster.parts.store.revision
         if self._before_step is not None:
@@ -308,6 +312,7 @@ class Run:
             raise _StopScenario
 
     def _record_end_of_step(self) -> None:
+        """Keep the state, the time and the revision at the end of a step. Appending the revision advances ``trace.step``."""
         trace = self.trace
         now_ns = self.cluster.kernel.now_ns
         if trace.fault_count or not self.expects_faults:
@@ -318,6 +323,7 @@ class Run:
         trace.step_revisions.append(self.cluster.parts.store.revision)
 
     def _on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
+        """Record a committed write, and check for a hot loop and the user's invariants. The apiserver calls this after each write."""
         if request.resource in NOISY_RESOURCES or self.finding is not None:
             return
         self.trace.on_write(request, obj, revision)
@@ -344,9 +350,11 @@ class Run:
 
 
 def _config_of(setup: Setup) -> ClusterConfig:
+    """Return the configuration of a run's cluster, with the seed and the start time of its variation."""
     config = replace(setup.config, seed=setup.config.seed ^ setup.variation)
     if setup.wall_clock_ns is None:
         return config
+    # Start earlier by the time that ``_shift_variation`` lets pass, so that the scenario begins at the time of the wall clock.
     return replace(config, start_ns=setup.wall_clock_ns() - setup.variation * VARIATION_NS)
 
 

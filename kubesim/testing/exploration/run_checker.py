@@ -8,6 +8,10 @@ as the reference: at its end, which is checked here, and after each *step*, that
 
 An assertion of the scenario may fail only because the controller is still recovering from a fault. Such a failure, the run's
 ``interruption``, is *set aside* as a doubt. ``script.py`` then makes the scenario's remaining writes, so that the other checks can go on.
+
+``check`` is the core. It makes these checks in order, and stops at the first finding: the failures during the run itself, the end state,
+the controllers' health, their commands and generated values, and the state after each step. A run that passes offers *extensions* to the
+search, which are its plan with one more fault.
 """
 
 from collections import Counter
@@ -58,6 +62,7 @@ class RunChecker(Subject):
         self.revisions_at_copyable_steps = run.revisions_at_copyable_steps if self.reference.can_be_copied else {}
 
     def _run_fault_free(self, setup: Setup) -> Run:
+        """Make and check the run without faults, and set ``reference`` and the other attributes that come from it."""
         run = Run(setup)
         with run.cluster:
             run.play()
@@ -164,7 +169,8 @@ class RunChecker(Subject):
         if not is_reached:
             return Evidence(doubts=run.doubts)
         warnings = [*run.warnings, *oracles.find_surplus(self.trace, run.trace, run.setup.ignore)] if is_compared else []
-        return Evidence(None, run.doubts, is_reached, is_compared, warnings, (), *self._extensions(run))
+        extensions, retries = self._extensions(run)
+        return Evidence(None, run.doubts, is_reached, is_compared, warnings, extensions=extensions, retry_extensions=retries)
 
     def _finish_scenario(self, run: Run) -> None:
         """If a failure of the scenario was set aside, make its remaining writes, so that the other checks can go on."""
@@ -172,9 +178,10 @@ class RunChecker(Subject):
             script.follow(self.fault_free, run)
 
     def _test_script(self, steps: int) -> bool:
-        """Whether ``script.follow`` can replace the scenario after so many steps.
+        """Whether ``script.follow``, which repeats the scenario's recorded writes, can replace the scenario after so many steps.
 
-        It cannot if the scenario does more than write there, such as change a mock or start a program. A run without faults tells.
+        It cannot if the scenario does more than write there, such as change a mock or start a program. To find out, this makes a run
+        without faults with that replacement, and compares its end with the reference.
         """
         control = Run(replace(self.setup, steps=steps))
         with control.cluster:
@@ -185,6 +192,7 @@ class RunChecker(Subject):
 
     def _check_health(self, run: Run) -> Finding | None:
         """Find work that fails only after the faults, and is still failing an hour later."""
+        # ``_known_failures`` are the symptoms of the failures that the run without faults has too.
         before = [finding for finding, _ in run.health.findings() if finding.symptom not in self._known_failures]
         if not before or not self.reference.is_comparable(run):
             return None
@@ -196,12 +204,16 @@ class RunChecker(Subject):
         return run.finding
 
     def _extensions(self, run: Run) -> tuple[list[Plan], list[Plan]]:
-        """Return a random sample of the plans that add one fault to a run, and the one that repeats its last fault at the retry."""
+        """Return two lists of plans that add one fault to the plan of a run.
+
+        The first is a random sample. The second has the plan in which the retry of the last failed request fails too, if there is such a
+        retry.
+        """
         plan = run.plan
         if not 0 < len(plan) < FAULTS_MAX or any(each.through for each in plan):
             return [], []
         next_plans = [*filter(self.setup.selection.allows, candidates(run.trace, self.reference.controllers))]
-        retry = (plan[-1]._replace(after=plan[-1].after + 1),)
+        retry = (plan[-1]._replace(after=plan[-1].after + 1),)  # the same fault at the next such request
         retry_extensions = [plan + retry] if retry in next_plans and plan[-1].kind in (INTERNAL, LOST_ANSWER) else []
         Stream(self.seed, encode(self.seed, plan)).shuffle(next_plans)
         return [plan + each for each in next_plans[:EXTENSIONS_PER_RUN] if each != retry], retry_extensions
@@ -220,14 +232,17 @@ class RunChecker(Subject):
         kinds = self.trace.written_kinds | run.trace.written_kinds
         symptom = symptoms.symptom_of(differences, kinds)
         state = f"the state after step {reference.setup.steps}" if reference.setup.steps else "the end state"
+        # An object that is stuck terminating only under faults says more about the bug than the differences do.
         stuck = None if any(oracles.find_stuck(reference.state)) else oracles.combined(oracles.find_stuck(run.state()))
         if stuck is not None:
             return stuck._replace(differences=differences)
-        missed = reference.missed_changes
+
+        missed = reference.missed_changes  # what a mere restart of the controller changes at the end of the run without faults
         # Leave out the differences that a restart causes even without faults. If nothing remains, the reference was the outdated one.
         if remaining := [each for each in differences if not _undoes_one_of(each, missed)]:
             summary = f"{state} differs from that of the run without faults"
-            kill_exclusive_programs(run)
+            kill_exclusive_programs(run)  # the next line makes further runs
+            # The fault may have made the controller apply an edit that it otherwise ignores. Then blame the run without faults.
             for result in self._own_edit_results:
                 if result.explains(remaining):
                     summary = f"without faults, {result.summary}; the state of the new cluster is shown as the expected one"
@@ -271,4 +286,5 @@ def _undoes_one_of(difference: Difference, others: Sequence[Difference]) -> bool
 
 
 def _outline(difference: Difference) -> object:
+    """Return what two equal differences have in common, even if they come from different runs."""
     return difference.name, len(difference.expected), len(difference.found), difference.fields

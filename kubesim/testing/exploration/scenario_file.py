@@ -1,4 +1,9 @@
-"""Reads the scenario file of ``kubesim explore``, which is either an ``Exploration`` with steps or a list of ordinary manifests."""
+"""Reads the scenario file of ``kubesim explore``, which is either an ``Exploration`` with steps or a list of ordinary manifests.
+
+An ``Exploration`` has a ``setup`` to apply before the operator starts, and a list of ``steps``, each of which is one of ``apply``,
+``patch``, ``delete``, ``runFor`` and ``waitFor``. Its other fields are arguments of ``explore`` and of ``add_operator``. The file is
+checked against a schema, and each step becomes an ``Action``: a function of the cluster, which every run calls again.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -29,7 +34,7 @@ KIND = "Exploration"
 DELETE_SCHEMA = Record({"apiVersion": str, "kind": str, "name": str, "namespace": str}, ("kind", "name"))
 PATCH_BODY = satisfying(lambda body: body and all(isinstance(each, dict) for each in _as_list(body)), "a merge patch or a JSON patch")
 PATCH_SCHEMA = Record({**DELETE_SCHEMA.fields, "body": PATCH_BODY, "subresource": ("status", "scale")}, ("kind", "name", "body"))
-# By field, the argument of ``explore``.
+# The fields that are lists, each with the argument of ``explore`` that it sets.
 LIST_ARGUMENTS = {"ignore": "ignore", "accept": "accept", "faults": "faults", "skipFaults": "skip_faults", "edits": "edits"}
 EXEC_SCHEMA = Record(
     {"command": command_prefix, "stdout": str, "stderr": str, "exitCode": int, "pod": str, "container": str, "namespace": str}, ("command",)
@@ -83,7 +88,11 @@ def _from_manifests(manifest: Manifest) -> ScenarioFile:
     return scenario
 
 
-def _from_exploration(path: str, document: Document) -> ScenarioFile:
+def _checked_exploration(path: str, document: Document) -> Any:
+    """Return the fields of an Exploration, with paths resolved and durations parsed. Raises ManifestError.
+
+    In the schema, a tuple lists the allowed values of a field, and a function checks and converts its value.
+    """
     resolve = partial(_resolve_sources, Path(path).parent)
     step_fields = {"apply": resolve, "patch": PATCH_SCHEMA, "delete": DELETE_SCHEMA, "runFor": read_duration, "waitFor": _check_condition}
     fields: dict[str, Any] = {"apiVersion": (API_VERSION,), "kind": (KIND,), "metadata": dict, "setup": resolve}
@@ -97,6 +106,13 @@ def _from_exploration(path: str, document: Document) -> ScenarioFile:
         if each is not None and (len(each) != 1 or each.get("apply") == []):
             checker.complain(f"steps[{index}]", "expected exactly one of apply, patch, delete, runFor and waitFor")
     checker.finish()  # raises ManifestError if any problem was recorded
+    return {**exploration, "steps": steps}
+
+
+def _from_exploration(path: str, document: Document) -> ScenarioFile:
+    """Turn the setup, the ``exec`` rules and the steps of an Exploration into actions."""
+    exploration = _checked_exploration(path, document)
+    steps = exploration["steps"]
     scenario = ScenarioFile(
         nodes=exploration.get("nodes", ScenarioFile.nodes), **{name: exploration.get(key, []) for key, name in LIST_ARGUMENTS.items()}
     )
@@ -115,6 +131,7 @@ def _from_exploration(path: str, document: Document) -> ScenarioFile:
 
 
 def _action(verb: str, argument: Any) -> Action:
+    """Return the action of one step, such as ``runFor: 1m``, from its verb and its checked argument."""
     if verb == "apply":
         return methodcaller("apply", load(*argument, render=render))
     if verb in ("patch", "delete"):
@@ -125,6 +142,7 @@ def _action(verb: str, argument: Any) -> Action:
 
 
 def _exec_rule(rule: dict[str, Any]) -> Action:
+    """Return the action that tells the cluster what a command in a Pod prints, and how it exits."""
     result = ExecResult(rule.get("stdout", ""), rule.get("stderr", ""), rule.get("exitCode", 0))
     return methodcaller("on_exec", rule["command"], result, **{key: rule[key] for key in ("pod", "container", "namespace") if key in rule})
 

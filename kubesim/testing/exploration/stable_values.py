@@ -21,6 +21,8 @@ LENGTH_TOLERANCE = 0.1  # a replacement has about the same length; other text, s
 
 
 class _Field(NamedTuple):
+    """A field of an object, by the kind and the ``namespace/name`` of the object, and the path within it."""
+
     kind: str
     name: str  # empty for any object of the kind
     path: str
@@ -71,10 +73,12 @@ class StableValues:
         if not expected or not _is_stable(expected):
             return False
         length = len(expected[0].values[0])
-        if len({state.normalize(each) for each in values if abs(len(each) - length) <= LENGTH_TOLERANCE * length}) < 2:
+        similar_values = {state.normalize(each) for each in values if abs(len(each) - length) <= LENGTH_TOLERANCE * length}
+        if len(similar_values) < 2:
             return False
         samples = {_normalized(each, field) for each in (self._reference, *self._variations())}
-        return len(samples - {frozenset()}) > 1 and _is_stable(_by_field(self._later()).get(field, ()))
+        is_generated = len(samples - {frozenset()}) > 1  # a run that never wrote the field does not count
+        return is_generated and _is_stable(_by_field(self._later()).get(field, ()))
 
 
 def _is_stable(histories: Sequence[_History]) -> bool:
@@ -82,6 +86,7 @@ def _is_stable(histories: Sequence[_History]) -> bool:
 
 
 def _normalized(state: State, field: _Field) -> frozenset[str]:
+    """Return all values that a field had in one run, with the generated names in them replaced by wildcards."""
     return frozenset(state.normalize(value) for each in _by_field(state).get(field, ()) for value in each.values)
 
 
@@ -95,13 +100,13 @@ def _by_field(state: State) -> dict[_Field, list[_History]]:
 
 
 def _histories(state: State, versions_min: int = 1) -> Iterator[_History]:
-    """Yield the history of each long text field, other than a time or a node's name."""
+    """Yield the history of each long text field, other than a time or a node's name, of objects with at least ``versions_min`` writes."""
     versions = defaultdict(list)
     for write in state.trace.controller_writes:
         versions[write.uid].append(write.obj)
     nodes = {meta.name_of(node) for node in state.objects["nodes"]}
     for objects in (each for each in versions.values() if len(each) >= versions_min):
-        values: dict[str, dict[str, None]] = defaultdict(dict)
+        values: dict[str, dict[str, None]] = defaultdict(dict)  # by path, an ordered set of its values
         for obj in objects:
             for path, value in dict(state.ignore.fields(obj)).items():
                 if isinstance(value, str) and len(value) >= COPY_CHARS_MIN and value not in nodes:

@@ -65,15 +65,19 @@ class StepStates:
 
     def _check_step(self, run: Run, step: int, expected: State, state: State) -> Violation | None:
         """Return a violation if the difference after a step lasts. If that cannot be decided, add to ``run.doubts``."""
+        # Find the state in which the scenario converges without faults, if it ends after this step. For the last step, that is the end
+        # state.
         reference = self._reference if step >= self._last_step else self._truncated_reference(step + 1)
         if reference is None:
             self._note_uncompared(run, step, self._reference.differences_between(expected, state), NEVER_CONVERGES_REASON)
             return None
+        # Unless the run already has that state, repeat its faults in a scenario that ends here, so that the controller can catch up.
         converged_run = run
         if reference is not self._reference and not reference.matches_except_generated(state):
             converged_run, violation = self._run_truncated(reference, run.plan)
             if violation is not None:
                 return violation
+        # The difference did not last. It is still a doubt if the scenario took another course, or if a timer has only covered it up.
         if not reference.is_comparable(converged_run):
             self._note_uncompared(run, step, reference.differences_between(expected, state), SCENARIO_DIVERGED_REASON)
         elif step in self.steady_states:
@@ -83,6 +87,7 @@ class StepStates:
         return None
 
     def _note_uncompared(self, run: Run, step: int, differences: list[Difference], reason: str) -> None:
+        """Add a doubt to the run if there are differences. It shows one of them, and the ``reason`` why they could not be checked."""
         if not differences:
             return
         kinds = self._trace.written_kinds | run.trace.written_kinds

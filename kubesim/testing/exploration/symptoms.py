@@ -49,6 +49,7 @@ def object_of(name: str) -> str:
 
 
 def _places(difference: Difference) -> Iterator[Place]:
+    """Yield the places of one difference: its fields outside the status, or else those in the status, or else "missing" or "extra"."""
     # A condition counts as one field: ``status.conditions[Ready].reason`` becomes ``status.conditions[Ready]``.
     paths = [re.sub(r"(?<=^status\.conditions\[)([^]]*\]).*", r"\1", path) for path, _, _ in difference.fields]
     outside_status = [each for each in paths if not each.startswith("status")]

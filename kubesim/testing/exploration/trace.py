@@ -8,6 +8,11 @@ this controller".
 
 kopf, a Python framework for operators, makes writes of its own and has known bugs. The trace marks both, so that they are not blamed on the
 user's code.
+
+The ``on_...`` methods are observers that the run registers. A controller that polls repeats a request many times, so a request becomes a
+point only if the cluster has changed since the same request was last made. A request does not show its body or command, though. A write or
+a command that was left out as a repeat is therefore kept in ``_omitted_writes``, and becomes a point after all if it turns out to do
+something new.
 """
 
 from bisect import bisect
@@ -208,31 +213,39 @@ class Trace:
         if verb == "patch" and frameworks.is_kopf(request):
             self.split_patches.on_patch(request, self.counts.total(), bool(fault))
             self._kopf_patch_faults[user] = fault
-        # Record the fault that has hit this request, or else record the request as a point for a later fault.
         earlier_count = self.counts[user, verb, resource]
         if resource == LEASES and verb in ("update", "patch") and earlier_count:  # the first may be its acquisition
             self.renewals.setdefault((user, self.step), Injection(LOSE_LEASE, user, verb, resource, earlier_count))
+
+        # Record the fault that has hit this request, or else record the request as a point for a later fault.
         if fault in self.planned_kinds:
             self.first_request_fault = self.first_request_fault or (self.step, self._elapsed_ns)
             self.on_fault(f"{fault} at {verb} {resource} {request.name}".rstrip())
         elif _accepts_fault(request):
-            point = FaultPoint(
-                request,
-                after=earlier_count,
-                events=self.counts[user, "event", resource],
-                step=self.step,
-                revision=self._cluster.parts.store.revision,
-                number=self.counts.total(),
-                time_ns=self._elapsed_ns,
-            )
-            self._points_by_target[user, verb, resource, point.after] = point
-            if verb in (*WRITES, EXEC):
-                self._open_requests.setdefault((user, resource), []).append(point.number)
-            if self._is_new(request):
-                self.points.append(point)
-            elif verb in (*WRITES, EXEC):
-                self._omitted_writes[user, resource] = point
+            self._add_point(request, earlier_count)
         self.counts[user, verb, resource] += 1
+
+    def _add_point(self, request: RequestInfo, earlier_count: int) -> None:
+        """Record a request or an event as a place for a later fault. ``earlier_count`` such requests have come before it."""
+        user = request.user
+        verb = request.verb
+        resource = request.resource
+        point = FaultPoint(
+            request,
+            after=earlier_count,
+            events=self.counts[user, "event", resource],
+            step=self.step,
+            revision=self._cluster.parts.store.revision,
+            number=self.counts.total(),
+            time_ns=self._elapsed_ns,
+        )
+        self._points_by_target[user, verb, resource, point.after] = point
+        if verb in (*WRITES, EXEC):
+            self._open_requests.setdefault((user, resource), []).append(point.number)
+        if self._is_new(request):
+            self.points.append(point)
+        elif verb in (*WRITES, EXEC):
+            self._omitted_writes[user, resource] = point
 
     def _is_new(self, request: RequestInfo) -> bool:
         """Return whether the cluster has changed since the same request was last made. An event right after a change is always new."""
@@ -278,6 +291,7 @@ class Trace:
     def on_write(self, request: Request, obj: Object, revision: int) -> None:
         """Record a committed write."""
         self.revisions.append(revision)
+        # Whether this write has really changed the cluster, and not only a timestamp.
         is_change = self._progress_count != self._progress.count
         self._progress_count = self._progress.count
         verb = f"{request.verb} {request.subresource}".rstrip()
@@ -291,6 +305,7 @@ class Trace:
             self._note_effect(request.user, request.resource, f"{verb} {display_name(obj)}")
         if (repeat := self._omitted_writes.pop((request.user, request.resource), None)) and is_change:
             self.points.append(repeat)  # it was no repeat after all: creates of different objects have the same path
+        # A server-side apply of an unknown object creates it.
         if verb == "create" or (request.options.get("patchType") == "apply" and write.uid not in self.creations):
             self.creations[write.uid] = write
         elif verb.startswith("delete"):

@@ -2,6 +2,10 @@
 
 Where the schema allows any content (``x-kubernetes-preserve-unknown-fields``), values are modelled on the user's example objects.
 Throughout this module, ``samples`` are the values that those examples have at the position of the current ``schema``.
+
+``_strategy_for`` walks the schema and builds a strategy for each part. Rules that a schema cannot express in that way, such as CEL, are
+enforced afterwards: each object is sent as a dry run to a simulated apiserver that has the CRD, and is discarded if it is refused. A part
+is *free-form* if it allows unknown fields and lists none of its own.
 """
 
 import re
@@ -72,10 +76,12 @@ def custom_objects(definition: Any, names: Names = NAMES, *, kind: str = "", nam
         return {**type_meta, "metadata": {"name": name, **({"namespace": namespace} if is_namespaced else {})}, **body}
 
     samples = _read_examples(examples, type_meta["kind"])
-    return st.builds(build, names, _strategy_for(_body_schema(version["schema"]["openAPIV3Schema"], samples), samples)).filter(is_accepted)
+    body_schema = _body_schema(version["schema"]["openAPIV3Schema"], samples)
+    return st.builds(build, names, _strategy_for(body_schema, samples)).filter(is_accepted)
 
 
 def _read_examples(sources: Any, kind: str) -> list[Object]:
+    """Return the objects of this kind among dicts and files. Raises ValueError if there are sources, but they have no such object."""
     if not sources:
         return []
     source_list = sources if isinstance(sources, list | tuple) else [sources]
@@ -132,6 +138,7 @@ def _strategy_for(schema: Object, samples: list[Any]) -> Values:
 
 
 def _common_fields(names: Iterable[str], samples: list[Any]) -> list[str]:
+    """Return those of ``names`` that every sample has."""
     return [name for name in names if all(name in each for each in samples)]
 
 
@@ -144,6 +151,7 @@ def _uniqueness_key(schema: Object) -> Callable[[Any], str] | None:
 
 
 def _field_samples(samples: list[Any], name: str) -> list[Any]:
+    """Return the values that the samples have in the field ``name``."""
     return [each[name] for each in samples if isinstance(each, dict) and each.get(name) is not None]
 
 
@@ -153,6 +161,7 @@ def _similar_values(samples: list[Any]) -> Values:
         fields = {
             name: _similar_values(_field_samples(samples, name)) for each in samples for name in each if _field_samples(samples, name)
         }
+        # A field that every sample has is always drawn. The others are optional.
         shared = {name: fields.pop(name) for name in list(fields) if len(_field_samples(samples, name)) == len(samples)}
         return st.fixed_dictionaries(shared, optional=fields)
     if all(isinstance(each, list) and each for each in samples):
@@ -184,10 +193,12 @@ def _size_limits(schema: Object, keyword_suffix: str) -> dict[str, Any]:
 
 
 def _scalars(schema: Object) -> Values:
+    """Return a strategy for a string, a number or a boolean. A schema without a type is an int-or-string."""
     from_schema = require("hypothesis_jsonschema", "hypothesis").from_schema  # the other strategies work with hypothesis alone
 
     if schema.get("format") in FORMATS:
         return FORMATS[schema["format"]]
+    # Keep numbers within int32, or else within the integers that a float represents exactly.
     bound = 2**31 if schema.get("format") == "int32" or "type" not in schema else 2**53
     json_schema = {"type": ["integer", "string"], "minimum": -bound, "maximum": bound - 1, **schema}
     for side in ("Minimum", "Maximum"):

@@ -1,4 +1,9 @@
-"""Hypothesis strategies for faults of a ``Quorum``, a simulated etcd cluster, and of the client functions started with its ``spawn``."""
+"""Hypothesis strategies for faults of a ``Quorum``, a simulated etcd cluster, and of the client functions started with its ``spawn``.
+
+All faults that are possible are listed in advance, in a table with a row for each kind. A strategy draws a row, one set of parameters from
+it, and a duration. The strategies are cached, since a state machine asks for them at every step. A *message* is a request or a watch event
+of a client, and its *place* is the client's host and the verb.
+"""
 
 from collections.abc import Collection
 from functools import lru_cache
@@ -66,13 +71,14 @@ def _cache_key(quorum: Quorum, kinds: Collection[str] | None) -> tuple[Names, Na
 def _spawned_process_faults(process_names: Names, kinds: Names, long_seconds: int) -> Faults:
     """Return the faults of spawned functions. Pauses are drawn twice as often, since few programs handle them."""
     table = _host_fault_table(process_names, PROCESS)
-    pauses = table[0]
+    pauses = table[0]  # the row of "pause-host"
     return _strategy_from_table([pauses, *table], kinds, long_seconds)
 
 
 @lru_cache(64)
 def _member_faults(members: Names, process_names: Names, kinds: Names, long_seconds: int) -> Faults:
     """Return the faults of the etcd members and their links. The spawned functions take part in partitions and cut links."""
+    # Runs of consecutive members, of each size up to half of them.
     minorities = [list(members[start : start + size]) for size in range(1, len(members) // 2 + 1) for start in range(len(members))]
     # Each partition cuts off a minority of the members, alone or together with one spawned function.
     groups = [[[*minority, *others]] for others in ([], *([name] for name in process_names)) for minority in minorities]

@@ -25,6 +25,7 @@ _PORT = re.compile(rb"(?:(?<=127\.0\.0\.1:)|(?<=localhost:))[3-6]\d{4}\b")  # a 
 
 def key_pattern(key: bytes) -> str:
     """Return a key as a part of a replay string. Its numbers and lease IDs become ``N``, since a fault may change them."""
+    # For example, ``locks/694d7a5c3e1f02`` becomes ``locks/N``. Characters that a replay string cannot have become "_".
     return re.sub(r"[^\w./-]", "_", re.sub(r"[0-9a-f]{12,}|\d+", "N", key.decode("ascii", "replace")))[:80] or "-"
 
 
@@ -51,6 +52,7 @@ class ExpectedKeys:
     """
 
     def __init__(self, first: Keys, changes: Iterable[KeyValue], last: Keys) -> None:
+        # None means that the values keep changing, and are not compared.
         self._values = first.values if first.values == last.values else None
         self._leased = first.leased
         # The patterns of the keys that are still being created or deleted after the scenario.
@@ -86,13 +88,16 @@ class ExpectedKeys:
             old = self._values.get(key)
             new = found.values.get(key)
             if old != new:
-                yield key, "missing" if new is None else "extra" if old is None else "value", old, new
+                problem = "missing" if new is None else "extra" if old is None else "value"
+                yield key, problem, old, new
 
     def _leased_rows(self, found: Keys) -> Iterable[Row]:
-        """Yield each pattern of keys with a lease whose number differs.
+        """Yield each pattern of keys with a lease whose number of keys differs.
 
-        A key may give way to a new one in the same directory, since its name may be random, or that of the winner of a race.
+        One difference is allowed: a directory may have lost some keys and gained as many with another name. The name of such a key may be
+        random, or be that of the winner of a race, as with ``leader/a`` and ``leader/b``.
         """
+        # By pattern, how many more keys this run has than the run without faults.
         changes = {each: found.leased[each] - self._leased[each] for each in sorted((found.leased | self._leased).keys() - self._transient)}
         # By directory, the keys with a pattern that the run without faults lacks, and the keys that this run lacks.
         new_keys = Counter(each.rpartition("/")[0] for each in found.leased.elements() if each in changes and each not in self._leased)

@@ -9,6 +9,10 @@ recovered. The scenario's own leases are renewed meanwhile, so that the wait doe
 
 After the scenario, the programs *settle*: they run on without faults. If the keys in etcd then differ from those of the run without faults,
 the programs get a *last chance* of some more minutes.
+
+The programs count as *recovering* from the moment that a fault hits until it has ended, their back-off is over, and the settle time and the
+existing leases have run out. This is a computed time (``_recovered_ns``), and is not observed. A place is an ``Injection`` whose ``user``
+is the program's host, whose ``resource`` is the pattern of the key, and whose ``after`` counts the earlier such messages.
 """
 
 from collections import Counter
@@ -88,15 +92,18 @@ class Run:
         self.waits = dict(waits)
         self.quorum = quorum = ExploredQuorum(seed=setup.seed, **setup.options)
         quorum._exploration_run = self
+        # Unless the user has chosen, the programs' clients then behave like clientv3, and do not know which members are healthy.
         quorum._has_programs_under_test = "clientv3" not in setup.options
         self.places: list[Injection] = []
         self.finding: Finding | None = None
         self.doubt: Finding | None = None
-        self.is_premature = self._is_settling = self._has_leases = False
+        self.is_premature = False
+        self._is_settling = False  # whether the scenario has returned
+        self._has_leases = False  # whether the scenario itself has asked for a lease
         self.waited_ns = 0
         self.has_ended_early = False
         self.step_leases: list[set[int]] = []
-        self.leaderless_watchers: dict[str, None] = {}
+        self.leaderless_watchers: dict[str, None] = {}  # an ordered set
         self.supervisor = Supervisor(quorum, self._allow_recovery)
         self._environment = environment = quorum._environment
         self._kernel = environment.kernel
@@ -107,6 +114,7 @@ class Run:
         self._recovered_ns = 0  # when the programs must have recovered from the faults so far
         self._hits: list[tuple[float, str]] = []  # for each fault that has hit: (virtual seconds, its line in the report)
         # Aim each planned fault at its message, and observe the quorum.
+        # ``_faults`` maps each ``AimedFault``, which the quorum fires, to the ``Injection`` of the plan that it stands for.
         self._faults = {AimedFault(each.kind, partial(_is_at, each), each.after, each.seconds * SECOND or None): each for each in plan}
         quorum._aiming.waiting += self._faults
         quorum._aiming.on_message = self._on_message
@@ -162,6 +170,7 @@ class Run:
             self._new_targets.add(target)
 
     def _on_watch(self, host: str, key: bytes, leaves_leaderless_member: bool) -> None:
+        """Count a program's new watch as a request, and note if the watch would stay on a member that has lost its leader."""
         if self._is_under_test(host):
             self.supervisor.on_request(host, "a new watch of", key)
             if not leaves_leaderless_member:
@@ -170,7 +179,8 @@ class Run:
     def _on_fault_begin(self, end_ns: int) -> None:
         """Allow for the recovery from a fault that ends at ``end_ns``."""
         if self._hits:  # a fault that the scenario injects itself needs no allowance, unless a planned one has hit
-            self._allow_recovery(end_ns + min(end_ns - self._kernel.now_ns, BACKOFF_NS_MAX))
+            backoff_ns = min(end_ns - self._kernel.now_ns, BACKOFF_NS_MAX)
+            self._allow_recovery(end_ns + backoff_ns)
             self.supervisor.faults_end_ns = self._recovered_ns
 
     def _allow_recovery(self, start_ns: int) -> None:
@@ -199,6 +209,7 @@ class Run:
         step = len(self.step_leases) + 1
         start_ns = self._kernel.now_ns
         if step in self.waits:
+            # The leases that must expire during the wait, and the time that each needs for that.
             ending = (lease for number, lease in self._scenario_leases().items() if number not in self._leases_without_faults(step))
             spans_ns = ((min(each.ttl_seconds, LONG_SECONDS_MAX) + BEYOND_LEASE_SECONDS) * SECOND for each in ending)
             with self.renewing_leases():
@@ -208,6 +219,7 @@ class Run:
         self.step_leases.append({*self._scenario_leases()})
 
     def _leases_without_faults(self, step: int) -> set[int]:
+        """Return the numbers of the scenario's leases that existed at the end of this step in the run without faults."""
         return self._expected_leases[step - 1] if 0 < step <= len(self._expected_leases) else set()
 
     @contextmanager
@@ -242,6 +254,7 @@ class Run:
         return {number: leases[each] for number, each in enumerate(grants) if each in leases}
 
     def _scenario_operations(self) -> list[Operation]:
+        """Return the recorded requests, with their responses, that the scenario itself has made."""
         return [each for each in self.quorum.history if each.client not in self._hosts_under_test]
 
     def scenario_writes(self) -> list[tuple[object, ...]]:
@@ -265,6 +278,7 @@ class Run:
         self.quorum.check()
 
     def _run_until_recovered(self, span_ns_min: int) -> None:
+        """Run for at least ``span_ns_min``, and then until the recovery is over. A further fault may extend it meanwhile."""
         self.pass_time(span_ns_min)
         while self.is_recovering:
             self.pass_time(self._recovered_ns - self._kernel.now_ns)
@@ -286,6 +300,11 @@ class Run:
             self._on_error(error)
 
     def _on_error(self, error: BaseException) -> None:
+        """Record an exception as the ``finding`` or the ``doubt``, according to where it comes from.
+
+        ``Broken`` is a violated guarantee of etcd or of the user's model. ``Undecided`` means that the check of the history came to no
+        result. Anything that neither kubesim nor a program has raised is a failure of the scenario.
+        """
         program = next((each for each in self.quorum.processes if each.error is error), None)
         symptom = type(error).__name__
         if isinstance(error, Broken):
@@ -305,7 +324,10 @@ class Run:
             self.is_premature = bool(self._hits) and (self.is_recovering or has_other_leases)
 
     def _broken_invariant(self) -> Finding | None:
-        """Call the invariants with the keys at each revision."""
+        """Call the invariants with the keys at each revision.
+
+        This is done after the run, by replaying the recorded changes. ``invariant_finding`` puts the invariant's name in place of ``{}``.
+        """
         keys: dict[bytes, bytes] = {}
         invariants = self.setup.invariants
         for revision, group in groupby(self.changes_after(0) if invariants else (), key=lambda change: change.revision):
@@ -327,9 +349,13 @@ class Run:
         return [each for each in self._history.changes(1) if each.key != COMPACTOR_KEY][count:]
 
     def keys(self) -> Keys:
-        """Return the keys that are compared. A lease that outlasts the last chance does not show whether a program still holds it."""
+        """Return the keys that are compared.
+
+        Keys with a very long lease are left out. They outlast the last chance, and so do not show whether a program still renews the lease.
+        """
         long_leases = {number for number, lease in self._leases().items() if lease.ttl_seconds >= LAST_CHANCE_SECONDS}
-        return keys_of((each for each in self._history.range(b"\0", b"\0").kvs if each.lease not in long_leases), self.setup.ignore)
+        records = self._history.range(b"\0", b"\0").kvs  # in etcd, this range means all keys
+        return keys_of((each for each in records if each.lease not in long_leases), self.setup.ignore)
 
     def violation(self, finding: Finding) -> Violation:
         """Return the report of a finding in this run."""
@@ -343,8 +369,9 @@ class Run:
         for position in map(events.index, self._hits):
             shown.update(range(position - LINES_BEFORE, position + LINES_AFTER))
         lines = (line if position in shown else "..." for position, (_, line) in enumerate(events))
-        return [line for line, _ in groupby(lines)]
+        return [line for line, _ in groupby(lines)]  # merges consecutive "..."
 
 
 def _is_at(place: Injection, message: Message) -> bool:
+    """Whether a message has the host, the verb and the key pattern of a place."""
     return message.host == place.user and message.verb == place.verb and key_pattern(message.key) == place.resource

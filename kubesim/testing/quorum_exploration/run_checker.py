@@ -7,6 +7,10 @@ doubt.
 
 A *step* is one ``run_*`` call of the scenario. An assertion after a step may fail only because a program is still recovering. The run is
 then repeated with a *wait* at the end of that step, until the programs have recovered.
+
+``run`` checks one plan in three stages. It plays the plan, with more waits for as long as the scenario fails too early. If the run then
+passes, it makes sure that the scenario did not merely end before the fault did its harm. If the run fails, it looks for an *excuse*: a
+*control run*, with the same waits and no fault, may fail in the same way.
 """
 
 from collections import Counter
@@ -49,6 +53,7 @@ class RunChecker(Subject):
             change_count = len(run.changes_after(0))
             if run.finding is None:
                 run.attempt(lambda: run.pass_time(run.settle_ns))
+            # Run on for even longer, unless it is clear by now that there is nothing to compare: the keys change, and none has a lease.
             if run.finding is None and (first.leased or run.keys() == first):
                 run.give_last_chance()
             if finding := run.finding or _lasting_failure(run):
@@ -65,7 +70,7 @@ class RunChecker(Subject):
         self.combinations = min(each.combinations for each in programs)
         self.fixed_ports = {port for each in programs for port in each.listening_ports()}
         self._daemons = {each.name for each in programs if each.is_alive}
-        self._ending = {each.name for each in programs} - self._daemons
+        self._ending = {each.name for each in programs} - self._daemons  # the programs that end by themselves
         self._is_virtual = all(Capability.VIRTUAL_CLOCK in each.capabilities for each in programs)
         self._repeats_max = max(2 * run.supervisor.most_repeats, REPEATS_MIN)
         self._step_leases = run.step_leases
@@ -101,14 +106,18 @@ class RunChecker(Subject):
         return [(fault,) for place in self._places for fault in self._faults_at(place)]
 
     def prioritize(self, plans: Sequence[Plan]) -> list[Plan]:
-        """The faults at the first of each distinct message come first, and those at writes before reads.
+        """Return the plans in the order in which to try them.
 
-        A pause comes at reads first, since it does its harm between a read and the write that relies on it.
-        The kinds take turns, each starting one turn after the likelier one, so that a search that is cut short has tried several.
+        Faults at the first message of each verb and key come before those at the second, and so on. Within such a group, the kinds of fault
+        take turns, so that a search that is cut short has tried several. ``KINDS`` has the likeliest kind first, and each later kind joins
+        one turn later.
+
+        Within a kind, writes come before reads. For a pause it is the reverse, since it does its harm between a read and the write that
+        relies on that read.
         """
         kinds = list(KINDS)
         turns: Counter[tuple[int, str]] = Counter()
-        ranks: dict[Plan, tuple[int, int, int]] = {}
+        ranks: dict[Plan, tuple[int, int, int]] = {}  # (the earlier such messages, the turn, the position of the kind)
         # False sorts first: pauses at reads, and other faults at writes and events.
         for (fault,) in sorted(plans, key=lambda plan: (plan[0].verb in READ_VERBS) != (plan[0].kind == "pause")):
             order = kinds.index(fault.kind)
@@ -117,12 +126,14 @@ class RunChecker(Subject):
         return sorted(ranks, key=ranks.__getitem__)
 
     def _faults_at(self, place: Injection) -> Iterator[Injection]:
+        """Yield each fault that is worth trying at a message."""
         is_write = place.verb != EVENT and place.verb not in READ_VERBS
         for name, kind in KINDS.items():
             if place.verb not in kind.verbs or (kind.needs_program and place.user not in self._daemons | self._ending):
                 continue
             if name == "outage" and (place.after or not self._is_virtual):  # it is long, and its exact start matters little
                 continue
+            # Besides the plain fault below, try one in which the client hears nothing until its timeout.
             if name == "lost-answer" and place.verb != EVENT:
                 yield place._replace(kind=name, seconds=SILENCE_SECONDS)
             if is_write or name not in WRITE_ONLY_KINDS:
@@ -148,6 +159,7 @@ class RunChecker(Subject):
         return [plan for plan in dict.fromkeys(chosen) if plan not in retries], retries
 
     def _extended(self, plan: Plan, faults: Iterable[Injection]) -> list[Plan]:
+        """Return the plan with each of ``faults`` appended, unless the user has excluded that fault."""
         return [(*plan, fault) for fault in faults if self.setup.selection.allows((fault,))]
 
     # -- the checks
@@ -163,7 +175,10 @@ class RunChecker(Subject):
         if violation is not None:
             return Evidence(violation)
         doubts += filter(None, [run.doubt])
-        return Evidence(None, doubts, run.hit_count == len(plan), run.finding is None, run.supervisor.warnings, (), *self._extensions(run))
+        is_reached = run.hit_count == len(plan)
+        is_compared = run.finding is None
+        extensions, retries = self._extensions(run)
+        return Evidence(None, doubts, is_reached, is_compared, run.supervisor.warnings, extensions=extensions, retry_extensions=retries)
 
     def _play_with_waits(self, plan: Plan) -> tuple[Run, Violation | None, list[Finding]]:
         """Play a plan as often as needed. Return the last run, its violation, and the failures of the earlier runs as doubts.
@@ -196,6 +211,7 @@ class RunChecker(Subject):
         return None if later.finding is None or self._excuse(later, later.finding) else violation
 
     def _play(self, plan: Plan, waits: Mapping[int, int]) -> tuple[Run, Violation | None]:
+        """Play a plan once with these waits, and check its end state. Return the run, and its violation or None."""
         with Run(self.setup, plan, waits, self._step_leases) as run:
             run.supervisor.daemons = self._daemons
             run.supervisor.repeats_max = self._repeats_max
@@ -213,6 +229,7 @@ class RunChecker(Subject):
             return ""
         with Run(self.setup, (), run.waits, self._step_leases) as control:
             control.play()
+            # The keys may depend on the time, so let the control run last as long as the failed run before comparing them.
             if control.finding is None and finding.oracle == "end-state" and self._is_virtual:
                 left_ns = run.quorum._environment.kernel.now_ns - control.quorum._environment.kernel.now_ns
                 control.attempt(lambda: control.pass_time(max(left_ns, 0)))
@@ -220,6 +237,7 @@ class RunChecker(Subject):
         return WAITED_REASON if control.finding is not None and {*finding.places} <= {*control.finding.places} else ""
 
     def _end_state_finding(self, run: Run) -> Finding | None:
+        """Return a finding if a program that should have ended still runs, or if the keys differ from those of the run without faults."""
         alive = {each.name for each in run.quorum.processes if each.is_alive}
         if stuck := sorted(alive & self._ending):
             summary = f"{', '.join(stuck)} ends without faults, but is still running long after them"

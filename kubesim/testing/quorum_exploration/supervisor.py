@@ -65,6 +65,7 @@ class Supervisor:
 
         It is not restarted if no fault has hit yet, if one of its own assertions has failed, if it hangs, or if it keeps exiting.
         """
+        # Any ``ProcessError`` but one for ``sys.exit`` means that the program hangs. A return counts as an exit only for a daemon.
         is_hung = isinstance(error, ProcessError) and not isinstance(error.__cause__, SystemExit)
         is_crash = isinstance(error, Exception) and not isinstance(error, AssertionError)
         is_exit = program.name in self.daemons if error is None else is_crash

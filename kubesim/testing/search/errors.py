@@ -32,7 +32,8 @@ def place_of(error: BaseException) -> Place:
         if not frame.f_globals.get("__name__", "").startswith(("kubesim.", "_pytest.", "contextlib")):
             statement = linecache.getline(frame.f_code.co_filename, line, frame.f_globals).strip()
             return frame.f_code.co_name, statement[:STATEMENT_CHARS_MAX] or f"{type(error).__name__}-{line}"
-    return "", " ".join(getattr(error, "__notes__", [type(error).__name__])[:1])  # a scenario file notes its step
+    # No code of the user is involved, as with a scenario file. That adds a note with its step to the error, which serves as the place.
+    return "", " ".join(getattr(error, "__notes__", [type(error).__name__])[:1])
 
 
 def scenario_finding(error: BaseException, symptom: str) -> Finding:
@@ -47,6 +48,7 @@ def set_aside(finding: Finding, reason: str) -> Finding:
 
 def invariant_finding(invariants: Sequence[object], index: int, problem: str, cause: BaseException | None = None) -> Finding:
     """Return the finding of an invariant. Its name replaces ``{}`` in ``problem``. Lambdas and repeated names get a number."""
+    # For example, the second invariant that is called "check" has the place "check-2".
     *earlier, name = (getattr(each, "__name__", type(each).__name__) for each in invariants[: index + 1])
     place = f"{name}-{earlier.count(name) + 1}" if name in (*earlier, "<lambda>") else name
     return Finding("invariant", problem.replace("{}", name, 1), cause=cause, symptom=name, places=[(place, "")])

@@ -34,7 +34,8 @@ class Findings:
             violation = self._earlier_report_of(violation)
         name = violation.name
         parts = violation.identity.parts
-        is_new = not self._first_by_part.keys() >= {*parts} or not self._examples
+        has_new_part = not self._first_by_part.keys() >= {*parts}
+        is_new = has_new_part or not self._examples  # the first violation that is not accepted is always new
         self._first_by_part = dict.fromkeys(parts, violation) | self._first_by_part  # an earlier violation keeps its entry
         if patterns := violation.identity.accepted_by(self._patterns):
             self.used_patterns |= patterns
@@ -51,8 +52,11 @@ class Findings:
         when the search has deleted it on purpose (``missing-watch``). It is one bug, so the first report stands for both.
         """
         first, *others = violation.identity.parts
+        if others:  # it is about more than one object
+            return violation
+        # The two parts under which the same bug may have been reported: as a missing object, or as a missing watch.
         reports = (f"{first.replace(MISSING_WATCH, 'end-state', 1)}/missing", first)
-        return violation if others else next((self._first_by_part[each] for each in reports if each in self._first_by_part), violation)
+        return next((self._first_by_part[each] for each in reports if each in self._first_by_part), violation)
 
     def distinct(self) -> dict[Violation, list[Plan]]:
         """Return an example of each finding that is not accepted, with the plans of its runs, in the order found.

@@ -89,6 +89,11 @@ def search(build: Callable[[], Subject], options: Options, local_runner: Callabl
 
 
 class _Search:
+    """The state of one search: the findings and the coverage so far, and the extensions that can still be drawn.
+
+    A *shortfall* is the reason why a search has tested nothing, or "" if it has. It becomes the message of ``NoVerdict``.
+    """
+
     def __init__(self, subject: Subject, options: Options, progress: Report | None) -> None:
         self._subject = subject
         self._progress = progress
@@ -127,6 +132,7 @@ class _Search:
         return coverage
 
     def _usable_workers(self) -> ExecutorSpec:
+        """Return the workers to use: only one for a replay, or if the program listens on fixed ports."""
         workers = self._options.workers if self._options.replay is None else 1
         if self._subject.fixed_ports and workers not in (1, "serial"):
             ports = ", ".join(map(str, sorted(self._subject.fixed_ports)))
@@ -135,9 +141,10 @@ class _Search:
         return workers
 
     def _replay(self, runner: Runner, replay: Replay) -> str:
-        """Try a plan. If its finding does not show, a request may have been added, so try the same faults at the neighbouring ones.
+        """Try the plan of a replay string. Return why nothing was tested, or "".
 
-        Return why nothing was tested, or "".
+        If its finding does not show, the program may have gained or lost a request since the string was made. The same faults are then
+        tried at the neighbouring requests, until one of those runs shows the finding.
         """
         [first] = runner([replay.plan])
         others = moved_plans(replay.plan, self._subject.candidates()) if replay.part and not _shows(first, replay.part) else []
@@ -168,6 +175,7 @@ class _Search:
         if options.deadline.has_passed:
             coverage.left += Counter(combinations=budget - coverage.combinations)
             coverage.warnings["time-limit"] = f"the time was up after {coverage.runs} of {coverage.runs + coverage.left.total()} runs"
+        # Only a complete search can tell that an accepted finding no longer occurs.
         for pattern in options.accept:
             if not coverage.left and not coverage.excluded and pattern not in self._findings.used_patterns:
                 coverage.warnings[f"not-found/{pattern}"] = "no run has this accepted finding; if it is fixed, stop accepting it"
@@ -179,6 +187,7 @@ class _Search:
         return f"no run with faults was made, since {cause}; the replay {encode(self._subject.seed, ())} makes only the run without faults"
 
     def _systematic_plans(self) -> list[Plan]:
+        """Return the systematic plans to try, the likeliest first. Count those that are excluded, repeats, or beyond ``max_runs``."""
         possible = self._subject.candidates()
         max_runs = self._options.max_runs
         plans = [*filter(self._options.selection.allows, possible)]
@@ -192,6 +201,7 @@ class _Search:
         return distinct[:max_runs]
 
     def _skip(self, plans: Sequence[Plan]) -> None:
+        """Count plans that will not be tried."""
         self._coverage.skipped += len(plans)
         self._coverage.left.update("+".join(each.kind for each in plan) for plan in plans)
 
@@ -230,6 +240,7 @@ class _Search:
             self._report(evidence.violation)
 
     def _count(self, outcome: Outcome) -> None:
+        """Add a run's verdict, faults and warnings to the coverage, and report the progress."""
         coverage = self._coverage
         evidence = outcome.evidence
         replay = encode(self._subject.seed, outcome.plan)
@@ -253,11 +264,13 @@ class _Search:
             self._progress(coverage.runs, self._planned_run_count)
 
     def _repeat_fault_free(self) -> None:
+        """Repeat the run without faults a few times. Raises Violation if it is not deterministic."""
         with suppress(TimeIsUp):
             for _ in range(DETERMINISM_CHECKS):
                 self._subject.check_determinism()
 
     def _report(self, violation: Violation) -> None:
+        """Add a violation to the findings. If it is new, raise it, or with ``keep_going`` pass it to ``on_finding``."""
         violation.run_number = self._coverage.runs
         if self._findings.add(violation):
             if not self._options.keep_going:

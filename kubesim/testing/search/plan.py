@@ -2,6 +2,9 @@
 
 A replay string has a seed and the fields of each fault, as in ``v1:0+lost-answer,operator,create,secrets``. The replay string of a finding
 also has the finding's name, so that it can be found again after the program has changed.
+
+A *child* is an object that a controller has created, which the search deletes or edits to see whether it is repaired. A *sample* is a
+custom resource of the user's test, which ``explore --edits`` edits.
 """
 
 import re
@@ -90,15 +93,19 @@ def moved_plans(plan: Plan, candidates: Iterable[Plan]) -> list[Plan]:
     """
 
     def shape(fault: Injection) -> tuple[object, ...]:
+        """Return what stays the same when a fault moves to another position."""
         return fault.kind, fault.target, fault.through, bool(fault.lag)
 
     def distance(other: Plan) -> int:
+        """Return how far the faults of ``other`` are from those of ``plan``."""
         return sum(abs(one.after - two.after) + abs(one.lag - two.lag) + abs(one.child - two.child) for one, two in zip(plan, other))
 
+    # A candidate may be shorter than the plan. The rest of the plan is then appended, and moved as far as the first fault was.
     moved = []
     for each in candidates if plan else ():
         if [*map(shape, each)] == [*map(shape, plan[: len(each)])]:
             moved.append(each + shifted(plan[len(each) :], plan[0], each[0].after - plan[0].after))
+    # In each plan so far, also move the faults from the second on, from the third on, and so on, by one or two requests.
     for start in [plan, *moved]:
         moved += [start[:index] + shifted(start[index:], start[index], count) for index in range(1, len(plan)) for count in (1, -1, 2)]
     return sorted((each for each in dict.fromkeys(moved) if each != plan), key=distance)[:MOVED_PLANS_MAX]
@@ -125,6 +132,7 @@ def decode(text: str, kinds: Container[str] | None = None) -> Replay:
 
 
 def _parse_injection(text: str, kinds: Container[str] | None) -> Injection:
+    """Read one fault of a replay string: the four text fields of an ``Injection``, and then its numbers, separated by commas."""
     fields = text.split(",")
     injection = Injection(*fields[:4], *(int(each or 0) for each in fields[4:]))  # type: ignore[arg-type]
     cluster_kinds = (*all_kinds(), LOSE_LEASE) if injection.verb else STEP_KINDS + EDIT_KINDS

@@ -1,4 +1,9 @@
-"""The results of ``explore``: ``Coverage`` if all runs pass, and ``Violation`` if one fails."""
+"""The results of ``explore``: ``Coverage`` if all runs pass, and ``Violation`` if one fails.
+
+``explore`` runs the user's test function, the *scenario*, many times with different faults. A check that fails in a run gives a
+``Finding``. Together with the run's faults and ``ReportData``, it becomes a ``Violation``, whose message is the report that the user reads.
+``NoVerdict`` is raised if no run could be judged.
+"""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -87,6 +92,7 @@ class Violation(PicklableError, AssertionError):
         super().__init__(self._text(evidence))
 
     def _text(self, evidence: ReportData) -> str:
+        """Return the report: the summary, a section for each kind of evidence, and the name and the replay string."""
         lines = [self.summary if self.faults or self.oracle == "determinism" else f"the scenario fails without faults: {self.summary}"]
         hidden = len(self.differences) - DIFFERENCES_SHOWN_MAX
         differences = [*self.differences[:DIFFERENCES_SHOWN_MAX], *([f"... {hidden} more"] if hidden > 0 else [])]
@@ -133,6 +139,7 @@ class Violation(PicklableError, AssertionError):
 
 
 def _section(heading: str, items: Sequence[object]) -> list[str]:
+    """Return a heading and the indented items as lines, or nothing if there are no items."""
     if not items:
         return []
     return [f"{heading}:", *(indent(str(item), "  ") for item in items)]
@@ -243,4 +250,5 @@ class Coverage:
 
 
 def _counts(separator: str, counts: Mapping[str, int]) -> str:
+    """Return text such as ", 2 failed, 1 unreached", with ``separator`` before each count that is not 0."""
     return "".join(f"{separator}{count} {name}" for name, count in counts.items() if count)

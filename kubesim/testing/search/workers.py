@@ -61,6 +61,7 @@ def _finish(running: Tasks) -> None:
 
 
 def _outcomes(executor: Executor, packed_setup: bytes, running: Tasks, plans: Sequence[Plan]) -> Iterator[Outcome]:
+    """Submit the plans in small tasks, and yield their outcomes in order. ``running`` has the tasks whose results are not read yet."""
     plans_per_task = min(max(len(plans) // CHUNKS_MIN, 1), CHUNK_PLANS_MAX)
     for start in range(0, len(plans), plans_per_task):
         running.append(executor.submit(_try_plans, VERSION, packed_setup, plans[start : start + plans_per_task]))
@@ -71,6 +72,7 @@ def _outcomes(executor: Executor, packed_setup: bytes, running: Tasks, plans: Se
 
 
 def _try_plans(version: str, packed_setup: bytes, plans: Sequence[Plan]) -> list[Outcome]:
+    """Try plans in a worker. ``version`` is the caller's version of kubesim."""
     if version != VERSION:
         raise ValueError(f"a worker has kubesim {VERSION}; expected {version}, since results differ between versions")
     return [*map(_trials(packed_setup), plans)]

@@ -160,9 +160,11 @@ class Allocations:
     def _ask(self, jobs_Q: Ints, now_ns: int) -> None:
         """Build the decision about these jobs, and call the allocator. In a stepped replay, only build the decision."""
         interval_ns = self._interval_ns
+        # A round is the first decision at a multiple of the interval. Any other decision shows that the replay is not idle.
         is_round = interval_ns > 0 and now_ns % interval_ns == 0 and now_ns >= self._round_ns
         if not is_round:
             self._busy_ns = now_ns
+        # Set the timer if the last one has fired, or if it is a background timer that may have to become an ordinary one again.
         if interval_ns and (now_ns >= self._round_ns or self._player.has_idle_rounds):
             self._schedule_round(now_ns)
         self.decision = decision = AllocationDecision(self._player, self.strategy, QueuedJobs(self._state, jobs_Q), now_ns, is_round)

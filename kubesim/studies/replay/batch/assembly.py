@@ -128,6 +128,7 @@ def _is_strict(queue: BatchQueue) -> bool:
 
 
 def _strategy(player: Player, queue: BatchQueue, nodes: QueueNodes, fit: FitTest, order: Order, quota: Quota | None) -> Strategy:
+    """Return the strategy for a queue: one that suspends jobs, or one that starts them in order, with reservations if it backfills."""
     if queue.suspend:
         return SuspendingStrategy(fit, order, nodes.shape_J, queue.blocking, quota)
     reservations = Reservations(fit, nodes.add_timeline(), queue.backfill == CONSERVATIVE) if queue.backfill else None
@@ -160,7 +161,8 @@ def _build_order(player: Player, queue: BatchQueue, keys: SortKeys, size_JX: Int
         return RankedOrder(job_filter, keys)
     # Group the jobs by owner (if there are quotas) and then by size, so that the index can skip whole groups that cannot start.
     owners = () if quota is None else (player.trace.owner_J,)
-    return IndexedOrder(job_filter, keys.rank_J, np.lexsort((keys.rank_J, _z_order(size_JX), *owners)))
+    grouped_jobs = np.lexsort((keys.rank_J, _z_order(size_JX), *owners))  # the last key is the most significant
+    return IndexedOrder(job_filter, keys.rank_J, grouped_jobs)
 
 
 def _z_order(size_JX: Ints) -> Ints:
@@ -188,6 +190,7 @@ def _has_other_filters(player: Player, config: ClusterConfig) -> bool:
 
 
 def _has_complex_constraints(pod: Object) -> bool:
+    """Return whether a Pod has Pod affinity, ports, topology spread, volumes or claims, none of which the queue models."""
     spec = pod["spec"]
     has_pod_affinity = bool((spec.get("affinity") or {}).keys() - {"nodeAffinity"})
     has_ports = any(container.get("ports") for container in spec.get("containers") or ())

@@ -6,6 +6,9 @@ queue then does one of two things with it:
 - If no more nodes can come, the queue *gives up*. It creates the unit's Pods, so that the scheduler reports why they do not fit.
 - If an autoscaler may add nodes, or failed nodes may return, the unit keeps its place for a while. Then it is *parked*: it leaves the
   queue, and gets its place back once the nodes can hold it.
+
+``Outlook`` estimates whether more nodes could help a unit. If not, the unit is *hopeless*. A hopeless unit is parked too if an autoscaler
+would otherwise buy nodes for a part of its Pods.
 """
 
 from collections.abc import Iterator
@@ -72,10 +75,11 @@ class Stalls:
 
     def on_too_large(self, unit: int) -> None:
         """Handle a new unit that would not fit on the present nodes even if they were empty."""
-        outlook = self._outlook(unit, on_empty=True) if self._nodes.may_change else None
-        if outlook is None:
+        if not self._nodes.may_change:
             self._dispatcher.give_up(unit)
-        elif outlook.is_hopeless:
+            return
+        outlook = self._outlook(unit, on_empty=True)
+        if outlook.is_hopeless:  # otherwise the unit stays in the queue, and waits for more nodes
             self._set_aside(unit, parks=outlook.new > 0, is_hopeless=True)
 
     def on_blocked(self, unit: int, is_submitted: bool) -> None:
@@ -87,6 +91,7 @@ class Stalls:
             return
         outlook = self._outlook(unit, on_empty=False)
         may_get_nodes = not outlook.is_hopeless
+        # Choose how long to wait. ``has_other_pods`` means that Pods from outside the trace use the nodes, and these may leave.
         if may_get_nodes or self._nodes.has_other_pods:
             patience_ns = NEW_NODES_TIMEOUT_NS
         else:  # only the scheduler's next attempt can still help
@@ -119,7 +124,10 @@ class Stalls:
             yield f"the queue has set aside {count} that the nodes cannot hold, the first at {trace.location(jobs[0])}"
 
     def _waited_ns(self, may_get_nodes: bool) -> int:
-        """Return how long the queue has waited since a unit started, or since nodes were last known to be coming."""
+        """Return how long the queue has waited for its blocked unit.
+
+        The wait begins anew whenever a unit starts. It also does not begin for as long as nodes are starting or recovering.
+        """
         is_launching = self._pools is not None and self._pools.is_growing
         is_expecting = may_get_nodes and (is_launching or self._player.awaits_recovery())
         if self._since_start_count != self._dispatcher.start_count or is_expecting or self._was_expecting:
@@ -129,6 +137,7 @@ class Stalls:
         return self._player.now_ns - self._since_ns
 
     def _set_aside(self, unit: int, parks: bool, is_hopeless: bool) -> None:
+        """Stop waiting for a unit: park it if ``parks`` is true, and otherwise give it up."""
         if parks:
             self._parked[unit] = Parked(not self._nodes.node_resources.fits_empty(unit), is_hopeless)
             self._dispatcher.park(unit)

@@ -8,7 +8,7 @@ handlers.
 from collections.abc import Callable, Iterable
 
 from kubesim._core.replay.watch import PodWatch
-from kubesim.api.meta import key_of
+from kubesim.api.meta import key_of, with_metadata
 from kubesim.kernel.loop import Kernel
 from kubesim.types import Object
 
@@ -20,7 +20,7 @@ class WatchedObjects:
 
     def __init__(self, api: "NodeApi", objects: Iterable[Object]) -> None:
         self._api = api
-        self.stored = {key_of(obj): _with_version(obj, 0) for obj in objects}
+        self.stored = {key_of(obj): with_metadata(obj, resourceVersion="0") for obj in objects}
         self.seen = dict(self.stored)
         self.on_write: list[Callable[[str, Object | None], object]] = []  # called with the key and the new object
         self.handlers: list[Handler] = []  # called when the watch delivers a change
@@ -32,7 +32,8 @@ class WatchedObjects:
         key = key_of(obj)
         old = self.stored.get(key)
         if obj != old:
-            self.stored[key] = _with_version(obj, 0 if old is None else int(old["metadata"]["resourceVersion"]) + 1)
+            version = 0 if old is None else int(old["metadata"]["resourceVersion"]) + 1
+            self.stored[key] = with_metadata(obj, resourceVersion=str(version))
             self._publish(key, self.stored[key])
 
     def delete(self, key: str) -> None:
@@ -83,7 +84,3 @@ class NodeApi:
         changed, self._changed = self._changed, {}
         for objects in changed:
             objects.send(self.kernel, self._latency_ns)
-
-
-def _with_version(obj: Object, version: int) -> Object:
-    return {**obj, "metadata": {**obj["metadata"], "resourceVersion": str(version)}}

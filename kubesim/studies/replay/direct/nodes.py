@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from kubesim._core.replay.kubelets import DirectKubelets
 from kubesim._core.replay.store import DirectPodStore
 from kubesim.api.conditions import is_true
-from kubesim.api.meta import name_of
+from kubesim.api.meta import name_of, with_metadata
 from kubesim.apiserver.admission.taint_nodes_by_condition import NOT_READY
 from kubesim.client.link import LAZY_RENEWAL_ANNOTATION
 from kubesim.cluster.config import ClusterConfig
@@ -82,10 +82,6 @@ def _lease(name: str, annotations: Object) -> Object:
     return {"metadata": {"namespace": LEASE_NAMESPACE, "name": name, "annotations": annotations}}
 
 
-def _created_at(node: Object, time_ns: int) -> Object:
-    return {**node, "metadata": {**node["metadata"], "creationTimestamp": format_time(time_ns)}}
-
-
 class DirectNodes:
     """Adds and removes nodes. It has the members of ``Kubelets`` that node faults use.
 
@@ -95,7 +91,7 @@ class DirectNodes:
     def __init__(self, config: ClusterConfig, store: DirectPodStore, kubelets: DirectKubelets, nodes: Sequence[Object]) -> None:
         self._log = store.log
         self._kubelets = kubelets
-        stored = [_created_at(node, config.start_ns) for node in nodes]
+        stored = [with_metadata(node, creationTimestamp=format_time(config.start_ns)) for node in nodes]
         leases = [_lease(name_of(node), RENEWING) for node in nodes]
         self.api = NodeApi(store.steps.kernel, store.watch, config.watch_latency_ns, stored, leases)
         DirectControllers(self.api, store, kubelets)  # they register themselves
@@ -108,7 +104,7 @@ class DirectNodes:
         now_ns = self.api.kernel.now_ns
         node = complete_node(node, self._log.add_node(name) % NODE_COUNT_MAX, KUBELET.node_capacity, KUBELET.version, now_ns)
         spec = {**node["spec"], "taints": [*node["spec"].get("taints", ()), NOT_READY]}
-        self.api.nodes.write({**_created_at(node, now_ns), "spec": spec})
+        self.api.nodes.write({**with_metadata(node, creationTimestamp=format_time(now_ns)), "spec": spec})
         self.api.leases.write(_lease(name, RENEWING))
         agent = self.nodes[name] = DirectAgent(name, self.api, self._kubelets, now_ns)
         for listener in list(self.on_added):

@@ -58,9 +58,11 @@ class DirectScheduler(SchedulingLoop):
         # Pair each resource's column in the trace with its column in the node table: cpu, memory, then the others by name.
         extended_indices = sorted(range(2, len(trace.resources)), key=trace.resources.__getitem__)
         columns = [(index, self.engine.resource_column(trace.resources[index])) for index in (0, 1, *extended_indices)]
+        # For a table, the scheduler's records are built straight from the trace's arrays. Pods that are given as objects are parsed.
         info_factory = None
         if trace.objects is None:
             info_factory = PodInfoFactory(trace, columns, lambda pod: self.engine.parse(pods.stored_object(pod, uid="")), pods)
+        # The watcher passes the store's changes to this scheduler, and reports them to its queue as these cluster events.
         events = (POD_ADD, ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE)
         store.watch.scheduler = SchedulerWatcher(self, steps, info_factory, events, maintains_objects)
         if not any("preEnqueue" in plugin.extends for plugin in config.scheduler_plugins):

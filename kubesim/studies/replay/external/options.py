@@ -1,4 +1,8 @@
-"""``ExternalScheduler``, and the check of the other options of a replay that has one."""
+"""``ExternalScheduler``, and the check of the other options of a replay that has one.
+
+An external scheduler is a real program, such as kube-scheduler or Volcano, that binds the Pods of a replayed trace in place of kubesim's
+scheduler. It talks to the simulated apiserver over HTTP. ``program.py`` starts it.
+"""
 
 import os
 import shlex

@@ -85,6 +85,7 @@ class ExternalPlayer(ClusterPlayer):
             raise PluginError(f"external_scheduler: {error}") from None
 
     def _run_to_end(self, progress: Callable[[], object] | None) -> None:
+        """Run until every job has ended, the scheduler only retries, or both the simulation and the scheduler's process are idle."""
         cluster = self.cluster
         supervisor = cluster.supervisor
         limit_ns = self.origin_ns + TIMEOUT_NS
@@ -98,6 +99,7 @@ class ExternalPlayer(ClusterPlayer):
             if supervisor.is_idle:
                 self._quiet_since_ns = max(supervisor.progress.time_ns, self.origin_ns)
                 return
+            # The simulation is idle, but the scheduler may still act on a timer of its own. Let time pass for that.
             cluster._drive(min(supervisor.busy_until_ns(), limit_ns), progress)
 
     def _is_futile(self) -> bool:
@@ -143,6 +145,7 @@ class ExternalPlayer(ClusterPlayer):
             yield f"the external scheduler was restarted {format_count(self._program.start_count - 1, 'time')}"
         if self._store.submitted and not self._bind_count:
             yield f"the external scheduler bound no Pod; the Pods have the schedulerName {self._external.name}"
+        # The gangs that are still only partly bound at the end of the run.
         lasting = {job for job, (since_ns, _) in self._partly_bound.items() if self.now_ns - since_ns > GANG_SPREAD_NS_MAX}
         if split := self._split_gangs | lasting:
             yield f"{self.first_of(split)} is a gang, but the external scheduler bound a part of it, which held room without working"

@@ -37,12 +37,14 @@ def start_scheduler(cluster: Cluster, scheduler: ExternalScheduler) -> Program:
 
     if not isinstance(server := cluster.apiserver, ApiServer):
         raise ValueError("external_scheduler needs a control plane in one process; expected no control_planes or etcd_members")
+    # Choose the port, and apply the manifests, which may register webhooks on it. ``values`` has the value of each placeholder.
     with socket.create_server((LOOPBACK, 0)) as probe:  # finds a free port
         values: dict[str, object] = {"{port}": probe.getsockname()[1]}
     if scheduler.manifests is not None:
         cluster.apply(_filled(scheduler.manifests, values))
     webhook_ports = {local_port(server, each) for each in configured_webhooks(server)}
 
+    # Prepare the process, which takes the place of kubesim's scheduler. It does not run yet.
     cluster.parts.scheduler.ceded_name = scheduler.name  # kubesim's scheduler leaves the Pods with this schedulerName alone
     supervisor = cluster.supervisor
     supervisor.replaceable.add(COMPONENT)
@@ -59,6 +61,7 @@ def start_scheduler(cluster: Cluster, scheduler: ExternalScheduler) -> Program:
     config_path.write_bytes(orjson.dumps(_filled(configuration, values), default=str))
     program.command = list(map(str, _filled(program.command, values)))
 
+    # Wait until no other run uses the fixed ports of the webhooks, and then start the process.
     fixed_ports = [port for port in webhook_ports if port and port != values["{port}"]]
     for port in sorted(fixed_ports):
         _wait_for_port(port, program.on_close)

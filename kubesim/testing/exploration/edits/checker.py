@@ -5,6 +5,9 @@ A *sample* is a custom resource that the user's scenario (test function) applies
 
 It reuses the search for faults. That search tries *plans*, which are tuples of ``Injection``. Here each plan has one ``Injection`` that
 only names an edit, and ``EditComparison`` makes the runs for it.
+
+That ``Injection`` reuses the fields of a fault: ``user`` is the sample's name, ``resource`` the edited field, and ``after`` tells several
+edits of one field apart. An ``Edit`` without a field stands for the deletion of the sample.
 """
 
 import re
@@ -35,6 +38,7 @@ from kubesim.types import Object
 INLINE_CHARS_MAX = 2_000  # of a definition in a printed scenario
 EXAMPLES_MAX = 3  # of skipped edits, in the verdict
 HISTORY = "history"
+# The two kinds of note that ``run`` leaves for ``conclude``, with their descriptions. A note begins with its kind.
 UNCHECKED = {
     SKIPPED: "skipped edit(s)",
     HISTORY: "edit(s) that differ only in a status, in claims, in old Jobs, or in labels that stay",
@@ -54,21 +58,22 @@ class EditChecker(RunChecker):
         counts: Counter[Injection] = Counter()
         for edit in self._all_edits():
             kind = EDIT if edit.field else DELETE_SAMPLE
-            place = Injection(kind, edit.sample.name, resource=re.sub(r"[^\w./-]+", "-", edit.field))  # fit for a replay string
+            field = re.sub(r"[^\w./-]+", "-", edit.field)  # only the characters that a replay string may have
+            place = Injection(kind, edit.sample.name, resource=field)
             self._edits[place._replace(after=counts[place])] = edit
             counts[place] += 1
 
     def _all_edits(self) -> Iterator[Edit]:
         """Yield the scenario's own edits, and then the deletion and the drawn edits of the first sample of each kind."""
         yield from self.samples.own_edits
-        names = defaultdict(list)
+        names = defaultdict(list)  # by kind, for the fields that refer to another object
         by_resource = defaultdict(list)
         for sample in self.samples.applied:
             names[sample.kind].append(meta.name_of(sample.item.object))
         for sample in self.samples.custom:
             by_resource[sample.creation.resource].append(sample)
         for sample, *peers in by_resource.values():
-            yield Edit(sample, "", sample.body, sample.body)
+            yield Edit(sample, "", sample.body, sample.body)  # the deletion
             yield from self._drawn_edits(sample, peers, Drawing(names))
 
     def _drawn_edits(self, sample: Sample, peers: Sequence[Sample], drawing: Drawing) -> Iterator[Edit]:
@@ -86,6 +91,7 @@ class EditChecker(RunChecker):
                 yield Edit(sample, field, sample.body, validator.first_valid(change))
 
     def _is_wanted(self, field: str) -> bool:
+        """Whether the user's ``edits`` patterns select a field, or an object that contains it."""
         return any(fnmatchcase(field, pattern) or field.startswith(f"{pattern}.") for pattern in self.setup.edits)
 
     def _strict_differences(self, run: Run) -> list[Difference]:
@@ -99,14 +105,18 @@ class EditChecker(RunChecker):
         return plans
 
     def prioritize(self, plans: Sequence[Plan]) -> list[Plan]:
-        """Shallow fields come first, so that a search that is cut short has tried each part of the spec."""
+        """Put the scenario's own edits first, then shallow fields, so that a search that is cut short has tried each part of the spec."""
         own_edits = self.samples.own_edits
         return sorted(plans, key=lambda plan: (self._edits[plan[0]] not in own_edits, plan[0].resource.count(".")))
 
     def run(self, plan: Plan) -> Evidence:
+        """Check the edit that a plan names.
+
+        An edit that was skipped, or that differs from a new object only in harmless ways, leaves a note in ``Evidence.checked``.
+        """
         edit = self._edits.get(plan[0]) if plan else None
         if edit is None:
-            return Evidence(is_reached=not plan, is_compared=not plan)
+            return Evidence(is_reached=not plan, is_compared=not plan)  # an empty plan passes; an unknown edit is "unreached"
         result = self._comparison.check(edit)
         is_compared = result.outcome == COMPARED
         outcome = DELETION if is_compared and not edit.field else result.outcome
@@ -159,6 +169,7 @@ class _Validator:
         resource, namespace, name = self._sample.key
         obj = self._sample.with_body(body) | {"metadata": {"name": name}}
         try:
+            # This cluster has only the default namespace. A cluster-scoped sample keeps its empty one.
             self._cluster.apiserver.call(create(resource, namespace and "default", obj, dryRun=True))
         except ApiError:
             return False
@@ -176,6 +187,7 @@ def _source_of(other: Sample, sample: Sample) -> Object | str:
 
 
 def _merge_patch(before: Object, after: Object) -> Object:
+    """Return the JSON merge patch that turns ``before`` into ``after``."""
     patch: Object = {key: None for key in before if key not in after}
     for key, new in after.items():
         old = before.get(key)

@@ -9,6 +9,12 @@ objects that it makes for the sample. To check an edit of the body from A to B, 
 
 The cluster of ``new`` is then edited back to A and compared with ``old``. Last, the edit itself is made, and the result is compared with
 ``new``. A *finding* is a difference that counts as a bug; differences that only show the object's history do not.
+
+Reusing the cluster of ``new`` saves a run. If either edit there shows any difference, the edit from A to B is made again in a fresh
+cluster, so that a finding does not depend on the way back.
+
+Each ``NewCluster`` has a ``Reference``: its end state, together with the knowledge of which values are *generated* (random, or read from
+the clock) and so may differ between runs.
 """
 
 from collections.abc import Callable, Container, Sequence
@@ -41,10 +47,11 @@ from kubesim.testing.search.report import Finding, ReportData
 from kubesim.types import Object
 from kubesim.workload.manifests import Item
 
-COMPARED = "compared"
-SKIPPED = "skipped"
-IMMUTABLE = "immutable"
-WITHOUT_EFFECT = "without effect"
+# The outcomes of an edit.
+COMPARED = "compared"  # it was made and checked; the result may have a finding
+SKIPPED = "skipped"  # it could not be checked, as when the operator fails on one of the bodies
+IMMUTABLE = "immutable"  # the apiserver refused it
+WITHOUT_EFFECT = "without effect"  # the operator makes the same children for both bodies
 PATIENCE_NS = 3 * MINUTE  # an edit is skipped if the operator fails on the new sample for this long, since an hour of retries is costly
 LONG_RUNNING_KINDS = {"Deployment", "StatefulSet", "DaemonSet"}
 
@@ -61,7 +68,7 @@ class EditResult(NamedTuple):
     """What has become of an edit.
 
     Attributes:
-        outcome: One of the four constants above.
+        outcome: COMPARED, SKIPPED, IMMUTABLE or WITHOUT_EFFECT.
         edit: The edit, in the direction that the result is about.
         report: The writes and the log of the run, unless the differences say more.
         reason: Why it was skipped.
@@ -133,7 +140,7 @@ class EditComparison:
             if new.problem or _unready_count(new.reference.state) > _unready_count(old.reference.state):
                 return EditResult(SKIPPED, edit, reason=new.problem or "some of its Pods do not become ready")
             if is_thorough:
-                backward = [_try_edit(run, edit.reversed(), old, old, absent)]
+                backward = [_try_edit(run, edit.reversed(), goal=old, known=old, absent=absent)]
                 if backward[0].is_exact:  # the cluster now equals a new one with the old body, so it can take that one's place
                     forward = _try_edit_and_deletion(run, edit, new, old, absent)
         if not forward or not all(each.is_exact for each in forward):
@@ -163,13 +170,14 @@ class EditComparison:
     def _judged(self, result: EditResult, old: NewCluster, new: NewCluster, effects: Sequence[Difference]) -> EditResult:
         """Return the result with a finding if its differences are a bug. ``effects`` is how the children differ in ``old`` and ``new``."""
         sample = result.edit.sample
-        kinds = {name.partition(" ")[0] for name in new.written | old.written}
-        wrong = significant(result.differences, sample.display_name)
-        # Beside a long-running workload, a Job is a step of the setup, such as a restore, and is meant to run once.
-        # Otherwise it is the operator's product, and has to follow a field that affects nothing else.
+        kinds = {name.partition(" ")[0] for name in new.written | old.written}  # the kinds that the operator writes
+        wrong = significant(result.differences, sample.display_name)  # without the differences that only show history
+        # A Job from before the edit is usually no bug: it was a step of the setup, such as a restore, and is meant to run once.
+        # It is a bug only if the operator runs no long-running workload and the edited field affects nothing but Jobs.
         if kinds & LONG_RUNNING_KINDS or not all(map(is_old_job, effects)):
             wrong = [each for each in wrong if not is_old_job(each)]
-        if any(may_be_generated(each, result.edit.after) for each in wrong):  # this takes a further run, with the new body
+        # A value may be generated only with the new body. Learning which values those are takes a further run, so do it only if needed.
+        if any(may_be_generated(each, result.edit.after) for each in wrong):
             wrong = shared(wrong, new.reference.differences_between(*result.states))
         if not wrong:
             return result
@@ -192,6 +200,7 @@ class EditComparison:
             return EditResult(SKIPPED, edit, reason=problem) if problem else _try_deletion(run, edit, absent)
 
     def _new_cluster(self, sample: Sample, body: Object | None) -> NewCluster:
+        """Return the end of a run that creates the sample with this body, or not at all if ``body`` is None. The result is cached."""
         key = f"{sample.display_name} {body}"
         if key not in self._new_clusters:
             run = self._start(sample, body)
@@ -201,10 +210,12 @@ class EditComparison:
         return self._new_clusters[key]
 
     def _start(self, sample: Sample, body: Object | None) -> Run:
+        """Return a run, not yet played, in which the scenario applies the sample with this body, or leaves it out if ``body`` is None."""
         return Run(replace(self._setup, substitute=partial(_substitute, sample, body)))
 
 
 def _substitute(sample: Sample, body: Object | None, item: Item) -> Item | None:
+    """Return what to apply in place of one of the scenario's objects. Only the sample is changed; None leaves it out."""
     if not sample.matches(item):
         return item
     return None if body is None else item.with_object(sample.with_body(body))
@@ -235,10 +246,10 @@ def _failure_in(run: Run, action: Callable[[], object]) -> Finding | None:
 
 
 def _try_edit(run: Run, edit: Edit, goal: NewCluster, known: NewCluster, absent: NewCluster) -> EditResult:
-    """Edit the sample, and list the differences from ``goal``, the new cluster that has the edited body.
+    """Edit the sample in the cluster of ``run``, and list the differences from ``goal``, the new cluster that has the edited body.
 
-    Generated values are left out as they are in ``known``, the new cluster with the original body, whose variation all edits share.
-    ``absent`` is the new cluster without the sample.
+    ``known`` is the new cluster with the sample's original body. It tells which values are generated, and those are left out. Learning that
+    takes an extra run, which all edits of the sample share in this way. ``absent`` is the new cluster without the sample.
     """
     # The whole body is replaced, since a merge would keep the defaults of the old one.
     patch = [{"op": "remove", "path": f"/{key}"} for key in edit.before if key not in edit.after]
@@ -253,8 +264,9 @@ def _try_edit(run: Run, edit: Edit, goal: NewCluster, known: NewCluster, absent:
         places = [(edit.sample.name, edit.field)]
         return EditResult(COMPARED, edit, run.report_data(), finding=failure._replace(summary=summary, places=places))
     expected = goal.reference.state
+    # With some bodies, such as ``paused: true``, a new sample gets no children. An edited one may rightly keep those that it had.
     if goal.written <= absent.written | {edit.sample.display_name}:
-        return EditResult(SKIPPED, edit, reason="the operator makes nothing for it")  # as when it is paused, and children may stay
+        return EditResult(SKIPPED, edit, reason="the operator makes nothing for it")
     states = expected, run.state()
     differences = without_copies(known.reference.differences_between(*states))
     may_resync = any(Capability.LEVEL_TRIGGERED in each.capabilities for each in known.reference.controllers.values())
@@ -275,6 +287,7 @@ def _try_edit_and_deletion(run: Run, edit: Edit, new: NewCluster, old: NewCluste
 
 
 def _try_deletion(run: Run, edit: Edit, absent: NewCluster, excused: Container[str] = ()) -> EditResult:
+    """Delete the sample, and look for what it leaves behind. ``excused`` are the names of the objects that may remain."""
     resource, namespace, name = edit.sample.key
     try:
         run.cluster.delete(resource, name, namespace)
@@ -301,10 +314,11 @@ def _find_leftovers(state: State, absent: NewCluster, excused: Container[str]) -
 
 
 def _is_collectable(obj: Object) -> bool:
-    """The garbage collector never deletes a cluster-scoped object whose owner is namespaced."""
+    """Whether the garbage collector deletes an object with its owner. It never deletes a cluster-scoped one for a namespaced owner."""
     return bool(meta.owner_references_of(obj) and meta.namespace_of(obj))
 
 
 def _unready_count(state: State) -> int:
+    """Return the number of Pods that are neither ready nor finished."""
     unfinished = [pod for pod in state.objects["pods"] if pod["status"].get("phase") != "Succeeded"]
     return sum(not is_ready(pod) for pod in unfinished)

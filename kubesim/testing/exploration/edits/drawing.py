@@ -6,6 +6,11 @@ A ``Change`` is built from the inside out. At a leaf it is ``Change((), [3])``. 
 ``Change(("replicas",), [{"replicas": 3, ...}])``, and so on, until its values are whole edited objects.
 
 A field's *peers* are its values in other samples of the same kind. They are tried first, since they are known to be valid.
+
+``Drawing.changes`` dispatches on the type of a value. A scalar gets nearby values (``_next_values``), a list loses its last item or has its
+first one edited, and an object has each field changed or removed. A field that the sample lacks is added with values that are made up from
+its schema and its name (``_examples``). No value is known to be valid here, so each ``Change`` lists alternatives, and the caller takes the
+first that the apiserver accepts.
 """
 
 import re
@@ -19,7 +24,7 @@ from kubesim.types import Object
 Json = Any
 ABSENT_DEPTH_MAX = 2  # of nested objects that are added for the sake of one field
 NAMES_MAX = 3  # of existing objects, for a field that refers to one
-TEXTS = ("edited", "1", "1Gi", "30s", "http://example.com", "0 * * * *")  # for an absent string; the schema takes one of them
+TEXTS = ("edited", "1", "1Gi", "30s", "http://example.com", "0 * * * *")  # for an absent string; most schemas accept one of these
 # By the end of a field's name, a value that is likelier to be valid than the first of ``TEXTS``.
 TEXTS_BY_NAME = {
     "(?:size|storage|memory|limit)$": "2Gi", "cpu$": "200m", "schedule$": "0 * * * *",
@@ -66,28 +71,26 @@ class Drawing:
         else:
             values = [*peers, *self._referred_names(name), *_next_values(schema, value)]
             yield Change((), [each for each in values if each != value])
-            if value == 2:  # a single replica often has other children than several
+            if value == 2:  # also try 1, since an operator often creates other objects for one replica than for several
                 yield Change((), [1])
 
     def _object_changes(self, schema: Object, obj: Object, peers: Sequence[Object], depth: int) -> Iterator[Change]:
-        fields: Object = {name: {} for each in (obj, *peers) for name in each} | schema.get("properties", {})
-        entry_schema = schema.get("additionalProperties")
-        if isinstance(entry_schema, dict):
-            fields = dict.fromkeys(fields or ["edited"], entry_schema)
-        if {"containers", "dnsPolicy"} <= fields.keys() or {"image", "terminationMessagePath"} <= fields.keys():  # a Pod or a container
-            fields = {name: fields[name] for name in POD_FIELDS if name in fields}
-        for name, field in fields.items():
+        """Yield the changes of each field of an object: its addition if it is absent, and otherwise its removal and its new values."""
+        for name, field in _editable_fields(schema, (obj, *peers)).items():
             peer_values = [each[name] for each in peers if each.get(name) is not None]
             if obj.get(name) is None:
                 changes = self._additions(field, peer_values, name, depth)
             else:
+                # Without its schema, a field such as ``affinity`` is edited only where the sample has values.
                 changes = self.changes({} if name in CORE_VALUES else field, obj[name], peer_values, name, depth)
+                # Remove the field, unless it is required, or is part of an object that was only just added.
                 if not depth and name not in (*schema.get("required", ()), *ESSENTIAL_FIELDS):
                     yield Change((name,), [{key: value for key, value in obj.items() if key != name}])
             for path, values in changes:
                 yield Change((name, *path), [{**obj, name: each} for each in values])
 
     def _list_changes(self, item_schema: Object, items: list[Json], peers: Sequence[list[Json]], name: str) -> Iterator[Change]:
+        """Yield the changes of a list: without its last item, with the name of one more object, with a first item, or with that edited."""
         if len(items) > 1:
             yield Change((), [items[:-1]])
         if items and isinstance(items[0], str):
@@ -100,9 +103,13 @@ class Drawing:
             yield Change(("0", *path), [[each, *items[1:]] for each in values])
 
     def _additions(self, schema: Object, peers: Sequence[Json], name: str, depth: int) -> Iterator[Change]:
-        """Yield values of an absent field: one with only its required parts, and for an object, one more for each of its own fields."""
+        """Yield the changes that add an absent field.
+
+        The first gives the field a value with only its required parts. If the field is an object, each further change also sets one of that
+        object's own fields. ``depth`` counts the absent objects that were added around it.
+        """
         values = [*peers, *self._examples(schema, name)]
-        if values != [{}] or depth == 0:
+        if values != [{}] or depth == 0:  # an empty object within an added one is not worth a run
             yield Change((), values)
         if values == [True] and "default" not in schema:  # the operator, or the default of the parent, may take an absent flag for true
             yield Change((), [False])
@@ -122,6 +129,7 @@ class Drawing:
             return [{key: each} for each in self._examples(schema["additionalProperties"], key)]
         if schema.get("type") == "object":
             properties = schema.get("properties", {})
+            # Fill in the required fields. The n-th example takes the n-th value of each field, starting over where a field has fewer.
             parts = {each: self._examples(properties.get(each, {}), each) or [None] for each in schema.get("required", ())}
             count = max(map(len, parts.values()), default=1)
             return [{key: values[index % len(values)] for key, values in parts.items()} for index in range(count)]
@@ -136,9 +144,21 @@ class Drawing:
         return [*self._referred_names(name), *fitting, *TEXTS]
 
     def _referred_names(self, field_name: str) -> list[str]:
-        """Return the names of the objects whose kind a field is named after."""
+        """Return the names of the scenario's objects of the kind that a field is named after, such as all Secrets for ``secretName``."""
         kinds = (kind for kind in self._names if re.search(f"{kind}(?:name)?s?$", field_name, re.IGNORECASE))
         return [name for kind in kinds for name in self._names[kind]]
+
+
+def _editable_fields(schema: Object, objects: Sequence[Object]) -> Object:
+    """Return the schema of each field to edit, by name. A field that only ``objects`` have, and ``schema`` does not list, gets {}."""
+    fields: Object = {name: {} for each in objects for name in each} | schema.get("properties", {})
+    entry_schema = schema.get("additionalProperties")
+    if isinstance(entry_schema, dict):  # a map, such as labels; an empty one gets the new key "edited"
+        fields = dict.fromkeys(fields or ["edited"], entry_schema)
+    # The schema of a Pod's spec or of a container is huge, so only a few of its fields are edited.
+    if {"containers", "dnsPolicy"} <= fields.keys() or {"image", "terminationMessagePath"} <= fields.keys():
+        return {name: fields[name] for name in POD_FIELDS if name in fields}
+    return fields
 
 
 def _next_values(schema: Object, value: Json) -> list[Json]:
@@ -149,6 +169,7 @@ def _next_values(schema: Object, value: Json) -> list[Json]:
         return [not value]
     if not isinstance(value, str):
         return [value + 1, value - 1]
+    # If the string is base64 of readable text, edit that text.
     with suppress(ValueError):
         text = b64decode(value, validate=True).decode("ascii")
         if text and text.strip().isprintable():

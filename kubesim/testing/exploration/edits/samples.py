@@ -119,6 +119,7 @@ def body_of(obj: Object) -> Object:
 def _edits_of(sample: Sample, writes: list[Write]) -> list[Edit]:
     """Return an edit for each patch with which the scenario has changed a sample's body."""
     edits = []
+    # An edit is named after the first of the paths whose values it changes.
     before = body_of(sample.creation.obj)
     for write in writes:
         if write.uid == sample.creation.uid and write.verb == "patch":
