@@ -169,7 +169,8 @@ class DefaultModel:
         hook_ns = stream.between(*self.latencies.hook_ns) + container.pre_stop_sleep_ns if container.has_pre_stop else 0
         delay_ns = stream.between(*self.latencies.stop_ns) if behaviour.stop_delay_ns is None else behaviour.stop_delay_ns
         script = container.predicted_exit or NO_SCRIPT
-        has_work_left = behaviour.run_for_ns is not None or script.code is not None
+        script_ends = script.code is not None and script.after_ns < FOR_EVER_NS
+        has_work_left = behaviour.run_for_ns is not None or script_ends
         code = 128 + SIGTERM if has_work_left else 0
         return hook_ns, delay_ns, code if behaviour.stop_exit_code is None else behaviour.stop_exit_code
 
