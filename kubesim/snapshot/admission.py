@@ -82,7 +82,8 @@ class LearnedAdmission:
         namespace = cluster.peek("namespaces", "", name)
         selector = _imposed_node_selector(namespace) if namespace else {}
         # The annotation works only with an optional admission plugin, so ignore it if the newest Pod lacks the selector.
-        if selector and (not workloads or selector.items() <= workloads[-1].newest["spec"].get("nodeSelector", {}).items()):
+        is_enforced = not workloads or selector.items() <= workloads[-1].newest["spec"].get("nodeSelector", {}).items()
+        if selector and is_enforced:
             spec["nodeSelector"] = spec.get("nodeSelector", {}) | selector
         # Mutations are the difference between a template and a Pod, so with an empty template all of ``spec`` counts as added.
         return PodMutations(template=NO_TEMPLATE, pod={"metadata": {}, "spec": spec}) if spec else None
@@ -117,6 +118,7 @@ def _pod_being_replaced(workload: DumpedWorkload, new: Object, cluster: ClusterR
     fallback = workload.pods_by_label_set[0][-1]  # the largest group comes first, and the newest Pod of a group comes last
     if workload.object["kind"] == "StatefulSet":
         return next((pod for pod in workload.pods if name_of(pod) == name_of(new)), fallback)
+    # The Pods have different labels, as a leader and its followers may. The new Pod takes the role that is now short of a Pod.
     if len(workload.pods_by_label_set) > 1 and controller_of(new) == controller_of(workload.newest):
         siblings = [pod for pod in cluster.peek_all("pods", namespace_of(workload.object)) if controller_of(pod) == controller_of(new)]
         counts_now = Counter(map(shared_labels, filter_active(siblings)))
@@ -127,7 +129,10 @@ def _pod_being_replaced(workload: DumpedWorkload, new: Object, cluster: ClusterR
 
 
 def _common_additions(mutations: Sequence[PodMutations]) -> Object:
-    """Return the fields, containers, tolerations and nodeSelector terms added to every Pod, with the last Pod's values."""
+    """Return a partial Pod spec with what admission added to the Pods of every workload, such as a sidecar or a toleration.
+
+    ``mutations`` has one entry for each workload. If their values differ, as a sidecar's version may, the last one counts.
+    """
     added = [_additions(each) for each in mutations]
     common = {key: value for key, value in added[-1].items() if all(key in other for other in added)}
     spec: Object = {}

@@ -33,7 +33,11 @@ def check(snapshot: Snapshot) -> None:
 
 
 def _findings(owner: DumpedWorkload) -> Iterator[tuple[str, str]]:
-    """Yield (warning, name of the affected object) for one workload. ``owner.newest`` is the newest Pod of its current template."""
+    """Yield (warning, name of the affected object) for one workload.
+
+    First check whether admission changed how its Pods are scheduled. Then compare each dumped Pod with the replacement that it would get.
+    ``owner.newest`` is the newest Pod of the current template, and ``owner.changes(pod)`` has the mutations for the replacement of a Pod.
+    """
     if owner.object["kind"] == "DaemonSet":  # their Pods do not move
         return
     if "readinessGates" in owner.newest["spec"]:
@@ -60,7 +64,8 @@ def _findings(owner: DumpedWorkload) -> Iterator[tuple[str, str]]:
 
 def _has_same_constraints(pod: Object, other: Object) -> bool:
     """Whether two Pods have the same scheduling constraints and requests. Fast, because equal parts of a dump are shared objects."""
-    spec, other_spec = pod["spec"], other["spec"]
+    spec = pod["spec"]
+    other_spec = other["spec"]
     if list(map(spec.get, SCHEDULING_FIELDS)) != list(map(other_spec.get, SCHEDULING_FIELDS)):
         return False
     if spec["containers"] is other_spec["containers"]:

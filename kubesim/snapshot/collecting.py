@@ -1,4 +1,8 @@
-"""Collect the parsed documents of a cluster dump into a ``Snapshot``: flatten Lists, and map objects to built-in and custom kinds."""
+"""Collect the parsed documents of a cluster dump into a ``Snapshot``: flatten Lists, and map objects to built-in and custom kinds.
+
+A built-in object is fitted to its schema and stored at once. A custom resource waits until all documents are read, because its
+CustomResourceDefinition (CRD) may come later. Objects of unknown kinds are left out with a warning.
+"""
 
 from collections import defaultdict
 from dataclasses import replace
@@ -64,6 +68,7 @@ class Collector:
             self.add(item, source)
 
     def _add_object(self, obj: Object, source: str) -> None:
+        """Add one object. A malformed one raises SnapshotError, unless it is in another API version than the stored one and is skipped."""
         metadata = obj.get("metadata")
         version = obj.get("apiVersion")
         if not isinstance(metadata, dict) or not isinstance(metadata.get("name"), str) or not isinstance(version, str):
@@ -149,7 +154,11 @@ class Collector:
         self.snapshot.warn(text, dropped - harmless, general=True)
 
     def _warn_about_skipped_kinds(self) -> None:
-        """Warn about skipped kinds. One of a built-in group may affect any result, so its warning is always shown."""
+        """Warn about the kinds that are left out, which are those still in ``_custom``.
+
+        A kind that looks built in may affect any result, so its warning is always shown. That is one in a built-in group, or one with a
+        built-in name and a group that no CRD could have.
+        """
         names = {kind.kind.lower() for kind in known_kinds().values()}
         groups = {kind.group for kind in known_kinds().values()}
         unknown: set[str] = set()

@@ -93,7 +93,11 @@ class Dumper:
             return {}
 
     def _list_resource(self, resource: str) -> bytes:
-        """Return the JSON list of a resource, or no bytes if listing it is forbidden or the cluster does not serve it."""
+        """Return the JSON list of a resource, or no bytes if listing it is forbidden or the cluster does not serve it.
+
+        Any other failure raises SnapshotError. A default resource that was not forbidden is recorded as listed, so that a reader knows that
+        the cluster has no other objects of that kind.
+        """
         status, output, lines = self._run_kubectl([*self._command, "get", "--all-namespaces", "--output=json", *_timeout(), "--", resource])
         if status and any(FORBIDDEN in line for line in lines):
             if resource not in OPTIONAL:

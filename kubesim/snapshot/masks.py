@@ -1,6 +1,9 @@
 """Replace the masked IP addresses in a cluster dump, such as the ``***HIDDEN***`` of support bundles, with made-up valid ones.
 
 Required fields that ``kubesim snapshot`` has redacted are replaced too. Scheduling depends on none of these.
+
+A value counts as *masked* if it stands in an address field and is neither an IP address nor a CIDR. The tables below name the address
+fields by dotted paths, which continue into each item of a list.
 """
 
 from collections.abc import Callable, Iterator
@@ -55,9 +58,11 @@ def unmask(snapshot: Snapshot) -> None:
         for original in snapshot.all(resource):
             obj = original
             for path in paths:
-                # Pod specs always get the same address, so that a template still equals its revisions and Pods.
-                supply = iter(()) if path.endswith(POD_SPEC_ADDRESS_PATHS) else unused_addresses
-                obj = _replace_masked(obj, path.split("."), partial(next, supply, last_address))
+                if path.endswith(POD_SPEC_ADDRESS_PATHS):  # always the same address, so that a template still equals its revisions and Pods
+                    make_address = partial(str, last_address)
+                else:  # a new address each time, until the range is used up
+                    make_address = partial(next, unused_addresses, last_address)
+                obj = _replace_masked(obj, path.split("."), make_address)
             for path in DROPPED_PATHS.get(resource, ()):
                 obj = _without_masked(obj, *path.split("."))
             if obj is not original:
@@ -68,7 +73,10 @@ def unmask(snapshot: Snapshot) -> None:
 
 
 def _fill_redacted(snapshot: Snapshot) -> None:
-    """Give EndpointSlices, ClusterRoles and FlowSchemas values that an update accepts. A role gains no right by that."""
+    """Repair the EndpointSlices, ClusterRoles and FlowSchemas that redaction has made invalid, so that they can be updated.
+
+    The made-up values grant a role no further right.
+    """
     for obj in snapshot.all(SLICES):
         addresses = [each.get("addresses") for each in obj.get("endpoints") or ()]
         if obj.get("addressType") == PLACEHOLDER or [PLACEHOLDER] in addresses:

@@ -14,6 +14,8 @@ LISTS_MERGED_BY_NAME = frozenset(("containers", "initContainers", "volumes", "en
 def merged(template: Any, dumped: Any, new: Any, field: str = "") -> Any:
     """Return ``new`` with the changes from ``template`` to ``dumped``. In a conflict, ``new`` wins. None stands for an absent value.
 
+    ``field`` is the name under which the three values stand in their parents.
+
     >>> merged({"a": 1, "b": 1}, {"a": 2, "b": 2, "c": 2}, {"a": 1, "b": 3})
     {'a': 2, 'b': 3, 'c': 2}
     """
@@ -22,7 +24,7 @@ def merged(template: Any, dumped: Any, new: Any, field: str = "") -> Any:
     if dumped == template or field in ATOMIC_FIELDS or type(dumped) is not type(new):
         return new
     if isinstance(new, dict):
-        # The items of a list are merged under the list's name. A volume is not merged, because it must have only one source.
+        # For an item of a list, ``field`` is the list's name. A volume is not merged, because it must have only one source.
         return new if field == "volumes" else _merged_fields(template or {}, dumped, new)
     if not isinstance(new, list):
         return new

@@ -23,7 +23,8 @@ from kubesim.types import Object
 BYTES_MAX = 2 << 30  # of a dump
 DumpSource = str | Path | Mapping[str, Any] | Sequence[Mapping[str, Any]]
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
-UNREAD = "the scheduler or a controller may depend on what kubesim cannot read"  # starts a warning that leaves an answer unchecked
+# If a warning starts with this text, a what-if answer says that its outcome depends on something that was not simulated.
+UNREAD = "the scheduler or a controller may depend on what kubesim cannot read"
 EXAMPLES_MAX = 3
 T = TypeVar("T")
 

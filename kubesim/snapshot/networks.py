@@ -1,6 +1,7 @@
 """Reconstruct the Service network of a cluster dump: its CIDR, and the cluster IPs that are already allocated.
 
-A ``Snapshot`` contains the dumped objects while they are prepared for loading.
+The CIDR is that of a dumped ServiceCIDR, or else a range that covers the dumped Services. Each cluster IP gets an IPAddress object, so that
+the simulated apiserver does not give it to a new Service.
 """
 
 from ipaddress import IPv4Address, IPv4Network
@@ -29,6 +30,7 @@ def add_service_network(snapshot: Snapshot) -> None:
         snapshot.warn("the Service CIDR is taken to be the range that covers the dumped Services", [snapshot.service_cidr], minor=True)
     ipv6_services = (key_of(service) for service in services if any(":" in ip for ip in service["spec"].get("clusterIPs", ())))
     snapshot.warn("new Pods and Services get IPv4 addresses only, although Services have IPv6 ones", ipv6_services, minor=True)
+
     # The API server's own Service, "kubernetes", gets the first free address if the dump lacks it, or is headless if none is free.
     all_ips = map(str, IPv4Network(snapshot.service_cidr).hosts())
     first_free_ip = next((ip for ip in all_ips if ip not in allocated_ips), "None")
@@ -41,6 +43,8 @@ def add_service_network(snapshot: Snapshot) -> None:
         "ipFamilyPolicy": "SingleStack",
     }
     snapshot.get_or_add_placeholder("services", "default", "kubernetes", spec=spec)
+
+    # Reserve the addresses.
     for service in snapshot.all("services"):
         parent = {"resource": "services", "namespace": namespace_of(service), "name": name_of(service)}
         for ip in filter(is_plain_ipv4, service["spec"].get("clusterIPs", ())):

@@ -2,6 +2,10 @@
 
 The differences come from admission webhooks, such as sidecar injectors, and from other controllers. ``admission.py`` repeats them on new
 Pods in the simulation.
+
+``DumpedWorkload.changes`` picks a sample Pod, and removes what is particular to that one Pod, such as its node and its token volume. What
+then still differs from the template is a *mutation*. ``PodMutations`` keeps the template and the cleaned Pod, and repeats their difference
+on a new Pod with a three-way merge.
 """
 
 from collections import defaultdict
@@ -37,7 +41,7 @@ PER_POD_KEYS = frozenset((
     "batch.kubernetes.io/job-index-failure-count", "batch.kubernetes.io/job-index-ignored-failure-count",
 ))  # fmt: skip
 PER_POD_FIELDS = ("hostname", "subdomain", *ASSIGNED_FIELDS)
-GATE = {"name": "kubesim.dev/reschedule"}  # holds the dumped Pods that a study places again
+GATE = {"name": "kubesim.dev/reschedule"}  # the scheduling gate that ``studies/rescheduling.py`` puts on dumped Pods
 TOKEN_VOLUME_PREFIX = "kube-api-access-"
 REQUIRED_AFFINITY_PATH = ("affinity", "nodeAffinity", REQUIRED)
 NO_TEMPLATE: Object = {"metadata": {}, "spec": {}}
@@ -108,7 +112,7 @@ class DumpedWorkload:
         """
         sample = replaced if self.object["kind"] == "StatefulSet" else self.newest
         has_other_labels = shared_labels(replaced) != shared_labels(sample)
-        key = (uid_of(sample), uid_of(replaced) if has_other_labels else "")
+        key = (uid_of(sample), uid_of(replaced) if has_other_labels else "")  # Pods with the sample's labels share one entry
         if key not in self._mutations:
             template = self._template_of(sample)
             label_source = replaced if has_other_labels and self._is_current(replaced) else sample
@@ -134,7 +138,10 @@ class DumpedWorkload:
         return {"metadata": template.get("metadata") or {}, "spec": default_pod_spec(template["spec"])}
 
     def _spec_of(self, pod: Object, template: Object) -> Object:
-        """Return a Pod's spec without the per-Pod fields that its controller, the apiserver and the scheduler set."""
+        """Return a Pod's spec without the per-Pod fields that its controller, the apiserver and the scheduler set.
+
+        ``template`` is the spec of the Pod's template. Where it has such a field, the result has the template's value.
+        """
         spec = _reset_keys(pod["spec"], template, PER_POD_FIELDS)
         spec.pop("readinessGates", None)  # in the simulation, no controller would set their conditions
         if gates := [each for each in spec.pop("schedulingGates", ()) if each != GATE]:

@@ -1,6 +1,10 @@
 """Redact the objects that ``kubesim snapshot`` dumps from a real cluster, leaving only what a simulation needs.
 
 Only the string fields listed in ``allowed.py`` are kept, so an unknown field cannot leak data.
+
+An object of a built-in kind is walked along its schema: numbers and booleans stay, and other strings are dropped, or replaced by a
+placeholder if the field is required. A value without a schema, such as a custom resource, is *untyped*, and keeps only a few known parts. A
+container's command is replaced by one that takes as long and exits with the same code.
 """
 
 from typing import Any
@@ -18,8 +22,11 @@ PLACEHOLDER = "redacted"  # replaces a string without which the object would be 
 URL_PLACEHOLDER = "https://redacted.invalid/"
 POD_SPEC = "io.k8s.api.core.v1.PodSpec"
 COMMAND_TYPES = ("Container", "EphemeralContainer", "ExecAction")
-# The ``Field.code`` of strings and bytes. Other codes used here are "@" (named type), "o" (untyped object) and "m" (map).
-TEXT_CODES = ("s", "y")
+# Values of ``Field.code``, which says what type a field has.
+NAMED_TYPE = "@"
+UNTYPED_OBJECT = "o"
+MAP = "m"
+TEXT_CODES = ("s", "y")  # a string, and bytes
 
 
 def redact(obj: Object, keep_values: bool = False) -> None:
@@ -68,21 +75,21 @@ def _redact_struct(value: Object, name: str) -> Object:
 
 
 def _redact_field(value: Any, field: Field, type_name: str, key: str) -> Any:
-    """Return the allowed parts of one field, or None to drop it."""
+    """Return the allowed parts of the field ``key`` of a type, or None to drop it. The items of a list or map are judged as that field."""
     if value is None:
         return None
     if key == "annotations":
         return _allowed_annotations(value)
-    definition = schema.definition(field.ref) if field.code == "@" else None
+    definition = schema.definition(field.ref) if field.code == NAMED_TYPE else None
     if definition and definition.fields:
         return _redact_struct(value, field.ref)
-    if field.code in ("@", "o"):
+    if field.code in (NAMED_TYPE, UNTYPED_OBJECT):
         return _redact_untyped(value) if isinstance(value, dict) else None  # such as a ControllerRevision's data, or a driver's parameters
     if field.item is None:  # a scalar; lists and maps have an item type
         return value if field.code not in TEXT_CODES or _is_allowed(type_name, key) else None
     if field.item.code in TEXT_CODES and not _is_allowed(type_name, key):
-        return dict.fromkeys(value, "") if field.code == "m" else None  # a map keeps its keys, to which Pods may refer
-    if field.code == "m":
+        return dict.fromkeys(value, "") if field.code == MAP else None  # a map keeps its keys, to which Pods may refer
+    if field.code == MAP:
         return {name: _redact_field(each, field.item, type_name, key) for name, each in value.items()}
     return [_redact_field(each, field.item, type_name, key) for each in value]
 

@@ -67,7 +67,10 @@ def add_namespace(snapshot: Snapshot, name: str) -> None:
 
 
 def has_listed(snapshot: Snapshot, resource: str, namespace: str) -> bool:
-    """Whether the dump has all objects of a resource in a namespace, so that the cluster lacks what the dump lacks."""
+    """Whether the dump has all objects of a resource in a namespace. If so, an object that it lacks does not exist in the cluster either.
+
+    The evidence is the resource's witness (see ``WITNESSES``) if it has one, and otherwise any dumped object of it in that namespace.
+    """
     if snapshot.may_omit_kind(KINDS.by_resource(resource).kind):
         return False
     if resource in WITNESSES:
@@ -142,6 +145,7 @@ def _add_claim(snapshot: Snapshot, pod: Object, name: str) -> None:
 
 
 def _add_volume(snapshot: Snapshot, claim: Object) -> None:
+    """Add a placeholder for the PersistentVolume of a bound claim, if the dump lacks it."""
     reference = {"apiVersion": "v1", "kind": claim["kind"], "namespace": namespace_of(claim), "name": name_of(claim), "uid": uid_of(claim)}
     spec = {name: claim["spec"][name] for name in ("accessModes", "storageClassName", "volumeMode") if name in claim["spec"]}
     spec |= {"capacity": claim["status"].get("capacity", DEFAULT_SIZE), "claimRef": reference, "hostPath": {"path": "/stand-in"}}
@@ -149,7 +153,10 @@ def _add_volume(snapshot: Snapshot, claim: Object) -> None:
 
 
 def _rename_attachments(snapshot: Snapshot) -> None:
-    """Rename VolumeAttachments as the simulated attacher names them. Otherwise it would never remove their finalizers."""
+    """Rename VolumeAttachments as the simulated attacher names them, and remove the real attacher's finalizers.
+
+    Otherwise they could never be deleted. An attachment that is being deleted, or whose CSI volume is unknown, is dropped.
+    """
     for attachment in snapshot.objects.pop(ATTACHMENTS, {}).values():
         spec = attachment["spec"]
         volume = snapshot.get(VOLUMES, "", spec["source"].get("persistentVolumeName", ""))

@@ -60,9 +60,10 @@ def _kernel_seed(snapshot: Snapshot, seed: int) -> int:
 
 def _load_objects(snapshot: Snapshot, etcd: LocalEtcd, kinds: Iterable[Kind], frozen: bool, now_ns: int) -> None:
     """Load the objects into an empty store. A saved cluster keeps its resourceVersions; a dump's are renumbered."""
-    registry = Registry(kinds)
+    is_saved_cluster = snapshot.revision > 0
+    registry = Registry(kinds)  # knows the etcd key of each object
     for definition in snapshot.all(DEFINITIONS):
-        if name_of(definition) in snapshot.objects:
+        if name_of(definition) in snapshot.objects:  # a CRD is named after its resource, so this one has objects
             kind = kind_of(definition)
             registry.define(Resource(kind, custom_prefix(kind)), api_versions=())
     allocated_ports = {"ports": _node_ports(snapshot)}  # the state of the apiserver's node port allocator
@@ -71,11 +72,11 @@ def _load_objects(snapshot: Snapshot, etcd: LocalEtcd, kinds: Iterable[Kind], fr
     for name in sorted(snapshot.objects.keys() & registry.by_name.keys()):
         resource = registry.by_name[name]
         for _, obj in sorted(snapshot.objects[name].items()):
-            revision = int(obj["metadata"]["resourceVersion"]) if snapshot.revision else len(records) + 1
+            revision = int(obj["metadata"]["resourceVersion"]) if is_saved_cluster else len(records) + 1
             obj = {**obj, "metadata": {**obj["metadata"], "resourceVersion": str(revision)}}
             key = resource.key_of(obj)
             # The Events of a saved cluster expire on time. Those of a dump stay, as the rest of it does.
-            lease = _event_lease(obj, key, etcd, leases, now_ns) if name == EVENTS and snapshot.revision else 0
+            lease = _event_lease(obj, key, etcd, leases, now_ns) if name == EVENTS and is_saved_cluster else 0
             value = freeze(obj) if frozen else obj
             records.append(record_of(key, value, create_revision=revision, mod_revision=revision, version=1, lease=lease, sub=0))
     records.sort(key=lambda record: record.mod_revision)
@@ -84,7 +85,10 @@ def _load_objects(snapshot: Snapshot, etcd: LocalEtcd, kinds: Iterable[Kind], fr
 
 
 def _event_lease(event: Object, key: bytes, etcd: LocalEtcd, leases: dict[int, int], now_ns: int) -> int:
-    """Return an etcd lease that expires an hour after the Event's last write. ``leases`` caches the granted ones by minute."""
+    """Attach an Event's ``key`` to an etcd lease that expires an hour after the Event's last write, and return the lease's id.
+
+    Events that expire in the same minute share a lease. ``leases`` has the ids of those granted so far, by their minutes to live.
+    """
     written = value_at(event, "series.lastObservedTime") or event.get("lastTimestamp") or event["metadata"]["creationTimestamp"]
     minutes = max(0, EVENT_TTL_SECONDS * SECOND + parse_time(written) - now_ns) // MINUTE + 1
     if minutes not in leases:

@@ -21,8 +21,10 @@ from kubesim.snapshot.model import Snapshot
 from kubesim.snapshot.owners import creation_time
 from kubesim.types import Object
 
-PART_NS_MAX = 30 * MINUTE  # a longer time is taken for an incident, such as a probe that failed for a while, unless the probes allow for it
-MODELLED_NS = 500 * MILLISECOND  # about what the default model takes for a sandbox and a container
+# A longer delay or probing is taken for an incident, such as a probe that failed for a while, and is ignored.
+PART_NS_MAX = 30 * MINUTE
+# About what the simulated kubelet takes anyway to start a sandbox and a container. It is subtracted from a measured delay.
+MODELLED_NS = 500 * MILLISECOND
 SAMPLES_MAX = 9  # the newest Pods of a workload that are read
 Workload = tuple[str, str, str]  # namespace, kind, name
 
@@ -34,16 +36,20 @@ class StartUp(NamedTuple):
     probing_ns: int
 
     def scripted(self, pod: Object, behaviour: PodBehaviour) -> PodBehaviour:
-        """Return a behaviour with which ``pod`` starts like this. A start that the user has scripted stays as it is."""
+        """Return a copy of ``behaviour`` with which ``pod`` takes these times to start. If the user has set its start, that stays.
+
+        Each container becomes ready at its last probe within ``probing_ns``. The rest of the total time becomes the start delay of the
+        first container.
+        """
         if any(map(_has_scripted_start, (behaviour.default, *behaviour.by_container.values()))):
             return behaviour
         behaviour = behaviour.copy()
         containers = pod["spec"]["containers"]
         for container in (*containers, *pod["spec"].get("initContainers", ())):
-            own = behaviour.by_container[container["name"]] = behaviour.of(container["name"]).copy()
+            own = own_behaviour(behaviour, container)
             if container in containers:
                 own.ready_after_ns = _last_probe_ns(container, self.probing_ns)
-            elif container.get("restartPolicy") != "Always":
+            elif container.get("restartPolicy") != "Always":  # an init container that is not a sidecar
                 own.run_for_ns = 0  # the delay includes the init containers
         # Simulated probes run at fixed times, so what remains after the last of them goes into the delay.
         probed_ns = max(behaviour.of(container["name"]).ready_after_ns for container in containers)
@@ -58,6 +64,13 @@ class ObservedStartUp(NamedTuple):
     probing_ns: int | None = None
 
 
+def own_behaviour(behaviour: PodBehaviour, container: Object) -> ContainerBehaviour:
+    """Give a container an entry of its own in ``behaviour`` and return it, so that it can be changed without affecting the others."""
+    name = container["name"]
+    behaviour.by_container[name] = behaviour.of(name).copy()
+    return behaviour.by_container[name]
+
+
 def _has_scripted_start(behaviour: ContainerBehaviour) -> bool:
     return behaviour.ready_after_ns != 0 or behaviour.start_delay_ns != 0 or "ready-after" in behaviour.explicit_settings
 
@@ -69,7 +82,10 @@ def _probes(container: Object) -> list[ParsedProbe]:
 
 
 def _last_probe_ns(container: Object, limit_ns: int) -> int:
-    """Return the time of a container's last probe within ``limit_ns`` of its start. A startup probe must not have killed it by then."""
+    """Return the time from a container's start to its last probe within ``limit_ns``, or 0 if it has no probe.
+
+    The result is never before the probes' initial delays, and never so late that a startup probe would have killed the container.
+    """
     probes = _probes(container)
     if not probes:
         return 0
@@ -106,7 +122,7 @@ class DumpedStartUps:
         if is_true(pod, "Ready"):  # a dumped Pod that runs already
             return behaviour
         delay_ns, probing_ns = (part or 0 for part in self._usual_start_up(pod))
-        is_slow = delay_ns + probing_ns > SECOND  # the times of a status are whole seconds
+        is_slow = delay_ns + probing_ns > SECOND  # a status has whole seconds, so a shorter time may be only rounding
         return StartUp(delay_ns - MODELLED_NS, probing_ns).scripted(pod, behaviour) if is_slow else behaviour
 
     def is_unknown(self, pod: Object) -> bool:

@@ -1,6 +1,9 @@
 """Infer the topology and total capacity of the storage drivers in a cluster dump.
 
 The results are stored as annotations, from which the simulated CSI drivers decide where new volumes can be provisioned.
+
+A class's *topology* is the node label that limits where its volumes can be used, such as the zone or the host name. A dumped
+CSIStorageCapacity has only the free space, so its total is found by adding the sizes of the existing volumes.
 """
 
 from collections import Counter, defaultdict
@@ -53,6 +56,7 @@ def _infer_topology(snapshot: Snapshot) -> None:
     for volume in snapshot.all(VOLUMES):
         if PROVISIONED_BY in annotations_of(volume) or "csi" in volume["spec"]:
             volumes_by_class[volume["spec"].get("storageClassName")].append(volume)
+
     classes_without_topology = []
     for storage_class in snapshot.all(CLASSES):
         volumes = volumes_by_class[name_of(storage_class)]
@@ -71,4 +75,5 @@ def _infer_topology(snapshot: Snapshot) -> None:
 
 
 def _allowed_keys(storage_class: Object) -> set[str]:
+    """Return the node labels that a StorageClass's ``allowedTopologies`` name."""
     return {each["key"] for term in storage_class.get("allowedTopologies", ()) for each in term.get("matchLabelExpressions", ())}

@@ -3,7 +3,6 @@
 Redaction, newer defaults or missing ControllerRevisions could otherwise make a workload look as if its template had changed.
 """
 
-
 from kubesim.api.meta import annotations_of, key_of, labels_of, name_of, namespace_of, uid_of, with_annotations, with_field
 from kubesim.controllers.deployment.revisions import revision_of
 from kubesim.controllers.deployment.rollout import DEPLOYMENTS, REPLICA_SETS, equal_ignoring_hash
@@ -12,6 +11,7 @@ from kubesim.controllers.revision_history import REVISION_HASH_LABEL, by_revisio
 from kubesim.kubelet.adoption import RUN_FOREVER_ANNOTATION
 from kubesim.snapshot.model import Snapshot
 from kubesim.snapshot.owners import DAEMON_SETS, JOBS, STATEFUL_SETS, PodsByOwner, by_owner
+from kubesim.types import Object
 
 TEMPLATE = ("spec", "template")
 
@@ -47,27 +47,36 @@ def _mark_old_replica_sets(snapshot: Snapshot) -> None:
 
 
 def _align_revisions(snapshot: Snapshot, pods: PodsByOwner) -> None:
-    """Copy each StatefulSet's and DaemonSet's template into its newest ControllerRevision, which may have older defaults."""
+    """Make the newest ControllerRevision of each StatefulSet and DaemonSet equal its template, which may have newer defaults.
+
+    If the dump has no revision of such an owner, rebuild those that are in use.
+    """
     revisions = by_owner(snapshot.all(REVISIONS))
     rebuilt = []
     for owner in snapshot.all(DAEMON_SETS, STATEFUL_SETS):
         history = by_revision(revisions.get(uid_of(owner), []))
         status = owner.get("status", {})
-        if history:
-            # Unless the controller has yet to see the template, its newest revision was made from that template.
-            if status.get("observedGeneration", 0) >= owner["metadata"].get("generation", 0):
-                snapshot.put(REVISIONS, {**history[-1], "data": patch_of(owner)})
-            continue
-        # The dump has no revisions for this owner, so rebuild those that its status or its newest Pod names.
-        newest_pod_hashes = [labels_of(pod).get(REVISION_HASH_LABEL) for pod in pods.get(uid_of(owner), [])[-1:]]
-        hashes = [status.get("currentRevision"), status["updateRevision"]] if "updateRevision" in status else newest_pod_hashes
-        for hash_label in filter(None, dict.fromkeys(hashes)):
-            rebuilt_revision = new_revision(owner, next_number(history), collision_count=None)
-            # A StatefulSet labels its Pods with the revision's whole name, and a DaemonSet with only the hash.
-            name = hash_label if owner["kind"] == "StatefulSet" else f"{name_of(owner)}-{hash_label}"
-            labels = {**labels_of(rebuilt_revision), REVISION_HASH_LABEL: hash_label}
-            metadata = {**rebuilt_revision["metadata"], "name": name, "labels": labels}
-            fields = {"data": rebuilt_revision["data"], "revision": rebuilt_revision["revision"]}
-            history.append(snapshot.get_or_add_placeholder(REVISIONS, namespace_of(owner), name, metadata, **fields))
-            rebuilt.append(key_of(owner))
+        if not history:
+            # The hashes of the revisions in use are in a StatefulSet's status, and otherwise on the newest Pod.
+            if "updateRevision" in status:
+                hashes = [status.get("currentRevision"), status["updateRevision"]]
+            else:
+                newest_pods = pods.get(uid_of(owner), [])[-1:]  # one, or none
+                hashes = [labels_of(pod).get(REVISION_HASH_LABEL) for pod in newest_pods]
+            for hash_label in filter(None, dict.fromkeys(hashes)):
+                history.append(_add_revision(snapshot, owner, hash_label, next_number(history)))
+                rebuilt.append(key_of(owner))
+        elif status.get("observedGeneration", 0) >= owner["metadata"].get("generation", 0):
+            # The controller has seen the present template, so its newest revision was made from that template.
+            snapshot.put(REVISIONS, {**history[-1], "data": patch_of(owner)})
     snapshot.warn("absent ControllerRevisions are rebuilt from the present templates", rebuilt)
+
+
+def _add_revision(snapshot: Snapshot, owner: Object, hash_label: str, number: int) -> Object:
+    """Add and return a ControllerRevision that has the owner's present template, under the hash that its Pods carry."""
+    revision = new_revision(owner, number, collision_count=None)
+    # A StatefulSet labels its Pods with the revision's whole name, and a DaemonSet with only the hash.
+    name = hash_label if owner["kind"] == "StatefulSet" else f"{name_of(owner)}-{hash_label}"
+    labels = {**labels_of(revision), REVISION_HASH_LABEL: hash_label}
+    metadata = {**revision["metadata"], "name": name, "labels": labels}
+    return snapshot.get_or_add_placeholder(REVISIONS, namespace_of(owner), name, metadata, data=revision["data"], revision=number)

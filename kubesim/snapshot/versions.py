@@ -49,6 +49,7 @@ def decide_release(snapshot: Snapshot, headers: Sequence[Object]) -> None:
     of_kubelets = [value_at(node, "status.nodeInfo.kubeletVersion") for node in snapshot.all("nodes")]
     release = _newest(recorded) or _newest(of_kubelets) or DEFAULT_RELEASE
 
+    # If the cluster serves PodGroups, turn them on. If the release has them in another API version, take the release that has this one.
     api_versions = [name for header in headers for name in header.get("api_versions", ())]
     api_versions += [group["apiVersion"] for group in snapshot.all(GROUPS)]
     group_apis = [name for name in api_versions if name in _RELEASE_BY_GROUP_API]
@@ -57,6 +58,7 @@ def decide_release(snapshot: Snapshot, headers: Sequence[Object]) -> None:
         is_compatible = release.has("WorkloadsV1beta1") == with_group_api.has("WorkloadsV1beta1")
         release = (release if is_compatible else with_group_api).with_gates(WITH_GROUPS)
 
+    # Turn on the gates that the dumped objects need.
     release = release.with_gates(dict.fromkeys(_gates_in_use(snapshot, release), True))
     if release.has("GenericWorkload") and not release.has("WorkloadsV1beta1"):
         release = release.with_gates({"GangScheduling": True})  # before v1beta1, PodGroups have no effect without this second gate
@@ -75,8 +77,11 @@ def _minor_and_patch(release: Release) -> tuple[int, int]:
 
 
 def _gates_in_use(snapshot: Snapshot, release: Release) -> Iterator[str]:
-    """Yield the modelled gates that are off in a release, though the dump has their kinds or fields. Warn of the other such fields."""
-    for row in served_resources(_RELEASES[0]):
+    """Yield the gates that are off in a release, although the dump has a kind or a field that needs them.
+
+    If a field needs a gate that kubesim does not model, add a warning instead.
+    """
+    for row in served_resources(_RELEASES[0]):  # each resource of the newest release, with the gates that it ``needs``
         if snapshot.objects.get(f"{row['plural']}.{row['group']}"):
             yield from (gate for gate in row.get("needs", ()) if not release.has(gate))
     fields = gated_fields(release)

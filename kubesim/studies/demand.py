@@ -52,8 +52,11 @@ def _resolve_workload(cluster: "Cluster", text: str) -> tuple[str, str, str]:
     kind = parts[-2] if len(parts) > 1 else ""
     if kind:
         return kind, name, parts[0] if len(parts) == 3 else "default"
-    found = [(kind, name_of(obj), namespace_of(obj)) for kind, resource in KINDS.items() for obj in cluster.objects(resource)]
-    found = [each for each in found if name in ("", each[1])]  # an empty name matches every workload
+    found = []
+    for kind, resource in KINDS.items():
+        for obj in cluster.objects(resource):
+            if name in ("", name_of(obj)):  # an empty name matches every workload
+                found.append((kind, name_of(obj), namespace_of(obj)))
     if len(found) != 1:
         expected = "NAMESPACE/KIND/NAME" if name else "a column called workload"
         raise ValueError(f"{len(found)} Deployments or StatefulSets fit; expected {expected}")

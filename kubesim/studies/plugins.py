@@ -67,7 +67,8 @@ def _import_file(file: str) -> ModuleType:
     path = Path(file).expanduser()
     if not path.is_file():
         raise ValueError(f"{path}: there is no such file; expected the Python file of a plugin")
-    module = sys.modules[f"kubesim_plugin_{path.stem}"] = ModuleType(f"kubesim_plugin_{path.stem}")
+    module = ModuleType(f"kubesim_plugin_{path.stem}")
+    sys.modules[module.__name__] = module
     module.__file__ = str(path.resolve())
     folder = str(path.resolve().parent)
     sys.path.append(folder)

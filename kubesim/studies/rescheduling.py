@@ -15,8 +15,10 @@ from kubesim.snapshot.model import Snapshot
 from kubesim.snapshot.pod_mutations import GATE
 from kubesim.snapshot.replacer import template_from
 from kubesim.types import Object
+from kubesim.workload.exported import without
 
 NOTE = "the dump is rescheduled: except for DaemonSet and static Pods, terminating Pods are dropped and all others start afresh"
+VOLUME_FIELDS = ("volumesAttached", "volumesInUse")  # of a node's status
 
 
 def with_pods_pending(snapshot: Snapshot, kept_nodes: Collection[str], keeps_placed: bool = False) -> Snapshot:
@@ -35,7 +37,7 @@ def with_pods_pending(snapshot: Snapshot, kept_nodes: Collection[str], keeps_pla
         elif not (is_immovable or is_terminating(pod)):
             pods[key] = _pending(pod)
             pending_uids.add(uid_of(pod))
-    nodes = {name: _without_volumes(node) for name, node in snapshot.objects["nodes"].items() if name in kept_nodes}
+    nodes = {name: without(node, "status", VOLUME_FIELDS) for name, node in snapshot.objects["nodes"].items() if name in kept_nodes}
     objects = {**snapshot.objects, "pods": pods, "nodes": nodes, "volumeattachments.storage.k8s.io": {}}
     # ``held`` has the uids of the objects that controllers and kubelets leave as dumped. The pending Pods must no longer be among them.
     held = snapshot.held - pending_uids
@@ -45,14 +47,11 @@ def with_pods_pending(snapshot: Snapshot, kept_nodes: Collection[str], keeps_pla
 
 def _pending(pod: Object) -> Object:
     """Return the Pod without its node and its status, and with the scheduling gate ``GATE``."""
-    spec = {name: value for name, value in without_node(pod)["spec"].items() if name != "readinessGates"}
+    spec = dict(without_node(pod)["spec"])
+    spec.pop("readinessGates", None)  # no simulated controller would set their conditions
     spec["schedulingGates"] = [*spec.get("schedulingGates", ()), GATE]
     status = {"phase": "Pending", **{name: value for name, value in pod["status"].items() if name == "qosClass"}}
     return {**pod, "metadata": {**pod["metadata"], **template_from(pod)["metadata"]}, "spec": spec, "status": status}
-
-
-def _without_volumes(node: Object) -> Object:
-    return {**node, "status": {name: value for name, value in node["status"].items() if name not in ("volumesAttached", "volumesInUse")}}
 
 
 def release(cluster: Cluster) -> None:

@@ -64,8 +64,10 @@ def for_trace(config: ClusterConfig, trace: Trace | None = None, overcommit: obj
     @IdentityMemo  # caches by the identity of the argument, since the nodes of one template share one status object
     def prepared_status(status: Object) -> Any:
         node = {"status": _overcommitted(status, factors)}
-        changed = with_share_resource(_with_pod_per_core(node) if is_pod_per_core else node)["status"]
-        return status if changed == status else changed
+        if is_pod_per_core:
+            node = _with_pod_per_core(node)
+        changed = with_share_resource(node)["status"]
+        return status if changed == status else changed  # an unchanged status stays the shared object
 
     def prepared(node: Object) -> Object:
         status = prepared_status(node["status"])
@@ -95,11 +97,15 @@ def _overcommit_factors(overcommit: object) -> dict[str, Fraction]:
 
 
 def _overcommitted(status: Object, factors: Mapping[str, Fraction]) -> Object:
+    """Return a node's status with its capacity and allocatable amounts multiplied by the ``factors``."""
     changed = dict(status)
-    for field in [field for field in ("capacity", "allocatable") if factors and status.get(field)]:
+    for field in ("capacity", "allocatable"):
+        if not factors or not status.get(field):
+            continue
         amounts = amounts_of(status[field])
         scaled = {name: int(amounts[name] * factor) for name, factor in factors.items() if name in amounts}
-        changed[field] = {**status[field], **{name: from_milli(each) if name == CPU else str(each) for name, each in scaled.items()}}
+        quantities = {name: from_milli(each) if name == CPU else str(each) for name, each in scaled.items()}
+        changed[field] = {**status[field], **quantities}
     return changed
 
 

@@ -32,7 +32,7 @@ class Aftermath:
 
     def stuck_rollouts(self, forecast: Forecast) -> dict[str, str]:
         """Return the Deployments with ``maxUnavailable: 0`` whose extra Pod would fit nowhere, each with the scheduler's message."""
-        samples = {workload: pod for workload, pod, _ in self._placements(forecast)}
+        samples = {workload: pod for workload, pod, _ in self._placements(forecast)}  # one Pod of each workload
         stuck = {}
         for deployment in self._cluster.objects(DEPLOYMENTS):
             workload = workload_key(deployment)
@@ -44,7 +44,10 @@ class Aftermath:
         return stuck
 
     def new_architectures(self, forecast: Forecast) -> dict[str, str]:
-        """Return a condition for each architecture that gets Pods which neither ran on it nor select it."""
+        """Find the Pods that land on an architecture on which their workload has never run, and which they do not select.
+
+        The result has an entry for ``Answer.unchecked``, the things that could not be simulated, for each such architecture.
+        """
         moved = defaultdict(set)
         for workload, pod, node in self._placements(forecast):
             architecture = labels_of(node).get(ARCHITECTURE)

@@ -41,7 +41,9 @@ class DisruptionCaveats:
         self._names = names
         self._competing_pods = competing_pod_keys(cluster)
         self.pods = pods_on(cluster, names)
-        self._model_warnings = placement_warnings(cluster, self.pods)  # this also builds the scheduler's indexes for all branches
+        # These name the Pods that the simulated scheduler would not put where they are. Finding them also builds the scheduler's indexes,
+        # which all later copies of the cluster then inherit.
+        self._model_warnings = placement_warnings(cluster, self.pods)
 
     def add_to(self, answer: Answer, has_pending_pods: bool, more_kinds: Sequence[str] = ()) -> None:
         """Add the warnings. ``more_kinds`` are needed in the dump besides budgets and volumes."""
@@ -56,8 +58,10 @@ class DisruptionCaveats:
 def add_warnings(
     answer: Answer, cluster: Cluster, pods: Collection[Object], needed_kinds: Iterable[str], names: Iterable[str] = ()
 ) -> None:
-    """Add the version, the warnings that concern ``pods`` or the objects in ``names``, and one for each of ``needed_kinds`` that the dump
-    lacks."""
+    """Set the Kubernetes version, the warnings and the assumptions of an answer.
+
+    The warnings are those that concern ``pods`` or the objects in ``names``, and one for each of ``needed_kinds`` that the dump lacks.
+    """
     snapshot = cluster.config.snapshot or Snapshot("")
     involved = {*names, *_involved_keys(cluster, pods)}
     specific, general, answer.assumptions = _sorted_assumptions(cluster, snapshot, involved)

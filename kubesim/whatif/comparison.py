@@ -73,7 +73,7 @@ class TrackedWorkload:
         history: (time in nanoseconds, number of ready Pods), at the start and after each change of that number.
         absent: How many of the wanted Pods had no node at the start.
         unready: The Pods that had a node at the start, but were not ready.
-        extra: How many Pods the question itself asks for, beside those of the controllers.
+        extra: How many more Pods it should get than its controllers ask for, such as the copies that ``capacity`` creates.
     """
 
     initial: dict[str, Object] = field(default_factory=dict)
@@ -157,7 +157,10 @@ class Comparison:
         cluster.apiserver.audit.append(WriteListener(self._on_write, "pods", *OWNERS))
 
     def start_over(self, changed_only: bool = False) -> None:
-        """Make the present state the one before the change. ``changed_only`` saves time after a small change."""
+        """Take the present state as the starting point, with which later states are compared.
+
+        With ``changed_only``, only the workloads that have changed since the last start are reset, which is faster.
+        """
         names = self._changed if changed_only else self.workloads
         self._changed = set()
         for name in names:
@@ -195,6 +198,7 @@ class Comparison:
         return self._names[uid]
 
     def _on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
+        """Follow a write of a Pod or of a controller. The apiserver calls this after each one."""
         if request.resource == "pods":
             self._observe(obj, exists=not is_removal(request, obj, revision))
             return
@@ -248,6 +252,7 @@ def _keep(pods: dict[str, Object], pod: Object, is_kept: bool) -> None:
 
 
 def _compare(workload: TrackedWorkload, now_ns: int) -> Readiness:
+    """Sum up the history of a workload. The reasons for missing Pods are left to ``_explain``."""
     wanted = workload.wanted()
     counts = [ready for _, ready in workload.history]
     # The change is not to blame for the Pods that had no node at the start (``absent``), or that have been unready ever since.

@@ -123,7 +123,10 @@ def _minimum_replicas(objects: list[Object]) -> dict[str, int]:
 
 
 def _scaled_to_minimum(cluster: Cluster, obj: Object, resource: str, minimum: int, is_applied: bool, demand: Demand) -> Object:
-    """Raise a workload's replicas to the minimum of its autoscaler, but not below those that the cluster runs already."""
+    """If a workload has fewer replicas than its autoscaler's ``minimum``, raise them to that minimum.
+
+    If the manifest will be applied and the cluster already runs more than the minimum, the workload gets that larger number.
+    """
     if obj["kind"] not in SCALABLE_KINDS or not isinstance(obj.get("spec"), dict) or not 0 < replica_count(obj) < minimum:
         return obj
     live = cluster.apiserver.peek(resource, namespace_of(obj) or "default", name_of(obj)) if is_applied else None

@@ -60,6 +60,7 @@ class Filler:
         unit = list(templates)  # the template of each Pod of a unit
         if is_set:
             unit = [template for template in templates for _ in range(min(template.replicas, limit))]
+        # A set that lacks Pods because of the limit is still placed, but does not count.
         is_cut_by_limit = is_set and any(template.replicas > limit for template in templates)
         units = []
         while len(self._copies) < limit:
@@ -101,6 +102,7 @@ class Filler:
         return False
 
     def _has_started(self, copy: Copy) -> bool:
+        """Whether a copy has started. If it has not, record that as the reason why the filling ends."""
         pod = self._latest(copy.pod)
         if pod is None or is_true(pod, "Ready") or pod["status"].get("phase") == "Succeeded":
             return True

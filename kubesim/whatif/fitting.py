@@ -127,6 +127,7 @@ def capacity(
     def experiment(show_progress: Progress) -> Capacity:
         outsiders = Outsiders(cluster, trust)
         demand = schedulable_demand(cluster, manifest)  # the manifest, rewritten so that all its Pods get created and scheduled
+        # Without ``at_least``, the verdict comes from applying the manifests. ``branch`` does that on a second copy of the cluster.
         findings = cluster.branch(partial(_apply_and_compare, manifest, demand, limit)) if at_least is None else []
         templates = prepare_templates(cluster, demand.manifest)
         run_until_idle(cluster, SETTLE_TIMEOUT)  # let the work in progress finish first
@@ -223,15 +224,21 @@ def _required(answer: Capacity, templates: Sequence[WorkloadTemplate], findings:
     lacking = sum(each.count for each in findings if each.subject in own)  # the Pods that did not get ready
     # ``new`` is how many Pods or sets the manifests ask for beyond those that run already.
     if answer.unit == "set":
-        new = int(not answer.running)
+        new = 0 if answer.running else 1
         lacking = min(lacking, 1)
     else:
         new = max(templates[0].replicas - sum(answer.running.values()), 0)
-    return max(new, lacking) if lacking else min(new, answer.fits)
+    if lacking:
+        return max(new, lacking)
+    return min(new, answer.fits)
 
 
 def _add_dump_warnings(answer: Capacity, cluster: Cluster, filler: Filler, templates: Sequence[WorkloadTemplate], keys: list[str]) -> None:
-    """Add the warnings about the nodes, and about a dumped Pod of each workload or else its namespace."""
+    """Add the warnings about the assumptions that were made when the dump was loaded, as far as they concern this answer.
+
+    Those are the warnings about the objects in ``keys``, about the nodes, and about one existing Pod of each workload. For a workload
+    without an existing Pod, its namespace is taken instead.
+    """
     samples = {workload_of(cluster, pod): pod for pod in filler.existing}
     pods = list(filler.last_copies.values())
     for template in templates:

@@ -11,6 +11,9 @@ An ``Outcome`` counts the ``placed`` and ``pending`` Pods by workload. Its ``rea
 its ``shortage`` is how much is missing of ``spare``: the capacity that the user wants left free, as headroom or to survive a failure.
 
 ``runner.run`` calls a function in a forked copy of the cluster, so that function's changes to ``self._cluster`` do not last.
+
+A *supply* is one new node of an offer with the resources that its DaemonSet Pods leave free. A *need* is a total of one resource that the
+new nodes must supply together. A *budget* is here a number of simulations or predictions, and not a PodDisruptionBudget.
 """
 
 from collections import Counter
@@ -83,7 +86,8 @@ class NodeAdditionSearch:
         simulated = self.outcome(counts)
         has_incomplete_workloads = bool(simulated.reasons)
         if has_incomplete_workloads or not simulated.shortage.is_within(predicted.shortage):
-            # Add more nodes, now guided by simulations. Skip that only if this outcome was predicted and the budget is 0.
+            # Add more nodes, now guided by simulations. That is skipped only if the forecast expected this shortfall, so that more nodes
+            # probably do not help, and if the cluster is too large for further simulations.
             matches_prediction = simulated.pending.keys() <= predicted.pending.keys() and simulated.is_as_good_as(predicted)
             if not matches_prediction or budget(simulated.placed.total()):
                 counts = greedy.grow(counts)
@@ -124,7 +128,7 @@ class NodeAdditionSearch:
         is_tied_to_node = is_daemon_or_mirror(pod)  # a DaemonSet Pod or a mirror Pod
         if node_of(pod):
             return not is_tied_to_node
-        if is_tied_to_node and uid_of(pod) in self._initially_pending:
+        if is_tied_to_node and uid_of(pod) in self._initially_pending:  # it waits for its own node, so new nodes cannot help
             return False
         # More nodes cannot help a Pod that has an unknown scheduler or scheduling gates.
         return has_scheduler(self._cluster, pod) and "schedulingGates" not in pod["spec"]

@@ -51,7 +51,7 @@ def needs_of(pods: Iterable[Object], options: Sequence[NodeSupply], fixed: Seque
         # The requests of all Pods that are confined to these nodes, minus what the fixed nodes among them supply.
         unmet = sum((demand for nodes, demand in demands.items() if nodes <= usable), Counter[str]())
         for index in usable:
-            if index >= len(options):
+            if index >= len(options):  # a fixed node
                 unmet -= supplies[index].free
         for name, amount in unmet.items():
             supply_by_option = tuple(each.free[name] if index in usable else 0 for index, each in enumerate(options))

@@ -171,6 +171,7 @@ def _close_zones(cluster: Cluster, nodes: list[str]) -> None:
 
 
 def _outage(scenarios: list[Scenario]) -> Outage:
+    """Rank the scenarios, the worst first, and sum them up in the answer."""
     scenarios.sort(key=lambda scenario: (scenario.blocks_recovery, scenario.severity), reverse=True)
     single_points = [each.name for each in scenarios if each.is_single_point_of_failure]
     return Outage(single_points_of_failure=single_points, scenarios=scenarios, **totals_of(scenarios))

@@ -84,8 +84,8 @@ class Outsiders:
         self._snapshot = cluster.config.snapshot or Snapshot("")
         self._sources = [*self._snapshot.external_admission, *more]
         self._trusted = {trust} if isinstance(trust, str) else set(trust)
-        self._failed_evictions: dict[str, Admitter] = {}  # by Pod
-        self._with_new_pods: set[str] = set()  # the admitters that matched a Pod of a workload that the dump lacks
+        self._failed_evictions: dict[str, Admitter] = {}  # the webhook that failed each Pod's eviction, by the Pod's key
+        self._with_new_pods: set[str] = set()  # the names of the admitters that matched a Pod of a workload that the dump lacks
         self.exist = bool(self._sources or self._snapshot.replaced_owners)
         self.unchecked: dict[str, str] = {}
         self.configurations: dict[str, str] = {}
@@ -111,7 +111,10 @@ class Outsiders:
         return webhook if webhook and self._is_down(webhook) else None
 
     def note_blocked(self, pod: Object, budgets: Iterable[str]) -> None:
-        """Name the operator of a Pod that cannot be evicted, or of its budgets. Operators often lift their budgets on a cordon."""
+        """If an operator owns a Pod that cannot be evicted, or one of the PodDisruptionBudgets that block it, make that a condition.
+
+        Operators often lift their budgets once a node is cordoned, so the real drain might succeed.
+        """
         for key in budgets:
             budget = self._cluster.apiserver.peek(BUDGETS, *key.split("/")) or {"metadata": {}}
             references = [*budget["metadata"].get("ownerReferences", ()), *pod["metadata"].get("ownerReferences", ())]
@@ -129,7 +132,11 @@ class Outsiders:
                 yield Admitter(f"webhook {name_of(configuration)}", configuration, hook), self._review_as_webhook
 
     def _policies(self) -> Iterator[tuple[Admitter, Review]]:
-        """Yield the policies that can deny or change a request. The stand-in gets a policy's broad rules, and its review the rest."""
+        """Yield the admission policies that can deny or change a request.
+
+        A webhook cannot express all the constraints of a policy and its binding. So the stand-in matches only the policy's resources and
+        match conditions, and ``_review_as_policy`` checks the other constraints on each request.
+        """
         for binding in self._sources:
             spec = binding.get("spec")  # a webhook configuration has none
             if spec is None or "Deny" not in spec.get("validationActions", ["Deny"]):  # a mutating policy has no actions
@@ -175,13 +182,14 @@ class Outsiders:
     # Requests
 
     def _is_down(self, webhook: Admitter) -> bool:
-        """Whether a webhook's Service has no ready Pod. Nothing is known about one that the dump lacks, or that has no selector."""
+        """Whether a webhook's Service has no ready Pod. A Service that the dump lacks, or that has no selector, counts as up."""
+        # A ``group`` has the running counts of the desired and the ready Pods of one Service or workload.
         group = self._cluster._replicas.groups.get(webhook.service)
         return group is not None and group.desired > 0 and group.ready == 0
 
     def _review_as_webhook(self, webhook: Admitter, request: Object) -> None:
         """Note a request, or fail it if the webhook is down."""
-        # The question itself consists of cordoning, adding and removing nodes, so these requests always succeed.
+        # The what-if analysis itself cordons, adds and removes nodes. These requests are its premise, so they always succeed.
         is_premise = request["userInfo"]["username"] == USER and request["resource"]["resource"] == "nodes"
         if is_premise or not self._is_down(webhook):
             self._note(webhook, request)
@@ -240,13 +248,14 @@ class Outsiders:
         if autoscaler is None or not autoscaler.adds_nodes:
             return
         groups = self._cluster._replicas.groups
-        own = [group for (_, kind, name), group in groups.items() if kind == "Deployment" and name.endswith(autoscaler.name)]
+        # The Pod counts of the autoscaler's own Deployments, which are recognised by their names.
+        deployments = [group for (_, kind, name), group in groups.items() if kind == "Deployment" and name.endswith(autoscaler.name)]
 
         def on_change(pod: Object, serves: bool) -> None:
-            autoscaler.adds_nodes = any(group.ready for group in own)
+            autoscaler.adds_nodes = any(group.ready for group in deployments)
             autoscaler.wake(has_new_pod=serves)
 
-        for group in own:
+        for group in deployments:
             group.listeners += (on_change,)
 
 

@@ -183,10 +183,6 @@ class _Planner:
         cost = round(sum(prices), COST_DECIMALS)
         self._answer = Plan(unplaceable={}, cost_before=cost, cost=cost, lower_bound=cost, exhaustive=False, simulations=0)
 
-    @property
-    def _wants_spare(self) -> bool:
-        return self._spare != SpareCapacity()
-
     def plan(self, manifest: Manifest, trust: Collection[str]) -> Plan:
         """Add nodes if the Pods need them, and otherwise look for nodes to remove. Then check the result, and collect the warnings."""
         cluster = self._cluster
@@ -196,6 +192,8 @@ class _Planner:
         # Rewrite the manifests so that all their Pods exist at once. With ``is_applied``, Jobs and bare Pods never finish.
         demand = schedulable_demand(cluster, manifest, is_applied=True)
         add_prerequisites(cluster, demand.manifest)
+
+        # Add nodes, or else remove some.
         pods = self._plan_additions(demand)
         involved_keys += sorted({namespace_of(pod) for pod in pods})
         answer.uncounted = demand.uncounted | deferred_workloads(cluster)
@@ -206,10 +204,14 @@ class _Planner:
             answer.kept = {name_of(node): reason for node in cluster.objects("nodes")}
         else:
             pods += self._plan_removals()
-        if self._wants_spare:
+
+        # Carry out the removals, if a check needs that.
+        if self._spare.is_requested:
             self._check_spare()
         elif outsiders.exist:  # the search has removed the nodes only in copies, so ``outsiders`` has not seen those evictions yet
             self._remove_nodes()
+
+        # Collect the findings and the warnings.
         answer.unchecked |= outsiders.unchecked
         answer.warnings += outsiders.warnings
         short = [Finding("unready", name, why) for name, why in answer.unplaceable.items()]
@@ -223,20 +225,22 @@ class _Planner:
         return answer
 
     def _note_aftermath(self, forecast: Forecast) -> None:
+        """Record the risks that remain with the planned nodes: rollouts without room, and Pods on a new CPU architecture."""
         self._answer.stuck_rollouts = self._aftermath.stuck_rollouts(forecast)
         self._answer.unchecked |= self._aftermath.new_architectures(forecast)
 
     def _why_no_removals(self, demand: Demand) -> str:
+        """Return why no node may be removed at all, or "" if the search for removable nodes can run."""
         if demand.uncounted:
             return "the manifests have demand that is not counted"
-        if not self._wants_spare:
+        if not self._spare.is_requested:
             return ""
         spare_lacking, _tied = self._spare.unmet(self._cluster)
         return "spare capacity is lacking already" if spare_lacking else ""
 
     def _simulation_budget(self, pod_count: int) -> int:
         """Return how many simulations the search for a cheaper plan may use, if each simulates ``pod_count`` Pods."""
-        is_cheap = pod_count <= SIMULATED_PODS_MAX and not self._wants_spare
+        is_cheap = pod_count <= SIMULATED_PODS_MAX and not self._spare.is_requested
         return min(self._simulations, SEARCH_PODS_MAX // max(pod_count, 1)) if is_cheap else 0
 
     def _plan_additions(self, demand: Demand) -> list[Object]:
@@ -265,10 +269,10 @@ class _Planner:
         answer.kept = shrinkage.reasons(set(names))
         self._record_costs(search, answer.cost_before - sum(pool.price for pool in candidates.values()))
         evicted = [pod for name in names for pod in shrinkage.movable[name]]
-        leaving = list(filter(local_volume, evicted))
-        if leaving:
-            answer.lost_data = list(map(key_of, leaving))
-            workloads = sorted({workload_of(cluster, pod) for pod in leaving})
+        with_local_data = list(filter(local_volume, evicted))
+        if with_local_data:
+            answer.lost_data = list(map(key_of, with_local_data))
+            workloads = sorted({workload_of(cluster, pod) for pod in with_local_data})
             answer.warnings.append(f"Pods on the removed nodes leave their emptyDir and hostPath data behind: {list_briefly(workloads)}")
         answer.warnings += placement_warnings(cluster, pods)
         return pods

@@ -68,7 +68,7 @@ class Preflight(Answer):
         return f"{played}: {', '.join(counts)}.{worst}{self._unchecked_sentence()}"
 
     def _by_verdict(self) -> tuple[list[Advice], list[Advice], list[Advice]]:
-        """Return the harmful findings, the minor ones, and the accepted ones."""
+        """Return the harmful findings, the minor ones (a single replica that is briefly away), and those that the user has accepted."""
         problems = [each for each in self.findings if each.harmful]
         accepted = [each for each in self.findings if each.accepted]
         minor = [each for each in self.findings if not each.harmful and not each.accepted]
@@ -208,9 +208,10 @@ def _apply(cluster: Cluster, manifest: Manifest) -> tuple[list[Advice], list[str
 
 
 def _play_on_both(cluster: Cluster, release: Release, play: Callable[..., Preflight], show: Progress) -> Preflight:
-    """Play on the target version, and mark the findings that the present version does not have.
+    """Call ``play(cluster, show)`` on the present and on the target version, and return the answer for the target version.
 
-    The present version is restarted too, so that a difference cannot come from the restart.
+    Findings that the present version does not have are marked as new. The cluster is restarted for both versions, so that a difference
+    cannot come from the restart.
     """
     current = restarted(cluster, cluster.config.release)
     target = restarted(cluster, release)

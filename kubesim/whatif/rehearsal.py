@@ -88,6 +88,7 @@ class Rehearsal:
         return list(self._worst.values())
 
     def _add(self, step: str, finding: Finding, remedy: Remedy) -> None:
+        """Keep a finding, unless its workload already has one in this step that is at least as bad."""
         known = self._worst.get((step, finding.subject))
         if known is None or severity(finding) < severity(known):
             self._worst[step, finding.subject] = advise(finding, remedy, step)
@@ -104,6 +105,7 @@ class Rehearsal:
         self._compare(UPGRADE, self._comparison.result())
 
     def _note_obstacles(self, batch: Batch) -> None:
+        """Add a finding for each Pod that kept a node from being emptied: it was not evicted, stayed terminating, or came back."""
         workload_of = self._comparison.name_of
         for key, budgets in batch.drained.blocked.items():
             self._note_blocked(key, batch.pods[key], budgets)
@@ -116,6 +118,8 @@ class Rehearsal:
             self._add(UPGRADE, finding, remedies.for_returned(finding.subject, pod))
 
     def _note_blocked(self, key: str, pod: Object, budgets: list[str]) -> None:
+        """Add the finding for a Pod that was not evicted. The cause is a webhook that is down, a missing replacement, or a strict budget.
+        """
         workload = self._comparison.name_of(pod)
         readiness = self._comparison.result(workload)[workload]
         webhook = self._outsiders.blocking(key)
@@ -132,6 +136,7 @@ class Rehearsal:
         self._add(UPGRADE, Finding("blocked", workload, message), remedy)
 
     def _note_slow_nodes(self, batch: Batch, timeout_ns: int) -> None:
+        """Add a finding for each node whose drain took too long. The last Pod to leave the node gets the blame."""
         for node, seconds in batch.slow_nodes(timeout_ns).items():
             pod = self._comparison.last_to_leave[node]
             finding = Finding("slow", self._comparison.name_of(pod), f"the drain of {node} takes {downtime(seconds)}", seconds)
@@ -154,7 +159,7 @@ class Rehearsal:
             readiness = self._comparison.result()
             self._compare(ROLLOUT, readiness)
             if readiness[name].missing:
-                self._restart(obj, None)
+                self._restart(obj, None)  # undo the stuck rollout
             self._comparison.start_over(changed_only=True)
 
     def _restart(self, workload: Object, value: str | None) -> bool:
@@ -172,6 +177,7 @@ class Rehearsal:
         for finding in shortfalls(readiness):
             name = finding.subject
             if step == ROLLOUT and readiness[name].after >= readiness[name].before:
+                # The old Pods still serve, so nothing is lost but the rollout.
                 finding.kind = "rollout"
             remedy = remedies.for_missing_pods(name, readiness[name], self._outsiders.configurations, step == ROLLOUT)
             self._add(step, finding, remedy)

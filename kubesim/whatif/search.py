@@ -91,13 +91,13 @@ class Search:
             self.lower_bound = self._fractional_lower_bound()
         else:
             self.lower_bound = min(map(self.cost, [*cheaper, self.best]))
-            # First try only the earliest choice for each combination of pool sizes, then all of them.
+            # Many choices take the same number of nodes from each pool, and differ only in the zones or nodes. The budget may not cover
+            # them all, so first try just the earliest, most evenly spread one of each such group.
             earliest_by_pool_sizes = {tuple(self._counts_by_pool(each)): each for each in reversed(cheaper)}
             self._try_in_order(list(earliest_by_pool_sizes.values())[::-1])
             self.exhaustive = self._try_in_order(cheaper)
-        # ``any`` stops at the first swap that passes the test.
-        while not self.exhaustive and any(map(self._try_choice, islice(self._swaps(), SWAPS_MAX))):
-            self._drop_nodes()  # a swap has passed the test, and may have made other nodes unnecessary
+        while not self.exhaustive and self._swap_one_node():
+            self._drop_nodes()  # the swap may have made other nodes unnecessary
         self.lower_bound = min(self.lower_bound, self.cost(self.best))
         self.exhaustive |= self.cost(self.best) <= self.lower_bound + EPSILON
 
@@ -107,6 +107,7 @@ class Search:
         return self.budget - self._passes_test.cache_info().misses
 
     def _counts_by_pool(self, counts: Counts) -> np.ndarray:
+        """Return how many nodes a choice takes from each pool."""
         return np.bincount(self._pool_numbers, counts)
 
     def is_possible(self, counts: Counts) -> bool:
@@ -125,7 +126,8 @@ class Search:
 
     def _drop_nodes(self) -> None:
         """Drop nodes from ``best`` in batches, whose size doubles after a success and halves after a failure."""
-        # One entry per chosen node: the index of its option. The options with the most nodes lose theirs first.
+        # ``droppable`` has one entry per chosen node: the index of its option. The options with the most nodes lose theirs first, so the
+        # choice (1, 3) gives [1, 1, 0, 1].
         ranked_nodes = sorted((-position, option) for option, count in enumerate(self.best) for position in range(count))
         droppable = [option for _, option in ranked_nodes]
         batch_size = len(droppable)
@@ -138,6 +140,10 @@ class Search:
                 batch_size //= 2
             else:  # not even one node of this option can be dropped
                 droppable = [option for option in droppable if option != droppable[0]]
+
+    def _swap_one_node(self) -> bool:
+        """Accept the first swap that passes the test. Return whether there was one."""
+        return any(map(self._try_choice, islice(self._swaps(), SWAPS_MAX)))
 
     def _swaps(self) -> Iterator[Counts]:
         """Yield choices in which one node is replaced by as many nodes of a cheaper option as together still cost less."""
@@ -169,7 +175,8 @@ class Search:
         This is a depth-first search that fixes the count of one option after the other. It abandons a partial choice when the
         remaining options cannot meet the needs, either at all or for the price that is left.
         """
-        # [need, i]: the most that options i and later can supply together, and the best supply per price among them
+        # Both arrays are indexed by [need, i], and are about option i and all later ones; ``[:, ::-1]`` accumulates from the last option
+        # backwards. The first has the most that these options can supply together, and the second their best supply per price.
         supply_max = np.cumsum((self._shares * self._limits)[:, ::-1], axis=1)[:, ::-1]
         supply_per_price = np.maximum.accumulate((self._shares / self._prices)[:, ::-1], axis=1)[:, ::-1]
         found: list[Counts] = []
@@ -180,15 +187,21 @@ class Search:
         while stack and visits < visits_max:
             counts, price_left, unmet = stack.pop()
             option = len(counts)
-            if option == len(self._pools):
+            if option == len(self._pools):  # a complete choice
                 if price_left > 0 and self.is_possible(counts):
                     found.append(counts)
-            elif (unmet <= np.minimum(supply_max[:, option], price_left * supply_per_price[:, option])).all():
-                for count in range(min(self._limits[option], int(price_left // self._prices[option])) + 1):
-                    stack.append(((*counts, count), price_left - count * self._prices[option], unmet - count * self._shares[:, option]))
-                    visits += 1
+                continue
+            reachable = np.minimum(supply_max[:, option], price_left * supply_per_price[:, option])  # for each need
+            if not (unmet <= reachable).all():
+                continue
+            price = self._prices[option]
+            count_max = min(self._limits[option], int(price_left // price))
+            for count in range(count_max + 1):
+                stack.append(((*counts, count), price_left - count * price, unmet - count * self._shares[:, option]))
+                visits += 1
         if stack:
             return None
+        # The sum of the squares is smallest if the nodes are spread evenly over the options.
         return sorted(found, key=lambda counts: (sum(count * count for count in counts), counts))
 
     def _fractional_lower_bound(self) -> float:

@@ -1,6 +1,9 @@
 """Read the manifests that are given to a what-if command, and derive a sample Pod from each workload in them.
 
 The command ``capacity`` then creates copies of that Pod in a simulated cluster, to count how many fit.
+
+Manifests often refer to objects that they do not contain, such as a Secret. ``add_prerequisites`` creates a *stand-in* for each: an empty
+object of that name, with which the Pods can start.
 """
 
 from collections.abc import Iterator, Sequence
@@ -116,7 +119,10 @@ def _without_server_fields(item: Item) -> Item:
 
 
 def _workload_template(decoded: Decoded) -> WorkloadTemplate:
-    """Build the sample Pod of a validated workload, a CronJob's Job or a bare Pod."""
+    """Build the sample Pod of a validated workload, a CronJob's Job or a bare Pod.
+
+    The Pod never finishes, so that it keeps its room while further copies are placed.
+    """
     obj = decoded.object
     _, namespace, name = decoded.key
     spec = value_at(obj, "spec.jobTemplate.spec") or obj.get("spec", {})

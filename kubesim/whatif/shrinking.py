@@ -95,6 +95,7 @@ class NodeRemovalSearch:
         return sorted(name for name, is_kept in zip(self.candidates, keep) if not is_kept)
 
     def _choice_without(self, removed: Collection[str]) -> Counts:
+        """Return the ``keep`` tuple that keeps every candidate except those in ``removed``."""
         gone = set(removed)
         return tuple(int(name not in gone) for name in self.candidates)
 
@@ -158,6 +159,7 @@ class NodeRemovalSearch:
             proposed = self.removed(tuple(keep))
             tried.update(proposed)
             drainable = self._drainable_subset(proposed)
+            # Keep whichever removal leaves the cheaper nodes.
             best = min(best, drainable, key=lambda names: search.cost(self._choice_without(names)))
         return self._prefix_keeping_spare([name for name in self.candidates if name in best])
 
@@ -173,7 +175,7 @@ class NodeRemovalSearch:
     def _prefix_keeping_spare(self, names: list[str]) -> list[str]:
         """Return the longest prefix of ``names`` whose removal keeps the spare capacity, found by bisection."""
         high = len(names)
-        low = 0 if self._spare != SpareCapacity() else high  # if no spare capacity is requested, all nodes can be removed
+        low = 0 if self._spare.is_requested else high  # if no spare capacity is requested, all nodes can be removed
         while low < high:
             middle = (low + high + 1) // 2
             if self._is_predicted_to_fit(names[:middle]):
@@ -197,6 +199,7 @@ class NodeRemovalSearch:
         return names
 
     def _simulate(self, names: list[str]) -> Failure | None:
+        """Remove nodes in a copy of the cluster. Return the failure, whose reasons are kept for the answer, or None if all goes well."""
         failure = self._runner.run(f"removing {len(names):,} nodes", lambda: self._remove_and_check(names))
         if failure is not None:
             self._failure_reasons |= failure.reasons
@@ -212,6 +215,7 @@ class NodeRemovalSearch:
             run_until_idle(cluster, STALL_TIMEOUT_NS)
         impact = self._impact_tracker.impact()
         pods = [pod for name in names for pod in self.movable[name]]
+        # If Pods are pending, the budgets may only be waiting for those. That is a lack of capacity, and is reported below.
         if blocked and not impact.pending:
             reasons = {}
             for pod in pods:
@@ -283,13 +287,14 @@ class NodeRemovalSearch:
         return dict(sorted(reasons.items()))
 
     def _why_kept(self, name: str) -> str:
+        """Return why a candidate stays although its pool is above its minimum size."""
         with self._forecast.trial():
-            stuck: list[tuple[Object, str]] = self._forecast.drain(name)
+            stuck = self._forecast.drain(name)
         if stuck:
             pod, why = stuck[0]
             return f"a Pod of {workload_of(self._cluster, pod)} would fit nowhere else: {why}"
         if name in self._failure_reasons:
             return self._failure_reasons[name]
-        if self._spare != SpareCapacity():  # spare capacity was requested
+        if self._spare.is_requested:
             return NEEDED_AS_SPARE
         return "its Pods fit elsewhere only just, and no simulation confirmed that"

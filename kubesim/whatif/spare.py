@@ -52,6 +52,11 @@ class SpareCapacity:
     headroom: float = 0
     survive: str | None = None
 
+    @property
+    def is_requested(self) -> bool:
+        """Whether the user asked for any spare capacity."""
+        return self != SpareCapacity()
+
     def predicted(self, forecast: Forecast) -> Shortage:
         """Return the shortage that a forecast predicts."""
         unplaceable_count = sum(len(_unplaceable_without(forecast, nodes)) for nodes in self.losses(forecast).values())
@@ -59,10 +64,11 @@ class SpareCapacity:
 
     def simulated(self, cluster: Cluster) -> Shortage:
         """Return the shortage of a cluster. Only the hardest failures are simulated, and the others are predicted."""
-        if not (self.headroom or self.survive):
+        if not self.is_requested:
             return Shortage()
         forecast = Forecast(cluster)
         losses = self.losses(forecast)
+        # By loss: how many Pods fit nowhere else. The predictions of the hardest losses are then replaced by simulations.
         counts = {name: len(_unplaceable_without(forecast, nodes)) for name, nodes in losses.items()}
         hardest = sorted(losses, key=lambda name: (-counts[name], -_requested_on(forecast, losses[name])[CPU]))
         for name in hardest[:SIMULATED_FAILURES_MAX]:

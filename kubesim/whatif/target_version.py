@@ -39,9 +39,10 @@ def restarted(cluster: Cluster, release: Release) -> Cluster:
 
 
 def split_removed(cluster: Cluster, manifest: Manifest) -> tuple[Manifest, list[Advice]]:
-    """Take out of a manifest the objects in an alpha or beta version of a built-in API that is not served, with a finding for each.
+    """Return a manifest without the objects whose API version has been removed from Kubernetes, and a finding for each of them.
 
-    The custom resources of such a CustomResourceDefinition go too, unless the cluster has their definition already.
+    Those are the objects of a built-in group in an alpha or beta version that the cluster does not serve. If one is a
+    CustomResourceDefinition, its custom resources are taken out too, unless the cluster has their definition already.
     """
     kinds = {each.kind.kind: each.kind for each in cluster.apiserver.registry.built_in.values()}
     groups = {"extensions", *(kind.group for kind in kinds.values())}
@@ -53,7 +54,7 @@ def split_removed(cluster: Cluster, manifest: Manifest) -> tuple[Manifest, list[
         group, _, version = obj["apiVersion"].partition("/")
         if group not in groups or not re.search("alpha|beta", version):
             continue
-        successor = kinds.get(obj["kind"])
+        successor = kinds.get(obj["kind"])  # the same kind in the version that is served, if there is one
         name = workload_key(obj) if successor and successor.namespaced else f"{obj['kind']}/{name_of(obj)}"
         remedy = Remedy(name, "apiVersion", f"migrate it to {successor.api_version}" if successor else "remove the object")
         advice = advise(Finding("refused", name, f"{obj['apiVersion']} is not served; the rest is checked without it"), remedy, APPLY)

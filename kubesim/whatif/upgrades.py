@@ -25,7 +25,11 @@ OVERDUE_NS = MINUTE  # a dumped Pod that is this far past its grace period is st
 
 
 class Upgrade(NamedTuple):
-    """``surge`` is the number of extra nodes, and 0 upgrades one node at a time in place."""
+    """How nodes are upgraded.
+
+    ``surge`` is the number of extra nodes, and 0 upgrades one node at a time in place. With ``changes_zone``, each replacement is in the
+    next zone of its pool.
+    """
 
     surge: int
     changes_zone: bool = False
@@ -57,7 +61,11 @@ class Batch(NamedTuple):
 
 
 def drain_until_stalled(cluster: Cluster, names: Sequence[str], together: bool = False, bound: list[Object] | None = None) -> Drained:
-    """Drain nodes until they are empty or the drain makes no more progress. The options are those of ``empty_nodes``."""
+    """Drain nodes until they are empty or the drain makes no more progress.
+
+    The nodes are drained one after another, or all at once with ``together``. ``bound`` has the Pods to consider, by default all on these
+    nodes.
+    """
     cluster.cordon(*names)
     # The timeout restarts whenever an eviction is accepted or a Pod disappears.
     return empty_nodes(cluster, names, STALL_TIMEOUT_NS, extends_timeout=True, together=together, bound=bound)
@@ -112,6 +120,7 @@ def upgrade_batches(cluster: Cluster, comparison: Comparison, names: list[str], 
 
 
 def _upgrade_in_place(cluster: Cluster, comparison: Comparison, name: str) -> Iterator[Batch]:
+    """Drain a node and yield that batch. Afterwards wait for the upgrade and uncordon the node, unless it was cordoned before."""
     was_cordoned = cluster.get("Node", name)["spec"].get("unschedulable")
     yield drain_batch(cluster, comparison, [name])
     if not was_cordoned:

@@ -1,8 +1,11 @@
 """The result of ``compare``, which runs one workload on several variants of a cluster with the same seeds.
 
-The first variant is the baseline, at each value of the varied options. Every other variant's runs are paired with its runs by seed. The
-confidence interval of the paired ratios or differences determines a verdict such as "better", "worse" or "within noise", and ``likeness``
-withholds it where the runs did not do the same work.
+Each variant is compared with a *baseline*, which is normally the first variant. If an option is varied too, such as the load, each of its
+values has its own baseline: the first variant at that value. A variant's runs are paired with its baseline's runs by seed. The confidence
+interval of the paired ratios or differences determines a verdict such as "better", "worse" or "within noise" (``paired.py``).
+
+Three things can weaken that verdict: the runs did not do the same work (``Likeness``), random failures were too rare to show their effect
+(``Rarity``), or the replay of a recording is too inexact (``Agreement``).
 
 ``runs`` is the table of all runs, with one row for each variant and seed. A variant's ``Setting`` has its values of the varied options,
 such as ``load=2``, and its *series*, which is its name without them.
@@ -101,6 +104,7 @@ class Comparison:
         return [self._row(metric, name, values[name], values[baseline]) for name, baseline in self._baselines.items()]
 
     def _row(self, metric: str, name: str, values: BySeed, baseline: BySeed) -> dict[str, Any]:
+        """Return the row of ``table`` for one metric of the variant ``name``, given its values and its baseline's by seed."""
         direction = self._directions.get(metric, describe(metric).better)
         is_plain_count = metric in METRICS and not direction  # such as the number of jobs, which no failure changes
         slack = 0 if is_plain_count else self._rarity.get(name, Rarity()).slack
@@ -113,6 +117,7 @@ class Comparison:
         return row
 
     def _owner_rows(self, runs: Table) -> Iterator[dict[str, Any]]:
+        """Yield the rows of ``owners``: each job metric of each owner, compared between the variants."""
         for owner, owner_runs in _by_owner(runs).items():
             for metric in owner_runs.names[2:]:  # the columns after "variant" and "seed"
                 yield from ({"owner": owner, **row} for row in self._rows(owner_runs, metric))
@@ -140,17 +145,18 @@ class Comparison:
 
     def report(self, title: str = "kubesim compare") -> Report:
         """Return the report; ``comparison.report().write("report.html")`` saves it."""
-        tables = comparison_report.metrics_sections(self.table, self._settings, len(set(self.runs["seed"])))
+        main_table, *other_tables = comparison_report.metrics_sections(self.table, self._settings, len(set(self.runs["seed"])))
         note = "; slices that start empty" if self._is_sliced else ""
         sweep = figures.sweep_sections(comparison_report.rows_to_show(self.table), self._settings, note)
         distributions = figures.distribution_sections(self._all_runs, self._settings, note)
         owners = comparison_report.owner_sections(self.owners, self.variants)
-        last_baseline = self._baselines[self.variants[-1]]  # the charts of single runs would be unreadable with every varied value
+        # The charts over time show only the variants at the last varied value, since they would be unreadable with all.
+        last_baseline = self._baselines[self.variants[-1]]
         details = {name: each for name, each in self._details.items() if self._baselines[name] == last_baseline}
         charts = comparison_report.detail_sections(details, min(self.runs["seed"]))
         status = "bad" if any(self.runs["error"]) else ""  # sets the colour beside the answer
         recorded = [self._agreement.section()] if self._agreement else []
-        sections = [*recorded, *sweep, tables[0], *distributions, *tables[1:], *owners, *charts]
+        sections = [*recorded, *sweep, main_table, *distributions, *other_tables, *owners, *charts]
         versions = sorted(set(filter(None, self.runs.columns.get("kubernetes_version", ()))))
         headline = [("Kubernetes", ", ".join(versions))] if versions else []
         return Report(title, self.answer(), status, headline, sections=sections, warnings=self.warnings)
@@ -198,7 +204,8 @@ def _baselines(settings: dict[str, Setting]) -> dict[str, str]:
     first = next(iter(settings))
     if len({setting.series for setting in settings.values() if setting.labels}) < 2:
         return dict.fromkeys(settings, first)
-    firsts: dict[str, str] = {"": first}  # by the varied values, which are unknown for a variant whose runs have all failed
+    # The first variant at each combination of varied values, such as "load=2". A variant whose runs have all failed has the text "".
+    firsts: dict[str, str] = {"": first}
     return {name: firsts.setdefault(setting.text, name) for name, setting in settings.items()}
 
 
@@ -228,7 +235,7 @@ def _warnings(runs: Table) -> list[str]:
 
 def _run_warnings(runs: Table) -> list[str]:
     """Return each warning of the runs once. One that concerns only some variants begins with their names."""
-    variants_by_warning: dict[str, dict[str, None]] = {}
+    variants_by_warning: dict[str, dict[str, None]] = {}  # each inner dict is an ordered set of names
     for run in runs:
         for warning in run.get("warnings") or ():
             variants_by_warning.setdefault(warning, {})[run["variant"]] = None

@@ -1,6 +1,10 @@
 """The figures of a comparison that use all seeds: the distributions of the jobs' times, and each metric against a varied option.
 
 With ``vary={"load": [1, 2]}`` and the variants fifo and sjf, ``load`` is the *varied option*, and fifo and sjf are the two *series*.
+A variant's ``Setting`` has its ``series``, its ``labels`` (``{"load": "2"}``) and their ``text`` ("load=2").
+
+A run does not save every job's time, but at most ``QUANTILES_MAX`` quantiles. A chart pools those of all seeds, and weights each by the
+number of jobs that it stands for.
 """
 
 from collections import defaultdict
@@ -37,7 +41,7 @@ def distributions_of(results: Results) -> dict[str, Any]:
         count = len(values)
         if count:
             kept = min(count, QUANTILES_MAX)
-            middles = (2 * np.arange(kept) + 1) * count // (2 * kept)  # of ``kept`` equal ranges
+            middles = (2 * np.arange(kept) + 1) * count // (2 * kept)  # the middle index of each of ``kept`` equal ranges
             found[column] = {"count": count, "quantiles": [float(f"{value:.4g}") for value in values[middles]]}
     return found
 
@@ -50,11 +54,13 @@ def distribution_sections(runs: Table, settings: Mapping[str, Setting], note: st
     charts = []
     for column, (name, unit) in DISTRIBUTIONS.items():
         samples = _samples(runs, settings, column)
-        pooled = {text: {line: _pooled(each) for line, each in lines.items()} for text, lines in samples.items()}
+        pooled = {}  # by the varied values of a chart, such as "load=2", and then by the name of a line
+        for varied, runs_by_line in samples.items():
+            pooled[varied] = {line: _pooled(each) for line, each in runs_by_line.items()}
         # All charts of a column get the same range.
         times = [time for lines in pooled.values() for values, _ in lines.values() for time in values]
-        for text, lines in pooled.items():
-            title = f"Distribution of {name}" + (f" at {text}" if text else "")
+        for varied, lines in pooled.items():
+            title = f"Distribution of {name}" + (f" at {varied}" if varied else "")
             charts.append(distribution_chart(title, lines, f"{name} ({unit}){note}", (min(times), max(times))))
     text = "The jobs of all seeds, except those that never started or ended. "
     text += "A wait includes the time between a job's runs. Times below 1 s count as 1 s."
@@ -62,7 +68,11 @@ def distribution_sections(runs: Table, settings: Mapping[str, Setting], note: st
 
 
 def _samples(runs: Table, settings: Mapping[str, Setting], column: str) -> dict[str, dict[str, list[Row]]]:
-    """Return the distribution of a column in each run, by the chart and then by the line that it belongs to."""
+    """Return the saved distributions of a column, one for each run, by the chart and then by the line that they belong to.
+
+    With several series, there is a chart for each varied value and a line for each series. Otherwise there is one chart, whose key is "",
+    with a line for each variant.
+    """
     is_split = len({setting.series for setting in settings.values()}) > 1
     samples: dict[str, dict[str, list[Row]]] = defaultdict(lambda: defaultdict(list))
     for variant, found in zip(runs["variant"], runs.columns.get("distributions", ())):
@@ -101,11 +111,11 @@ def _sweep_chart(metric: str, rows: Sequence[Row], option: str, settings: Mappin
     lines: dict[str, list[Estimate]] = defaultdict(list)
     for row in rows:
         series, labels = settings[row["variant"]]
-        others = Setting("", {name: value for name, value in labels.items() if name != option}).text
+        other_options = Setting("", {name: value for name, value in labels.items() if name != option}).text
         has_interval = row["varies"] and row["mean_high"] is not None
         margin = (row["mean_high"] - row["mean"]) / size if has_interval else None
         position = float(labels[option]) if is_numeric else labels[option]
-        line_name = ", ".join(filter(None, (series, others))) or label
+        line_name = ", ".join(filter(None, (series, other_options))) or label
         lines[line_name].append(Estimate(position, row["mean"] / size, margin))
     if not unit and "slowdown" in metric:
         unit = "ratio"

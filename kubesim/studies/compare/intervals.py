@@ -63,9 +63,10 @@ def mean_interval(values: Sequence[float]) -> Interval:
 
 
 def ratio_interval(pairs: Sequence[tuple[float, float]]) -> Interval:
-    """Return the geometric mean of the ratios of some pairs, and its interval. There is none unless each pair is positive, or both are 0.
+    """Return the geometric mean of the ratios of some pairs, and its interval.
 
-    Waits differ by factors between slices of a trace. Their differences are then far from normal, and the largest decides the interval.
+    The result is empty unless, in each pair, both values are positive or both are 0. Ratios suit waits, which can be ten times as long in
+    one slice of a trace as in another. The largest slice would then dominate an interval of the differences.
     """
     if not all(min(pair) > 0 or pair == (0, 0) for pair in pairs):
         return Interval()

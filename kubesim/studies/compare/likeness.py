@@ -1,11 +1,12 @@
-"""Make a verdict compare like with like. A variant that does less of the work would otherwise have shorter times and lower costs.
+"""Keep ``compare`` from calling a variant better only because it did less of the work, which also gives shorter times and lower costs.
 
-Each run has ``Totals``, which sum up the accounts of its jobs, and each metric has a ``Basis``, which says what it is taken over. A verdict
-on a metric passes two tests:
+A *variant* is one of the compared configurations, and the *baseline* is the one that it is compared with. Each run has ``Totals``: which
+jobs it was given, started and ended, and its *shortfall*, the work that it left undone. Each metric has a ``Basis``, which names the totals
+that must be ``equal`` for two of its values to be comparable. A verdict on a metric must pass two tests:
 
-1. With every seed, the totals that the basis names are equal in both variants. Otherwise the verdict is "not comparable". For example, a
-   mean completion time needs the same jobs to have ended.
-2. Nothing but a true gain explains why one variant wins. It has not left more work undone, was not given more faults, and its mean is not
+1. With every seed, those totals are equal in both variants. Otherwise the verdict is "not comparable". For example, a mean completion time
+   needs the same jobs to have ended.
+2. The winner has no unfair advantage: it has not left more work undone, was not given more faults, and its mean is not *diluted*, that is,
    taken over more attempts or more time. Otherwise "better" or "worse" becomes the neutral "lower" or "higher".
 """
 
@@ -44,6 +45,7 @@ class Side(NamedTuple):
         return any(_exceeds(self._shortfalls(name), other._shortfalls(name)) for name in self.totals[0].shortfall)
 
     def _shortfalls(self, name: str) -> list[float]:
+        """Return one measure of the work left undone, for each seed."""
         return [totals.shortfall.get(name, 0) for totals in self.totals]
 
     def was_given_more_faults(self, other: "Side") -> bool:
@@ -73,6 +75,7 @@ class Likeness:
         self._name, self._baseline_name = (run["variant"] for run in pairs[0])
 
     def _positions_that_differ(self, field: str) -> list[int]:
+        """Return the positions of the seeds at which a field of ``Totals`` differs between the variant and the baseline."""
         pairs = zip(self.variant.totals, self.baseline.totals)
         return [position for position, (own, base) in enumerate(pairs) if getattr(own, field) != getattr(base, field)]
 
@@ -126,7 +129,11 @@ class Likeness:
                     break
 
     def _examples(self, position: int) -> str:
-        """Name some jobs that have work left after one pair of runs, and say why. Those in which the runs differ come first."""
+        """Return the end of a warning, which names some jobs that one pair of runs left unfinished and says why.
+
+        Each side names the jobs whose fate differs on the other side. If both left the same jobs for the same reasons, those are named
+        once.
+        """
         text = ""
         for side, other in ((self.variant, self.baseline), (self.baseline, self.variant)):
             run = side.runs[position]

@@ -19,39 +19,40 @@ POWER_FACTOR = 1.4  # a true difference of this many margins of error gets a ver
 class Summary(NamedTuple):
     """The columns of ``Comparison.table`` that come from the values alone."""
 
-    mean: float | None
-    difference: float | None
+    mean: float | None  # of the variant's values
+    difference: float | None  # the mean of the variant's value minus the baseline's; the next two are its interval
     low: float | None
     high: float | None
-    pairs: int
+    pairs: int  # how many seeds have both values
     verdict: str
-    mean_low: float | None
+    mean_low: float | None  # the interval of ``mean``
     mean_high: float | None
-    varies: bool | None
-    ratio: float | None
+    varies: bool | None  # whether the seed changes the variant's or the baseline's value
+    ratio: float | None  # the geometric mean of the ratios, if the verdict rests on it; the next two are its interval
     ratio_low: float | None
     ratio_high: float | None
-    detectable: float | None
+    detectable: float | None  # how large a difference these seeds would probably have shown
 
 
 def summarise(metric: str, values: BySeed, baseline: BySeed, direction: int, slack: float = 0) -> Summary:
-    """Compare a variant's values with the baseline's.
+    """Compare a variant's values with the baseline's. For the baseline's own row, pass the same object as both.
 
     ``direction`` is 1 if higher is better, -1 if lower is, and 0 if neither is. ``slack`` is the share by which a mean may be off because
-    failures were rare.
+    the seeds drew too few random failures (see ``rare_failures.py``). Both intervals are widened by it.
     """
     pairs = [(value, baseline[seed]) for seed, value in values.items() if seed in baseline]
-    if values is baseline:
+    is_baseline = values is baseline
+    if is_baseline:
         pairs = []
     difference = mean_interval([value - base for value, base in pairs])
-    ratio = _telling_ratio(metric, pairs, difference)
+    ratio = _usable_ratio(metric, pairs, difference)
     detectable = None
     if len(pairs) > 1:
         own_mean, base_mean = (abs(sum(side)) / len(pairs) for side in zip(*pairs))
         difference = difference.widened(slack * min(own_mean, base_mean))
         ratio = ratio.scaled_outward(1 + slack)
         detectable = _detectable(difference, ratio, base_mean)
-    verdict = "baseline" if values is baseline else _verdict(metric, pairs, difference, ratio, direction, slack)
+    verdict = "baseline" if is_baseline else _verdict(metric, pairs, difference, ratio, direction, slack)
     if verdict == TOO_FEW_FAILURES and not detectable:  # an interval of no width would claim certainty
         difference = Interval(difference.value)
         ratio = Interval()
@@ -63,7 +64,7 @@ def summarise(metric: str, values: BySeed, baseline: BySeed, direction: int, sla
     return Summary(mean.value, *difference, len(pairs), verdict, mean.low, mean.high, varies, *ratio, detectable)
 
 
-def _telling_ratio(metric: str, pairs: Sequence[tuple[float, float]], difference: Interval) -> Interval:
+def _usable_ratio(metric: str, pairs: Sequence[tuple[float, float]], difference: Interval) -> Interval:
     """Return the interval of the ratio, or an empty one if the verdict should rest on the difference."""
     if describe(metric).is_share:  # it is read in percentage points
         return Interval()
@@ -74,6 +75,7 @@ def _telling_ratio(metric: str, pairs: Sequence[tuple[float, float]], difference
 
 
 def _verdict(metric: str, pairs: Sequence[tuple[float, float]], difference: Interval, ratio: Interval, direction: int, slack: float) -> str:
+    """Return the verdict from the interval of the ratio, or from that of the difference if ``ratio`` is empty."""
     if pairs and all(is_same(metric, *pair) for pair in pairs):
         return TOO_FEW_FAILURES if slack else "same"
     if difference.value is None or difference.low is None:
@@ -82,7 +84,7 @@ def _verdict(metric: str, pairs: Sequence[tuple[float, float]], difference: Inte
     if ratio.value is None:
         is_clear = difference.excludes(0)
     else:
-        is_clear = ratio.excludes(1) and (ratio.value > 1) == is_higher
+        is_clear = ratio.excludes(1) and (ratio.value > 1) == is_higher  # the ratio and the difference must point the same way
     if not is_clear:
         return TOO_FEW_FAILURES if slack else WITHIN_NOISE
     if not direction:

@@ -3,9 +3,9 @@
 Suppose that a job fails once in ten runs, and that five seeds draw no failure. They then agree that checkpoints only cost time, and the
 interval of that difference has no width. But these seeds say nothing about what a failure does.
 
-So each run records how many failures it *expected* from each source. While all seeds together expect few from some source, the intervals
-are widened by a *slack*: the share by which the missing failures could change a mean. The expected number decides, and not the number that
-was drawn, since that would bias the verdict. There are two kinds of source:
+So each run records how many failures it *expected* from each *source* of failures. If all seeds together expect fewer than ``FAILURES_MIN``
+from some source, the confidence intervals are widened by a *slack*: the share by which the missing failures could change a mean. This goes
+by the expected number, because going by the number that was drawn would bias the verdict. There are two kinds of source:
 
 - A fault that recurs at random times (``random-failures``), whether it fails, drains or interrupts nodes, or does anything else.
 - A fault that chooses a few victims at random (``spot-interruption``, ``kill-pods``). The rare event is then that it hits one given job of
@@ -26,8 +26,9 @@ from kubesim.studies.compare.totals import Run
 if TYPE_CHECKING:
     from kubesim.faults.injector import Injector
 
-FAILURES_MIN = 10  # with as many in all seeds together, Student's interval holds
-UNSEEN_FAILURES = 3  # an event that is expected this often fails to happen in one study of twenty
+FAILURES_MIN = 10  # with this many failures in all seeds together, the confidence interval needs no slack
+# The most failures that the seeds may plausibly have missed: if three are expected, the chance of seeing none is 5 %.
+UNSEEN_FAILURES = 3
 
 
 class Rarity(NamedTuple):
@@ -46,13 +47,14 @@ class Rarity(NamedTuple):
 def expected_failures(results: Results, injector: "Injector | None") -> list[tuple[int, int, float]]:
     """Return (MTBF, MTTR, how many failures a run like this one expects) for each source. Failures of idle nodes do not count.
 
-    The random choice of victims is the source whose two times are 0.
+    A recurring source is identified by its mean time between failures (MTBF) and its mean time to repair (MTTR), in nanoseconds. All random
+    choices of victims count as one source, for which both times are 0.
     """
     if injector is None:
         return []
     seconds_in_use = dict(zip(results.nodes["name"], results.nodes["in_use_seconds"]))
     counts: dict[tuple[int, int], float] = defaultdict(float)
-    for each in injector.recurrences:
+    for each in injector.recurrences:  # one for each node or other target of a recurring fault
         end_ns = injector.target.kernel.now_ns if each.end_ns is None else each.end_ns
         used_ns = seconds_in_use.get(each.name, results.metrics["duration_seconds"]) * 1e9
         counts[each.mtbf_ns, each.mttr_ns] += min(used_ns, end_ns - each.start_ns) / each.mtbf_ns
@@ -63,7 +65,10 @@ def expected_failures(results: Results, injector: "Injector | None") -> list[tup
 
 
 def rarity(sides: Iterable[Sequence[Run]]) -> Rarity:
-    """Return the rarity of the failures in the runs of two variants, which have the same seeds."""
+    """Return the rarity of the failures in the runs of two variants, which have the same seeds.
+
+    The result has the largest slack of any source, and the counts of the rarest source. A negligible slack is ignored.
+    """
     found = [each for runs in sides for each in _rare_sources(runs)]
     notable = [each for each in found if each.slack > SAME_FRACTION]
     if not notable:

@@ -43,7 +43,10 @@ class Draws(NamedTuple):
         return cls(shuffle_nodes, span_ns=span_ns)
 
     def share(self, workload: Workload, load: float) -> float:
-        """Return the share of the trace that one slice covers, or 0 without slices. Raises ValueError if none can be drawn."""
+        """Return the share of the trace that one slice covers, or 0 without slices. Raises ValueError if none can be drawn.
+
+        The trace's arrival times have been divided by ``load``, whereas a slice's length is in the original time.
+        """
         length = self.jobs or self.span_ns
         if not length:
             return 0

@@ -112,6 +112,7 @@ def compare(
     Raises:
         ValueError: For bad input in any variant, before any run starts.
     """
+    # The options for all variants: those arguments of this function that describe the workload, and the other keyword arguments.
     shared = {name: value for name, value in locals().items() if name in WORKLOAD_OPTIONS} | options
     expanded = expand(variants, vary, UNCHANGED if changes else "")
     folders.check_format(table_format)

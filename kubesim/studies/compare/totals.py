@@ -2,6 +2,9 @@
 
 Each job of a replay has an *account*: its outcome (finished, rejected, given up or unfinished), and how much of its work is left. The
 totals sum these up. They are saved with every run, so a set of jobs is stored only as a hash of their names (a *digest*).
+
+An array whose name ends in ``_J`` has one entry per job. ``table.coded(column).where(test)`` is the mask of the rows whose text in that
+column passes the test.
 """
 
 from collections.abc import Iterable, Mapping
@@ -41,17 +44,19 @@ class Totals(NamedTuple):
         # A fault that has no end lasts until the run ends.
         fault_ends = np.nan_to_num(np.array(results.faults["end"], float), nan=results.series.array("time")[-1])
         fault_seconds = float(fault_ends.sum() - sum(results.faults["start"]))
-        offer = cls(None, until_ns, _digest([scenario.text] if scenario else []), len(fault_ends), fault_seconds)
+        faults = _digest([scenario.text] if scenario else [])
+        common = cls(None, until_ns, faults, len(fault_ends), fault_seconds)  # the fields that need no trace
         if trace is None:
-            # Controllers name their Pods at random, so those are only counted. What they were given to do is to run until the time limit.
+            # Without a trace there are no jobs, and controllers name their Pods at random. The totals are only tested for equality, so
+            # numbers serve as well: the time limit for the work given, and the Pods that were never scheduled for those that started.
             unscheduled = results.metrics["pods_unscheduled"]
             succeeded = int(results.pods.coded("phase").where("Succeeded".__eq__).sum())
-            return offer._replace(given=str(until_ns), started=unscheduled, ended=succeeded, shortfall={"never_served": unscheduled})
+            return common._replace(given=str(until_ns), started=unscheduled, ended=succeeded, shortfall={"never_served": unscheduled})
         jobs = results.jobs
         name_J = jobs.array("name")
         outcome = jobs.coded("outcome")
         ended = [_digest(sorted(name_J[outcome.where(each.__eq__)])) for each in (FINISHED, REJECTED, GIVEN_UP)]
-        return offer._replace(
+        return common._replace(
             given=_digest(sorted(trace.job_names())),
             started=_digest(sorted(name_J[~np.isnan(jobs.array("started"))])),
             ended=_digest(ended),
@@ -116,8 +121,9 @@ def _causes(results: Results, trace: Trace, until_ns: int | None) -> dict[str, s
 
 
 def _cause(job: Mapping[str, Any], until_ns: int | None) -> str:
+    """Return why one job has work left, as words that follow its name."""
     if job["state"] != "Running":
         return CAUSES.get(job["state"], WAS_REJECTED)
-    if job["duration"] is None:
+    if job["duration"] is None:  # a service, whose work left is the time in which it did not run
         return f"was down for {duration(job['left_pod_seconds'] / job['pods'])}"
     return "was on a node, but did no work" if until_ns is None else "was on a node when until ended the run"

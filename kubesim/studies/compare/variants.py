@@ -27,6 +27,7 @@ from kubesim.workload.traces.reading import read_trace
 VARIANTS_MAX = 32
 COMBINATIONS_MAX = 256  # of the variants with the varied options' values
 ADAPTIVE_PERCENTAGE = 0  # upstream's default for percentageOfNodesToScore, which then shrinks as the cluster grows
+# The options that affect how the workload is read are the parameters of the functions that read it.
 _TRACE_OPTIONS = signature(read_trace).parameters.keys() & signature(replay).parameters.keys()
 WORKLOAD_OPTIONS = (signature(read_workload).parameters.keys() | _TRACE_OPTIONS) - {"nodes", "status"}
 Options = Mapping[str, Any]
@@ -64,11 +65,11 @@ class Variant(NamedTuple):
 def expand(variants: Mapping[str, Options] | None, vary: Vary | None, control: str = "") -> dict[str, tuple[Options, Setting]]:
     """Return the options and the setting of each combination of a variant with the varied values, by name. Raises ValueError.
 
-    ``control`` is the name for a variant without any options. If it is given, such a variant comes first, as the baseline; it is added
-    unless ``variants`` has one.
+    With ``control``, the first variant, and so the baseline, is one without any options. It is taken from ``variants`` if they have such
+    a variant, and is otherwise added under the name ``control``. The replay of a recording needs this unchanged variant.
     """
     if control and isinstance(variants, Mapping | None):
-        if vary:  # the one control is the baseline of all combinations, so their settings must not group them by value
+        if vary:  # settings with varied values would give each value its own baseline, so they are replaced by plain ones
             others = {name: (options, Setting(name, {})) for name, (options, _) in expand(variants, vary).items()}
             return {control: ({}, Setting(control, {})), **others}
         variants = variants or {}
@@ -80,6 +81,11 @@ def expand(variants: Mapping[str, Options] | None, vary: Vary | None, control: s
     if not axes:
         settings = _implied_settings(variants)
         return {str(name): (options, setting) for (name, options), setting in zip(variants.items(), settings)}
+    return _combinations(variants, axes)
+
+
+def _combinations(variants: Mapping[str, Options], axes: dict[str, dict[str, Any]]) -> dict[str, tuple[Options, Setting]]:
+    """Combine each variant with each value of the varied options, under a name such as "fifo at load=2"."""
     expanded: dict[str, tuple[Options, Setting]] = {}
     for combination in product(*axes.values()):
         labels = dict(zip(axes, combination))
@@ -93,8 +99,9 @@ def expand(variants: Mapping[str, Options] | None, vary: Vary | None, control: s
 
 
 def _check_variants(variants: Mapping[str, Options], axes: Mapping[str, Mapping[str, Any]]) -> None:
-    is_counted = isinstance(variants, Mapping) and len(variants) <= VARIANTS_MAX
-    count = len(variants) * prod(map(len, axes.values())) if is_counted else 0
+    """Raise ValueError unless there is a valid number of variants, each of them a dict that sets no varied option."""
+    is_small_dict = isinstance(variants, Mapping) and len(variants) <= VARIANTS_MAX
+    count = len(variants) * prod(map(len, axes.values())) if is_small_dict else 0
     if not 2 <= count <= COMBINATIONS_MAX:
         in_all = f", or 2 to {COMBINATIONS_MAX} combinations with the varied values" if axes else ""
         raise ValueError(f"expected 2 to {VARIANTS_MAX} variants, as a dict from name to arguments of Cluster or replay{in_all}")
@@ -106,7 +113,7 @@ def _check_variants(variants: Mapping[str, Options], axes: Mapping[str, Mapping[
 
 
 def _axes(vary: Vary | None) -> dict[str, dict[str, Any]]:
-    """Return the values of each varied option, by label."""
+    """Return the *axes*: the values of each varied option by their labels, as in ``{"load": {"1": 1, "2": 2}}``."""
     if not isinstance(vary, Mapping | None):
         raise ValueError(f'vary is {vary!r:.60}; expected a dict from option to its values, such as {{"load": [1, 2]}}')
     axes = {}
@@ -150,7 +157,8 @@ def prepare(
     variants: dict[str, Variant] = {}
     for name, (own, setting) in expanded.items():
         options = merged[name]
-        workload = None if own.keys() & WORKLOAD_OPTIONS else reader.read(options)  # an error in shared inputs names no variant
+        # The shared workload is read outside the ``try``, so that an error in it is not blamed on this variant.
+        workload = None if own.keys() & WORKLOAD_OPTIONS else reader.read(options)
         try:
             if "seed" in options:
                 raise ValueError("expected a dict of arguments of Cluster, without a seed")

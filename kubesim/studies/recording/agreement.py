@@ -3,6 +3,8 @@
 A *variant* is a configuration with which the recording is replayed, once for each seed. The first variant, the *baseline*, is the unchanged
 cluster. The distance between its mean and the recorded value is the *error* of the replay. Another variant counts as different from the
 baseline only if the difference is larger than that error.
+
+A *row* is a dict with the figures of one measure for one variant; ``Agreement`` lists its keys.
 """
 
 from collections import defaultdict
@@ -82,9 +84,9 @@ class Agreement:
             if error is None or row["mean"] is None:
                 verdict = UNKNOWN
             elif row is base:
-                verdict = _fit(row, error, MEASURES[name])
+                verdict = _baseline_verdict(row, error, MEASURES[name])
             else:
-                verdict = _difference(row, base, error, MEASURES[name])
+                verdict = _variant_verdict(row, base, error, MEASURES[name])
             self.rows.append({**row, "error": error, "verdict": verdict})
 
     def limited(self, verdict: str, mean: float, baseline: float) -> str:
@@ -108,7 +110,7 @@ class Agreement:
         lines = [self._baseline_sentence(list(base.values()))]
         lines += [self._variant_sentence(variant, base) for variant in self._variants[1:]]
         for name, row in base.items():
-            is_wait = self._recorded.get(f"{name}_shares")
+            is_wait = self._recorded.get(f"{name}_shares")  # only a wait has the workloads' shares of it
             if is_wait and row["verdict"] in (NEAR, MISSED) and row["error"] >= GAP_SECONDS_MIN:
                 lines.append(self._cause_of_gap(row))
         return "\n".join(lines)
@@ -168,8 +170,9 @@ class Agreement:
 
 def _is_worth_showing(recorded: float | None, simulated: list[float]) -> bool:
     """Whether a measure has a value other than 0 somewhere, or is known of only one side: the recording or the replays."""
-    is_one_sided = (recorded is None) == bool(simulated)  # true if only the replays, or only the recording, have a value
-    return is_one_sided or bool(recorded) or any(simulated)
+    if recorded is None:
+        return bool(simulated)
+    return not simulated or recorded != 0 or any(simulated)
 
 
 def _spread(values: list[float]) -> Object:
@@ -179,16 +182,16 @@ def _spread(values: list[float]) -> Object:
     return {"mean": round(fmean(values), 4), "min": min(values), "max": max(values), "stdev": round(deviation, 4)}
 
 
-def _fit(row: Object, error: float, measure: Measure) -> str:
-    """Return the baseline's verdict."""
+def _baseline_verdict(row: Object, error: float, measure: Measure) -> str:
+    """Return whether the recorded value is within the range of the baseline's runs, near it, or missed."""
     if row["min"] <= row["recorded"] <= row["max"]:
         return WITHIN
     tolerance = 2 * row["stdev"] + max(measure.resolution, NEAR_SHARE * row["recorded"])
     return NEAR if error <= tolerance else MISSED
 
 
-def _difference(row: Object, base: Object, error: float, measure: Measure) -> str:
-    """Return the verdict of another variant."""
+def _variant_verdict(row: Object, base: Object, error: float, measure: Measure) -> str:
+    """Return whether another variant is higher or lower than the baseline, or differs by too little to tell."""
     difference = row["mean"] - base["mean"]
     resolution = measure.resolution if measure.unit else 0  # between two replays, only times are inexact; counts are not
     if abs(difference) <= max(row["stdev"] + base["stdev"], error, resolution):
@@ -205,6 +208,7 @@ def _value(row: Object, column: str) -> str:
 
 
 def _range(row: Object) -> str:
+    """Format the mean over the seeds, and their range if they differ, as in "3 s [2 to 5]"."""
     low = number(row["min"])
     high = number(row["max"])
     return _value(row, "mean") + ("" if low == high else f" [{low} to {high}]")

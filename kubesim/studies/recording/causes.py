@@ -10,6 +10,9 @@ for logs in which all clients have the same user name.
 A simulated Pod has another name and node than its recorded counterpart. So the eviction or deletion of a workload's Pod is replayed as that
 of any Pod of the workload, and the evictions from a cordoned node are replayed as one drain of that node.
 
+``CauseFinder.add`` passes each write to a handler. ``_on_pod`` follows Pods, ``_on_scale`` takes writes to the scale subresource, and
+``_on_object`` takes all others. It passes them on to ``_on_deletion``, or to ``_on_version`` and for a node also to ``_on_node``.
+
 ``Notes`` collects warnings about what cannot be replayed: ``GAP`` for a write that the log has missed, and ``BODILESS`` for one that was
 logged without its object.
 """
@@ -137,6 +140,8 @@ class CauseFinder:
         return self.causes[-1]
 
     def _on_scale(self, write: Write) -> None:
+        """Add an update of the replicas for a write to the scale subresource, unless it changes nothing, is outdated or scales an effect.
+        """
         old = self._previous(write.identity)
         replicas = value_at(write.obj, "spec.replicas") or 0
         if old is None:
@@ -147,7 +152,7 @@ class CauseFinder:
             self._latest[write.identity] = with_field(new, ("metadata", "generation"), generation_of(old) + 1)
 
     def _on_object(self, write: Write) -> None:
-        """Compare an object with its previous version."""
+        """Take a write of a whole object, or its deletion. Skip effects, outdated versions, and objects whose deletion was seen already."""
         old = self._previous(write.identity)
         known = write.obj or old  # a deletion may come without its object
         uid = value_at(known, "metadata.uid")
@@ -171,6 +176,7 @@ class CauseFinder:
             self._on_version(write, None if is_replacement else old)
 
     def _on_deletion(self, write: Write, old: Object | None, last: Object) -> None:
+        """Add the deletion of an object. ``old`` is its previous version, and ``last`` the version in this write if there is one."""
         self._latest[write.identity] = None
         # The clean-up of a finished Job or Pod is not replayed. If its work starts later in the replay, it would be cut short.
         if old is None or _has_finished(last) or _has_finished(old) or "ttl-after-finished" in write.actor:
@@ -219,29 +225,38 @@ class CauseFinder:
             booting.time_ns = self.history.node_starts_ns[write.name] = write.time_ns
             booting.obj = redacted(new)
             if cause is not None and cause is not booting:
-                self.causes.pop()
+                self.causes.pop()  # this write's update, which the creation now includes
             if is_true(new, "Ready"):
                 del self._booting[write.name]
-        elif old is not None and is_true(old, "Ready") and not is_true(new, "Ready"):
-            failure = self._cause(write, FAIL)
-            if status_of(new, "Ready") == "Unknown":
-                failure.time_ns -= DETECTION_NS
-                failure.noise_ns = DETECTION_NOISE_NS
-            # The node's new conditions are replayed too. The simulated heartbeats come at other times than the real ones, so the
-            # simulated controller alone would notice the failure up to ten seconds late.
-            detection = self._cause(write, UPDATE)
-            detection.fields = {CONDITIONS: redacted(new)["status"].get("conditions")}
-            failure.by_autoscaler = detection.by_autoscaler = _concerns_autoscaler(write, new)
-        elif old is not None and is_true(new, "Ready") and not is_true(old, "Ready"):
+        elif old is not None and is_true(old, "Ready") != is_true(new, "Ready"):
+            self._on_readiness_change(write, new)
+
+    def _on_readiness_change(self, write: Write, node: Object) -> None:
+        """Add the recovery of a node that has become ready again, or the failure of one that is no longer ready."""
+        if is_true(node, "Ready"):
             self._cause(write, RESTORE)
+            return
+        failure = self._cause(write, FAIL)
+        if status_of(node, "Ready") == "Unknown":  # it failed earlier, and has only now been noticed
+            failure.time_ns -= DETECTION_NS
+            failure.noise_ns = DETECTION_NOISE_NS
+        # The node's new conditions are replayed too. The simulated heartbeats come at other times than the real ones, so the
+        # simulated controller alone would notice the failure up to ten seconds late.
+        detection = self._cause(write, UPDATE)
+        detection.fields = {CONDITIONS: redacted(node)["status"].get("conditions")}
+        failure.by_autoscaler = detection.by_autoscaler = _concerns_autoscaler(write, node)
 
     def _on_pod(self, write: Write) -> None:
         """Update a Pod's lifecycle. Add a cause if it was evicted or killed, or if no simulated controller would make this Pod."""
         name = key(write.namespace, write.name)
         obj = write.obj or {}
         lifecycle = self._lifecycles.get(name)
+
+        # What was known before this write.
         was_evicted = lifecycle is not None and lifecycle.is_evicted
         was_leaving = lifecycle is None or bool(lifecycle.deleted_ns or lifecycle.ended_ns)
+
+        # Update the lifecycle.
         is_whole = bool(value_at(obj, "metadata.uid") and value_at(obj, "spec.containers"))  # not just a patch, binding or eviction
         if is_whole:
             lifecycle = self._lifecycles[name] = self._on_whole_pod(write, obj)
@@ -253,13 +268,15 @@ class CauseFinder:
             self._on_part_of_pod(write, obj, lifecycle)
         if write.subresource == "resize" or (is_whole and pod_requests(obj["spec"]) != lifecycle.requests):
             self._notes.add("Pods that were resized in place keep their first requests", name)
+
+        # Add the causes.
         if lifecycle.is_evicted and not was_evicted:
             self._on_eviction(write, lifecycle)
-        if name not in self._simulated_pods:
+        if name not in self._simulated_pods:  # no simulated controller makes this Pod, so it is replayed like any other object
             had_finished = lifecycle.exit_code is not None and write.verb != CREATE
             if (is_whole or write.verb == DELETE) and not had_finished:
                 self._on_object(write)
-        elif write.verb == DELETE and write.is_by_user:
+        elif write.verb == DELETE and write.is_by_user:  # a user has killed a Pod of a workload
             is_forced = write.delete_options.get("gracePeriodSeconds") == 0
             if is_forced or not was_leaving:
                 cause = self._cause(write, KILL)
@@ -268,6 +285,7 @@ class CauseFinder:
                 cause.delete_options = {"gracePeriodSeconds": 0} if is_forced else {}
 
     def _on_whole_pod(self, write: Write, pod: Object) -> PodLifecycle:
+        """Take a write that has the whole Pod, and return the Pod's updated lifecycle."""
         is_first = uid_of(pod) not in self.history.pods
         # In an audit log, a deletion with a grace period leaves the Pod in place. A watch event, which has no actor, is always final.
         is_graceful = write.actor and pod["metadata"].get("deletionGracePeriodSeconds")
@@ -315,7 +333,11 @@ class CauseFinder:
             cause.fields[TEMPLATE] = {**cause.fields[TEMPLATE], "spec": spec}  # type: ignore[dict-item]
 
     def _on_eviction(self, write: Write, lifecycle: PodLifecycle) -> None:
-        """Add a drain for the first eviction from a cordoned node, since the simulated node has other Pods. Else add the eviction."""
+        """Add the cause for a Pod's eviction.
+
+        The first eviction from a cordoned node becomes a drain of that node, because the simulated node has other Pods; later ones add
+        nothing. Any other eviction is replayed on a Pod of the same workload.
+        """
         node = self._previous(("nodes", "", lifecycle.node))
         if node is not None and is_cordoned(node):
             if lifecycle.node not in self._draining:

@@ -2,6 +2,9 @@
 
 A *played* resource or field is one whose changes a replay repeats. An *effect* is an object that a simulated controller makes by itself,
 such as a Deployment's ReplicaSet; none of its fields is played.
+
+``changed_fields`` returns the played fields that differ, and ``UnreplayedChanges`` warns of the rest. Both compare *redacted* objects,
+which have only what ``kubesim snapshot`` keeps, because the dump that precedes the log may have no more than that.
 """
 
 import re
@@ -54,6 +57,7 @@ class UnreplayedChanges:
 
     def _unplayed(self, write: Write) -> list[str]:
         """Return what a write changes that is not replayed: the paths of fields, or "binding", "scale" or "deletion"."""
+        # Remember this version, and find the previous one.
         earlier = self._latest.get(write.identity)
         is_whole = value_at(write.obj, "metadata.uid") and write.subresource not in ("scale", "binding", "eviction")
         if is_whole:
@@ -66,13 +70,17 @@ class UnreplayedChanges:
                 old = completed(earlier.unpack())
         if old is None:
             return []
+
+        # Writes that are judged without comparing fields.
         if write.subresource == "binding":  # by another scheduler
             return ["binding"]
         if write.verb == DELETE or write.subresource == "scale":
+            # A user has deleted or scaled an effect, such as a Deployment's ReplicaSet. For a Pod, ``causes.py`` replays that.
             is_left_out = write.is_by_user and is_effect(old) and write.resource != "pods"
             return [write.subresource or "deletion"] if is_left_out else []
         if not is_whole or value_at(write.obj, "metadata.uid") != old["metadata"].get("uid"):
             return []
+
         new = completed(write)
         played = {} if is_effect(new) else _played_fields(new) | _played_fields(old)
         differing = _differences(_all_fields(redacted(old)), _all_fields(redacted(new)))
@@ -124,7 +132,10 @@ def _all_fields(obj: Object) -> Fields:
 
 
 def _played_fields(obj: Object) -> Fields:
-    """Return the fields of an object that no simulated component writes."""
+    """Return the played fields of an object, which are those that no simulated component writes.
+
+    They are the labels and, for most kinds, the whole spec. Of Nodes, Pods, claims and Services, only a few fields are played.
+    """
     spec = obj.get("spec") or {}
     fields: Fields = {("metadata", "labels"): dict(labels_of(obj)) or None}
     if obj["kind"] == "Node":
@@ -137,6 +148,7 @@ def _played_fields(obj: Object) -> Fields:
 
 
 def _differences(before: Fields, after: Fields) -> Fields:
+    """Return the fields that differ, with their values in ``after``. A removed field has the value None."""
     return {path: after.get(path) for path in before | after if before.get(path) != after.get(path)}
 
 
@@ -155,7 +167,8 @@ def changed_fields(kind: Kind, old: Object, new: Object) -> Fields:
     # field explains shows that the template has changed.
     is_redacted = template == value_at(kind.default(redacted(old)), "spec.template")
     may_differ = not is_redacted or (generation_of(new) > generation_of(old) and not fields)
-    if TEMPLATE in fields or (template != value_at(new, "spec.template") and may_differ):
+    has_hidden_change = may_differ and template != value_at(new, "spec.template")
+    if TEMPLATE in fields or has_hidden_change:
         marks = {"kubesim.dev/revision": str(generation_of(new))} if new["kind"] != "Job" else {}  # a Job does not roll out
         fields[TEMPLATE] = with_annotations({"metadata": {}, **after[TEMPLATE]}, marks)  # type: ignore[dict-item]
     return fields

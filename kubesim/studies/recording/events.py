@@ -3,6 +3,9 @@
 An *event* is one entry of such a log, and a ``Write`` is what it did to one object. Reads, failed requests and dry runs are dropped. The
 writes of the *played* resources, whose changes a replay repeats, are kept whole. Of all other resources, little more than the time is kept,
 so that a large log fits into memory.
+
+Two kinds of write are set aside until all files are read. A watch event may have no time, which is then estimated from the other events.
+And GKE does not mark dry runs: they show only as objects without a resourceVersion, in a log whose other objects have one.
 """
 
 import pickle
@@ -125,7 +128,8 @@ class _Log:
 
     def __init__(self, notes: Notes) -> None:
         self.played: list[PackedWrite] = []
-        # Of other kinds, one write a second is enough to name the kind, and to show that the log has no gap.
+        # The writes of the other resources, by (resource, second). One a second is enough to name the resource in a warning, and to show
+        # that the log has no gap.
         self.others: dict[tuple[str, int], PackedWrite] = {}
         self.undated: list[Write] = []  # watch events without a time
         self.unversioned: list[Write] = []  # GKE's entries whose object has no resourceVersion; they are dry runs if ``has_versions``
@@ -134,9 +138,13 @@ class _Log:
         self._notes = notes
 
     def read(self, file: InputFile, is_named: bool) -> None:
-        """Take a file's events. One that has none is an error if the user has named it, and else a stray file of a folder."""
+        """Take a file's events, and note what is damaged.
+
+        ``is_named`` is true if the user gave this file, and false if it was found in a folder or archive. A file in which nothing can be
+        read raises ValueError in the first case, and is skipped in the second.
+        """
         has_events = False
-        first_problem = ""
+        first_problem = ""  # the place of the first malformed event
         try:
             for line, record in json_values(text_blocks(file.chunks, file.name, JSON_CUT)):
                 try:
@@ -160,6 +168,7 @@ class _Log:
             self._notes.add("files without events are skipped", file.name)
 
     def _on_event(self, event: Object, source: str) -> None:
+        """Keep the writes of one audit or watch event from the file ``source``, or set them aside until all files are read."""
         if "stage" in event:  # an audit Event; otherwise it is a watch event
             for write in _audited(event):
                 self.has_versions |= bool(value_at(write.obj, "metadata.resourceVersion"))
@@ -208,14 +217,18 @@ def _audited(event: Object) -> Iterator[Write]:
     time_ns = parse_time(event.get("requestReceivedTimestamp") or event["stageTimestamp"])
     resource = f"{target['resource']}.{target.get('apiGroup') or ''}".rstrip(".")
     subresource = target.get("subresource") or ""
+
+    # Find the written object, ``body``.
     request = event.get("requestObject")
     body = event.get("responseObject")
     if body is None or body.get("kind") in ("Status", "PartialObjectMetadata"):
-        # The response is not the object. The request is, for a create or an update; for a subresource, it is at least a part of it.
+        # The response does not have the object, so fall back on the request. That of a create or an update is the whole object, and that
+        # for a subresource is at least a part of it.
         is_usable = event["verb"] in (CREATE, UPDATE) or (subresource and isinstance(request, dict))
         body = request if is_usable else None
         if body is None and "responseObject" in event and verb == UPDATE:  # only the metadata has changed
             return
+
     actor = f"{value_at(event, 'user.username') or ''} {event.get('userAgent') or ''}"
     options = (request or {}) if verb == DELETE else {}
     objects = [body]
@@ -232,6 +245,7 @@ def _audited(event: Object) -> Iterator[Write]:
 
 
 def _has_taken_effect(event: Object) -> bool:
+    """Whether an audit Event is that of a completed, successful request that was no dry run."""
     code = value_at(event, "responseStatus.code") or 0
     if event["stage"] != "ResponseComplete" or not 200 <= code < 300:
         return False

@@ -1,6 +1,9 @@
 """Follow the lifecycles of Pods and nodes through their writes, and compute measures such as the mean wait for a node.
 
 One ``History`` follows the recording and another follows the simulation, so both are measured in the same way.
+
+The measures cover the time from the start to the *end* of the recording. A Pod that was created in that time may get its node later, so
+waits are followed further, up to the *horizon*.
 """
 
 from collections import defaultdict
@@ -68,7 +71,10 @@ class PodLifecycle:
     nominated_node: str = ""  # the first node on which it preempted
 
     def wait_ns(self, until_ns: int | None, horizon_ns: int) -> int:
-        """Return the time from the Pod's creation to ``until_ns``, or to its end if that is None; but not beyond ``horizon_ns``."""
+        """Return how long the Pod waited for an event, such as its binding, that came at ``until_ns``.
+
+        If that is None, the event never came, and the wait lasts until the Pod was deleted or ended. No wait goes beyond ``horizon_ns``.
+        """
         last_ns = until_ns or self.deleted_ns or self.ended_ns or horizon_ns
         return max(min(last_ns, horizon_ns) - self.created_ns, 0)
 
@@ -200,7 +206,10 @@ class History:
         }
 
     def _waits(self, name: str, ends: list[tuple[PodLifecycle, int | None]], horizon_ns: int) -> Measures:
-        """Return the mean time from the Pods' creation to their ``ends``, and the workloads that add most to it."""
+        """Return the measure ``name``, a mean wait, with the workloads that add most to it and their reasons.
+
+        ``ends`` has each Pod with the time at which its wait ended, or with None if it never did.
+        """
         failed_nodes = {each.node for each in self.pods.values() if each.is_lost}
         shares: defaultdict[str, float] = defaultdict(float)
         reasons = {}

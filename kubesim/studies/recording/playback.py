@@ -100,9 +100,11 @@ class Playback:
             self._history.on_node(time_ns, name_of(obj), is_removal(request, obj, revision))
 
     def _at(self, time_ns: int, cause: Cause) -> None:
+        """Schedule a cause for an absolute time, or for now if that has passed."""
         self._cluster.at(Nanoseconds(max(time_ns - self._cluster.kernel.now_ns, 0)), partial(self._play, cause))
 
     def _play(self, cause: Cause, cluster: Cluster) -> None:
+        """Carry out one cause. If the simulation refuses it, add a warning."""
         live = cluster.apiserver.peek(cause.resource, cause.namespace, cause.name)
         subject = f"{cause.resource} {key(cause.namespace, cause.name)}"
         try:
@@ -141,7 +143,8 @@ class Playback:
             if cause.resource == "jobs.batch" and live["status"].get("active"):
                 self._notes.add("Jobs are cut short, since the recording uses their name again", key(cause.namespace, cause.name))
             cluster.delete(cause.resource, cause.name, cause.namespace, gracePeriodSeconds=0)
-        # Remove what the real cluster has assigned, such as the uid, the node and the volume.
+        # Remove what the real cluster has assigned, such as the uid, the node and the volume. ``without(obj, SECTION, keys)`` drops keys
+        # from a section of an object, or from its top level if SECTION is "".
         obj = without(without_assigned_fields(obj, lambda kind, name: False), "metadata", {*SERVER_FIELDS, "finalizers"})
         if cause.resource == "pods":
             spec = without_label_key_terms(without(obj["spec"], "", ASSIGNED_FIELDS))
@@ -152,6 +155,7 @@ class Playback:
         cluster._call("create", cause.resource, cause.namespace, obj=without(obj, "", ("status",)))
 
     def _update(self, cause: Cause, live: Object) -> None:
+        """Write the cause's fields into the object. A change of the status, which only nodes have, takes a second request."""
         new = live
         for path, value in cause.fields.items():
             if path == TAINTS:  # keep the simulated taints that follow from the node's conditions

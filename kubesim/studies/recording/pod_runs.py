@@ -12,7 +12,7 @@ from typing import NamedTuple
 from kubesim.api.meta import uid_of
 from kubesim.kubelet.models.contract import PodBehaviour
 from kubesim.kubelet.pod_state import NEVER_NS
-from kubesim.snapshot.start_ups import StartUp, Workload, workload_key
+from kubesim.snapshot.start_ups import StartUp, Workload, own_behaviour, workload_key
 from kubesim.studies.recording.history import History, PodLifecycle, TemplateKey, runs_to_completion, template_key
 from kubesim.studies.recording.notes import Notes
 from kubesim.types import Object
@@ -85,6 +85,11 @@ def _rest_of(run: PodRun, done_ns: int) -> PodRun:
 
 
 def _new_runs(history: History, notes: Notes) -> dict[TemplateKey | Workload, list[PodRun]]:
+    """Return the runs of the Pods that were created during the recording, each listed under both its template and its workload.
+
+    A run is *interrupted* if its Pod was deleted before it finished or got ready. Such runs are kept only for a template or workload that
+    has no whole run.
+    """
     whole: dict[TemplateKey | Workload, list[PodRun]] = {}
     interrupted: dict[TemplateKey | Workload, list[PodRun]] = {}
     for pod in history.new_pods():
@@ -113,6 +118,7 @@ class RecordedBehaviours:
         self._run_by_uid: dict[str, PodRun | None] = {}
 
     def __call__(self, pod: Object, behaviour: PodBehaviour) -> PodBehaviour:
+        """Return the Pod's behaviour with the times of its run. A Pod keeps its run, however often the kubelet asks."""
         uid = uid_of(pod)
         if uid not in self._run_by_uid and "startTime" in pod.get("status", ()):  # it ran before the recording
             return self._with_stop(pod, behaviour, self._runs.dumped.get(uid))
@@ -124,6 +130,7 @@ class RecordedBehaviours:
         return self._with_stop(pod, behaviour, run)
 
     def _next_run(self, pod: Object) -> PodRun | None:
+        """Return the next recorded run of the Pod's template, or else of its workload. Without either, a Job's Pod gets the usual work."""
         for group in (template_key(pod), workload_key(pod)):
             if runs := self._runs.new.get(group):
                 self._counts[group] += 1
@@ -140,17 +147,17 @@ class RecordedBehaviours:
         behaviour = behaviour.copy()
         for container in pod["spec"]["containers"]:
             if "preStop" not in container.get("lifecycle", ()):  # the simulated hook takes its own time
-                own = behaviour.by_container[container["name"]] = behaviour.of(container["name"]).copy()
-                own.stop_delay_ns = stop_ns
+                own_behaviour(behaviour, container).stop_delay_ns = stop_ns
         return behaviour
 
 
 def _with_start_and_work(pod: Object, behaviour: PodBehaviour, run: PodRun) -> PodBehaviour:
+    """Return a copy of ``behaviour`` with the run's start-up. A Pod that runs to completion also gets its work and exit code."""
     is_never_ready = run.start_up.probing_ns == NEVER_NS
     start_up = run.start_up._replace(probing_ns=0) if is_never_ready else run.start_up
     behaviour = start_up.scripted(pod, behaviour).copy()
     for container in pod["spec"]["containers"]:
-        own = behaviour.by_container[container["name"]] = behaviour.of(container["name"]).copy()
+        own = own_behaviour(behaviour, container)
         if is_never_ready and "startupProbe" not in container:
             own.ready_after_ns = None
         if runs_to_completion(pod):

@@ -39,7 +39,8 @@ class Recording:
     Attributes:
         causes: What is replayed, oldest first.
         runs: What the Pods did.
-        noise_ns: How far the recording's times are uncertain: nine of ten writes follow the time in their status within it. At least 1 s.
+        noise_ns: How uncertain the recording's times are: the 90th percentile of the lag from a time in a Pod's status to the write of
+            that status, but at least 1 s.
         end_ns: The time of the last write.
         is_cut_off: Whether Pods were still waiting then, so that their waits are not known.
         measures: What the real cluster did.
@@ -79,7 +80,11 @@ def read_recording(dumps: Sequence[Any], changes: Any, progress: Callable[[str],
 
 
 def _after_dump(writes: list[PackedWrite], snapshot: Snapshot, source: str, notes: Notes) -> list[PackedWrite]:
-    """Return the writes that follow the dump. Name long silences, and the objects that existed at its time but are not in it."""
+    """Return the writes that follow the dump.
+
+    Also warn of two signs of a gap: a long time without any write, and an object that the log shows to exist at the time of the dump,
+    although the dump lacks it.
+    """
     if not writes:
         raise ValueError("; ".join([f"{source}: there is no write", *notes.warnings(), EXPECTED]))
     first = bisect_left(writes, snapshot.now_ns, key=attrgetter("time_ns"))
@@ -101,6 +106,7 @@ def _after_dump(writes: list[PackedWrite], snapshot: Snapshot, source: str, note
 
 
 def _find_causes(writes: list[PackedWrite], snapshot: Snapshot, source: str, notes: Notes) -> CauseFinder:
+    """Pass all writes to a ``CauseFinder``, and return it. Malformed writes are skipped. Raises ValueError if nothing is usable."""
     finder = CauseFinder(snapshot, notes)
     problems = []
     for write in map(PackedWrite.unpack, writes):
@@ -120,6 +126,7 @@ def _find_causes(writes: list[PackedWrite], snapshot: Snapshot, source: str, not
 
 
 def _recording(finder: CauseFinder, end_ns: int, source: str, notes: Notes) -> Recording:
+    """Build the recording from the causes and the history that ``finder`` has collected. ``end_ns`` is the time of the last write."""
     history = finder.history
     measures = history.measures(end_ns, end_ns)
     if "pods" not in finder.resources_with_objects or "pods" in notes.subjects[BODILESS]:
@@ -138,7 +145,7 @@ def _recording(finder: CauseFinder, end_ns: int, source: str, notes: Notes) -> R
 
 
 def _remove_recorded_controllers(snapshot: Snapshot, notes: Notes) -> None:
-    """Remove from the dump the HPAs and CronJobs, whose recorded writes are among the causes."""
+    """Remove the HorizontalPodAutoscalers and CronJobs from the dump. What they did is among the causes, and must not happen twice."""
     texts = {
         AUTOSCALERS: "scalings are replayed as recorded, which is wrong if a variant changes the requests, targets or load of",
         "cronjobs.batch": "the recorded Jobs are replayed in place of the schedules of",
@@ -160,7 +167,10 @@ def _add_recorded_work(snapshot: Snapshot, runs: RecordedRuns) -> None:
 
 
 def _add_references(snapshot: Snapshot, causes: list[Cause], notes: Notes) -> None:
-    """Add to the dump what the causes refer to."""
+    """Add to the dump what the causes refer to, such as Namespaces, PriorityClasses and Secrets, so that their Pods are admitted.
+
+    A class that is created during the recording is added as it was recorded. Anything else gets a placeholder.
+    """
     for cause in causes:
         if cause.verb == CREATE and cause.resource in (PRIORITIES, RUNTIMES) and not snapshot.get(cause.resource, "", cause.name):
             snapshot.put(cause.resource, snapshot.with_identity(cause.resource, cause.obj))  # in place of a stand-in

@@ -32,7 +32,11 @@ class SerialExecutor(Executor):
 
 
 class LocalPool(Executor):
-    """A pool of independent worker processes. In a standard process pool, the death of one worker would fail every task."""
+    """A pool of independent worker processes. In a standard process pool, the death of one worker would fail every task.
+
+    Each worker is a *slot* with a single process of its own. For each task, a thread takes an idle slot, sends the task to that process,
+    and waits for the result.
+    """
 
     def __init__(self, workers: int) -> None:
         self._threads = ThreadPoolExecutor(workers)
@@ -47,6 +51,7 @@ class LocalPool(Executor):
         return self._threads.submit(self._run, lambda process: process.submit(fn, *args, **kwargs).result())
 
     def _run(self, task: Callable[[Any], Any]) -> Any:
+        """Call ``task`` with the executor of an idle slot. If its process dies, start a new one and try once more."""
         slot = self._idle_slots.get()
         try:
             for _attempt in range(2):

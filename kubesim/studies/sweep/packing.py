@@ -2,6 +2,9 @@
 
 A worker may run on another machine, so ``pack`` includes the code of the user's own modules. ``fingerprint`` lets a later process
 recognise the same sweep and resume it.
+
+A fingerprint is computed recursively: a value is taken apart into components, such as a function's bytecode, defaults and the globals that
+it uses, and the hashes of those are hashed together. A function or class of a library counts only by its name.
 """
 
 import hashlib
@@ -64,6 +67,7 @@ def pack(value: Any) -> bytes:
 
 
 def _dump(value: Any, by_value: list[ModuleType]) -> bytes:
+    """Pickle and compress a value. What it uses from the modules ``by_value`` is included as code, and not just by name."""
     for module in by_value:
         cloudpickle.register_pickle_by_value(module)
     try:
@@ -139,6 +143,7 @@ def _pickle_components(value: Any) -> list[Any]:
 
 
 def _referenced_names(code: CodeType) -> Iterator[str]:
+    """Yield the global and attribute names that some code uses, including those in its nested functions."""
     yield from (name for name in code.co_names if not name.startswith("__"))
     for constant in code.co_consts:
         if isinstance(constant, CodeType):

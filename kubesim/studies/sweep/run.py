@@ -119,6 +119,7 @@ def _execute(executor: Executor, tasks: Mapping[Key, tuple[Any, ...]]) -> Genera
     finished: SimpleQueue[Future[Outcome]] = SimpleQueue()
 
     def collect(running_max: int) -> Iterator[tuple[Key, Outcome]]:
+        """Yield the outcomes that have arrived, and wait for more while over ``running_max`` tasks are unfinished."""
         while len(running) > running_max or not finished.empty():
             future = finished.get()
             yield running.pop(future), _outcome(future)
