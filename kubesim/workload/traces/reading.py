@@ -6,6 +6,7 @@ docs/reference/trace-formats.md describes the formats.
 """
 
 import heapq
+import re
 import warnings
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -26,7 +27,7 @@ from kubesim.workload.traces.builder import TraceBuilder
 from kubesim.workload.traces.csv_rows import ROWS_MAX, Source, Warn
 from kubesim.workload.traces.dependencies import selected_edges
 from kubesim.workload.traces.folder import is_trace
-from kubesim.workload.traces.formats import ALIASES, FORMATS, alibaba_spot_2026, common, philly, plain
+from kubesim.workload.traces.formats import ALIASES, FORMATS, alibaba_batch, alibaba_spot_2026, common, philly, plain
 from kubesim.workload.traces.options import Pairs, ReadContext, Target, check_load, read_machine, read_mapping, read_window
 from kubesim.workload.traces.selection import Selection, Times, select
 from kubesim.workload.traces.tables import Content, Frame, NeedsAllRows, reject_totals_row, set_constants, to_frame, values
@@ -150,6 +151,15 @@ def _read(source: Source, name: str | None, context: ReadContext, selection: Sel
             trace = _build(module, content, context, selection)
         except InputError as error:  # it is too large to be held whole
             raise ValueError(f"{error}, since {reason}") from None
+    except ValueError as error:
+        # No guess from the headers would find Alibaba's units: hundredths of a core, and fractions of a machine's memory.
+        needs_guesses = not name and not context.mapping.columns and "is missing" in str(error)
+        if needs_guesses and any(re.match(alibaba_batch.ROW_START, line) for line in content.head):
+            raise ValueError(
+                f"{content.name}:1: the header is unknown, but the rows are like Alibaba's batch tasks; if they are not, add "
+                "--trace-format table, or else (trace_format= in Python): --trace-format alibaba-batch"
+            ) from None
+        raise
     trace.nodes = folder_nodes or trace.nodes
     if "size" in context.machine and not trace.nodes:
         trace.nodes = common.fitting_nodes(trace, context.warn)

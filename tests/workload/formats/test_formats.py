@@ -327,3 +327,27 @@ def test_alibabas_published_instances_and_nodes():
     assert (has_both.sum(), cpu[has_both] @ (trace.duration_ns_J[has_both] // 10**9) / 1000) == (12_390, 82_872_659_154)
     cores, _, gpus = zip(*sizes(trace))
     assert (len(cores), sum(map(int, cores)), sum(map(int, gpus))) == (4278, 632_636, 10_412)
+
+
+@pytest.mark.parametrize(("case", "header"), [("alibaba 2017", "a,b,c,d,e,f,g,h"), ("alibaba 2018", "a,b,c,d,e,f,g,h,i")])
+def test_the_error_for_a_copy_of_alibabas_tasks_names_the_format(case, header, save):
+    path = save(f"{header}\n{CASES[case][0]}", "copy.csv")
+    with pytest.raises(ValueError, match=r"in Python\): --trace-format alibaba-batch --machine size=fit$"):
+        replay(path)
+    cores = replay(path, trace_format="alibaba-batch", machine="size=fit").pods["cpu"]
+    assert cores[:2] == [0.5, 0.5]
+    with pytest.raises(ValueError, match="'arrival' is missing"):
+        replay(path, trace_format="table")
+
+
+@pytest.mark.parametrize("memory", ["2048.0MB", "2 GB", "2GiB", "1GBc"])
+def test_slurms_memory_is_binary_however_an_export_spells_it(memory, save):
+    trace, _ = read(save(f"job_id,submit,elapsed,alloccpus,reqmem\n1,2025-03-01T08:00:00Z,60s,2,{memory}"))
+    assert jobs_of(trace) == [("1", "", 0, 60, None, False, [[2000, 2 * GI]])]
+
+
+def test_a_nextflow_task_does_not_run_while_it_waits(save):
+    path = save("submit\tduration\trealtime\tcpus\n2025-03-01 08:00:00.5\t3m 19s\t35s\t1\n")
+    assert read(path)[0].duration_ns_J.tolist() == [35 * 10**9]
+    mapped = read_trace(path, columns={"duration": "duration"}, warn=lambda text: None)
+    assert mapped.duration_ns_J.tolist() == [199 * 10**9]

@@ -24,6 +24,8 @@ HEADER_2018 = ("task_name", "instance_num", "job_name", "task_type", "status", "
 MACHINES_2017 = ("time", "machine", "event", "detail", "cpu", "memory", "disk")
 MACHINES_2018 = ("machine", "time", "domain_1", "domain_2", "cpu", "memory", "status")
 STATUSES = ("Terminated", "Running", "Waiting", "Failed", "Ready", "Cancelled", "Interrupted")
+# The start of a row of 2017 or 2018, up to its status. It is strict enough to tell a copy with a header of its own from any other table.
+ROW_START = r"(?:(?:-?\d+,){5}|[^,]+,\d+,j_\d+,\d+,)(?:Terminated|Waiting|Running|Failed),"
 # Maps each column title to the field that it fills. ``headers_for`` takes a field, followed by the titles that it may have in a file.
 # The unit MACHINE_FRACTION means that an amount is a fraction of one machine.
 COLUMNS = {

@@ -14,7 +14,7 @@ from kubesim.workload.traces.formats.batch_logs import log_grids
 from kubesim.workload.traces.formats.common import ParsedJobs
 from kubesim.workload.traces.options import ReadContext
 from kubesim.workload.traces.rows import PODS
-from kubesim.workload.traces.tables import Cells, Content, Frame, guesses, reject_totals_row, values
+from kubesim.workload.traces.tables import Cells, Content, Frame, guesses, headers_for, reject_totals_row, values
 
 FILES = ("pods", "openb_pod_list_default")  # the usual file names, without suffixes
 NODE_FILES = ("nodes", "openb_node_list_all_node")
@@ -38,7 +38,10 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
         grids = content.grids([*PODS.headers(), *titles])
     if content.database:
         context.warn(f"{content.name}: reading the table with the most rows, {content.database.largest}")
-    for frame in context.frames(grids, PODS if context.needs_times else PODS_WITHOUT_TIMES):
+    layout = PODS if context.needs_times else PODS_WITHOUT_TIMES
+    if content.has_columns("submit", "duration", "realtime"):  # a trace of Nextflow, whose "duration" includes the wait in the queue
+        layout = layout._replace(columns={**layout.columns, "duration": None, **headers_for("duration", "realtime")})
+    for frame in context.frames(grids, layout):
         reject_totals_row(frame)
         for group in PODS.required:  # where the times are optional, a missing arrival or duration is 0
             if frame.cells.keys().isdisjoint(group):

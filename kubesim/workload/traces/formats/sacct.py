@@ -84,7 +84,8 @@ _CELL_PATTERNS = {  # what a valid cell of each field looks like
     "state": re.compile(r"[A-Z_+]*( by \d+)?"),
 }
 _FIELDS = {header_key(title): column.field for title, column in FALLBACKS.items() if column}
-_AMOUNT = re.compile(r"(\d+(?:\.\d+)?(?:[eE][+-]?\d\d?)?)([KMGTP]?)([cn?]?)")  # number, binary suffix, "c" (per core) or "n" (per node)
+# A number, a suffix, and "c" (per core) or "n" (per node). The suffix is binary even where an export spells Slurm's M as MB.
+_AMOUNT = re.compile(r"(\d+(?:\.\d+)?(?:[eE][+-]?\d\d?)?)(?: ?([KMGTP])(?:i?B)?)?([cn?]?)")
 
 
 def matches(content: Content) -> bool:
