@@ -55,6 +55,7 @@ def decide_release(snapshot: Snapshot, headers: Sequence[Object]) -> None:
     group_apis = [name for name in api_versions if name in _RELEASE_BY_GROUP_API]
     if group_apis:
         with_group_api = _RELEASE_BY_GROUP_API[group_apis[-1]]  # that of a dumped PodGroup, if there is one
+        # ``WorkloadsV1beta1`` tells the two API versions of PodGroup apart, so releases that agree on it serve the same one.
         is_compatible = release.has("WorkloadsV1beta1") == with_group_api.has("WorkloadsV1beta1")
         release = (release if is_compatible else with_group_api).with_gates(WITH_GROUPS)
 
@@ -91,6 +92,7 @@ def _gates_in_use(snapshot: Snapshot, release: Release) -> Iterator[str]:
         if kind is None:
             continue
         for use in fields.uses(obj, kind.schema):  # each use of a field that the release would drop
+            # ``gate_warning`` explains why turning a gate on would not work as upstream. It is empty if kubesim models the gate.
             is_modelled = not gates.gate_warning(use.rule.feature, True, (release.minor, release.patch))
             if is_modelled:
                 yield use.rule.feature

@@ -17,7 +17,10 @@ FaultSource = str | PathLike[str] | Mapping[str, object] | Sequence[Mapping[str,
 
 
 class Scenario(NamedTuple):
-    """The text of a FaultScenario and its file name, which is empty if the faults were given in Python."""
+    """The text of a FaultScenario and its file name, which is empty if the faults were given in Python.
+
+    A FaultScenario is a document that lists faults. It is unrelated to the test function that ``explore`` calls a scenario.
+    """
 
     text: str
     file_name: str
@@ -61,6 +64,7 @@ def _kind_names(value: object) -> Iterator[str]:
     elif isinstance(value, Mapping):
         if "random" in value:
             yield "random"
+        # "of" holds the fault that a random failure repeats, and "faults" is the list in a whole document.
         yield from _kind_names([value.get(field) for field in ("fault", "kind", "of", "faults")])
 
 

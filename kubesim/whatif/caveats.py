@@ -64,13 +64,13 @@ def add_warnings(
     """
     snapshot = cluster.config.snapshot or Snapshot("")
     involved = {*names, *_involved_keys(cluster, pods)}
-    specific, general, answer.assumptions = _sorted_assumptions(cluster, snapshot, involved)
+    specific, general, answer.assumptions = _classify_assumptions(cluster, snapshot, involved)
     kinds = list(needed_kinds)
     if any(map(claims_of_pod, pods)):
         kinds.append("CSINode")
     lacking = filter(snapshot.may_omit_kind, kinds)
     # The most important come first. The warning about a partial dump is among the general ones too, but is kept only once.
-    warnings = [f"the {name}: {what}" for name, what in answer.unchecked.items()]
+    warnings = [f"the {name}: {what}" for name, what in answer.unchecked.items()]  # what was not simulated, such as a webhook
     warnings += answer.warnings
     warnings += [text for text in general if text.startswith(PARTIAL_DUMP_WARNING)]
     warnings += [f"the dump has no {kind}s; if the cluster has, {MISSING_KIND_EFFECTS[kind]}" for kind in lacking]
@@ -82,7 +82,7 @@ def add_warnings(
         answer.warnings.append(f"{others} about the dump named no object of this answer; --json and --report have them")
 
 
-def _sorted_assumptions(cluster: Cluster, snapshot: Snapshot, involved: set[str]) -> tuple[list[str], list[str], list[str]]:
+def _classify_assumptions(cluster: Cluster, snapshot: Snapshot, involved: set[str]) -> tuple[list[str], list[str], list[str]]:
     """Return the cluster's warnings about the ``involved`` objects, those about the whole cluster, and the others."""
     specific = []
     general = []
@@ -113,6 +113,7 @@ def _pod_warnings(cluster: Cluster, snapshot: Snapshot, pods: Collection[Object]
         yield f"Pods of other schedulers stay pending unless the scheduler configuration has such a profile: {list_briefly(schedulers)}"
     if not snapshot.kinds:  # the cluster is not from a dump
         return
+    # ``DumpedStartUps`` has the start-up times that the dump's Pods show. ``derived`` builds it once for each snapshot.
     unknown = filter(snapshot.derived(DumpedStartUps).is_unknown, filter(node_of, pods))
     workloads = sorted({workload_of(cluster, pod) for pod in unknown})
     if workloads:

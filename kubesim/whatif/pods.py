@@ -112,6 +112,7 @@ def why_pending(pod: Object) -> str:
 
 def without_preemption(message: str) -> str:
     """The scheduler's message without its long account of why preemption does not help."""
+    # The DynamicResources plugin puts its own remark, that freeing devices does not help either, just before that account.
     return message.partition(" preemption:")[0].removesuffix(" no new claims to deallocate,")
 
 

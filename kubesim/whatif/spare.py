@@ -146,7 +146,7 @@ def parse_spare_capacity(cluster: Cluster, headroom: float | str, survive: str |
         number = float(text.removesuffix("%"))
     except ValueError:
         number = -1  # rejected by the range check below
-    share = number / 100 if text.endswith("%") or number >= 1 else number
+    share = number / 100 if text.endswith("%") or number >= 1 else number  # "20%", 20 and 0.2 all mean a fifth
     if not 0 <= share < 1:
         raise ValueError(f'headroom is {headroom!r}; expected a share below 100%, such as "20%" or 0.2')
     if survive not in (None, "node", "zone"):

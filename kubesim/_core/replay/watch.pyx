@@ -7,7 +7,8 @@ It delivers each change of a Pod to the scheduler and the kubelets, with the sam
 transit, or starts a batch if there is none.
 3. ``deliver`` passes the whole batch to the handlers, ``latency_ns`` after the batch was started.
 
-An ``Attempt`` is one Pod object, and a ``Step`` is an event that calls ``act``.
+An ``Attempt`` is one Pod object, and a ``Step`` is an event that calls ``act``. ``steps.once`` schedules a step for the current
+time, unless it is pending already. watch.pxd lists the kinds of change, such as BOUND and ENDED.
 """
 
 cimport cython
@@ -78,7 +79,8 @@ cdef class PodWatch(Actor):
         self.in_transit_count = 0
         for _ in range(count):
             write = pop(self.writes)
-            change, attempt = write & ((1 << CHANGE_BITS) - 1), <Attempt> self.log.by_number[write >> CHANGE_BITS]
+            change = write & ((1 << CHANGE_BITS) - 1)
+            attempt = <Attempt> self.log.by_number[write >> CHANGE_BITS]
             status = self.statuses.popleft() if change == STATUS_UPDATED else None
             if change == ENDED:  # this is the attempt's last change, so it can be freed
                 self.log.by_number[attempt.number] = None

@@ -21,7 +21,7 @@ from kubesim.studies.compare.rare_failures import expected_failures
 from kubesim.studies.compare.replicates import Draws
 from kubesim.studies.compare.report import details_of
 from kubesim.studies.compare.totals import Totals
-from kubesim.studies.compare.variants import WORKLOAD_OPTIONS, Variant, Vary, expand, prepare
+from kubesim.studies.compare.variants import WORKLOAD_OPTIONS, Variant, Vary, expand, expand_with_control, prepare
 from kubesim.studies.fault_source import FaultSource
 from kubesim.studies.recording.agreement import UNCHANGED
 from kubesim.studies.replay.options import VariantOptions
@@ -114,7 +114,7 @@ def compare(
     """
     # The options for all variants: those arguments of this function that describe the workload, and the other keyword arguments.
     shared = {name: value for name, value in locals().items() if name in WORKLOAD_OPTIONS} | options
-    expanded = expand(variants, vary, UNCHANGED if changes else "")
+    expanded = expand_with_control(variants, vary, UNCHANGED) if changes else expand(variants, vary)
     folders.check_format(table_format)
     seeds = seed_list(seeds)
     workers = given_workers(workers, executor)

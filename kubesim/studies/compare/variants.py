@@ -31,7 +31,9 @@ ADAPTIVE_PERCENTAGE = 0  # upstream's default for percentageOfNodesToScore, whic
 _TRACE_OPTIONS = signature(read_trace).parameters.keys() & signature(replay).parameters.keys()
 WORKLOAD_OPTIONS = (signature(read_workload).parameters.keys() | _TRACE_OPTIONS) - {"nodes", "status"}
 Options = Mapping[str, Any]
+NamedOptions = Mapping[str, Options]  # the options of each variant, by its name
 Vary = Mapping[str, Iterable[Any]]  # option -> its values, as a list or as a dict from label to value
+Axes = dict[str, dict[str, Any]]  # varied option -> label -> value
 
 
 class Setting(NamedTuple):
@@ -46,14 +48,17 @@ class Setting(NamedTuple):
         return ", ".join(f"{option}={label}" for option, label in self.labels.items())
 
 
+Expanded = dict[str, tuple[Options, Setting]]  # the options and the setting of each variant, by name
+
+
 class Variant(NamedTuple):
     """All that a worker needs to run one variant with any seed."""
 
     workload: Workload
     config: ClusterConfig
     reference_nodes: Sequence[Object]  # the first variant's nodes, for which a generated workload is sized
-    load: float
-    draws: Draws
+    load: float  # the factor by which the trace's arrivals were sped up
+    draws: Draws  # what each seed draws at random: a slice of the trace, an order of the nodes, both or neither
     setting: Setting
 
     def start(self, seed: int) -> Run:
@@ -62,19 +67,24 @@ class Variant(NamedTuple):
         return workload.start(self.draws.config(self.config, seed), seed, self.reference_nodes)
 
 
-def expand(variants: Mapping[str, Options] | None, vary: Vary | None, control: str = "") -> dict[str, tuple[Options, Setting]]:
-    """Return the options and the setting of each combination of a variant with the varied values, by name. Raises ValueError.
+def expand_with_control(variants: NamedOptions | None, vary: Vary | None, control: str) -> Expanded:
+    """Like ``expand``, but the first variant, and so the baseline, has no options. The replay of a recording needs such a variant.
 
-    With ``control``, the first variant, and so the baseline, is one without any options. It is taken from ``variants`` if they have such
-    a variant, and is otherwise added under the name ``control``. The replay of a recording needs this unchanged variant.
+    It is added under the name ``control``, unless nothing is varied and ``variants`` has one already.
     """
-    if control and isinstance(variants, Mapping | None):
-        if vary:  # settings with varied values would give each value its own baseline, so they are replaced by plain ones
-            others = {name: (options, Setting(name, {})) for name, (options, _) in expand(variants, vary).items()}
-            return {control: ({}, Setting(control, {})), **others}
+    if vary:
+        # Variants are compared with the first one that has the same labels. Without labels, all are compared with the control.
+        others = {name: (options, Setting(name, {})) for name, (options, _) in expand(variants, vary).items()}
+        return {control: ({}, Setting(control, {})), **others}
+    if isinstance(variants, Mapping | None):  # ``expand`` refuses anything else
         variants = variants or {}
-        plain = next((name for name, options in variants.items() if not options), control)
-        variants = {plain: {}, **variants}
+        baseline = next((name for name, options in variants.items() if not options), control)
+        variants = {baseline: {}, **variants}
+    return expand(variants, vary)
+
+
+def expand(variants: NamedOptions | None, vary: Vary | None) -> Expanded:
+    """Combine each variant with each of the varied values. Raises ValueError."""
     axes = _axes(vary)
     variants = {"": {}} if variants is None else variants
     _check_variants(variants, axes)
@@ -84,9 +94,9 @@ def expand(variants: Mapping[str, Options] | None, vary: Vary | None, control: s
     return _combinations(variants, axes)
 
 
-def _combinations(variants: Mapping[str, Options], axes: dict[str, dict[str, Any]]) -> dict[str, tuple[Options, Setting]]:
+def _combinations(variants: NamedOptions, axes: Axes) -> Expanded:
     """Combine each variant with each value of the varied options, under a name such as "fifo at load=2"."""
-    expanded: dict[str, tuple[Options, Setting]] = {}
+    expanded: Expanded = {}
     for combination in product(*axes.values()):
         labels = dict(zip(axes, combination))
         values = {option: axes[option][label] for option, label in labels.items()}
@@ -98,7 +108,7 @@ def _combinations(variants: Mapping[str, Options], axes: dict[str, dict[str, Any
     return expanded
 
 
-def _check_variants(variants: Mapping[str, Options], axes: Mapping[str, Mapping[str, Any]]) -> None:
+def _check_variants(variants: NamedOptions, axes: Axes) -> None:
     """Raise ValueError unless there is a valid number of variants, each of them a dict that sets no varied option."""
     is_small_dict = isinstance(variants, Mapping) and len(variants) <= VARIANTS_MAX
     count = len(variants) * prod(map(len, axes.values())) if is_small_dict else 0
@@ -108,11 +118,11 @@ def _check_variants(variants: Mapping[str, Options], axes: Mapping[str, Mapping[
     for name, options in variants.items():
         if not isinstance(options, Mapping):
             raise ValueError(f"variant {name}: expected a dict of arguments of Cluster, without a seed")
-        for option in sorted(axes.keys() & options.keys()):
-            raise ValueError(f"variant {name}: {option} is varied too; expected it in one place")
+        if conflicts := axes.keys() & options.keys():
+            raise ValueError(f"variant {name}: {min(conflicts)} is varied too; expected it in one place")
 
 
-def _axes(vary: Vary | None) -> dict[str, dict[str, Any]]:
+def _axes(vary: Vary | None) -> Axes:
     """Return the *axes*: the values of each varied option by their labels, as in ``{"load": {"1": 1, "2": 2}}``."""
     if not isinstance(vary, Mapping | None):
         raise ValueError(f'vary is {vary!r:.60}; expected a dict from option to its values, such as {{"load": [1, 2]}}')
@@ -129,7 +139,7 @@ def _label_text(label: object) -> str:
     return "none" if label is None else str(getattr(label, "__name__", label))
 
 
-def _implied_settings(variants: Mapping[str, Options]) -> list[Setting]:
+def _implied_settings(variants: NamedOptions) -> list[Setting]:
     """Treat variants that differ in one number only, such as ``load`` or ``nodes``, as a sweep of that option."""
     first, *others = variants.values()
     differing = [name for name in first if not all(_is_same(first[name], each.get(name)) for each in others)]
@@ -147,10 +157,11 @@ def _is_same(value: object, other: object) -> bool:
     return value is other
 
 
-def prepare(
-    expanded: Mapping[str, tuple[Options, Setting]], shared: Options, draws: Draws, seed: int, show: Report | None
-) -> dict[str, Variant]:
-    """Read each variant's inputs and build its cluster once, so that invalid input fails before any run starts. Raises ValueError."""
+def prepare(expanded: Expanded, shared: Options, draws: Draws, seed: int, show: Report | None) -> dict[str, Variant]:
+    """Read each variant's inputs and build its cluster once, so that invalid input fails before any run starts. Raises ValueError.
+
+    ``shared`` has the options that apply to all variants, unless a variant sets its own.
+    """
     shared = {name: list(value) if isinstance(value, Iterator) else value for name, value in shared.items()}  # may be read repeatedly
     merged = {name: {**shared, **options} for name, (options, _) in expanded.items()}
     reader = _WorkloadReader(_nodes_for_trace(merged.values()), show)
@@ -164,10 +175,11 @@ def prepare(
                 raise ValueError("expected a dict of arguments of Cluster, without a seed")
             workload = workload or reader.read(options)
             config = workload.configure({option: value for option, value in options.items() if option not in WORKLOAD_OPTIONS})
+            # The first variant uses its own nodes as the reference, and the later ones take that over.
             reference_nodes = next((each.reference_nodes for each in variants.values()), config.all_nodes)
             variants[name] = Variant(workload, config, reference_nodes, options.get("load", 1), draws, setting)
-            draws.share(workload, variants[name].load)
-            variants[name].start(seed).close()  # this call and the one above only check the input
+            draws.share(workload, variants[name].load)  # raises if the trace is too short for a slice
+            variants[name].start(seed).close()  # raises if a run cannot start
         except ValueError as error:
             raise ValueError(f"variant {name}: {error}") from error
     with_scheduler_config = [name for name, options in merged.items() if options.get("scheduler_config")]

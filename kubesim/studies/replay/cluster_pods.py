@@ -1,7 +1,10 @@
 """The Pods of a trace in a simulated cluster: submit them to the apiserver, delete them when they end, and say how they ended.
 
 Pods are identified by their index in the trace. An *attempt* is one Pod object; an interrupted Pod gets a new one, under a new name. The
-*feed* is the part of the replay that decides when each Pod is created.
+*feed* is the part of the replay that decides when each Pod is created. A *template* is what similar jobs share, such as the namespace.
+
+The suffix of an array's name gives its axes: J jobs, P Pods, R resources. ``create`` and ``interrupt`` override methods of the compiled
+``PodStore``, and so return 0 for success.
 """
 
 from collections import Counter
@@ -43,6 +46,7 @@ class ClusterPodStore(PodStore):
         submitted: For every attempt so far, the number that identifies its Pod in the results (``Trace.lasting_number``).
         failed_by_fault: The attempts that failed because of an injected fault.
         quota_rejected: The Pods that wait for a ResourceQuota.
+        retry: Submits those Pods again. The player sets it off when a ResourceQuota changes.
     """
 
     def __init__(self, cluster: Cluster, feed: TraceFeed, trace: Trace, pods: TracePods) -> None:
@@ -135,11 +139,12 @@ class ClusterPodStore(PodStore):
         with suppress(ApiError):  # a preempted Pod is gone already
             self.send(delete("pods", outcome.namespace, outcome.name, gracePeriodSeconds=0))
         state = STATE_BY_REASON.get(outcome.reason, State.COMPLETED if outcome.finished else State.EVICTED)
+        # A Pod that failed by itself counts as completed, unless a fault explains the failure.
         if state == State.COMPLETED and outcome.phase == "Failed" and self._is_due_to_fault(outcome.reason):
             self.failed_by_fault.add(key)
             self._cluster.kernel.after(self._back_off_ns(pod), self._feed.handle_end, pod, State.FAILED)
             return
-        if state == State.FAILED:
+        if state == State.FAILED:  # ``interrupt`` has ended the Pod in this state, so there is no back-off
             self.failed_by_fault.add(key)
         self._feed.handle_end(pod, state)
 

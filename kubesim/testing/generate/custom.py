@@ -36,6 +36,8 @@ FORMATS = {
     "cidr": st.ip_addresses(v=4).map("{}/32".format),
 }
 PRESERVE_UNKNOWN = "x-kubernetes-preserve-unknown-fields"
+# A $ that anchors a pattern: it is not escaped, and only closing parentheses lie between it and a | or the end. "^(a$|b)$" has two.
+_END_ANCHOR = re.compile(r"(?<!\\)\$(?=\)*(\||$))")
 _SCALARS = st.one_of(NAMES, st.integers(0, 9), st.booleans())
 _JSON = st.one_of(_SCALARS, st.lists(_SCALARS, max_size=ITEMS_EXTRA_MAX), st.dictionaries(NAMES, _SCALARS, max_size=ITEMS_EXTRA_MAX))
 
@@ -65,6 +67,7 @@ def custom_objects(definition: Any, names: Names = NAMES, *, kind: str = "", nam
     type_meta = {"apiVersion": f"{spec['group']}/{version['name']}", "kind": spec["names"]["kind"]}
 
     def is_accepted(obj: Object) -> bool:
+        # The dry run uses the namespace "default", because the user's namespace may not exist in this cluster.
         without_namespace = {**obj, "metadata": {"name": obj["metadata"]["name"]}}
         try:
             cluster.apiserver.call(create(crds[0]["metadata"]["name"], "default" if is_namespaced else "", without_namespace, dryRun=True))
@@ -93,15 +96,22 @@ def _read_examples(sources: Any, kind: str) -> list[Object]:
 
 
 def _body_schema(schema: Object, samples: list[Object]) -> Object:
-    """Return an object's schema without apiVersion, kind and metadata. It requires ``spec``, and drops an optional ``status``."""
-    # If the schema allows unknown fields, add those of the examples, or else a free-form spec.
-    sample_fields = [name for each in samples for name in each] or ["spec"]
-    unlisted = sample_fields if schema.get(PRESERVE_UNKNOWN) else []
-    free_form: Object = {PRESERVE_UNKNOWN: True} if samples else {"type": "object", PRESERVE_UNKNOWN: True}
-    fields = dict.fromkeys(unlisted, free_form) | schema.get("properties", {})
+    """Return the schema of an object's *body*: its top-level fields other than apiVersion, kind and metadata.
+
+    The body always has ``spec``, if the schema allows that. It has ``status`` only if the schema requires it.
+    """
+    fields = schema.get("properties", {})
+    required = ["spec", *schema.get("required", ())]
+    if schema.get(PRESERVE_UNKNOWN):
+        # Unknown fields are allowed, so add the examples' fields as free-form ones, and require those that every example has.
+        # Without examples, add only a spec that is any object.
+        unlisted = [name for each in samples for name in each] or ["spec"]
+        free_form: Object = {PRESERVE_UNKNOWN: True} if samples else {"type": "object", PRESERVE_UNKNOWN: True}
+        fields = dict.fromkeys(unlisted, free_form) | fields
+        required += [name for name in _common_fields(unlisted, samples) if name != "status"]
+
     fields = {name: each for name, each in fields.items() if name not in ("apiVersion", "kind", "metadata")}
-    in_every_sample = {*_common_fields(unlisted, samples)} - {"status"}
-    required = [name for name in fields if name in ("spec", *schema.get("required", ()), *in_every_sample)]
+    required = [name for name in fields if name in required]
     if "status" not in required:
         fields.pop("status", None)
     return {"type": "object", "properties": fields, "required": required}
@@ -121,14 +131,21 @@ def _strategy_for(schema: Object, samples: list[Any]) -> Values:
         return st.lists(items, unique_by=_uniqueness_key(schema), **_size_limits(schema, "Items"))
     if schema.get("type") != "object":
         return _scalars(schema)
-    if schema.get("x-kubernetes-embedded-resource") and not schema.get("properties"):
+    if schema.get("x-kubernetes-embedded-resource") and not schema.get("properties"):  # any Kubernetes object will do
         return NAMES.map(lambda name: {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}})
-    if isinstance(schema.get("additionalProperties"), dict):
+    if isinstance(schema.get("additionalProperties"), dict):  # a map whose values share one schema
         values = _lazy_strategy(schema["additionalProperties"], [value for each in samples for value in each.values()])
         return st.dictionaries(NAMES, values, **_size_limits(schema, "Properties"))
-    if is_free_form and not schema.get("required"):
+    if is_free_form and not schema.get("required"):  # a map of anything
         return st.dictionaries(NAMES, _JSON, **_size_limits(schema, "Properties"))
-    # An object with named fields: draw which optional fields it has, and then their values. Unlisted fields come from the samples.
+    return _objects_with_fields(schema, samples)
+
+
+def _objects_with_fields(schema: Object, samples: list[Any]) -> Values:
+    """A strategy for an object with named fields. It draws which optional fields the object has, and then the values.
+
+    If the schema allows unknown fields, those of the samples are added. A required field that has no schema gets a name as its value.
+    """
     unlisted = {name: {PRESERVE_UNKNOWN: True} for each in samples for name in each} if schema.get(PRESERVE_UNKNOWN) else {}
     fields = {name: _lazy_strategy(each, _field_samples(samples, name)) for name, each in (unlisted | schema.get("properties", {})).items()}
     required = [*dict.fromkeys([*schema.get("required", []), *_common_fields(unlisted, samples)])]
@@ -207,6 +224,6 @@ def _scalars(schema: Object) -> Values:
     # Translate a Go pattern for Python. Go's $ does not match before a final newline, so it becomes \Z. Go allows (?i) anywhere in a
     # pattern and Python does not, so it is dropped.
     if "pattern" in json_schema:
-        json_schema["pattern"] = re.sub(r"(?<!\\)\$(?=\)*(\||$))", r"\\Z", json_schema["pattern"].replace("(?i)", ""))
+        json_schema["pattern"] = _END_ANCHOR.sub(r"\\Z", json_schema["pattern"].replace("(?i)", ""))
     has_ascii_pattern = "pattern" in json_schema and json_schema["pattern"].isascii()
     return from_schema(json_schema, codec="ascii" if has_ascii_pattern else "utf-8")

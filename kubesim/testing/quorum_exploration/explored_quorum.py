@@ -1,7 +1,10 @@
 """The ``Quorum`` (a simulated etcd cluster) that ``explore_quorum`` passes to the user's test function, the *scenario*.
 
-It differs from an ordinary one in two ways. Each ``run_*`` call is a *step*, whose end it reports to the ``Run``. That run may then wait
-there until the *programs*, the etcd clients under test, have recovered from a fault. And its timeouts are extended by such a recovery.
+It differs from an ordinary one in two ways:
+
+- Each ``run_*`` call is a *step*, whose end is reported to the ``Run`` (one execution of the scenario, with its planned faults). The run
+  may wait there until the *programs*, the etcd clients under test, have recovered from a fault.
+- The timeout of ``run_until`` begins again if a fault or a recovery used up part of it.
 
 Programs may call this object too. ``_environment.process_name()`` tells the callers apart: it is the name of the calling program, or None
 for the scenario.
@@ -46,7 +49,7 @@ class ExploredQuorum(Quorum):
         """See ``Quorum.run_until``. The timeout begins again if a fault, or the recovery from one, fell into it."""
         run = self._exploration_run
         while True:
-            is_disturbed = run.is_recovering
+            was_recovering = run.is_recovering
             hit_count = run.hit_count  # how many of the planned faults have happened so far
             try:
                 with run.renewing_leases():  # the scenario's own leases must not expire merely because a recovery takes time
@@ -55,7 +58,8 @@ class ExploredQuorum(Quorum):
             except TimeoutError as error:
                 # A timeout that a program has met or raised is its own, and is never extended.
                 is_program_timeout = self._environment.process_name() or any(error is each.error for each in self.processes)
-                if is_program_timeout or not (is_disturbed or run.hit_count > hit_count):
+                is_disturbed = was_recovering or run.hit_count > hit_count
+                if is_program_timeout or not is_disturbed:
                     raise
 
     def spawn(self, *arguments: Any, **options: Any) -> Process:

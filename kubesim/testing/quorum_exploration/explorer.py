@@ -50,7 +50,8 @@ def explore_quorum(
         invariants: Functions of a dict of all keys and values, called for each revision. One fails by returning False or raising.
         seed: Seeds the quorum and the choice of combinations.
         ignore: Keys that may end differently, with ``*`` as a wildcard.
-        faults: Try only these: ``"crash-*"``, ``"lost-answer:txn"``, ``"*:*:locks/*"`` (kind, verb and key, with ``N`` for its numbers).
+        faults: Try only these: ``"crash-*"``, ``"lost-answer:txn"``, ``"*:*:locks/*"`` (kind, verb and key).
+            Write ``N`` for each number in a key: ``jobs/N`` matches ``jobs/12``.
         skip_faults: Do not try these.
         settle_time: How long the programs run on after a fault and after the scenario; the default is that of ``QuorumMachine``.
         **options: Further arguments of ``Quorum``.
@@ -67,11 +68,12 @@ def explore_quorum(
     settle_ns = None if settle_time is None else duration_ns("settle_time", settle_time)
     if not options.get("record", True):
         raise ValueError("record=False leaves nothing to check")
-    wanted = None if replay is None else decode(replay, KINDS)
+    replayed = None if replay is None else decode(replay, KINDS)  # the seed and the faults of the one run to repeat
     accepted = as_string_tuple("accept", accept)
     selection = Selection(faults, skip_faults, tuple(KINDS), (*REQUEST_VERBS, EVENT))
     deadline = deadline_after("time_limit", time_limit)
-    common = Options(wanted, keep_going, accepted, selection, workers, budget, max_runs, deadline, progress, on_finding)
-    seed = seed if wanted is None else wanted.seed
+    search_options = Options(replayed, keep_going, accepted, selection, workers, budget, max_runs, deadline, progress, on_finding)
+    seed = seed if replayed is None else replayed.seed
     ignored = as_string_tuple("ignore", ignore)
-    return search(partial(RunChecker, Setup(scenario, checks, seed, ignored, settle_ns, options, selection, deadline)), common)
+    setup = Setup(scenario, checks, seed, ignored, settle_ns, options, selection, deadline)
+    return search(partial(RunChecker, setup), search_options)

@@ -33,7 +33,7 @@ from kubesim.studies.replay.batch.state import QueuedJobs, QueueState
 from kubesim.studies.replay.elastic import ElasticTrace
 from kubesim.studies.replay.player import TIMEOUT_NS, Player
 
-# Rounds alone would keep a replay running forever. It ends after this many rounds, or this long, in which no job with an end has run.
+# Rounds alone would keep a replay running forever. It ends after this many rounds, or this long, of being idle (see ``Allocations``).
 IDLE_ROUNDS_MAX = 10_000
 IDLE_NS_MAX = 30 * 24 * HOUR
 
@@ -131,7 +131,12 @@ class Allocator(NamedTuple):
 class Allocations:
     """Calls the function of an allocator for each decision, and sets the timers of the rounds.
 
-    The caller sets ``dispatcher``. In a stepped replay the function is not called: the user reads ``decision``, and calls ``plan``.
+    The caller sets ``dispatcher``, which runs the strategy whenever it is woken. The strategy then calls ``_ask``. In a *stepped* replay,
+    which pauses at each decision, the function is not called: the user reads ``decision``, and calls ``plan``.
+
+    Each round sets the timer of the next, so rounds alone would keep a replay running forever. The replay counts as *busy* whenever a
+    job of finite duration is running, or something other than a round causes a decision. Once it has not been busy for a long time,
+    ``player.has_idle_rounds`` is set, and rounds use a background timer, which lets the replay end. Being busy again undoes that.
     """
 
     dispatcher: Dispatcher
@@ -152,23 +157,17 @@ class Allocations:
         self._row_P = self.strategy.row_P.data  # indexing gives Python ints
         self._round_ns = 0  # the time of the next round
         self._timer = 0  # the handle of its timer
-        self._busy_ns = 0  # the last time at which a job with an end was running, or something other than a round caused a decision
-        # The scheduler must look up the node that each Pod was given. The compiled lookup is faster, but does not check the filters.
+        self._busy_ns = 0  # the last time at which the replay was busy
+        # The scheduler must look up the node that each Pod was given. The compiled lookup is faster, but does not check the filters,
+        # and needs the scheduler's record of a Pod to carry the Pod's index in the trace (``has_indexed_infos``).
         has_compiled_lookup = player.has_indexed_infos and not checks_filters
         player.scheduler.use_chosen_nodes(self.strategy.node_of if has_compiled_lookup else self._node_of)
 
     def _ask(self, jobs_Q: Ints, now_ns: int) -> None:
         """Build the decision about these jobs, and call the allocator. In a stepped replay, only build the decision."""
-        interval_ns = self._interval_ns
-        # A round is the first decision at a multiple of the interval. Any other decision shows that the replay is not idle.
-        is_round = interval_ns > 0 and now_ns % interval_ns == 0 and now_ns >= self._round_ns
-        if not is_round:
-            self._busy_ns = now_ns
-        # Set the timer if the last one has fired, or if it is a background timer that may have to become an ordinary one again.
-        if interval_ns and (now_ns >= self._round_ns or self._player.has_idle_rounds):
-            self._schedule_round(now_ns)
+        is_round = self._advance_rounds(now_ns)
         self.decision = decision = AllocationDecision(self._player, self.strategy, QueuedJobs(self._state, jobs_Q), now_ns, is_round)
-        if self.dispatcher.pauses:
+        if self.dispatcher.pauses:  # a stepped replay
             return
         try:
             answer = self._allocate(decision)
@@ -179,19 +178,29 @@ class Allocations:
         except ValueError as error:
             raise PluginError(f"the allocator {self._name} at {decision.time:g} s: {error}") from None
 
-    def _schedule_round(self, now_ns: int) -> None:
-        """Set the timer for the next round.
+    def _advance_rounds(self, now_ns: int) -> bool:
+        """Keep the next round scheduled. Return whether this decision is a round: the first one at a multiple of the interval."""
+        if not self._interval_ns:
+            return False
+        is_due = now_ns >= self._round_ns
+        is_round = is_due and now_ns % self._interval_ns == 0
+        if not is_round:
+            self._busy_ns = now_ns
+        # A background timer is replaced even before it is due, because the replay may be busy again.
+        if is_due or self._player.has_idle_rounds:
+            self._schedule_round(now_ns)
+        return is_round
 
-        After many rounds in which no job worked toward its end, this is a background timer, so that the replay can end.
-        """
+    def _schedule_round(self, now_ns: int) -> None:
+        """Set the timer for the next multiple of the interval. It is a background timer if the replay has long been idle."""
         player = self._player
-        if now_ns < self._round_ns:
+        if now_ns < self._round_ns:  # the previous timer has not fired yet
             player.kernel.cancel(self._timer)
         if self.strategy.has_job_that_will_end():
             self._busy_ns = now_ns
         self._round_ns = (now_ns // self._interval_ns + 1) * self._interval_ns
-        patience_ns = min(IDLE_ROUNDS_MAX * self._interval_ns, IDLE_NS_MAX)
-        player.has_idle_rounds = now_ns - self._busy_ns > max(patience_ns, self._interval_ns)
+        idle_limit_ns = min(IDLE_ROUNDS_MAX * self._interval_ns, IDLE_NS_MAX)
+        player.has_idle_rounds = now_ns - self._busy_ns > max(idle_limit_ns, self._interval_ns)
         priority = PRIORITY_BACKGROUND if player.has_idle_rounds else 0
         self._timer = player.kernel.at(player.origin_ns + self._round_ns, self.dispatcher.wake, 0, priority=priority)
 
@@ -200,6 +209,7 @@ class Allocations:
         if answer is None:
             return
         jobs, entries = self._pairs(answer)
+        # The compiled strategy does not import ``Hold``, so it is given the class and a function that reads one.
         hold_ends_ns = self.strategy.plan(jobs, entries, Hold, self._hold_end_ns)
         for until_ns in hold_ends_ns.values():
             self.dispatcher.wake(until_ns - self._player.now_ns)

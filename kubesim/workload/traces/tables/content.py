@@ -26,7 +26,8 @@ SEPARATORS = ",;\t|"
 TITLE_LINES_MAX = 50  # how many lines are searched for the header, since titles may precede it
 # A cell that is a value and no title: a number, a date, a clock time, or a duration such as 90s.
 _VALUE = re.compile(r"-?\d[\d.:/ TZ+-]*[smh]?")
-# The start of a JSON object with a list "jobs", and without the keys of a Batsim workload.
+# The start of a JSON object that wraps its rows, as in {"name": "x", "jobs": [{... The lookahead rules out the workloads of the Batsim
+# simulator, which have "jobs" too, but also a key "profile", "profiles" or "nb_res".
 _WRAPPED_ROWS = re.compile(r'(?s)\s*\{(?!.*"(?:profiles?|nb_res)"\s*:)[^[{]*"jobs"\s*:\s*\[\s*\{')
 JsonRow = tuple[int, dict[str, Any]]  # an object, after the line on which it begins
 
@@ -71,7 +72,7 @@ class Content:
         A long line may be cut after the character ``cut_after``.
         """
         if not self._table:
-            yield from self.files.blocks(self.piece_rows == ROWS_MAX, cut_after)
+            yield from self.files.blocks(is_held_whole=self.piece_rows == ROWS_MAX, cut_after=cut_after)
 
     @cached_property
     def start(self) -> str:
@@ -114,13 +115,14 @@ class Content:
             return
         with self.json_reader() as reader:
             while first_character := reader.peek():
+                # An array has a row for each element, and any other value is one row. ``line`` is the number of the line where it begins.
                 for line in reader.elements() if first_character == "[" else [reader.line]:
                     yield self.json_row(line, reader)
 
     def json_jobs(self, members: dict[str, Any]) -> Iterator[JsonRow]:
         """Yield the items of the list "jobs" in a JSON object. Its other members are put into ``members``."""
         with self.json_reader() as reader:
-            for _ in reader.elements():
+            for _ in reader.elements():  # once for each member of the object
                 key = str(reader.value())
                 reader.take(":")
                 if reader.peek() == "[" and key == "jobs":
@@ -160,7 +162,8 @@ class Content:
         if self._table or self.has_json_rows:
             header = self._table.header if self._table else self._json_header
             return {(0, ","): set(map(header_key, header))}
-        candidates: dict[tuple[int, str], set[str]] = {self._first_row_place: set()}  # being first, it wins if no name is known
+        # The likeliest header is inserted first, so that ``find_header`` picks it if no line has a known name. The loop fills in its names.
+        candidates: dict[tuple[int, str], set[str]] = {self._first_row_place: set()}
         _, likeliest_separator = self._first_row_place
         for index, line in enumerate(self.head):
             for separator in dict.fromkeys(SEPARATORS + likeliest_separator):

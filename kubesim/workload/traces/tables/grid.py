@@ -139,7 +139,7 @@ def _line_count(cells: list[str]) -> int:
 
 
 def chunked(rows: Iterable[tuple[int, list[str]]]) -> Iterator[Chunk]:
-    """Group (line number, cells) pairs into chunks for ``from_chunks``."""
+    """Group (line number, cells) pairs into chunks for ``from_chunks``, of half the usual length."""
     rows = iter(rows)
     while chunk := list(islice(rows, CHUNK_ROWS // 2)):
         yield np.array([line for line, _ in chunk]), [cells for _, cells in chunk]
@@ -158,6 +158,7 @@ def from_chunks(
     width, chunks = _column_count(header, chunks)
     data_chunks = _data_chunks(chunks, source, header, width)
     for piece in in_pieces(data_chunks, lambda chunk: len(chunk[0]), piece_rows, source):
+        # Each chunk is (line numbers, one string per column). Regroup the strings by column: a ``Cells`` holds one from each chunk.
         line_numbers, joined_columns = zip(*piece.chunks)
         columns = list(map(Cells, zip(*joined_columns)))
         lines = np.concatenate(line_numbers)
@@ -208,6 +209,7 @@ def _data_chunks(chunks: Iterator[Chunk], source: str, header: Sequence[str], wi
 def _may_have_non_data(first_column: str, first_title: str) -> bool:
     """Return whether a joined first column has a cell whose row may not be data."""
     text = f"\0{first_column}\0"
+    # ``is_compact`` means ASCII without blanks. In such text, any cell that the pattern below finds has one of these substrings.
     if is_compact(text) and not any(map(text.lower().__contains__, ("\0\0", "#", first_title.lower(), *_TOTALS_STEMS))):
         return False  # several times faster than the pattern
     # Look for a cell that is empty, starts a comment, labels a totals row, or repeats the header.
