@@ -132,7 +132,7 @@ def _headline(summary: Object) -> str:
     return f"{text}, a saving of {number(saving)} ({percent(saving / before)})." if saving > 0 else f"{text}."
 
 
-def changes_section(changes: Iterable[Object], heading: str = "Nodes launched and removed") -> Section:
+def changes_section(changes: Iterable[Object]) -> Section:
     """Return the table of launches and removals. Each of ``changes`` comes from ``as_dict``."""
     words = {LAUNCHED: "launched", REMOVED: "removed", FAILED: "no launch in"}
     rows = [
@@ -144,7 +144,7 @@ def changes_section(changes: Iterable[Object], heading: str = "Nodes launched an
         )
         for each in changes
     ]
-    return Section(heading, ("after", "change", "price", "why"), rows)
+    return Section("Nodes launched and removed", ("after", "change", "price", "why"), rows)
 
 
 def _choices_section(changes: Iterable[Object]) -> Section:

@@ -115,8 +115,7 @@ def compare(
         hint = "the same command resumes the study" if options["output"] else "with --output DIR, finished runs would have been kept"
         raise Interrupted(f"interrupted; {hint}") from None
     document = comparison.report(" ".join(["kubesim compare", *options["snapshot"], *workload]))
-    if report is not None:
-        write_report(report, document)
+    write_report(report, document)
     print_warnings(comparison.warnings)
     if as_json:
         # The table "owners" has the job metrics of each user or team in the trace.

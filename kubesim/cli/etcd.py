@@ -3,7 +3,7 @@
 import json
 import os
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -12,15 +12,15 @@ import click
 
 from kubesim.cli.etcd_settings import flags_without_effect, read_settings
 from kubesim.cli.main import EXIT_BAD_INPUT
+from kubesim.cli.options import Decorator, option_group
 from kubesim.cli.reporting import print_error
 from kubesim.server.etcd.files import BadDataDir
 from kubesim.server.etcd.flags import BadFlags, Flags, Tls
 
 DEFAULTS = Flags()
-Command = Callable[..., Any]
 
 
-def _flag_option(name: str, help_text: str, has_former_name: bool = False) -> Callable[[Command], Command]:
+def _flag_option(name: str, help_text: str, has_former_name: bool = False) -> Decorator:
     """Return the option ``--name``, with the type and the default of the matching field of ``Flags``."""
     default = getattr(DEFAULTS, name.replace("-", "_"))
     if isinstance(default, bool):  # as in Go, the value is optional: both --name and --name=false are accepted
@@ -29,38 +29,26 @@ def _flag_option(name: str, help_text: str, has_former_name: bool = False) -> Ca
     return click.option(*names, type=type(default), default=default, show_default=True, help=help_text)
 
 
-def _tls_options(prefix: str) -> Callable[[Command], Command]:
+def _tls_options(prefix: str) -> Decorator:
     """Return a decorator that adds the TLS flags. ``prefix`` is "" for client connections and "peer-" for other members."""
-
-    def decorate(command: Command) -> Command:
-        remote_side = "other members" if prefix else "clients"
-        for name, text in (
-            ("client-cert-auth", f"Require certificates of {remote_side}."),
-            ("trusted-ca-file", f"The CA that verifies certificates of {remote_side}."),
-            ("key-file", f"The key for {remote_side}."),
-            ("cert-file", f"The certificate for {remote_side}."),
-        ):
-            if name == "client-cert-auth":
-                option = click.option(f"--{prefix}{name}", type=bool, is_flag=False, flag_value=True, default=False, help=text)
-            else:
-                option = click.option(f"--{prefix}{name}", type=str, default="", help=text)
-            command = option(command)
-        return command
-
-    return decorate
+    remote_side = "other members" if prefix else "clients"
+    auth_help = f"Require certificates of {remote_side}."
+    return option_group(
+        click.option(f"--{prefix}cert-file", default="", help=f"The certificate for {remote_side}."),
+        click.option(f"--{prefix}key-file", default="", help=f"The key for {remote_side}."),
+        click.option(f"--{prefix}trusted-ca-file", default="", help=f"The CA that verifies certificates of {remote_side}."),
+        click.option(f"--{prefix}client-cert-auth", type=bool, is_flag=False, flag_value=True, default=False, help=auth_help),
+    )
 
 
-def _identity_options(command: Command) -> Command:
-    """Add the flags that identify the member and its cluster."""
-    for option in (
-        _flag_option("initial-cluster-token", "Distinguishes clusters that reuse the same addresses."),
-        _flag_option("initial-cluster", "The initial members, as comma-separated name=URL pairs."),
-        _flag_option("initial-advertise-peer-urls", "The peer URLs advertised to other members."),
-        _flag_option("data-dir", "The data directory; <name>.etcd if not given."),
-        _flag_option("name", "This member's name."),
-    ):
-        command = option(command)
-    return command
+# The flags that identify the member and its cluster.
+_identity_options = option_group(
+    _flag_option("name", "This member's name."),
+    _flag_option("data-dir", "The data directory; <name>.etcd if not given."),
+    _flag_option("initial-advertise-peer-urls", "The peer URLs advertised to other members."),
+    _flag_option("initial-cluster", "The initial members, as comma-separated name=URL pairs."),
+    _flag_option("initial-cluster-token", "Distinguishes clusters that reuse the same addresses."),
+)
 
 
 @contextmanager

@@ -7,14 +7,14 @@ from typing import Any
 import click
 
 from kubesim.cli.errors import BadInput
-from kubesim.cli.options import bad_input
+from kubesim.cli.options import bad_input, manifests_argument
 from kubesim.cli.reporting import print_json, print_report, report_option, write_report
 from kubesim.cli.simulation import Simulation, simulation_options
 
 
 @click.command()
 @click.argument("pod", metavar="POD|node/NAME")
-@click.argument("manifests", nargs=-1, metavar="[MANIFEST]...")
+@manifests_argument
 @simulation_options
 @click.option("--top", type=int, default=5, show_default=True, metavar="N", help="Show the N best nodes; 0 shows all, rejected ones too.")
 @click.option("--node", metavar="NAME", help="Explain this node.  [default: the Pod's node]")
@@ -76,8 +76,7 @@ def explain(
     else:
         print_report(document.answer, document.sections, headings=True)
         click.echo(f"\nKubernetes {version}.")
-    if report is not None:
-        write_report(report, document)
+    write_report(report, document)
 
 
 def _explain_node(details: dict[str, Any], as_json: bool, report: str | None) -> None:
@@ -93,8 +92,7 @@ def _explain_node(details: dict[str, Any], as_json: bool, report: str | None) ->
         print_json(details)
     else:
         print_report(document.answer, [])
-    if report is not None:
-        write_report(report, document)
+    write_report(report, document)
 
 
 def _find_pod(cluster: Any, text: str) -> tuple[str, str]:

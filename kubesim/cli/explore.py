@@ -14,7 +14,7 @@ from typing import Any
 import click
 
 from kubesim.cli.errors import BadInput, termination_as_interrupt
-from kubesim.cli.options import cluster_arguments, gates_option, release_argument, version_option
+from kubesim.cli.options import cluster_arguments, gates_option, json_option, release_argument, version_option
 from kubesim.cli.reporting import print_json, print_text
 from kubesim.kernel.time import HOUR, SECOND, read_duration
 
@@ -50,7 +50,7 @@ def seconds(value: object) -> float:
 @click.option("--time-limit", metavar="DURATION", help="Real time after which the search ends, such as 10m.")
 @click.option("--timeout", type=seconds, default=30, help="Real time after which the operator counts as hanging.")
 @click.option("--patience", type=seconds, default=5, help="Real time to wait after each change, for a program on the real clock.")
-@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
+@json_option
 def explore(
     scenario: str, command: tuple[str, ...], tries_edits: bool, timeout: float, patience: float, as_json: bool, **options: Any
 ) -> int:

@@ -10,6 +10,10 @@ from kubesim.cli.errors import BadInput, termination_as_interrupt
 from kubesim.cli.options import gates_option, version_option
 from kubesim.cli.reporting import print_error
 
+# Options that kubesim does not know, and -h, are passed on to go.
+PASS_THROUGH = {"ignore_unknown_options": True, "allow_interspersed_args": False, "help_option_names": ["--help"]}
+go_arguments = click.argument("arguments", nargs=-1, type=click.UNPROCESSED)
+
 
 @click.group()
 def go() -> None:
@@ -21,8 +25,8 @@ def go() -> None:
     """
 
 
-@go.command(context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False, "help_option_names": ["--help"]})
-@click.argument("arguments", nargs=-1, type=click.UNPROCESSED)
+@go.command(context_settings=PASS_THROUGH)
+@go_arguments
 def build(arguments: tuple[str, ...]) -> int:
     """Run go build with ARGUMENTS, and link the virtual clock into the program.
 
@@ -43,12 +47,12 @@ def build(arguments: tuple[str, ...]) -> int:
         raise BadInput(f"{error.filename} was not found; kubesim go build needs Go on the PATH") from None
 
 
-@go.command(context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False, "help_option_names": ["--help"]})
+@go.command(context_settings=PASS_THROUGH)
 @garbage_collection_option
 @nodes_option
 @version_option
 @gates_option
-@click.argument("arguments", nargs=-1, type=click.UNPROCESSED)
+@go_arguments
 def test(garbage_collection: bool, nodes: int | None, arguments: tuple[str, ...]) -> int:
     """Run go test with ARGUMENTS, with the tests and envtest's apiserver on one virtual clock.
 

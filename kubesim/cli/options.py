@@ -20,8 +20,10 @@ if TYPE_CHECKING:
     from kubesim.report import Report
     from kubesim.results import Results
 
+Decorator = Callable[[Any], Any]  # adds options or arguments to a command
 
-def option_group(*options: Callable[[Any], Any]) -> Callable[[Any], Any]:
+
+def option_group(*options: Decorator) -> Decorator:
     """Combine several options into one decorator."""
 
     def decorate(command: Any) -> Any:
@@ -32,7 +34,7 @@ def option_group(*options: Callable[[Any], Any]) -> Callable[[Any], Any]:
     return decorate
 
 
-def cluster_option(*names: str, **settings: Any) -> Callable[[Any], Any]:
+def cluster_option(*names: str, **settings: Any) -> Decorator:
     """Return an option whose value is stored in the click context, where ``cluster_arguments`` finds it."""
 
     def store(context: click.Context, option: click.Parameter, value: Any) -> None:
@@ -70,6 +72,7 @@ NODES_HELP = "N nodes of 8 CPUs and 32 GiB, or N of a trace's own.  [default: th
 QUEUE_HELP = "A batch queue: kubernetes (none, the default), fifo, sjf, backfill, conservative, srtf, las, or FILE.py:NAME."
 EXTERNAL_HELP = "Run a real scheduler in place of kubesim's: its command, or FILE.py:NAME of an ExternalScheduler."
 NODES_FILE_HELP = "Nodes from a YAML, JSON or CSV file: Node objects, groups, rows or node pools."
+manifests_argument = click.argument("manifests", nargs=-1, metavar="[MANIFEST]...")
 json_option = click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 recursive_option = click.option("-R", "--recursive", is_flag=True, help="Also read the subfolders of a folder of manifests.")
 manifest_options = option_group(

@@ -37,8 +37,10 @@ def _check_path(context: click.Context, option: click.Parameter, path: str | Non
 report_option = click.option("--report", metavar="FILE", callback=_check_path, help="Write a report; the name ends in .html or .md.")
 
 
-def write_report(path: str, report: "Report") -> None:
-    """Write the report that ``--report`` names."""
+def write_report(path: str | None, report: "Report") -> None:
+    """Write the report to the file that ``--report`` names, if that option is given."""
+    if path is None:
+        return
     try:
         report.write(path)
     except OSError as error:

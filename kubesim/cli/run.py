@@ -19,7 +19,7 @@ SEEDS = 5  # the default of --seeds
 
 
 @click.command()
-@click.argument("manifests", nargs=-1, metavar="[MANIFEST]...")
+@shared.manifests_argument
 @simulation_options
 @changes_option
 @click.option("--pods", type=int, metavar="N", help="Generate Deployments with N Pods in all.")

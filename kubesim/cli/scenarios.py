@@ -7,6 +7,7 @@ from typing import Any
 
 import click
 
+from kubesim.cli.options import json_option
 from kubesim.cli.reporting import print_json, print_report
 
 EXIT_FAILED = 1
@@ -16,7 +17,7 @@ Row = dict[str, Any]
 @click.command()
 @click.argument("names", nargs=-1)
 @click.option("--list", "only_list", is_flag=True, help="List the scenarios without running them.")
-@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
+@json_option
 def scenarios(names: tuple[str, ...], only_list: bool, as_json: bool) -> int:
     """Reproduce known Kubernetes bugs and check that they are detected.
 

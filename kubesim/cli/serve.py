@@ -1,7 +1,6 @@
 """``kubesim serve``: a simulated cluster behind the Kubernetes HTTP API."""
 
 import sys
-from collections.abc import Callable
 from typing import Any
 
 import click
@@ -17,10 +16,9 @@ from kubesim.server.apiserver.flags import BadFlags, Flags
 
 DEFAULTS = Flags()
 BOOLEAN = "[true|false]"  # the metavar of a flag in Go's style: ``--flag`` alone means ``--flag=true``
-Command = Callable[..., Any]
 
 
-def _flag_option(name: str, metavar: str, help_text: str, *aliases: str) -> Callable[[Command], Command]:
+def _flag_option(name: str, metavar: str, help_text: str, *aliases: str) -> shared.Decorator:
     """Return the option ``--name``, with the type and the default of the matching field of ``Flags``."""
     default = getattr(DEFAULTS, name.replace("-", "_"))
     boolean_settings: dict[str, Any] = {"is_flag": False, "flag_value": "true"} if metavar == BOOLEAN else {}

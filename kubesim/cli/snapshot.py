@@ -2,7 +2,7 @@
 
 import click
 
-from kubesim.cli.options import bad_input
+from kubesim.cli.options import bad_input, json_option
 from kubesim.cli.progress import StatusLine
 from kubesim.cli.reporting import print_error, print_json, print_warnings
 
@@ -14,7 +14,7 @@ from kubesim.cli.reporting import print_error, print_json, print_warnings
 @click.option("--kubectl", default="kubectl", show_default=True, metavar="PROGRAM", help="The kubectl to run.")
 @click.option("--include", multiple=True, metavar="RESOURCE", help="Also dump this resource, such as rollouts.argoproj.io; repeatable.")
 @click.option("--keep-values", is_flag=True, help="Blank nothing but Secrets.")
-@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
+@json_option
 def snapshot(
     output: str, kubeconfig: str | None, context: str | None, kubectl: str, include: tuple[str, ...], keep_values: bool, as_json: bool
 ) -> None:

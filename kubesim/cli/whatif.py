@@ -33,7 +33,7 @@ timeout_option = click.option(
 
 
 @click.command()
-@click.argument("manifests", nargs=-1, metavar="[MANIFEST]...")
+@shared.manifests_argument
 @from_option()
 @shared.recursive_option
 @click.option("--target-version", metavar="VERSION", help="Upgrade to this version of Kubernetes, and say what fails only there.")
@@ -143,7 +143,7 @@ def outage(nodes: tuple[str, ...], **options: Any) -> int:
 
 
 @click.command()
-@click.argument("manifests", nargs=-1, metavar="[MANIFEST]...")
+@shared.manifests_argument
 @click.option("--pools", required=True, metavar="FILE", help="The node pools and their prices.")
 @click.option("--headroom", default="0", metavar="PERCENT", help="Keep this share of CPU and memory unrequested, such as 20%.")
 @click.option("--survive", type=click.Choice(["node", "zone"]), help="Keep room for the Pods of any one that is lost.")

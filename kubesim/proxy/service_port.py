@@ -28,7 +28,6 @@ class ServicePort:
     affinity_seconds: int = 0
     internal_local: bool = False  # internalTrafficPolicy is Local
     external_local: bool = False  # externalTrafficPolicy is Local
-    health_check_node_port: int = 0
 
     @property
     def name(self) -> str:
@@ -82,7 +81,6 @@ def ports_of(service: Mapping[str, Any]) -> Iterator[ServicePort]:
             affinity_seconds=affinity_seconds,
             internal_local=spec.get("internalTrafficPolicy") == "Local",
             external_local=spec.get("externalTrafficPolicy") == "Local",
-            health_check_node_port=spec.get("healthCheckNodePort") or 0,
         )
 
 

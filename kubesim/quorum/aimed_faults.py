@@ -24,6 +24,7 @@ COMPACTION_NS = 100 * MILLISECOND  # for a compaction to reach every member
 COMPACTOR = "compactor"  # the host that compacts
 COMPACTOR_KEY = b"\xff\xffcompactor"  # put and deleted before a compaction, so that the revisions that a client knows are too old
 REQUEST_VERBS = (*WRITE_VERBS, *READ_VERBS)
+ALL_VERBS = (*REQUEST_VERBS, EVENT)
 
 
 def long_seconds(environment: Environment) -> int:
@@ -84,7 +85,7 @@ class Hit:
 
     def lost_answer(self) -> None:
         """The request is executed. The response or event is lost, and the connection breaks after the duration, by default at once."""
-        self._at_response(lambda: self._after(self._begin(0), self._channel.break_off))
+        self._at_response(self.lost_request)
 
     def lost_request(self) -> None:
         """The request never arrives, but the client cannot tell that from a lost response."""
@@ -181,18 +182,18 @@ class Kind(NamedTuple):
 
 
 KINDS = {
-    "lost-answer": Kind(Hit.lost_answer, (*REQUEST_VERBS, EVENT)),
-    "crash-after": Kind(Hit.crash_after, (*REQUEST_VERBS, EVENT), needs_program=True),
-    "pause": Kind(Hit.pause, (*REQUEST_VERBS, EVENT), needs_program=True),
-    "lease-expiry": Kind(Hit.lease_expiry, (*REQUEST_VERBS, EVENT)),
-    "compaction": Kind(Hit.compaction, (*REQUEST_VERBS, EVENT)),
-    "outage": Kind(Hit.outage, (*REQUEST_VERBS, EVENT)),
+    "lost-answer": Kind(Hit.lost_answer, ALL_VERBS),
+    "crash-after": Kind(Hit.crash_after, ALL_VERBS, needs_program=True),
+    "pause": Kind(Hit.pause, ALL_VERBS, needs_program=True),
+    "lease-expiry": Kind(Hit.lease_expiry, ALL_VERBS),
+    "compaction": Kind(Hit.compaction, ALL_VERBS),
+    "outage": Kind(Hit.outage, ALL_VERBS),
     "late-request": Kind(Hit.late_request, WRITE_VERBS),
     "lost-request": Kind(Hit.lost_request, REQUEST_VERBS),
     "crash-before": Kind(Hit.crash_before, REQUEST_VERBS, needs_program=True),
     "leader-change": Kind(Hit.leader_change, REQUEST_VERBS),
-    "partition": Kind(Hit.partition, (*REQUEST_VERBS, EVENT)),
-    "delay": Kind(Hit.delay, (*REQUEST_VERBS, EVENT)),
+    "partition": Kind(Hit.partition, ALL_VERBS),
+    "delay": Kind(Hit.delay, ALL_VERBS),
 }
 
 

@@ -133,9 +133,7 @@ class FaultMethods:
 
         The kinds "crash" and "pause" are not in ``KINDS``. They come from the Kubernetes ``Cluster`` that this etcd may belong to.
         """
-        for number, fault in self.faults.active().items():
-            if fault.kind.name in kinds and _targets_host(fault, name):
-                self.faults.end(number)
+        self.faults.end_matching(lambda fault: fault.kind.name in kinds and _targets_host(fault, name))
 
     # -- the network
 

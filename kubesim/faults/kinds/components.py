@@ -18,12 +18,12 @@ from kubesim.faults.contract import (
     Undo,
     component,
     controller,
-    duration,
     host,
     node,
     number,
 )
 from kubesim.faults.effects import combine_undos
+from kubesim.faults.kinds.hosts import HOST, LATENCY
 from kubesim.faults.node_sets import existing_agents
 from kubesim.kernel.rng import Stream
 
@@ -74,11 +74,10 @@ def _slow_etcd(target: Target, parameters: Parameters, stream: Stream) -> Undo:
 
 COMPONENT_PARAMETERS = (Parameter("component", component, required=True), Parameter("host", host), Parameter("node", node))
 STALE_PARAMETERS = (Parameter("component", controller, required=True), Parameter("lag", number(1, 2**62), required=True))
-DISK_PARAMETERS = (Parameter("host", host, required=True), Parameter("latency", duration, required=True))
 ComponentKind = partial(Kind, parameters=COMPONENT_PARAMETERS, check=_check_component)
 FAULTS = (
     ComponentKind("crash", "a component dies and restarts at the end", partial(_crash_or_pause, "crash")),
     ComponentKind("pause", "a component freezes and resumes at the end", partial(_crash_or_pause, "pause")),
     Kind("stale-restart", "the controller restarts and lists from an apiserver that lags", _stale_restart, STALE_PARAMETERS),
-    Kind("slow-etcd-disk", "each fsync of an etcd member takes longer", _slow_etcd, DISK_PARAMETERS, check=partial(_check_host, "etcd")),
+    Kind("slow-etcd-disk", "each fsync of an etcd member takes longer", _slow_etcd, (HOST, LATENCY), check=partial(_check_host, "etcd")),
 )
