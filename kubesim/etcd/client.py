@@ -18,7 +18,7 @@ from kubesim._core.kernel.event_queue import PRIORITY_BACKGROUND
 from kubesim._core.store.records import Change
 from kubesim.etcd.errors import EtcdError, status_of
 from kubesim.etcd.member_requests import Status
-from kubesim.etcd.requests import READS, AnyRequest, Request, named
+from kubesim.etcd.requests import READS, AnyRequest, Done, Request, named
 from kubesim.etcd.unavailable import UNAVAILABLE, ClusterError, ConnectionLost, ConnectionRefused, DeadlineExceeded, NoLeader
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND, SECOND
@@ -32,8 +32,6 @@ BACKOFF_FACTOR_MAX = 16  # the pause doubles up to this factor while connections
 PROBE_INTERVAL_NS = 1 * SECOND  # how often a failed member is probed; gRPC's interval between attempts to reconnect
 PROBE_REQUEST = Status()
 DISCONNECT_ERRORS = (ConnectionRefused, ConnectionLost)
-
-Done = Callable[[Any, Exception | None], object]  # receives a request's (response, error)
 
 
 @dataclass(slots=True)

@@ -23,6 +23,15 @@ class EtcdError(PicklableError):
         super().__init__(self.message)
 
 
+class Refused(EtcdError):
+    """An error with an explicit gRPC code and message: one that another member or server has returned, or one of the transport."""
+
+    def __init__(self, code: int, message: str) -> None:
+        self.code = code
+        self.message = message
+        super().__init__()
+
+
 class KeyNotProvided(EtcdError):
     """The key of a request is empty."""
 

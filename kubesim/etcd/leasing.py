@@ -14,7 +14,7 @@ from typing import Any
 from kubesim.etcd.log_data import Proposal
 from kubesim.etcd.member import Member
 from kubesim.etcd.raft import NONE
-from kubesim.etcd.requests import AnyRequest, KeepAlive, Request, Revoke, named
+from kubesim.etcd.requests import AnyRequest, Done, KeepAlive, Request, Revoke, named
 from kubesim.etcd.unavailable import ConnectionLost, RequestTimeout
 from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.kernel.timer import Timer
@@ -22,8 +22,6 @@ from kubesim.kernel.timer import Timer
 RETRY_NS = 500 * MILLISECOND  # between the attempts to get a request to the leader
 REVOKE_AGAIN_NS = 3 * SECOND  # until a revocation is proposed again if the lease still exists
 REVOKED_PER_CHECK_MAX = 500
-
-Done = Callable[[Any, Exception | None], object]  # a callback that gets (response, error)
 
 
 class LeaseManager:

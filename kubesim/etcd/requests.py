@@ -22,6 +22,8 @@ from kubesim.etcd.state import State
 from kubesim.etcd.txn import TxnRequest, TxnResponse, check_txn, execute_txn
 from kubesim.etcd.wire.codec import Fields
 
+Done = Callable[[Any, Exception | None], object]  # receives a request's (response, error)
+
 AnyRequest = tuple[Any, ...]  # a ``Request``, or the plain tuple with the same items
 READS = frozenset(("get", "range", "count", "time_to_live"))  # the requests that change nothing
 _CLASS_BY_KIND: dict[str, Any] = {}

@@ -27,7 +27,7 @@ from kubesim.etcd.member import Member
 from kubesim.etcd.member_requests import MemberAdd, MemberPromote, MemberRemove, MemberUpdate, MoveLeader, NewMember, Publish
 from kubesim.etcd.membership import MemberInfo, member_id_of
 from kubesim.etcd.raft import NONE, ConfChange
-from kubesim.etcd.requests import AnyRequest, Grant, PutEach, Request, Txn, named
+from kubesim.etcd.requests import AnyRequest, Done, Grant, PutEach, Request, Txn, named
 from kubesim.etcd.txn import TxnRequest, check_txn
 from kubesim.etcd.unavailable import (
     BadTransferee,
@@ -52,8 +52,6 @@ PUBLISH_RETRY_NS = 200 * MILLISECOND  # how soon ``Service.publish`` tries again
 LEARNER_READY_PERCENT = 90  # the share of the leader's log that a learner needs before it can be promoted
 ENTRY_BYTES = 64  # the overhead of an entry, beyond its keys and values
 OBJECT_BYTES = 256  # the assumed size of a value that is a Python object
-
-Done = Callable[[Any, Exception | None], object]
 
 
 def size_of(request: AnyRequest) -> int:

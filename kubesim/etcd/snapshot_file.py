@@ -87,6 +87,3 @@ def _payload_of(file: bytes, verify_hash: bool) -> bytes:
     if stop > len(blob):
         raise BadSnapshot("is cut off")
     return blob[start:stop]
-
-
-__all__ = ["BadSnapshot", "SnapshotStatus", "blob_of", "read_file", "status_of_file"]

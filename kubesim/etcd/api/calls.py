@@ -13,7 +13,7 @@ A coroutine awaits a ``Future``, and is resumed synchronously by the call that r
 from collections.abc import Callable, Coroutine, Generator
 from typing import Any
 
-Done = Callable[[Any, Exception | None], object]  # a completion callback, which takes the result and the error
+from kubesim.etcd.requests import Done
 
 
 class Future:

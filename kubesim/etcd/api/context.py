@@ -53,15 +53,13 @@ class ApiSettings:
         return self.request_bytes_max + OVERHEAD_BYTES
 
 
+@dataclass(slots=True, eq=False)
 class Call:
     """The metadata of a call: its auth token, whether it requires a leader, and the common name of the client's certificate."""
 
-    __slots__ = ("common_name", "needs_leader", "token")
-
-    def __init__(self, token: str | None = None, needs_leader: bool = False, common_name: str = "") -> None:
-        self.token = token
-        self.needs_leader = needs_leader
-        self.common_name = common_name
+    token: str | None = None
+    needs_leader: bool = False
+    common_name: str = ""
 
 
 class Context:

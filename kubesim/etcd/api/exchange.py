@@ -6,7 +6,6 @@ exchange, which sends the responses to the sink. The transports therefore differ
 ``context`` is the etcd member that serves the call, ``call`` has the gRPC metadata, and a ``Fields`` is a decoded protobuf message.
 """
 
-from collections.abc import Callable
 from functools import partial
 from typing import Any
 
@@ -29,7 +28,7 @@ class UnaryExchange(Exchange):
     """A call with one request and one response."""
 
     def __init__(self, context: Context, call: Call, method: Method, sink: Sink) -> None:
-        super().__init__(sink)
+        self._sink = sink
         self._context = context
         self._call = call
         self._method = method
@@ -56,70 +55,13 @@ class UnaryExchange(Exchange):
             self._task.cancel()
 
 
-class WatchExchange(Exchange):
-    """A Watch stream."""
-
-    def __init__(self, context: Context, call: Call, sink: Sink) -> None:
-        super().__init__(sink)
-        self._stream = WatchStream(context, call, sink.send, sink.is_full)
-        self.receive = self._stream.receive  # type: ignore[method-assign]
-        self.resume = self._stream.resume  # type: ignore[method-assign]
-        self.close = self._stream.close  # type: ignore[method-assign]
-
-
-class KeepAliveExchange(Exchange):
-    """A LeaseKeepAlive stream."""
-
-    def __init__(self, context: Context, call: Call, sink: Sink) -> None:
-        super().__init__(sink)
-        self._stream = LeaseStream(context, call, sink.send, sink.end)
-        self.receive = self._stream.receive  # type: ignore[method-assign]
-        self.half_close = self._stream.half_close  # type: ignore[method-assign]
-        self.close = self._stream.close  # type: ignore[method-assign]
-
-
-class SnapshotExchange(Exchange):
-    """A Snapshot stream."""
-
-    def __init__(self, context: Context, call: Call, sink: Sink) -> None:
-        super().__init__(sink)
-        context.require_admin(call)
-        self._stream = SnapshotStream(context, sink.send, sink.is_full, sink.end)
-        self.half_close = self.resume = self._stream.resume  # type: ignore[method-assign]
-        self.close = self._stream.close  # type: ignore[method-assign]
-
-
-class ObserveExchange(Exchange):
-    """An Observe stream, which reports each change of an election's leader."""
-
-    def __init__(self, context: Context, call: Call, sink: Sink) -> None:
-        super().__init__(sink)
-        self._context = context
-        self._call = call
-        self._message: Fields = {}
-        self._task: Task | None = None
-
-    def receive(self, message: Fields) -> None:
-        """Store the request until ``half_close``."""
-        self._message = message
+class ObserveExchange(UnaryExchange):
+    """An Observe stream, which has one request, and reports each change of an election's leader."""
 
     def half_close(self) -> None:
         """Start observing, now that the request is complete."""
-        coroutine = concurrency.observe(self._context, self._call, self._message, self._sink.send)
+        coroutine = concurrency.observe(self._context, self._call, self._message or {}, self._sink.send)
         self._task = start(coroutine, lambda _, error: self._sink.end(error))
-
-    def close(self) -> None:
-        """Stop observing."""
-        if self._task is not None:
-            self._task.cancel()
-
-
-STREAMS: dict[str, Callable[[Context, Call, Sink], Exchange]] = {
-    WATCH: WatchExchange,
-    KEEP_ALIVE: KeepAliveExchange,
-    SNAPSHOT: SnapshotExchange,
-    OBSERVE: ObserveExchange,
-}
 
 
 def open_exchange(context: Context, call: Call, method: Method, sink: Sink) -> Exchange:
@@ -128,11 +70,17 @@ def open_exchange(context: Context, call: Call, method: Method, sink: Sink) -> E
 
 
 def _open_call(context: Context, call: Call, method: Method, sink: Sink) -> Exchange:
-    exchange_type = STREAMS.get(method.path)
-    if exchange_type is None:
+    if not method.has_response_stream:
         return UnaryExchange(context, call, method, sink)
     context.check_member(call, serves_learner=method.path == SNAPSHOT)
-    return exchange_type(context, call, sink)
+    if method.path == WATCH:
+        return WatchStream(context, call, sink.send, sink.is_full)
+    if method.path == KEEP_ALIVE:
+        return LeaseStream(context, call, sink.send, sink.end)
+    if method.path == OBSERVE:
+        return ObserveExchange(context, call, method, sink)
+    context.require_admin(call)
+    return SnapshotStream(context, sink)
 
 
 class LeaderMonitor:

@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import Any
 
 from kubesim.etcd.api.calls import Future
-from kubesim.etcd.errors import EtcdError, status_of
+from kubesim.etcd.errors import EtcdError, Refused, status_of
 from kubesim.etcd.member import Member
 from kubesim.etcd.member_requests import CatchUp, MemberPromote
 from kubesim.etcd.raft import NONE
@@ -21,15 +21,6 @@ from kubesim.etcd.service import Service
 from kubesim.etcd.unavailable import NotLeader, RequestTimeout
 
 RETRIES_PER_ELECTION = 10  # while there is no leader, retry this many times per election timeout
-
-
-class ForwardedError(EtcdError):
-    """An error that another member has returned."""
-
-    def __init__(self, code: int, message: str) -> None:
-        self.code = code
-        self.message = message
-        super().__init__()
 
 
 class Forwarder:
@@ -111,4 +102,4 @@ class Forwarder:
         elif error[1] == NotLeader.message:
             future.resolve(error=NotLeader())
         else:
-            future.resolve(error=ForwardedError(*error))
+            future.resolve(error=Refused(*error))

@@ -10,10 +10,11 @@ from typing import Any
 from kubesim.etcd.api import lease
 from kubesim.etcd.api.calls import Task, start
 from kubesim.etcd.api.context import Call, Context
+from kubesim.etcd.api.transport import Exchange
 from kubesim.etcd.wire.codec import Fields
 
 
-class LeaseStream:
+class LeaseStream(Exchange):
     """Handles renewals one at a time, and passes each response to ``send``.
 
     It calls ``end(error)`` if a renewal fails, and ``end(None)`` after the client's last renewal. ``context`` is the etcd member that

@@ -21,9 +21,6 @@ class Sink(Protocol):
 class Exchange:
     """A call in progress. The transport calls its methods."""
 
-    def __init__(self, sink: Sink) -> None:
-        self._sink = sink
-
     def receive(self, message: Fields) -> None:
         """Handle a message from the client."""
 

@@ -17,6 +17,7 @@ from typing import Any
 from kubesim._core.store.records import Change
 from kubesim._core.store.revision_store import Compacted
 from kubesim.etcd.api.context import Call, Context
+from kubesim.etcd.api.transport import Exchange
 from kubesim.etcd.auth import rules
 from kubesim.etcd.errors import EtcdError, WatchRangeEmpty, status_of
 from kubesim.etcd.watch import Watcher
@@ -66,7 +67,7 @@ def _never_full() -> bool:
     return False
 
 
-class WatchStream:
+class WatchStream(Exchange):
     """The watches of one stream. The transport supplies ``send`` and ``is_full``, and calls ``resume`` when its buffer drains."""
 
     def __init__(self, context: Context, call: Call, send: Callable[[Fields], object], is_full: Callable[[], bool] = _never_full) -> None:

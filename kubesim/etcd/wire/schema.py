@@ -51,7 +51,6 @@ class Method(NamedTuple):
     path: str
     request: Message
     response: Message
-    has_request_stream: bool
     has_response_stream: bool
     gateway_paths: tuple[str, ...]
 
@@ -108,7 +107,6 @@ def _parse_methods() -> list[Method]:
                     f"/{service}/{name}",
                     MESSAGES[request.strip("*")],
                     MESSAGES[response.strip("*")],
-                    request.startswith("*"),
                     response.startswith("*"),
                     tuple(paths),
                 )

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from urllib.parse import unquote, urlsplit
 
 from kubesim.etcd.api.server import BY_PATH, WATCH
-from kubesim.etcd.errors import EtcdError
+from kubesim.etcd.errors import EtcdError, Refused
 from kubesim.etcd.unavailable import ConnectionLost, ConnectionRefused, DeadlineExceeded
 from kubesim.etcd.wire.codec import Fields, decode, encode
 from kubesim.etcd.wire.schema import Method
@@ -39,15 +39,6 @@ class Endpoint(NamedTuple):
     host: str
     port: int
     is_secure: bool
-
-
-class RemoteError(EtcdError):
-    """An error that etcd has returned."""
-
-    def __init__(self, code: int, message: str) -> None:
-        self.code = code
-        self.message = message
-        super().__init__()
 
 
 def read_endpoints(text: str) -> list[Endpoint]:
@@ -120,7 +111,7 @@ class _Call:
             self._finish(None)
         else:
             code = int(status) if status.isdecimal() else UNKNOWN_CODE
-            self._finish(RemoteError(code, unquote(headers.get("grpc-message", "")) or f"HTTP status {headers.get(':status', '')}"))
+            self._finish(Refused(code, unquote(headers.get("grpc-message", "")) or f"HTTP status {headers.get(':status', '')}"))
 
     def reset(self) -> None:
         """Fail the call, because its stream or connection broke."""

@@ -4,7 +4,7 @@ import sys
 import traceback
 
 from kubesim._core.store.revision_store import Compacted, FutureRevision
-from kubesim.etcd.errors import EtcdError, status_of
+from kubesim.etcd.errors import EtcdError, Refused, status_of
 from kubesim.etcd.wire.codec import DecodeError
 from kubesim.etcd.wire.json_text import JsonError
 
@@ -28,15 +28,6 @@ HTTP_STATUS = {  # by gRPC status code
     15: 500,  # DATA_LOSS
     16: 401,  # UNAUTHENTICATED
 }
-
-
-class Refused(EtcdError):
-    """An error of the server process, such as an oversized message or a timeout, with an explicit gRPC code and message."""
-
-    def __init__(self, code: int, message: str) -> None:
-        self.code = code
-        self.message = message
-        super().__init__()
 
 
 def too_large(size: int, size_max: int) -> Refused:

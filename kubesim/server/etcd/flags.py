@@ -19,6 +19,7 @@ from kubesim.kernel.time import HOUR, MILLISECOND, SECOND, parse_duration
 if TYPE_CHECKING:  # --help should not import the member
     from kubesim.etcd.api.context import ApiSettings
     from kubesim.etcd.member_settings import MemberSettings
+    from kubesim.etcd.membership import MemberInfo
 
 CLIENT_URL = "http://localhost:2379"
 PEER_URL = "http://localhost:2380"
@@ -145,6 +146,13 @@ class Flags:
         if len(set(url_sets)) < len(url_sets):
             raise BadFlags("--initial-cluster has two members at the same address")
         return {name: tuple(sorted(addresses)) for name, addresses in urls_by_name.items()}
+
+    def member_infos(self) -> list["MemberInfo"]:
+        """Return the initial members with their IDs. A member's ``host`` is its comma-separated peer URLs."""
+        from kubesim.etcd.membership import MemberInfo, member_id_of
+
+        hosts = {name: ",".join(peer_urls) for name, peer_urls in self.members().items()}
+        return [MemberInfo(member_id_of(host, self.initial_cluster_token), host, name) for name, host in hosts.items()]
 
     def advertised_client_urls(self) -> tuple[str, ...]:
         """Return the URLs at which clients reach this member."""

@@ -77,8 +77,7 @@ class ClientConnection(asyncio.Protocol):
         self._buffer = b""  # the first bytes, until they show which protocol the client speaks
         self._out: list[bytes] = []
         self._is_paused = False  # the send buffer is full
-        self._http2: http2.Connection | None = None
-        self._http1: Http1 | None = None
+        self._http: http2.Connection | Http1 | None = None
 
     # -- callbacks from asyncio
 
@@ -101,19 +100,15 @@ class ClientConnection(asyncio.Protocol):
         """Drop all calls of the connection."""
         self.front.connections.pop(self, None)
         self.front.wake()
-        if self._http2 is not None:
-            self._http2.lost()
-        if self._http1 is not None:
-            self._http1.lost()
+        if self._http is not None:
+            self._http.lost()
 
     def data_received(self, data: bytes) -> None:
         """Process bytes. An unexpected exception closes only this connection; a failed assertion ends the process."""
         self.front.wake()
         try:
-            if self._http2 is not None:
-                self._http2.receive(data)
-            elif self._http1 is not None:
-                self._http1.receive(data)
+            if self._http is not None:
+                self._http.receive(data)
             else:
                 self._choose_protocol(data)
         except AssertionError:
@@ -130,10 +125,8 @@ class ClientConnection(asyncio.Protocol):
         """The send buffer has room again."""
         self._is_paused = False
         self.front.wake()
-        if self._http2 is not None:
-            self._http2.writable()
-        if self._http1 is not None:
-            self._http1.writable()
+        if self._http is not None:
+            self._http.writable()
 
     def _choose_protocol(self, data: bytes) -> None:
         buffer = self._buffer = self._buffer + data
@@ -141,12 +134,12 @@ class ClientConnection(asyncio.Protocol):
         if buffer[: len(preface)] == preface[: len(buffer)]:  # the bytes so far agree with the HTTP/2 connection preface
             if len(buffer) < len(preface):
                 return
-            self._http2 = http2.Connection(self._open_stream, self.write, self.is_full)
-            self._http2.begin()
-            self._http2.receive(buffer[len(preface) :])
+            self._http = http2.Connection(self._open_stream, self.write, self.is_full)
+            self._http.begin()
+            self._http.receive(buffer[len(preface) :])
         else:
-            self._http1 = Http1(self, self.front.context, self.front.monitor, self.front.loop.call_soon)
-            self._http1.receive(buffer)
+            self._http = Http1(self, self.front.context, self.front.monitor, self.front.loop.call_soon)
+            self._http.receive(buffer)
         self._buffer = b""
 
     def _open_stream(self, stream: http2.Stream) -> Any:
@@ -180,7 +173,7 @@ class ClientConnection(asyncio.Protocol):
 
     def close(self) -> None:
         """Send the buffered output and close the connection."""
-        if self._http2 is not None:
-            self._http2.go_away()
+        if isinstance(self._http, http2.Connection):
+            self._http.go_away()
         self.flush()
         self._transport.close()

@@ -11,9 +11,10 @@ from kubesim.etcd.api.context import Call, Context
 from kubesim.etcd.api.exchange import LeaderMonitor, open_exchange
 from kubesim.etcd.api.server import BY_PATH
 from kubesim.etcd.api.transport import Exchange
+from kubesim.etcd.errors import Refused
 from kubesim.etcd.wire.codec import DecodeError, Fields, decode, encode
 from kubesim.etcd.wire.schema import Method
-from kubesim.server.etcd.errors import DEADLINE_EXCEEDED, UNIMPLEMENTED, Refused, code_and_message, too_large
+from kubesim.server.etcd.errors import DEADLINE_EXCEEDED, UNIMPLEMENTED, code_and_message, too_large
 from kubesim.server.http import hpack
 from kubesim.server.http.grpc_messages import Messages, TooLarge, with_length_prefix
 from kubesim.server.http.http2 import Stream
@@ -134,12 +135,8 @@ class GrpcCall:
         """End the call with the status of ``error``, or with OK if it is None."""
         if not self._is_over:
             self._is_over = True
-            if error is None:
-                block = TRAILERS_OK if self._has_sent_headers else HEADERS + TRAILERS_OK
-            else:
-                block = hpack.encode(trailers_of(error))
-                block = block if self._has_sent_headers else HEADERS + block
-            self._stream.end(block)
+            trailers = TRAILERS_OK if error is None else hpack.encode(trailers_of(error))
+            self._stream.end(trailers if self._has_sent_headers else HEADERS + trailers)
         self._close()
 
     def is_full(self) -> bool:

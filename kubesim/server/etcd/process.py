@@ -23,17 +23,17 @@ from urllib.parse import urlsplit
 from kubesim.drive.guest import RealTimeDriver
 from kubesim.etcd.alarms import NoSpace
 from kubesim.etcd.api.context import Context
-from kubesim.etcd.errors import EtcdError
+from kubesim.etcd.errors import EtcdError, Refused
 from kubesim.etcd.member import Member
-from kubesim.etcd.membership import MemberInfo, cluster_id_of, member_id_of
+from kubesim.etcd.membership import MemberInfo, cluster_id_of
 from kubesim.etcd.raft import NONE
 from kubesim.etcd.service import Service
 from kubesim.filesystem import FileSystem
 from kubesim.kernel.loop import Kernel
-from kubesim.server.datadir.directory import RELEASE_LOOK_SECONDS, RELEASE_SECONDS_MAX, BadDataDir
+from kubesim.server.datadir.directory import RELEASE_LOOK_SECONDS, RELEASE_SECONDS_MAX
 from kubesim.server.etcd.compaction import Compactor
 from kubesim.server.etcd.disk import FileDisk, is_full
-from kubesim.server.etcd.errors import UNAVAILABLE, Refused
+from kubesim.server.etcd.errors import UNAVAILABLE
 from kubesim.server.etcd.files import DataDir
 from kubesim.server.etcd.flags import BadFlags, Flags, Tls, urls
 from kubesim.server.etcd.front import ClientListener
@@ -79,13 +79,11 @@ class Process:
         """Return the member's ID, the cluster's ID, the known members, and whether it is an initial member. Raises CannotStart."""
         flags = self.flags
         stored = self.directory.identity()
-        members = flags.members()
-        token = flags.initial_cluster_token
-        infos = [MemberInfo(member_id_of(",".join(peer_urls), token), ",".join(peer_urls), name) for name, peer_urls in members.items()]
+        infos = flags.member_infos()
         if stored is not None:
             return stored["member_id"], stored["cluster_id"], infos, stored["is_first"]  # "is_first" means an initial member
         if flags.initial_cluster_state == "existing":
-            return self._join(members)
+            return self._join(flags.members())
         member_id = next(info.member_id for info in infos if info.name == flags.name)
         return member_id, cluster_id_of([info.member_id for info in infos]), infos, True
 
@@ -334,6 +332,3 @@ async def serve(flags: Flags) -> None:
     listening = ", ".join(urls(flags.listen_client_urls, "listen-client-urls"))
     print(f"kubesim etcd: {flags.name} serves clients at {listening}", file=sys.stderr, flush=True)
     await process.run()
-
-
-__all__ = ["BadDataDir", "BadFlags", "CannotStart", "Process", "serve"]

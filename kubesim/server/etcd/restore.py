@@ -9,33 +9,29 @@ from pathlib import Path
 
 from kubesim.etcd import wal
 from kubesim.etcd.log_data import SnapshotData
-from kubesim.etcd.membership import MemberInfo, Members, cluster_id_of, member_id_of
+from kubesim.etcd.membership import Members, cluster_id_of
 from kubesim.etcd.raft import NONE, ConfState, Snapshot
 from kubesim.etcd.snapshot_file import BadSnapshot, SnapshotStatus, read_file, status_of_file
 from kubesim.etcd.wire.plain import pack
-from kubesim.filesystem import FileSystem
 from kubesim.server.etcd.files import BadDataDir, DataDir
 from kubesim.server.etcd.flags import Flags
 
 FIRST_TERM = 1
 
 
-def restore(file: Path, flags: Flags, verify_hash: bool = True, filesystem: FileSystem | None = None) -> None:
+def restore(file: Path, flags: Flags, verify_hash: bool = True) -> None:
     """Create the data directory of the member that ``flags`` describe from the snapshot in ``file``.
 
     Raises BadSnapshot, BadFlags or BadDataDir, in which case nothing was written.
     """
     flags.check()
-    members = flags.members()
     backup = read_file(_read(file), verify_hash)
     path = flags.directory
     if path.exists() and (not path.is_dir() or any(path.iterdir())):
         raise BadDataDir(f"{path} is not empty; a snapshot is restored into a new directory")
-    token = flags.initial_cluster_token
-    # A member's ``host`` is its comma-separated peer URLs.
-    infos = [MemberInfo(member_id_of(",".join(urls), token), host=",".join(urls), name=name) for name, urls in members.items()]
+    infos = flags.member_infos()
     member_id = next(info.member_id for info in infos if info.name == flags.name)
-    directory = DataDir(path, filesystem)
+    directory = DataDir(path)
     directory.open()
     try:
         # A new cluster's log begins with one entry per member; the snapshot takes their place.

@@ -29,6 +29,7 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.apiserver.watch_cache import OnReady
 from kubesim.etcd import requests
 from kubesim.etcd.errors import OUT_OF_RANGE, EtcdError
+from kubesim.etcd.requests import Done
 from kubesim.kernel.loop import Kernel
 from kubesim.server.etcd.client import RemoteEtcd
 from kubesim.types import Object
@@ -40,7 +41,6 @@ CATCH_UP_SECONDS_MAX = 3.0  # how long a read waits for a revision that the repl
 ATTEMPTS_MAX = 60
 RETRY_SECONDS = 0.5
 JSON_OPTIONS = orjson.OPT_NON_STR_KEYS
-Done = Callable[[Any, Exception | None], object]
 
 
 class Head(requests.Request, kind="head"):
@@ -62,13 +62,16 @@ def decode_value(data: bytes) -> Any:
 
 
 def records_of(kvs: Iterable[dict[str, Any]]) -> list[KeyValue]:
-    """Convert the key-values of an etcd response to store records. ``sub``, the sub-revision, orders the records of one revision."""
-    oldest_first = sorted(kvs, key=lambda kv: int(kv["mod_revision"]))
-    return changes_of({"kv": kv} for kv in oldest_first)
+    """Convert the key-values of an etcd response to store records, in the order in which they were written."""
+    in_order = sorted(kvs, key=lambda kv: int(kv["mod_revision"]))
+    return changes_of({"kv": kv} for kv in in_order)
 
 
 def changes_of(events: Iterable[dict[str, Any]]) -> list[KeyValue]:
-    """Convert the events of an etcd watch to store records. A deletion is a record without a value."""
+    """Convert the events of an etcd watch to store records. A deletion is a record without a value.
+
+    ``sub``, the sub-revision, orders the records of one revision.
+    """
     changes: list[KeyValue] = []
     for event in events:
         kv = event["kv"]

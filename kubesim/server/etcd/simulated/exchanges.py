@@ -40,7 +40,7 @@ class TappedExchange(Exchange):
         sink: Sink,
         open_call: Callable[[Sink], Exchange],
     ) -> None:
-        super().__init__(sink)
+        self._sink = sink
         self._traffic = traffic
         self._member = member
         self._host = host
