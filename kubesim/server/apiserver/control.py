@@ -19,6 +19,7 @@ from typing import Any
 import orjson
 
 from kubesim.api.errors import ApiError, bad_request
+from kubesim.apiserver.registry import no_such_method, no_such_resource
 from kubesim.apiserver.server import ApiServer
 from kubesim.cluster.conditions import is_in_state, parse_condition
 from kubesim.cluster.durations import duration_ns, unit_warning
@@ -73,7 +74,7 @@ class Control:
                 return self._handle_faults(call, int(number or 0))
         except ValueError as error:
             raise bad_request(str(error)) from None
-        raise ApiError(404, "NotFound", "the server could not find the requested resource", {})
+        raise no_such_resource()
 
     def _time_fields(self) -> dict[str, Any]:
         return {
@@ -127,7 +128,7 @@ class Control:
                 raise ApiError(404, "NotFound", f"there is no fault {number}", {})
             return _json_response({"removed": removed})
         if call.method != "GET":
-            raise ApiError(405, "MethodNotAllowed", "the server does not allow this method on the requested resource", {})
+            raise no_such_method()
         log_fields = ("time", "kind", "verb", "resource", "namespace", "name")
         log = [dict(zip(log_fields, (format_micro_time(row[0]), *row[1:]))) for row in api_faults.log]
         return _json_response({"faults": [fault.as_dict() for fault in api_faults.faults], "log": log})

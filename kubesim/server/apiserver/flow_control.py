@@ -66,13 +66,14 @@ _LEASE_ACCESS = ("get create update", "coordination.k8s.io", "leases")
 _ENDPOINTS_ACCESS = ("get create update", "''", "endpoints")
 _CONTROLLER_MANAGER = _user("system:kube-controller-manager")
 _SCHEDULER = _user("system:kube-scheduler")
+_EVERYONE = [_group("system:unauthenticated"), _group("system:authenticated")]
 _SYSTEM_ACCOUNTS = _account("*")
 # (name, priority level, matching precedence, distinguisher method, subjects, rules)
 FlowSchemaRow = tuple[str, str, int, Object | None, list[Object], Object]
 FLOW_SCHEMAS: tuple[FlowSchemaRow, ...] = (
     ("exempt", "exempt", 1, None, [_group("system:masters")], _ALL_REQUESTS),
     (
-        "probes", "exempt", 2, None, [_group("system:unauthenticated"), _group("system:authenticated")],
+        "probes", "exempt", 2, None, _EVERYONE,
         {"nonResourceRules": [{"verbs": ["get"], "nonResourceURLs": ["/healthz", "/readyz", "/livez"]}]},
     ),
     (
@@ -98,8 +99,8 @@ FLOW_SCHEMAS: tuple[FlowSchemaRow, ...] = (
     ("kube-scheduler", "workload-high", 800, _BY_NAMESPACE, [_SCHEDULER], _ALL_REQUESTS),
     ("kube-system-service-accounts", "workload-high", 900, _BY_NAMESPACE, [_SYSTEM_ACCOUNTS], _ALL_REQUESTS),
     ("service-accounts", "workload-low", 9000, _BY_USER, [_group("system:serviceaccounts")], _ALL_REQUESTS),
-    ("global-default", "global-default", 9900, _BY_USER, [_group("system:unauthenticated"), _group("system:authenticated")], _ALL_REQUESTS),
-    ("catch-all", "catch-all", 10000, _BY_USER, [_group("system:unauthenticated"), _group("system:authenticated")], _ALL_REQUESTS),
+    ("global-default", "global-default", 9900, _BY_USER, _EVERYONE, _ALL_REQUESTS),
+    ("catch-all", "catch-all", 10000, _BY_USER, _EVERYONE, _ALL_REQUESTS),
 )  # fmt: skip
 
 

@@ -18,11 +18,12 @@ from typing import Any
 
 from kubesim.api import field
 from kubesim.api.equality import unchanged_from
-from kubesim.api.errors import ApiError, invalid, not_found
+from kubesim.api.errors import invalid, not_found
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.table import age_cell, name_cell
 from kubesim.api.views import View, view_of
 from kubesim.apiserver import options as request_options
+from kubesim.apiserver.decoding import decode_patch
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
@@ -30,6 +31,7 @@ from kubesim.apiserver.verbs.patch import patched
 from kubesim.server.apiserver.auth.rbac import AlwaysAllow, Rbac
 from kubesim.server.apiserver.auth.writes import WriteAuthorizer
 from kubesim.server.apiserver.call import Call
+from kubesim.server.apiserver.discovery.routes import SUBRESOURCE_VERBS
 from kubesim.server.apiserver.encoding import bodies, representations
 from kubesim.server.apiserver.encoding.encoder import Encoder
 from kubesim.server.apiserver.encoding.media import JSON, PARTIAL, TABLE, ResponseFormat
@@ -60,7 +62,7 @@ class Operations:
     def execute(self, call: Call) -> Response:
         """Execute a call and return its response. Raises ApiError."""
         target = call.target
-        verb = target.verb if not target.subresource else _subresource_verb(call.method)
+        verb = SUBRESOURCE_VERBS[call.method] if target.subresource else target.verb
         if verb == "get":
             return self.get(call)
         if verb == "list":
@@ -107,43 +109,37 @@ class Operations:
         stored = result
         if view is not None:
             result = view.list_to_served(result)
-        if not fmt.transform:  # the client wants the objects themselves, not a Table or only their metadata
-            if fmt.media == JSON and view is None:
-                return Response(200, self.encoder.list_json(result, kind))
-            return self._untransformed_list_response(call, result, kind)
+        if not fmt.transform and fmt.media == JSON and view is None:  # the objects themselves, not a Table or only their metadata
+            return Response(200, self.encoder.list_json(result, kind))
         if fmt.transform == TABLE:
             include = call.query.get("includeObject", "")
             representations.check_include(include)
-            table = self._table(stored["items"], result["items"], result["metadata"], kind, include, fmt)
-            return Response(200, self.encoder.encode_object(table, fmt.media), fmt.media)
-        metadata_only = representations.partial_response(stored, kind, fmt, is_list=True)
-        return Response(200, self.encoder.encode_object(metadata_only, fmt.media), fmt.media)
-
-    def _untransformed_list_response(self, call: Call, result: Object, kind: Kind) -> Response:
-        if kind.is_custom:  # custom resource list items keep apiVersion and kind
+            result = self._table(stored["items"], result["items"], result["metadata"], kind, include, fmt)
+        elif fmt.transform:
+            result = representations.partial_response(stored, kind, fmt, is_list=True)
+        elif kind.is_custom:  # custom resource list items keep apiVersion and kind
             result = {**result, "metadata": {"continue": "", **result["metadata"]}}
         else:
             items = [{key: value for key, value in item.items() if key not in ("kind", "apiVersion")} for item in result["items"]]
             result = {**result, "items": items}
-        return Response(200, self.encoder.encode_object(result, call.response_format.media), call.response_format.media)
+        return Response(200, self.encoder.encode_object(result, fmt.media), fmt.media)
 
     def component_statuses(self, call: Call) -> Response:
         """Serve the deprecated componentstatuses resource. Raises ApiError 404."""
         statuses = [component_status(name, self.components) for name in COMPONENT_PORTS]
         fmt = call.response_format
         if call.target.name:
-            chosen = [each for each in statuses if each["metadata"]["name"] == call.target.name]
-            if not chosen:
+            statuses = [each for each in statuses if each["metadata"]["name"] == call.target.name]
+            if not statuses:
                 raise not_found("componentstatuses", call.target.name)
-            if fmt.transform != TABLE:
-                return Response(200, self.encoder.encode_object(chosen[0], fmt.media), fmt.media)
-            statuses = chosen
         if fmt.transform == TABLE:
             include = call.query.get("includeObject", "")
-            table = representations.table_with_columns(statuses, {}, COMPONENT_COLUMNS, self.server.kernel.now_ns, include, fmt)
-            return Response(200, self.encoder.encode_object(table, fmt.media), fmt.media)
-        items = [{key: value for key, value in each.items() if key not in ("kind", "apiVersion")} for each in statuses]
-        result = {"kind": "ComponentStatusList", "apiVersion": "v1", "metadata": {}, "items": items}
+            result = representations.table_with_columns(statuses, {}, COMPONENT_COLUMNS, self.server.kernel.now_ns, include, fmt)
+        elif call.target.name:
+            result = statuses[0]
+        else:
+            items = [{key: value for key, value in each.items() if key not in ("kind", "apiVersion")} for each in statuses]
+            result = {"kind": "ComponentStatusList", "apiVersion": "v1", "metadata": {}, "items": items}
         return Response(200, self.encoder.encode_object(result, fmt.media), fmt.media)
 
     # -- writes --
@@ -206,7 +202,7 @@ class Operations:
         resource, view = self.resource_of(call)
         target = call.target
         options = {**self._write_options(call, "patch", patch_type), "patchType": patch_type}
-        decoded = bodies.decode_patch(call, patch_type)
+        decoded = decode_patch(call.body, patch_type)
         body = decoded.value
         options["duplicates"] = decoded.duplicates  # a message for each key that the body repeats
         if view is not None and patch_type == "apply":
@@ -237,14 +233,12 @@ class Operations:
         options = self._delete_options(call)
         if view is not None:
             options["requestVersion"] = view.kind.api_version
+        namespace = _namespace(resource, target)
         if target.verb == "deletecollection":
             options |= self._list_options(call, view)
-            result = call.run_once(
-                self.server.call,
-                Request("deletecollection", resource.name, _namespace(resource, target), options=options, user=call.user.name),
-            )
+            request = Request("deletecollection", resource.name, namespace, options=options, user=call.user.name)
+            result = call.run_once(self.server.call, request)
             return self._list_response(call, result, resource.kind, view)
-        namespace = _namespace(resource, target)
         obj = call.run_once(self.server.call, self._request(call, resource, "delete", body=None, options=options))
         still_exists = not options.get("dryRun") and self.server.peek(resource.name, namespace, target.name) is not None
         # As upstream, only a client that sets the deprecated option orphanDependents=false gets 202 for an unfinished deletion.
@@ -298,18 +292,16 @@ class Operations:
         stored = obj
         if view is not None:
             obj = view.to_served(obj)
-        if not fmt.transform:
-            if fmt.media == JSON and view is None:
-                return Response(status, self.encoder.stored_json(obj, kind))
-            return Response(status, self.encoder.encode_object(obj, fmt.media), fmt.media)
+        if not fmt.transform and fmt.media == JSON and view is None:
+            return Response(status, self.encoder.stored_json(obj, kind))
         if fmt.transform == TABLE:
             include = call.query.get("includeObject", "")
             representations.check_include(include)
             metadata = {"resourceVersion": obj["metadata"].get("resourceVersion", "")}
-            table = self._table([stored], [obj], metadata, kind, include, fmt)
-            return Response(status, self.encoder.encode_object(table, fmt.media), fmt.media)
-        metadata_only = representations.partial_response(stored, kind, fmt, is_list=False)
-        return Response(status, self.encoder.encode_object(metadata_only, fmt.media), fmt.media)
+            obj = self._table([stored], [obj], metadata, kind, include, fmt)
+        elif fmt.transform:  # only the metadata
+            obj = representations.partial_response(stored, kind, fmt, is_list=False)
+        return Response(status, self.encoder.encode_object(obj, fmt.media), fmt.media)
 
     def _table(self, stored: Objects, served: Objects, metadata: Object, kind: Kind, include: str, fmt: ResponseFormat) -> Object:
         """A Table whose cells come from the stored objects and whose embedded objects are in the requested version."""
@@ -326,11 +318,10 @@ class Operations:
             metadata = {"resourceVersion": obj["metadata"].get("resourceVersion", "")}
             include = call.query.get("includeObject", "")
             representations.check_include(include)
-            table = representations.table_with_columns([obj], metadata, SCALE_COLUMNS, self.server.kernel.now_ns, include, fmt)
-            return Response(status, self.encoder.encode_object(table, fmt.media), fmt.media)
-        if fmt.transform == PARTIAL and "metadata" in obj:
-            return Response(status, self.encoder.encode_object(representations.partial(obj, fmt.version), fmt.media), fmt.media)
-        return Response(status, self.encoder.encode_object(obj, call.response_format.media), call.response_format.media)
+            obj = representations.table_with_columns([obj], metadata, SCALE_COLUMNS, self.server.kernel.now_ns, include, fmt)
+        elif fmt.transform == PARTIAL and "metadata" in obj:
+            obj = representations.partial(obj, fmt.version)
+        return Response(status, self.encoder.encode_object(obj, fmt.media), fmt.media)
 
 
 SCALE_COLUMNS = (
@@ -367,10 +358,3 @@ def _subresource_body_type(call: Call) -> tuple[str, str]:
     entry = call.route.subresources[call.target.subresource]
     group, version = entry.get("group", call.route.group), entry.get("version", call.route.version)
     return f"{group}/{version}" if group else version, entry["kind"]
-
-
-def _subresource_verb(method: str) -> str:
-    return {"POST": "create", "GET": "get", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}[method]
-
-
-__all__ = ["ApiError", "Operations"]

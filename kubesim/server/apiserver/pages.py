@@ -20,7 +20,6 @@ from kubesim.server.apiserver.encoding.media import (
     PROTOBUF,
     SUPPORTED_MEDIA_TYPES,
     YAML,
-    ResponseFormat,
     negotiate,
     not_acceptable,
     parse_accept,
@@ -89,7 +88,7 @@ class NonResourceHandler:
                 200, orjson.dumps({"paths": discovery.root_paths(self._routes, health.INDEXED_CHECKS)}, option=orjson.OPT_INDENT_2)
             )
         if path == "/metrics":
-            return text_response(self._metrics(), headers=())
+            return text_response(self._metrics())
         if self._issuer is not None and path == "/.well-known/openid-configuration":
             return Response(200, orjson.dumps(self._issuer.configuration(self._server_address)))
         if self._issuer is not None and path == "/openid/v1/jwks":
@@ -124,6 +123,7 @@ class NonResourceHandler:
 
     def _build_discovery(self, accept: str, parts: list[str]) -> Response | None:
         routes = self._routes
+        document: dict[str, Any] | None = None
         if len(parts) == 1:  # /api or /apis
             media = aggregated_media(accept)
             if media:
@@ -132,19 +132,13 @@ class NonResourceHandler:
                 headers = (("ETag", f'"{sha512(content).hexdigest().upper()}"'), ("Vary", "Accept"), ("Cache-Control", "public"))
                 return Response(200, self._encoder.encode_object(document, media), f"{media};{AGGREGATED_PARAMETERS}", headers)
             document = discovery.api_versions(self._server_address) if parts[0] == "api" else discovery.group_list(routes)
-        elif parts[0] == "api":  # /api/VERSION
-            found = discovery.resource_list(routes, "", parts[1]) if len(parts) == 2 else None
-            if found is None:
-                return None
-            document = found
-        else:  # /apis/GROUP or /apis/GROUP/VERSION
-            found = discovery.group(routes, parts[1]) if len(parts) == 2 else None
-            if len(parts) == 3:
-                found = discovery.resource_list(routes, parts[1], parts[2])
-            if found is None:
-                return None
-            document = found
-        fmt: ResponseFormat | None = negotiate(accept, SUPPORTED_MEDIA_TYPES, transforms=())
+        elif len(parts) == 2:  # /api/VERSION or /apis/GROUP
+            document = discovery.resource_list(routes, "", parts[1]) if parts[0] == "api" else discovery.group(routes, parts[1])
+        elif len(parts) == 3 and parts[0] == "apis":  # /apis/GROUP/VERSION
+            document = discovery.resource_list(routes, parts[1], parts[2])
+        if document is None:
+            return None
+        fmt = negotiate(accept, SUPPORTED_MEDIA_TYPES, transforms=())
         if fmt is None:
             raise not_acceptable()
         return Response(200, self._encoder.encode_object(document, fmt.media), fmt.media)

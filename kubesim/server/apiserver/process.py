@@ -24,8 +24,7 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.cluster import metrics_api
 from kubesim.cluster.apply import Applier
 from kubesim.cluster.cluster import Cluster
-from kubesim.cluster.config import ClusterConfig, configure
-from kubesim.cluster.control_plane import ControlPlane
+from kubesim.cluster.config import configure
 from kubesim.drive.session import GC_THRESHOLDS
 from kubesim.hosting.cluster.supervisor import Supervisor
 from kubesim.kubelet.kubelets import Kubelets
@@ -53,7 +52,7 @@ from kubesim.server.apiserver.listener import BACKLOG, Listener, bound_socket
 from kubesim.server.apiserver.outbound.dialer import Dialer
 from kubesim.server.apiserver.outbound.hooks import HttpOutboundClient
 from kubesim.server.apiserver.served_faults import ServedFaults
-from kubesim.server.apiserver.startup import RESUME_NS, Authorizer, Show, Startup, warn
+from kubesim.server.apiserver.startup import RESUME_NS, Authorizer, Plane, Show, Startup, warn
 from kubesim.server.apiserver.storage.remote import ExternalEtcd, ReplicaServer
 from kubesim.server.apiserver.ui.history import History
 from kubesim.server.apiserver.ui.page import Page
@@ -85,7 +84,7 @@ class Process:
         self.has_fallen_behind = False  # the external etcd compacted revisions that this server had not read
         self._remote: ExternalEtcd | None = None  # set with --etcd-servers
         self.certificates: certificates.CertificateDirectory
-        self._config_and_plane: tuple[ClusterConfig, ControlPlane] | None = None  # set only if all components and etcd run here
+        self._plane: Plane | None = None  # set only if all components and etcd run here
         self.kubeconfig_path: Path
         self._files: ServerFiles
         self._issuer: Issuer
@@ -107,10 +106,9 @@ class Process:
     @cached_property
     def cluster(self) -> Cluster:
         """The served cluster as a ``Cluster``. Raises RuntimeError if some of its components do not run here."""
-        if self._config_and_plane is None:
+        if self._plane is None:
             raise RuntimeError("--components omits a component; the Cluster API needs all of them")
-        config, plane = self._config_and_plane
-        cluster = Cluster(config=config, parts=plane)
+        cluster = Cluster(config=self._plane.config, parts=self._plane)
         cluster.supervisor = self.supervisor
         return cluster
 
@@ -119,8 +117,7 @@ class Process:
         """The supervisor that runs the user's controllers. If the cluster lacks components, it has access only to the apiserver."""
         server = self.app.server
         apiserver_only: Any = SimpleNamespace(kernel=server.kernel, apiserver=server, controller_names=(), hosts=None)
-        _, control_plane = self._config_and_plane or (None, apiserver_only)
-        return Supervisor(control_plane, self.app.faults)
+        return Supervisor(self._plane or apiserver_only, self.app.faults)
 
     def listen(self) -> None:
         """Bind the ports. This is the first step of startup, so that a port in use is reported early. Raises CannotStart."""
@@ -152,8 +149,8 @@ class Process:
             server, authorizer, kubelets, is_restored = await startup.start(config, loop, needs_storage)
         finally:
             self._remote = startup.remote  # ``run`` closes it, also after a failed start
-        self.clock, self._issuer, self._config_and_plane = startup.clock, startup.issuer, startup.config_and_plane
-        _, plane = self._config_and_plane or (None, None)
+        self.clock, self._issuer = startup.clock, startup.issuer
+        plane = self._plane = startup.plane
         history = History(plane) if flags.ui and plane is not None else None
         try:
             show(f"applying {len(manifest.items):,} objects")
@@ -187,15 +184,14 @@ class Process:
         pod_functions = None  # Python functions that respond in place of simulated Pods, such as metrics-server
         if runs_kubelets:
             pod_functions = FunctionWebhooks(server.kernel)
-            _, plane = self._config_and_plane or (None, None)
-            usage = plane.usage if plane is not None else None
+            usage = self._plane.usage if self._plane else None
             pod_functions.register(metrics_api.PATH, metrics_api.MetricsApi(server, usage))
         client_certificate = self.certificates.pair_files(certificates.FRONT_PROXY)
         client = self._outbound = server.outbound_client = HttpOutboundClient(server, self.clock.wake, client_certificate, pod_functions)
         reserved = (flags.service_cluster_ip_range, Flags().advertise_address)  # addresses that exist only in the simulation
         client.dialer = Dialer(server.peek_all, runs_kubelets, flags.outbound_loopback_only, reserved)
-        if self._config_and_plane is not None and isinstance(self._config_and_plane[1], ServedPlane):
-            self._config_and_plane[1].share_outbound_client()
+        if isinstance(self._plane, ServedPlane):
+            self._plane.share_outbound_client()
 
     def _start_app(
         self, server: ApiServer, authorizer: Authorizer, kubelets: Kubelets | None, tokens: dict[str, User], policy: Policy | None
@@ -227,9 +223,8 @@ class Process:
                 raise CannotStart(f"--audit-log-path {flags.audit_log_path}: {error.strerror}") from None
             self._cleanup.callback(app.audit.close)
         app.faults = Faults(kernel.rng, server.store, lambda: kernel.now_ns)
-        served_faults = ServedFaults(kernel, app.faults, (lambda: self.cluster.faults) if self._config_and_plane else None, warn)
-        plane = self._config_and_plane[1] if self._config_and_plane else None
-        app.auto_time = AutoTime(self.clock, server, self._outbound, lambda: plane.is_settled if plane else kernel.is_idle)
+        served_faults = ServedFaults(kernel, app.faults, (lambda: self.cluster.faults) if self._plane else None, warn)
+        app.auto_time = AutoTime(self.clock, server, self._outbound, lambda: self._plane.is_settled if self._plane else kernel.is_idle)
         app.control = Control(server, self.clock, served_faults)
         try:
             served_faults.add_file(flags.api_faults)

@@ -19,7 +19,6 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.client.link import DirectLink
 from kubesim.cluster.assemble import LocalControlPlane, add_storage, start_controllers, start_kubelets, start_scheduler, storage_requests
 from kubesim.cluster.config import SEED_MAX, ClusterConfig
-from kubesim.cluster.control_plane import ControlPlane
 from kubesim.controllers.certificate_requests import set_authority
 from kubesim.controllers.root_ca_publisher import RootCaPublisher
 from kubesim.controllers.runner import ControllerManager
@@ -54,6 +53,7 @@ READY_DELAY_NS = 2 * SECOND  # a real apiserver runs this long, renewing its Lea
 RESUME_NS = SECOND  # the virtual time that the components get to load a stored cluster
 WATCH_HISTORY_EVENTS_MAX = 10_000
 Authorizer = Rbac | AlwaysAllow
+Plane = LocalControlPlane | ServedPlane
 Show = Callable[[str], object]  # tells the user which step of the start is running
 
 
@@ -77,7 +77,7 @@ class Startup:
         self.clock: Clock
         self.issuer: Issuer
         self.remote: ExternalEtcd | None = None  # set with --etcd-servers
-        self.config_and_plane: tuple[ClusterConfig, ControlPlane] | None = None  # set only if all components and etcd run here
+        self.plane: Plane | None = None  # set only if all components and etcd run here
 
     async def start(self, config: ClusterConfig, loop: asyncio.AbstractEventLoop, needs_storage: bool) -> Started:
         """Start the cluster, with the default StorageClass if it ``needs_storage``. Raises CannotStart."""
@@ -96,7 +96,7 @@ class Startup:
         server = await self._start_apiserver(kernel, etcd, loop, config)
         authorizer = self._start_authorization(server)
         kubelets = self._start_components(config, etcd, server, authorizer)
-        if needs_storage and self.config_and_plane is not None and saved is None:
+        if needs_storage and self.plane is not None and saved is None:
             add_storage(config, kernel, server)
         is_restored = saved is not None or snapshot is not None
         if remote is None:
@@ -114,13 +114,13 @@ class Startup:
         kernel, server = plane.kernel, FrontServer(plane, **options)
         authorizer = self._start_authorization(server)
         plane.on_controllers = lambda controllers: self._give_credentials(controllers, authorizer)
-        plane.kubelets.on_warning.append(lambda warning: warn([str(warning)]))
-        plane.outbound_client.simulated.listeners.append(lambda warning: warn([str(warning)]))
+        plane.kubelets.on_warning.append(_print_warning)
+        plane.outbound_client.simulated.listeners.append(_print_warning)
         warn(bootstrap(plane.apiserver, chain(self._served_bootstrap_requests(server), storage_requests() if needs_storage else ())))
         virtual.run(kernel, kernel.now_ns + BOOT_NS_MAX, lambda: plane.is_settled, lambda: self._show_boot(server))
         self._skip_to_serving_time(kernel)
         maintain_kubernetes_service(server, flags.service_cluster_ip_range, flags.advertise_address, flags.advertise_port)
-        self.config_and_plane = config, plane
+        self.plane = plane
         server.clock = self._start_clock(kernel, loop)
         return Started(server, authorizer, plane.kubelets, is_restored=False)
 
@@ -183,7 +183,7 @@ class Startup:
         server.admission.disabled = flags.disabled_plugins()
         server.dynamic.mark_stale()  # compile the stored admission webhooks and policies before the next request
         if "kubelet" in flags.chosen_components():  # print the warnings about skipped webhooks, whose Pods are only simulated
-            server.outbound_client.functions.simulated.listeners.append(lambda warning: warn([str(warning)]))
+            server.outbound_client.functions.simulated.listeners.append(_print_warning)
         if remote is None:  # admission is configured first, because stored webhooks and policies see these writes
             warn(bootstrap(server, self._served_bootstrap_requests(server)))
         service_cidr = server.peek("servicecidrs.networking.k8s.io", "", "kubernetes")
@@ -211,11 +211,11 @@ class Startup:
         scheduler = start_scheduler(config, kernel, server, links) if "scheduler" in chosen else None
         kubelets = self._start_kubelets(config, server, links) if "kubelet" in chosen else None
         if kubelets is not None:
-            kubelets.on_warning.append(lambda warning: warn([str(warning)]))
+            kubelets.on_warning.append(_print_warning)
         if controllers is not None and scheduler is not None and kubelets is not None and remote is None:
             plane = LocalControlPlane(kernel, etcd, server, controllers, scheduler, kubelets, links, config)
             plane.new_controllers = new_controllers
-            self.config_and_plane = config, plane
+            self.plane = plane
         return kubelets
 
     def _give_credentials(self, controllers: Sequence[Any], authorizer: Authorizer) -> None:
@@ -284,4 +284,8 @@ class Startup:
 def warn(messages: Iterable[str]) -> None:
     """Print warnings to standard error."""
     for message in messages:
-        print(f"kubesim serve: warning: {printable(message)}", file=sys.stderr)
+        _print_warning(message)
+
+
+def _print_warning(warning: object) -> None:
+    print(f"kubesim serve: warning: {printable(warning)}", file=sys.stderr)

@@ -76,10 +76,15 @@ def make_authority(common_name: str = CA_COMMON_NAME, is_always_valid: bool = Fa
     return KeyPair(certificate.public_bytes(serialization.Encoding.PEM), key_pem(key))
 
 
-def _sign(authority: KeyPair, builder: x509.CertificateBuilder, key: Key) -> KeyPair:
+def _issue(authority: KeyPair, subject: x509.Name, extensions: Sequence[x509.ExtensionType], is_always_valid: bool = False) -> KeyPair:
+    """Generate a key, and a certificate for it that ``authority`` signs."""
+    key = ec.generate_private_key(ec.SECP256R1())
     signer = serialization.load_pem_private_key(authority.key, None)
-    assert isinstance(signer, ec.EllipticCurvePrivateKey)
+    assert isinstance(signer, Key)
     signer_certificate = x509.load_pem_x509_certificate(authority.certificate)
+    builder = _builder(subject, signer_certificate.subject, key, is_always_valid)
+    for extension in extensions:
+        builder = builder.add_extension(extension, critical=False)
     identifier = signer_certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
     builder = builder.add_extension(x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(identifier), critical=False)
     certificate = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True).sign(signer, hashes.SHA256())
@@ -88,25 +93,19 @@ def _sign(authority: KeyPair, builder: x509.CertificateBuilder, key: Key) -> Key
 
 def make_server(authority: KeyPair, addresses: Sequence[str], is_always_valid: bool = False) -> KeyPair:
     """Issue a serving certificate for loopback, the ``kubernetes`` Service and ``addresses``, which are IPs or DNS names."""
-    key = ec.generate_private_key(ec.SECP256R1())
-    issuer = x509.load_pem_x509_certificate(authority.certificate).subject
     names: list[x509.GeneralName] = [x509.DNSName(name) for name in SERVER_DNS_NAMES]
     for address in dict.fromkeys(("127.0.0.1", "::1", *addresses)):
         try:
             names.append(x509.IPAddress(ipaddress.ip_address(address)))
         except ValueError:
             names.append(x509.DNSName(address))
-    builder = _builder(_x509_name("kube-apiserver"), issuer, key, is_always_valid)
-    builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
-    return _sign(authority, builder.add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False), key)
+    extensions = [x509.SubjectAlternativeName(names), x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH])]
+    return _issue(authority, _x509_name("kube-apiserver"), extensions, is_always_valid)
 
 
 def make_client(authority: KeyPair, common_name: str, organizations: Sequence[str]) -> KeyPair:
     """Issue a client certificate. Kubernetes takes the common name as the user, and the organizations as the groups."""
-    key = ec.generate_private_key(ec.SECP256R1())
-    issuer = x509.load_pem_x509_certificate(authority.certificate).subject
-    builder = _builder(_x509_name(common_name, organizations), issuer, key)
-    return _sign(authority, builder.add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False), key)
+    return _issue(authority, _x509_name(common_name, organizations), [x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH])])
 
 
 def _addresses_for_reissue(server: KeyPair, addresses: Sequence[str]) -> list[str]:

@@ -22,7 +22,6 @@ def cel_authorizer(authorizer: Rbac | AlwaysAllow) -> Callable[[Mapping[str, Any
             attributes = Attributes(check.get("verb", ""), is_resource=False, path=check["path"])
         else:
             attributes = Attributes(is_resource=True, **{name: check.get(name, "") for name in RESOURCE_ATTRIBUTES})
-        decision = authorizer.decide(subject, attributes)
-        return Decision(decision.allowed, decision.reason, decision.error)
+        return authorizer.decide(subject, attributes)
 
     return decide

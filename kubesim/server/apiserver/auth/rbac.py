@@ -8,6 +8,7 @@ Upstream: plugin/pkg/auth/authorizer/rbac and pkg/registry/rbac (escalation).
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
+from kubesim.api.cel.authorizer import Decision
 from kubesim.apiserver.reflector import Reflector
 from kubesim.apiserver.server import ApiServer
 from kubesim.server.apiserver.auth.users import MASTERS, SERVICE_ACCOUNT_PREFIX, User
@@ -31,14 +32,6 @@ class Attributes(NamedTuple):
     namespace: str = ""
     name: str = ""
     path: str = ""
-
-
-class Decision(NamedTuple):
-    """An authorization decision, with upstream's reason and any evaluation errors."""
-
-    allowed: bool
-    reason: str = ""
-    error: str = ""
 
 
 class Grant(NamedTuple):

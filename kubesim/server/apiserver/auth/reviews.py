@@ -18,7 +18,7 @@ from kubesim.server.apiserver.admitting import admit_body, operation_of, run_adm
 from kubesim.server.apiserver.auth.access_checks import check_review
 from kubesim.server.apiserver.auth.issuer import Issuer
 from kubesim.server.apiserver.auth.rbac import Attributes
-from kubesim.server.apiserver.auth.users import AUTHENTICATED, Authenticator, User
+from kubesim.server.apiserver.auth.users import Authenticator, User
 from kubesim.server.apiserver.call import Call
 from kubesim.server.apiserver.encoding import bodies, media
 from kubesim.server.apiserver.encoding.encoder import Encoder
@@ -136,12 +136,9 @@ class Reviews:
         spec = body.get("spec") or {}
         seconds = spec.get("expirationSeconds", EXPIRATION_SECONDS)
         if seconds < EXPIRATION_SECONDS_MIN:
-            raise _invalid_field(
-                "TokenRequest", AUTHENTICATION, "spec.expirationSeconds", seconds, "may not specify a duration less than 10 minutes"
-            )
+            raise _invalid_expiration(seconds, "may not specify a duration less than 10 minutes")
         if seconds > EXPIRATION_SECONDS_MAX:
-            why = "may not specify a duration larger than 2^32 seconds"
-            raise _invalid_field("TokenRequest", AUTHENTICATION, "spec.expirationSeconds", seconds, why)
+            raise _invalid_expiration(seconds, "may not specify a duration larger than 2^32 seconds")
         audiences = spec.get("audiences") or [self._issuer.url]
         reference = spec.get("boundObjectRef")
         bound = self._issuer.bound_object(reference, target.namespace) if reference else None
@@ -206,8 +203,8 @@ def _go_list(values: Any) -> str:
     return "[" + " ".join(f'"{value}"' for value in values) + "]"
 
 
-def _invalid_field(kind: str, group: str, path: str, value: Any, why: str) -> Exception:
-    return invalid(kind, "", [field.invalid(path, value, why)], group)
+def _invalid_expiration(seconds: int, why: str) -> Exception:
+    return invalid("TokenRequest", "", [field.invalid("spec.expirationSeconds", seconds, why)], AUTHENTICATION)
 
 
 def _attributes_of(spec: Object) -> Attributes:
@@ -216,11 +213,8 @@ def _attributes_of(spec: Object) -> Attributes:
         return Attributes(path.get("verb", ""), is_resource=False, path=path.get("path", ""))
     names = ("verb", "group", "resource", "subresource", "namespace", "name")
     values = {name: resource.get(name, "") for name in names}
-    return Attributes(is_resource=True, **values)
+    return Attributes(**values)
 
 
 def _user_of(spec: Object) -> User:
     return User(spec.get("user", ""), tuple(spec.get("groups") or ()), spec.get("uid", ""), spec.get("extra") or {})
-
-
-__all__ = ["AUTHENTICATED", "Reviews"]

@@ -11,7 +11,7 @@ Upstream: kube-openapi (builder3, handler3).
 """
 
 import hashlib
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 
 import orjson
 
@@ -227,7 +227,7 @@ def _add_route(paths: Object, route: Route, referenced: set[str], prefix: str) -
     base = f"/{prefix}/namespaces/{{namespace}}/{route.plural}" if route.namespaced else f"/{prefix}/{route.plural}"
     namespace_parameters = [_parameter("namespace", "string", "path")] if route.namespaced else []
     item_parameters = [*namespace_parameters, _parameter("name", "string", "path")]
-    collection, item = {}, {}
+    collection = {}
     if "list" in route.verbs:
         collection["get"] = _operation(route, "list", namespace_parameters + LIST_PARAMETERS, f"{schema_name}List", referenced)
     if "create" in route.verbs:
@@ -243,12 +243,7 @@ def _add_route(paths: Object, route: Route, referenced: set[str], prefix: str) -
             referenced,
             body_type=f"{META}DeleteOptions",
         )
-    if "get" in route.verbs:
-        item["get"] = _operation(route, "get", item_parameters, schema_name, referenced)
-    if "update" in route.verbs:
-        item["put"] = _operation(route, "put", item_parameters + WRITE_PARAMETERS, schema_name, referenced, body_type=schema_name)
-    if "patch" in route.verbs:
-        item["patch"] = _patch_operation(route, item_parameters, schema_name, referenced)
+    item = _item_operations(route, route.verbs - {"create"}, item_parameters, schema_name, referenced)
     if "delete" in route.verbs:
         item["delete"] = _operation(
             route, "delete", item_parameters + DELETE_PARAMETERS, f"{META}Status", referenced, body_type=f"{META}DeleteOptions"
@@ -266,20 +261,20 @@ def _add_route(paths: Object, route: Route, referenced: set[str], prefix: str) -
             subresource["kind"],
             route.is_custom and "group" not in subresource,
         )
-        operations = {}
-        if "get" in subresource["verbs"]:
-            operations["get"] = _operation(route, "get", item_parameters, subresource_type, referenced)
-        if "create" in subresource["verbs"]:
-            operations["post"] = _operation(
-                route, "post", item_parameters + WRITE_PARAMETERS, subresource_type, referenced, body_type=subresource_type
-            )
-        if "update" in subresource["verbs"]:
-            operations["put"] = _operation(
-                route, "put", item_parameters + WRITE_PARAMETERS, subresource_type, referenced, body_type=subresource_type
-            )
-        if "patch" in subresource["verbs"]:
-            operations["patch"] = _patch_operation(route, item_parameters, subresource_type, referenced)
-        paths[f"{base}/{{name}}/{name}"] = operations
+        paths[f"{base}/{{name}}/{name}"] = _item_operations(route, subresource["verbs"], item_parameters, subresource_type, referenced)
+
+
+def _item_operations(route: Route, verbs: Container[str], parameters: list[Object], type_name: str, referenced: set[str]) -> Object:
+    """Return the operations that read or write one object or subresource, by HTTP method."""
+    operations = {}
+    if "get" in verbs:
+        operations["get"] = _operation(route, "get", parameters, type_name, referenced)
+    for verb, method in (("create", "post"), ("update", "put")):
+        if verb in verbs:
+            operations[method] = _operation(route, method, parameters + WRITE_PARAMETERS, type_name, referenced, body_type=type_name)
+    if "patch" in verbs:
+        operations["patch"] = _patch_operation(route, parameters, type_name, referenced)
+    return operations
 
 
 def _operation(

@@ -9,7 +9,7 @@ A ``Target`` is the parsed URL of a request: its group, version, resource, names
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
-from kubesim.api.errors import ApiError, bad_request, method_not_supported, not_found
+from kubesim.api.errors import bad_request, method_not_supported, not_found
 from kubesim.api.kinds.registry import served_resources
 from kubesim.api.release import DEFAULT_RELEASE, Release
 from kubesim.apiserver.api_services import Backend
@@ -20,6 +20,7 @@ from kubesim.server.apiserver.target import Target
 DiscoveryEntry = dict[str, Any]  # a resource's entry in the discovery data: its names, verbs, subresources and so on
 # The API verb for each HTTP method, on the URL of one object and on the URL of a collection.
 ITEM_VERBS = {"GET": "get", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
+SUBRESOURCE_VERBS = {**ITEM_VERBS, "POST": "create"}
 COLLECTION_VERBS = {"GET": "list", "POST": "create", "DELETE": "deletecollection"}
 
 
@@ -139,7 +140,7 @@ class Routes:
         is_proxy = target.subresource == "proxy"
         if subresource is None or (len(target.parts) > 3 and not is_proxy):
             raise no_such_resource()
-        verb = {"POST": "create", "GET": "get", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}.get(method)
+        verb = SUBRESOURCE_VERBS.get(method)
         if verb not in subresource["verbs"]:
             raise no_such_method()
         return route
@@ -155,6 +156,3 @@ def _resolve_custom(route: Route, target: Target) -> Route:
     if target.verb in ("update", "patch") and not target.name:
         raise bad_request("name must be provided")
     return route
-
-
-__all__ = ["ApiError", "Route", "Routes", "route_of"]

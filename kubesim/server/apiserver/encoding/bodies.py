@@ -118,8 +118,3 @@ def decode_delete_options(call: Call) -> Object:
     if media == PROTOBUF:
         return protobuf.decode(call.body, "v1", "DeleteOptions")
     return decoding.decode_delete_options(call.body, decoding.JSON if media == JSON else decoding.YAML)
-
-
-def decode_patch(call: Call, type_: str) -> decoding.Body:
-    """Decode a patch body according to its patch type. Raises ApiError 400."""
-    return decoding.decode_patch(call.body, type_)

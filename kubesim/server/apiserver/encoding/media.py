@@ -63,11 +63,11 @@ def parse_accept(header: str) -> tuple[Clause, ...]:
     return tuple(sorted(clauses, key=lambda clause: (-clause.quality, (clause.media == "*/*") + clause.media.endswith("/*"))))
 
 
-def passes_router_check(header: str, offered: tuple[str, ...] = SUPPORTED_MEDIA_TYPES) -> bool:
+def passes_router_check(header: str) -> bool:
     """go-restful's check before any handler runs: whether Accept names an offered media type, ignoring parameters."""
     if not header:
         return True
-    return any(part.partition(";")[0].strip() in ("*/*", *offered) for part in header.split(","))
+    return any(part.partition(";")[0].strip() in ("*/*", *SUPPORTED_MEDIA_TYPES) for part in header.split(","))
 
 
 @lru_cache(maxsize=1024)

@@ -3,7 +3,7 @@
 A body is a magic prefix followed by an envelope (``runtime.Unknown``), which contains the apiVersion, the kind and the encoded object.
 """
 
-from kubesim.api.errors import ApiError, bad_request
+from kubesim.api.errors import bad_request
 from kubesim.api.kinds import KINDS
 from kubesim.api.limits import TOO_DEEP, is_too_deep
 from kubesim.api.protobuf import META, BadProtobuf, has_message, message, message_name
@@ -88,6 +88,3 @@ def decode(body: bytes, api_version: str = "", expected_kind: str = "") -> Objec
             raise bad_request(f'{kind} in version "{version.rpartition("/")[2]}" cannot be handled as a {expected_kind}: {why}') from None
         raise unrecognized(expected_kind, why, body) from None
     return {"apiVersion": version, "kind": kind, **obj}
-
-
-__all__ = ["ApiError", "can_encode", "decode", "encode", "watch_frame"]

@@ -7,7 +7,7 @@ Upstream: apimachinery/pkg/util/remotecommand, kubelet/pkg/cri/streaming.
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, MutableMapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
 from contextlib import aclosing
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -22,7 +22,7 @@ from kubesim.kubelet.shell.programs import WRITTEN_BYTES_MAX, CommandResult
 from kubesim.server.apiserver.call import Call
 from kubesim.server.apiserver.exec.containers import Containers, check_log_options, parse_log_option
 from kubesim.server.apiserver.exec.terminal import Terminal
-from kubesim.server.apiserver.responses import TEXT, Response
+from kubesim.server.apiserver.responses import TEXT, Receive, Response, Send
 
 if TYPE_CHECKING:
     from kubesim.server.apiserver.app import App
@@ -35,8 +35,6 @@ LOG_POLL_SECONDS = 0.2  # how often a followed log is read again; less than a cl
 TRUE = ("true", "1")
 SUBRESOURCES = ("log", "exec", "attach", "portforward", "proxy")
 Options = Mapping[str, Any]
-Receive = Callable[[], Awaitable[MutableMapping[str, Any]]]
-Send = Callable[[MutableMapping[str, Any]], Awaitable[None]]
 
 
 class StreamingResponse(NamedTuple):

@@ -55,17 +55,12 @@ class HttpOutboundClient:
         pod_functions: FunctionWebhooks | None = None,
     ) -> None:
         self.dialer = Dialer(server.peek_all, runs_kubelets=pod_functions is not None)
-        self._functions = server.outbound_client.functions
+        self.functions = server.outbound_client.functions  # the Python functions that stand in for webhooks
         self._server = server
         self._wake = wake
         self._client_certificate = client_certificate
         self._pod_functions = pod_functions
         self._tasks: set[asyncio.Task[None]] = set()
-
-    @property
-    def functions(self) -> FunctionWebhooks:
-        """The Python functions that stand in for remote servers."""
-        return self._functions
 
     @property
     def is_calling(self) -> bool:
@@ -74,8 +69,8 @@ class HttpOutboundClient:
 
     def _functions_for(self, outbound: OutboundRequest) -> FunctionWebhooks | None:
         """Return the registry whose Python function serves a request, or None if it must go over the network."""
-        if self._functions.knows(outbound):
-            return self._functions
+        if self.functions.knows(outbound):
+            return self.functions
         if self._pod_functions is not None and outbound.service is not None and self._pod_functions.knows(outbound):
             try:
                 service_address(self._server, *outbound.service, simulates_pods=True)

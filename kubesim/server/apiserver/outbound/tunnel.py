@@ -7,7 +7,7 @@ Upstream: apimachinery/pkg/util/proxy/upgradeaware.go.
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable, MutableMapping, Sequence
+from collections.abc import Sequence
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -26,9 +26,8 @@ from wsproto.events import (
 )
 
 from kubesim.server.apiserver.outbound.connections import READ_BYTES, Headers, HttpRequest, connect
+from kubesim.server.apiserver.responses import Receive, Send
 
-Receive = Callable[[], Awaitable[MutableMapping[str, Any]]]
-Send = Callable[[MutableMapping[str, Any]], Awaitable[None]]
 HANDSHAKE_HEADER_PREFIX = "sec-websocket-"
 # WebSocket close codes. The protocol forbids sending ABNORMAL_CLOSURE, so the client gets INTERNAL_ERROR in its place.
 ABNORMAL_CLOSURE, INTERNAL_ERROR = 1006, 1011
