@@ -55,7 +55,8 @@ class LearnedAdmission:
         """Return the Pod as the dumped cluster would have admitted it."""
         pod: Object = attributes.obj
         owner_uid = controller_uid_of(pod)
-        # Skip mirror Pods, and replacements that are copies of dumped Pods and so have the mutations already.
+        # Skip mirror Pods. Also skip the Pods of owners whose controller is not simulated: they are copies of dumped Pods, and so have the
+        # mutations already.
         if MIRROR in annotations_of(pod) or owner_uid in self._replaced_owners:
             return pod
         workload = self._workloads_by_uid.get(owner_uid) or self._find_workload_by_name(pod, attributes.namespace, cluster)
@@ -78,10 +79,11 @@ class LearnedAdmission:
         """Return the mutations for a new workload: those common to the namespace's workloads, and its node selector annotation."""
         workloads = list(self._workloads_by_namespace[name].values())
         mutations = [workload.changes(workload.newest) for workload in workloads if workload.object["kind"] != "DaemonSet"]
+        # With a single workload, there is no telling whether its mutations apply to the whole namespace or only to that workload.
         spec = _common_additions(mutations) if len(mutations) > 1 else {}
         namespace = cluster.peek("namespaces", "", name)
         selector = _imposed_node_selector(namespace) if namespace else {}
-        # The annotation works only with an optional admission plugin, so ignore it if the newest Pod lacks the selector.
+        # The annotation works only with an optional admission plugin, so ignore it if a sample Pod of the namespace lacks the selector.
         is_enforced = not workloads or selector.items() <= workloads[-1].newest["spec"].get("nodeSelector", {}).items()
         if selector and is_enforced:
             spec["nodeSelector"] = spec.get("nodeSelector", {}) | selector
@@ -119,6 +121,7 @@ def _pod_being_replaced(workload: DumpedWorkload, new: Object, cluster: ClusterR
     if workload.object["kind"] == "StatefulSet":
         return next((pod for pod in workload.pods if name_of(pod) == name_of(new)), fallback)
     # The Pods have different labels, as a leader and its followers may. The new Pod takes the role that is now short of a Pod.
+    # This applies only under the dumped controller itself, and not under a new ReplicaSet or Job that was matched by name.
     if len(workload.pods_by_label_set) > 1 and controller_of(new) == controller_of(workload.newest):
         siblings = [pod for pod in cluster.peek_all("pods", namespace_of(workload.object)) if controller_of(pod) == controller_of(new)]
         counts_now = Counter(map(shared_labels, filter_active(siblings)))

@@ -4,7 +4,7 @@ This sets the clock, fills in missing objects and removes webhooks. It also mark
 object in its dumped state until a change in the simulation affects it. Each assumption is recorded as a warning.
 
 A what-if analysis of the dump (such as "what if this node is drained?") shows only the warnings that name an object involved in its
-answer. A ``general`` warning is always shown, and a ``minor`` one never.
+answer. A ``general`` warning is always shown, and a ``minor`` one is only listed among the answer's assumptions.
 """
 
 from collections.abc import Iterator
@@ -72,7 +72,7 @@ def complete(snapshot: Snapshot, hold: bool, replace_pods: bool) -> None:
 
 def _unsimulated_features(snapshot: Snapshot) -> Iterator[tuple[str, str]]:
     """Yield (warning, object name) for each feature of a device or a PodGroup that the simulation does not model."""
-    for resource in (SLICES, RULES, GROUPS):
+    for resource in (SLICES, RULES, GROUPS):  # ResourceSlices, DeviceTaintRules and PodGroups
         for obj in snapshot.all(resource):
             for text in unsimulated_feature_warnings(resource, obj):
                 yield text, name_of(obj)
@@ -147,6 +147,7 @@ def _prepare_nodes(snapshot: Snapshot) -> None:
     for name, node in list(nodes.items()):
         status = node.get("status", {})
         nodes[name] = {**node, "spec": node.get("spec", {})}
+        # A missing condition reads as Unknown too, but a node without any conditions is not taken to be down.
         if status_of(node, "Ready") == "Unknown" and status.get("conditions"):
             snapshot.down_nodes.add(name)
         elif status.get("allocatable") or status.get("capacity"):

@@ -13,6 +13,7 @@ from kubesim.snapshot.model import Snapshot, SnapshotError, list_briefly
 from kubesim.snapshot.parsing import HEAD_BYTES, documents
 from kubesim.types import Object
 
+# The abbreviations that support bundles use in file names.
 SHORT_NAMES = {"pvs": "persistentvolumes", "pvcs": "persistentvolumeclaims"}
 # Patterns for file names. The name of a file in an archive is "archive:member".
 # A file that probably has Nodes, such as "nodes.json" or "nodes/worker-1.yaml".
@@ -54,7 +55,7 @@ class BundleReader:
                     skipped.append(name)
         except SnapshotError:
             # A parse error counts only if the file's first bytes or its name suggest that it should contain objects.
-            head = content[:HEAD_BYTES].replace(b"\0", b"")
+            head = content[:HEAD_BYTES].replace(b"\0", b"")  # without the zero bytes, the words are found in UTF-16 too
             if any(word in head for word in (b"apiVersion", b"metadata", b"items")) or self._list_type_for_file(name):
                 raise
             self._non_object_files.append(name)
@@ -84,7 +85,7 @@ class BundleReader:
     def note(self, snapshot: Snapshot) -> None:
         """Add warnings to ``snapshot`` that name the skipped files."""
         base_names = (re.split("[/:]", name)[-1] for name in self._non_object_files)
-        # A what-if analysis never shows a ``minor`` warning, and always shows a ``general`` one.
+        # A what-if analysis only lists a ``minor`` warning among its assumptions, and always shows a ``general`` one.
         snapshot.warn("files without Kubernetes objects are skipped", base_names, minor=True)
         snapshot.warn("files whose objects do not name their kind are skipped", self._untyped_files, general=True)
 

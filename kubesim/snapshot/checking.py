@@ -52,6 +52,7 @@ def _findings(owner: DumpedWorkload) -> Iterator[tuple[str, str]]:
         # "What all got" means the mutations that the namespace's dumped Pods have in common.
         yield "admission changed the Pods of a namespace, and a new workload there gets only what all got", namespace_of(owner.object)
     for pod in owner.pods:
+        # ``was_changed`` means that the Pod's spec has changed since its admission, as by a resize, which a replacement does not inherit.
         if knows_template and _has_same_constraints(pod, owner.newest) and not was_changed(pod):
             continue  # the mutations were read from an equal Pod, so they reproduce this one
         if owner.object["kind"] == "StatefulSet":  # each of its Pods has separate mutations
@@ -77,7 +78,7 @@ def _scheduling_constraints(spec: Object) -> Object:
     """Return the fields of a spec that affect scheduling.
 
     The result omits what the apiserver adds itself: the default tolerations, and the selector terms derived from ``matchLabelKeys`` and
-    ``mismatchLabelKeys``.
+    ``mismatchLabelKeys``. The requests exclude the overhead, which admission takes from the RuntimeClass.
     """
     parts = {field: without_label_key_terms(spec[field]) for field in SCHEDULING_FIELDS if spec.get(field)}
     parts["tolerations"] = [each for each in spec.get("tolerations", ()) if each.get("key") not in DEFAULT_TOLERATIONS]

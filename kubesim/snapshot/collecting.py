@@ -145,6 +145,7 @@ class Collector:
     def warn_about_dropped_fields(self) -> None:
         """Warn about the fields that no simulated version has. Call it once the snapshot has its release."""
         dropped = self._conformer.dropped  # each is "Type.field"
+        # The scheduler and the controllers are unlikely to need an unknown field of a status, of metadata or of a node's system info.
         harmless = {field for field in dropped if field.partition(".")[0].endswith(("Status", "Condition", "ObjectMeta", "SystemInfo"))}
         self.snapshot.warn("fields that Kubernetes does not have in any simulated version are dropped", harmless)
         # In the dump of an older version, an unknown field is one that Kubernetes has removed since. If the kubelets have the newest
@@ -154,10 +155,10 @@ class Collector:
         self.snapshot.warn(text, dropped - harmless, general=True)
 
     def _warn_about_skipped_kinds(self) -> None:
-        """Warn about the kinds that are left out, which are those still in ``_custom``.
+        """Warn about the kinds that are left out: those in ``_skipped``, and those still in ``_custom``, which have no CRD.
 
         A kind that looks built in may affect any result, so its warning is always shown. That is one in a built-in group, or one with a
-        built-in name and a group that no CRD could have.
+        built-in name and a group that no CRD could have, since a CRD's group must contain a dot.
         """
         names = {kind.kind.lower() for kind in known_kinds().values()}
         groups = {kind.group for kind in known_kinds().values()}

@@ -52,7 +52,7 @@ def unmask(snapshot: Snapshot) -> None:
     """Give every object valid addresses."""
     _fill_redacted(snapshot)
     unused_addresses = map(str, IPv4Network(REPLACEMENT_CIDR).hosts())
-    last_address = str(IPv4Network(REPLACEMENT_CIDR)[-2])
+    last_address = str(IPv4Network(REPLACEMENT_CIDR)[-2])  # [-1] is the broadcast address
     changed = []
     for resource, paths in ADDRESS_PATHS.items():
         for original in snapshot.all(resource):
@@ -112,6 +112,7 @@ def _replace_masked(value: Any, path: list[str], make: Callable[[], str]) -> Any
         return make() if is_masked(value) else value
     if not value.get(path[0]):
         return value
+    # Some address fields hold a host name by design, which must not be taken for a mask: in a Node, and in an EndpointSlice of FQDNs.
     is_node_name = path == ["address"] and not value.get("type", "").endswith("IP")  # as the types Hostname and InternalDNS
     if is_node_name or value.get("addressType") == "FQDN":
         return value

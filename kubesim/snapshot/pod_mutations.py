@@ -44,6 +44,7 @@ PER_POD_FIELDS = ("hostname", "subdomain", *ASSIGNED_FIELDS)
 GATE = {"name": "kubesim.dev/reschedule"}  # the scheduling gate that ``studies/rescheduling.py`` puts on dumped Pods
 TOKEN_VOLUME_PREFIX = "kube-api-access-"
 REQUIRED_AFFINITY_PATH = ("affinity", "nodeAffinity", REQUIRED)
+# Stands for a template that is not known. Compared with it, everything in a Pod counts as added.
 NO_TEMPLATE: Object = {"metadata": {}, "spec": {}}
 
 
@@ -148,6 +149,7 @@ class DumpedWorkload:
             spec["schedulingGates"] = gates
         for name in spec.keys() & {"affinity", "topologySpreadConstraints"}:
             declared = without_label_key_terms(spec[name])  # drop the terms that the apiserver derived from matchLabelKeys
+            # If nothing else differs, take the template's own value, so that the merge sees no mutation.
             spec[name] = template[name] if declared == without_label_key_terms(template.get(name)) else declared
         if self.object["kind"] == "DaemonSet":
             spec = _with_template_node_affinity(spec, template)

@@ -9,7 +9,8 @@ The batch queue's ``Dispatcher`` asks this strategy what to start and suspend. I
 A job's *nominal size* is its number of Pods in the trace. To grow beyond that, it borrows *spare* Pods of the ``ElasticTrace``.
 
 All Pods of a job start and stop together, so each job is one *unit*, which is identified by the index of its first Pod. A node's *row* is
-its index. The suffix of an array's name gives its dimensions: J jobs, Q the jobs of a decision, P Pods, N nodes, C resource columns.
+its index. The suffix of an array's name gives its dimensions: J jobs, Q the jobs of a decision, P Pods, N nodes, R resources,
+C resource columns, M distinct sets of allowed nodes. ENDLESS is the time "never".
 
 The reference implementation is tests/studies/plain_allocator.py.
 """
@@ -63,7 +64,8 @@ cdef class AllocatingStrategy(Strategy):
     cdef int64_t[::1] row_view_P
     cdef Py_ssize_t nominal_pod_count  # the spare Pods follow these
     cdef list free_pods                # the spare Pods that no job has
-    # These are the trace's own, which ``ElasticTrace`` explains. ``lend`` writes them.
+    # These belong to the ``ElasticTrace``, and ``lend`` writes them. For each loan of a spare Pod, the lists have the job and the Pod's
+    # position in it. A spare Pod serves several jobs in turn, so ``number_P`` gives each loan a number of its own for the results.
     cdef list lent_jobs, lent_indexes
     cdef int64_t[::1] job_P, number_P
     cdef int64_t[:, ::1] requests_PR
@@ -145,6 +147,7 @@ cdef class AllocatingStrategy(Strategy):
         if self.victims and not self.has_suspended:
             self.has_suspended = True
             return Action(SUSPEND, -1)
+        # A rejected job that was running is WAITING only once its Pods have ended. Until then it stays in the list, even across decisions.
         for job in self.rejections:
             unit = self.jobs.first_pod_J[job]
             if self.jobs.state_P[unit] == WAITING:
@@ -217,7 +220,10 @@ cdef class AllocatingStrategy(Strategy):
         return sizes_Q
 
     cpdef allowed_N(self, Py_ssize_t job):
-        """Return which nodes would take new Pods of a job if they had enough free resources."""
+        """Return which nodes would take new Pods of a job if they had enough free resources.
+
+        TRIAL_ALWAYS marks a job for which more than selectors and taints may rule out a node, so a dry run of the scheduler is asked too.
+        """
         allowed_N = np.array(self.resources.allowed_MN[self.resources.mask_J[job]], bool)
         if self.fit.needs_trial_J[job] == TRIAL_ALWAYS:
             allowed_N &= self.fit.trials.possible_rows(self.jobs.first_pod_J[job], len(allowed_N))
@@ -264,6 +270,7 @@ cdef class AllocatingStrategy(Strategy):
                 rejections.append(job)
                 entry = 0
             entry = self.checked(job, entry)
+            # Test again, since the entry is now a plain number or a tuple of rows.
             if is_unchanged(entry, present) or has_same_rows(entry, present):
                 continue
             if present:
@@ -278,6 +285,7 @@ cdef class AllocatingStrategy(Strategy):
         self.victims = victims
         self.rejections += rejections
         for job in rejections:
+            # The allocator does not see the job again while its Pods are ending.
             self.held_until_ns_J[job] = ENDLESS
         for job, until_ns in holds.items():
             self.held_until_ns_J[job] = until_ns
@@ -311,7 +319,10 @@ cdef class AllocatingStrategy(Strategy):
         return ValueError(f"job {self.trace.job_name(job)} {problem}")
 
     cdef list find_room(self, list victims, list placed, list counted):
-        """Return (job, its rows) for the jobs that were given rows, and then for those that were given a number of Pods."""
+        """Return (job, its rows) for the jobs that were given rows, and then for those that were given a number of Pods.
+
+        ``claim`` and ``pack`` subtract each job from ``scratch_NC``, so a job sees only the room that those before it have left.
+        """
         cdef Py_ssize_t misfit
         if placed or counted:
             self.free_room_of(victims)
@@ -391,10 +402,11 @@ cdef class AllocatingStrategy(Strategy):
 
     cdef inline int64_t room_at(self, Py_ssize_t row, UnitRequest *request) noexcept:
         """Return how many Pods like the requested one fit on a node of ``scratch_NC``."""
-        request.count = INT32_MAX
+        request.count = INT32_MAX  # ``count_on_node`` counts no further than this
         return self.resources.count_on_node(&self.resources.scratch_NC[row, 0], request) if request.allowed_N[row] else 0
 
     cdef inline void subtract(self, Py_ssize_t row, UnitRequest *request) noexcept:
+        """Subtract one requested Pod, which starts now, from a node of ``scratch_NC``."""
         cdef int64_t *free_C = &self.resources.scratch_NC[row, 0]
         self.resources.subtract_pod(free_C, request, free_C, False)
 

@@ -39,7 +39,7 @@ cdef class Reservations:
         self.units = []
 
     cdef int clear(self, int64_t now_ns) except -1:
-        """Begin a decision without reservations."""
+        """Begin a decision without reservations. ``now_ns`` is on the trace's clock, which ``origin_ns`` relates to the kernel's."""
         self.origin_ns = self.jobs.progress.kernel.now_ns - now_ns
         self.units.clear()
         self.booked_count = 0
@@ -80,6 +80,7 @@ cdef class Reservations:
         cdef UnitRequest upper = self.resources.request_like(unit, pod=unit)
         cdef int64_t estimate_ns = self.jobs.estimate_ns_P[unit]
         cdef int verdict = self.timeline.fits_around(lower, &upper, estimate_ns, limit_N) if self.booked_count else ANYWHERE
+        # Book the outstanding reservations one by one. Each can only take room away, so the rest can wait once the unit is ruled out.
         while verdict != NOWHERE and self.booked_count < len(self.units):
             reserve(self, self.units[self.booked_count])
             self.booked_count += 1
@@ -98,15 +99,18 @@ cdef class Reservations:
 
 cdef int reserve(Reservations self, Py_ssize_t unit) except -1:
     """Book a reservation for a blocked unit, unless it will never fit. Only the first blocked unit may use a trial for this."""
-    cdef int need = self.fit.needs_trial_J[self.jobs.job_P[unit]]  # a ``TRIAL_`` constant
+    # ``need`` is 0 if amounts are conclusive, TRIAL_IF_TIGHT for a gang of unequal Pods, or TRIAL_ALWAYS if more than amounts can matter.
+    cdef int need = self.fit.needs_trial_J[self.jobs.job_P[unit]]
     cdef int64_t length_ns = self.jobs.estimate_ns_P[unit]
     cdef UnitRequest upper = self.resources.upper_request(unit)
     cdef UnitRequest lower = self.resources.minimum_request(unit)
-    # By amounts, the unit can start no earlier than its ``lower`` request fits, and it fits once its ``upper`` request does.
-    cdef bint may_use_trial = need and not self.booked_count
+    cdef bint may_use_trial = need and not self.booked_count  # a trial knows the running Pods, but not the earlier reservations
+    # By amounts, the unit can start no earlier than its ``lower`` request fits, and it fits once its ``upper`` request does. The search for
+    # ``upper`` must come last, because ``timeline.reserve`` uses the nodes that the last search has found.
     cdef int64_t lower_bound_ns = self.timeline.earliest(&lower, length_ns) if may_use_trial else 0
     cdef int64_t start_ns = self.timeline.earliest(&upper, length_ns)
-    # For a gang of unequal Pods, a trial adds nothing if the upper and the lower bound of its request give the same start.
+    # For a gang of unequal Pods, a trial adds nothing if the upper and the lower bound of its request give the same start. The
+    # ``amounts`` are pointers. They are equal if ``upper_request`` has fallen back to the lower bound, whose start then proves nothing.
     cdef bint only_sizes_differ = need != TRIAL_ALWAYS and upper.amounts != lower.amounts
     cdef bint bounds_agree = only_sizes_differ and start_ns == lower_bound_ns
     if may_use_trial and lower_bound_ns != ENDLESS and not bounds_agree:
@@ -123,7 +127,7 @@ cdef int64_t reserve_by_trial(Reservations self, Py_ssize_t unit, int64_t lower_
     cdef int64_t start_ns
     cdef UnitRequest request
     start_ns, rows = self.fit.trials.earliest(unit, lower_bound_ns, self.timeline.ends())
-    for pod, row in enumerate(rows, unit):
+    for pod, row in enumerate(rows, unit):  # a unit's Pods are consecutive; ``rows`` is empty if it never fits
         request = self.resources.request_like(unit, pod)
         if row < self.resources.row_count:  # the scheduler may know a node that the queue has yet to read
             self.timeline.book(row, &request, pod_count=1, start_ns=start_ns, length_ns=length_ns)

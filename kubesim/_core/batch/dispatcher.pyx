@@ -11,6 +11,8 @@ change, it makes a decision:
 A *unit* is what starts as a whole: a gang, or one Pod of any other job. It is identified by the index of its first Pod in the trace. The
 suffix of an array's name gives its length: J jobs, P Pods, N nodes.
 
+A *strategy that allocates* is the ``AllocatingStrategy``, with which a user's function sets the size and the nodes of every job.
+
 If the trace begins with jobs that are already running (a *warm start*), the first decision has only those, so that they get their nodes.
 """
 
@@ -150,10 +152,13 @@ cdef class Dispatcher:
         if self.jobs.bound_P[unit] == self.jobs.size_of(unit):
             self.set_state(unit, RUNNING)
             self.start_count += 1
+            # The decision is waiting for ``released_unit`` and goes on by itself. Any other unit was bound later than the queue expected,
+            # and may have held up those behind it.
             if unit != self.released_unit:
                 self.wake(0)
 
     cdef Py_ssize_t row_of(self, node_name) except -2:
+        """Return the index of a node in ``resources``. Without the cache ``rows``, ``nodes`` also adds a node that is new to the queue."""
         if self.rows is None:
             return self.nodes.row_of(node_name)
         row = self.rows.get(node_name)
@@ -166,6 +171,8 @@ cdef class Dispatcher:
         self.ended_pods.append(pod)
         if state == COMPLETED or state == TIMED_OUT:
             self.no_progress_count = 0
+        # A suspension is part of a decision, whose next step calls ``process_ends``. Any other end needs a new decision, once the scheduler
+        # has seen it.
         if state != SUSPENDED:
             self.wake(self.latency_ns)
 
@@ -203,6 +210,9 @@ cdef class Dispatcher:
         return 0
 
     # ---- timers --------------------------------------------------------------------------------------------------------------
+    # A decision is requested by setting ``needs_decision`` and scheduling ``_step``. If one is under way (``is_deciding``), the flag stays
+    # set until ``finish_decision`` sees it. ``is_step_scheduled`` is also true while ``step_after`` waits, so that a request in the
+    # meantime cannot run the next step before the scheduler has had its time.
 
     cpdef int wake(self, int64_t delay_ns) except -1:
         """Request a decision after a delay. With a decision interval, round the time up to a multiple of that interval."""
@@ -246,7 +256,8 @@ cdef class Dispatcher:
         """Begin or continue a decision, and carry out its next action: release one unit, suspend units, or finish."""
         self.is_step_scheduled = False
         if self.released_unit >= 0 and self.jobs.state_P[self.released_unit] == SUBMITTED:
-            # The scheduler did not place the previous unit, so abandon this decision and begin a new one.
+            # The scheduler did not place the previous unit, so abandon this decision and begin a new one. The unit stays SUBMITTED, and is
+            # not released again.
             self.is_deciding = False
             self.needs_decision = True
         self.released_unit = -1
@@ -313,6 +324,7 @@ cdef class Dispatcher:
                 self.no_progress_count += 1
             for index in range(self.jobs.size_of(unit)):
                 self.player.interrupt(progress.pod_at(unit, index), SUSPENDED)
+        # With an interval or an allocator, decisions can recur although no job arrives or ends, so the replay might never finish.
         if self.no_progress_count > NO_PROGRESS_MAX and (self.interval_ns or self.strategy.allocates):
             raise ValueError("the queue keeps suspending jobs before they make progress; expected an interval above the restart cost")
         return self.step_after(2 * self.latency_ns)
@@ -372,6 +384,7 @@ cdef class Dispatcher:
         cdef Py_ssize_t job = strategy.order.take()
         while job >= 0 and not strategy.can_start(job):
             job = strategy.order.take()
+        # The search has changed the order's filter and taken jobs from it, so put the decision back at the front of the queue.
         strategy.choose(-1)
         return job >= 0
 

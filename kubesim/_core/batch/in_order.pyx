@@ -8,7 +8,11 @@ unit gets a reservation, which later units must not delay.
 
 A *verdict* says where a unit may start now: NOWHERE, ANYWHERE, or WITHIN_LIMITS, which caps its Pods on each node at ``limit_N``. It comes
 from the free amounts first, then from the reservations, and last from a trial if the unit needs one. A *misfit* is a job whose requests
-are already known not to fit. In a stepped replay the user may *choose* the job that starts; in_order.pxd lists the phases of that.
+are already known not to fit. A ``lower`` request treats all Pods of a unit as its smallest.
+
+The ``phase`` of a decision is normally SCANNING, and then OVER. In a stepped replay the user may *choose* the job that starts. The phase is
+then TRYING_CHOICE, and IN_CHOICE once a unit of that job has started. Such a decision starts no other job, and ends with REPEAT, so that
+the user can choose again. If the chosen job cannot start at all, it counts as blocked.
 """
 
 cimport cython
@@ -46,6 +50,7 @@ cdef class InOrderStrategy(Strategy):
         self.limits = self.limit_N
 
     cdef int unit_changed(self, Py_ssize_t unit) except -1:
+        """Update the job's estimated run time, its charge to the quota, and whether it is in the order."""
         cdef Py_ssize_t job = self.jobs.job_P[unit]
         self.order.job_filter.shorten(job, self.jobs.estimate_ns_P[unit])
         if self.quota is not None:
@@ -127,6 +132,7 @@ cdef Py_ssize_t next_unit(InOrderStrategy self) except -2:
 cdef int block(InOrderStrategy self, Py_ssize_t unit) except -1:
     """Record that a unit of the current job cannot start now."""
     self.scan.note_blocked(self.job)
+    # From here on the scan may leave out misfits. With backfilling it must first have found a unit that gets a reservation.
     if self.reservations is None or self.reservations.add(unit):
         self.scan.skip_misfits()
     if self.first_blocked < 0:
@@ -139,12 +145,13 @@ cdef int block(InOrderStrategy self, Py_ssize_t unit) except -1:
 
 cdef int where_to_start(InOrderStrategy self, Py_ssize_t unit) except -1:
     """Return where a unit of the current job may start now: NOWHERE, ANYWHERE, or WITHIN_LIMITS of ``limit_N``."""
+    # A queued unit that is not WAITING already has Pods, which the scheduler has not bound. It counts as blocked.
     if self.jobs.state_P[unit] != WAITING or is_misfit(self.misfits, self.job, self.jobs.estimate_ns_P[unit]):
         return NOWHERE
     cdef UnitRequest lower = self.resources.minimum_request(unit)
     cdef int verdict = NOWHERE
     if not self.resources.fits(self.resources.free_NC, &lower):
-        self.misfits.add(self.job, run_time_ns=0)
+        self.misfits.add(self.job, run_time_ns=0)  # it does not fit for any length of time
     else:
         verdict = ANYWHERE if self.reservations is None else around_reservations(self, unit, &lower)
         verdict = confirm_by_trial(self, unit, verdict)
@@ -169,8 +176,12 @@ cdef int confirm_by_trial(InOrderStrategy self, Py_ssize_t unit, int verdict) ex
     """Return the verdict that amounts gave, corrected by a trial if they are not conclusive."""
     if verdict == NOWHERE or not self.fit.needs_trial_J[self.job]:
         return verdict
+    # ``needs_trial_J`` says whether a job may ever need a trial, and ``needs_trial`` whether it does with what is free now. The latter
+    # ignores ``limit_N``, so it can settle only a verdict of ANYWHERE.
     if verdict == ANYWHERE and not self.fit.needs_trial(unit):
         return verdict
+    # A joint trial also checks that the first blocked unit can still start on time. That holds only for the nodes that the trial has used,
+    # so it limits the unit to those.
     if self.reservations is not None and self.reservations.needs_joint_trial(unit):
         return WITHIN_LIMITS if self.reservations.passes_joint_trial(unit, self.limit_N) else NOWHERE
     limit_N = self.limit_N if verdict == WITHIN_LIMITS else None

@@ -38,6 +38,7 @@ cdef class Jobs:
         self.gang_J = np.ascontiguousarray(trace.gang_J, np.uint8)
         self.done_ns_J = np.array(trace.done_ns_J, np.int64)
         self.limit_ns_J = np.array(trace.time_limit_ns_J, np.int64)
+        # A negative duration or time limit means that the job has none. With recorded deletion times, every job counts as ending.
         will_end_J = (trace.duration_ns_J >= 0) | (trace.time_limit_ns_J >= 0) | (trace.deletion_ns_P is not None)
         self.will_end_J = will_end_J.view(np.uint8)
         self.state_P = np.zeros(trace.pod_count, np.uint8)
@@ -61,7 +62,11 @@ cdef class Jobs:
         return 1 if self.gang_J[job] else self.size_J[job]
 
     cdef Py_ssize_t next_queued(self, Py_ssize_t job, Py_ssize_t start) noexcept:
-        """Return the job's first queued unit whose index is at least ``start``, or -1."""
+        """Return the job's first queued unit whose index is at least ``start``, or -1.
+
+        No unit before ``search_start_J`` is queued. This search moves that mark forward, and ``set_state`` moves it back, so that the units
+        of a large job that have started are not passed again and again.
+        """
         cdef Py_ssize_t unit = max(start, self.search_start_J[job])
         cdef Py_ssize_t end = self.first_pod_J[job] + self.size_J[job]
         while self.queued_J[job] and unit < end:

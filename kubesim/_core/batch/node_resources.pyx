@@ -20,6 +20,10 @@ import numpy as np
 cdef class NodeResources:
     """The capacity and the free resources of all nodes. Call ``resize`` before any other method.
 
+    Of the ``width`` columns, the first ``resource_count`` are the resources, and any others are the individual GPUs. The first
+    ``placed_count`` entries of ``placed`` are the Pods that have a node, in no order. ``position_P`` is each one's index there, and
+    ``row_P`` is the row of its node, or -1.
+
     Args:
         request_PR: Each Pod's requests. The first Pod of a gang must request the most of each resource, and the last Pod the least.
         gpu_milli_P: Each Pod's GPU request, in thousandths of a GPU.

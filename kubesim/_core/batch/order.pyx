@@ -129,7 +129,7 @@ cdef class JobFilter:
 
     cdef void shorten(self, Py_ssize_t job, int64_t run_time_ns) noexcept:
         """Lower the run time in a job's size, which must not exceed that of any of its units. Call ``Order.update`` afterwards."""
-        if self.size_width:
+        if self.size_width:  # a queue that never skips jobs by their size has no such columns
             self.size_JX[job, 0] = min(self.size_JX[job, 0], run_time_ns)
 
     cdef void write_profile(self, Py_ssize_t job, int64_t *profile) noexcept:
@@ -148,7 +148,7 @@ cdef class JobFilter:
             return False
         if not self.checks_resources:
             return True
-        cdef bint has_totals = self.size_width > 1 + self.free_now.width
+        cdef bint has_totals = self.size_width > 1 + self.free_now.width  # whether a size also has the summed requests of a gang
         cdef int64_t run_time_ns = profile[0]
         cdef const int64_t *requests = profile + 1
         # Backfilling reserves resources for a waiting job from some future time. Only a job that ends by then may use them.

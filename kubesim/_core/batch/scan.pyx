@@ -39,7 +39,7 @@ cdef class QueueScan:
 
     cdef int restart(self) except -1:
         """Begin a scan at the front of the queue."""
-        self.number += 1
+        self.number += 1  # a job is blocked while its entry in ``blocked_in_J`` equals this number, so none is now
         self.skips_misfits = False
         return traverse(self, may_borrow=False)
 
@@ -53,6 +53,7 @@ cdef class QueueScan:
                     return -1
                 traverse(self, may_borrow=True)
             elif self.quota is not None and not self.quota.admits(job, self.may_borrow):
+                # Only a blocking queue gets here (see ``traverse``). The job holds back its owner's later jobs.
                 self.job_filter.skip_owner(self.quota.owner_J[job])
             elif self.blocked_in_J[job] != self.number:
                 return job
@@ -83,6 +84,8 @@ cdef Py_ssize_t take(QueueScan scan) except -2:
     if scan.skips_misfits and not scan.knows_free:
         read_free(scan)
         if scan.yields_misfits:
+            # Use the free resources only to see whether any later job may still start. If none may, further reservations would protect
+            # nothing. Otherwise switch that test off, so that the misfits are returned too.
             if not scan.order.has_any():
                 return -1
             scan.job_filter.ignore_free()
@@ -97,5 +100,5 @@ cdef void read_free(QueueScan scan) noexcept:
     for row in range(scan.resources.row_count):
         scan.job_filter.free_now.add(&scan.resources.free_NC[row, 0])
         if first_ns != ENDLESS:
-            scan.job_filter.free_beyond.add(scan.timeline.min_free_until(row, first_ns + 1))
+            scan.job_filter.free_beyond.add(scan.timeline.min_free_until(row, first_ns + 1))  # + 1 includes that reservation
     scan.knows_free = True

@@ -15,7 +15,11 @@ import numpy as np
 
 @cython.final
 cdef class FitTest:
-    """Tells whether a unit fits now: by resource amounts where those are conclusive, and otherwise by a dry run of the scheduler."""
+    """Tells whether a unit fits now: by resource amounts where those are conclusive, and otherwise by a dry run of the scheduler.
+
+    ``trials`` makes the dry runs. ``needs_trial_J`` is TRIAL_NEVER, TRIAL_ALWAYS, or TRIAL_IF_TIGHT for a gang of unequal Pods, which needs
+    a trial only if it would not fit with every Pod as large as its largest (its first).
+    """
 
     def __init__(self, NodeResources resources not None, trials, needs_trial_J):
         self.resources = resources
@@ -45,7 +49,7 @@ cdef class Misfits:
     def __init__(self, shape_J):
         self.shape_J = shape_J
         self.generation_S, self.run_time_ns_S = np.zeros((2, len(shape_J)), np.int64)
-        self.generation = 1
+        self.generation = 1  # a shape is recorded while its entry in ``generation_S`` equals this number
 
     cdef void clear(self) noexcept:
         self.generation += 1
@@ -60,7 +64,8 @@ cdef class Strategy:
     """The base of ``InOrderStrategy``, ``SuspendingStrategy`` and ``AllocatingStrategy``.
 
     For each decision the dispatcher calls ``begin``, and then carries out each ``next_action`` until one is FINISH or REPEAT. It abandons
-    a decision if the nodes change.
+    a decision if the nodes change, or if the scheduler has not placed a unit that was released. Two verbs of an ``Action`` take their
+    argument from an attribute: SUSPEND from ``victims``, and START_WITHIN_LIMITS from ``limit_N``, the most Pods that each node may get.
     """
 
     def __init__(self, FitTest fit not None, Order order):

@@ -40,7 +40,14 @@ cdef inline const int64_t *change_amounts(const Track *track, Py_ssize_t index, 
 
 @cython.final
 cdef class Timeline:
-    """The expected future of the nodes in a ``NodeResources``. Call ``resize`` after each ``NodeResources.resize``."""
+    """The expected future of the nodes in a ``NodeResources``. Call ``resize`` after each ``NodeResources.resize``.
+
+    A track's ``first_ns`` and ``last_ns`` are the starts of its first and its last reservation. Only such a start lowers what is free, so
+    no search for a minimum looks beyond ``last_ns``.
+
+    ``earliest`` keeps its state in each track: ``pod_count`` Pods fit on the node from the start time ``checked_ns``, and the changes
+    before ``cursor`` have been added to ``search_free_NC``. ``reserve`` reads these counts, so no other search may come between the two.
+    """
 
     def __init__(self, NodeResources resources not None):
         self.resources = resources
@@ -228,6 +235,7 @@ cdef const int64_t *min_free_during(Timeline timeline, Py_ssize_t row, int64_t s
     cdef int64_t *min_free_C = &timeline.min_free_C[0]
     # Find what is free at the start.
     memcpy(free_C, &timeline.resources.free_NC[row, 0], width * sizeof(int64_t))
+    # For a start now, only what is really free counts, and not what overdue Pods are expected to free.
     if start_ns > timeline.now_ns:
         while index < track.count and change_time(track, index, width) <= start_ns:
             add_scaled(free_C, change_amounts(track, index, width), 1, width)
@@ -291,6 +299,7 @@ cdef int64_t recount_stale_nodes(
     for position in range(heap_size):
         row = timeline.heap[position].value
         track = &timeline.tracks[row]
+        # Counting again is of use only if the count is for an earlier start, after which some reservation begins on this node.
         if track.pod_count and track.checked_ns < min(start_ns, track.last_ns):
             timeline.heap[position].key = update_pod_count(timeline, row, request, start_ns, length_ns)
         total += track.pod_count

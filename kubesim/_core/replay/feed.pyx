@@ -172,8 +172,9 @@ cdef class TraceFeed(Actor):
     cdef int end_pod(self, Py_ssize_t pod, int state) except -1:
         """Implement ``handle_end``: update the progress record, and then restart or end the Pod's unit.
 
-        A gang restarts in two phases. The end of its first Pod interrupts the others, each of which comes back to this method. The end of
-        its last Pod then schedules the resubmission.
+        A gang restarts in two phases. The first of its Pods to end sets ``is_restarting_J`` and interrupts the others, each of which comes
+        back to this method. ``unfinished_J`` counts them down, and the last one schedules the resubmission. In any other job, an
+        interrupted Pod is submitted again alone, and stays counted in ``unfinished_J``. A job in ``abandoned`` is not submitted again.
         """
         cdef Py_ssize_t index, other
         cdef Py_ssize_t job = self.job_P[pod]
@@ -207,6 +208,7 @@ cdef class TraceFeed(Actor):
 
     cdef int count_setback(self, Py_ssize_t unit, int state) except -1:
         """Count an eviction or a failure of a unit. After too many without any saved work, give the job up so that the replay can end."""
+        # Preemptions and suspensions are deliberate, and a unit that runs forever is not expected to finish.
         if state == PREEMPTED or state == SUSPENDED or self.progress.remaining_ns(unit) == ENDLESS:
             return 0
         saved_ns = self.progress.done_ns(unit)

@@ -56,6 +56,7 @@ cdef class PodInfoFactory:
             template.indexed_group_key = template.group_key()  # the namespace and labels, computed once for all copies
         cdef Py_ssize_t slot = self.hash_of(pod) % <size_t> len(self.recent_facts)
         cdef Facts facts = self.recent_facts[slot]
+        # ``facts.index`` is the Pod for which the cached spec was built.
         if facts is None or not self.can_share(pod, facts.index):
             demand = new_demand(&self.requests_PR[pod, 0], &self.trace_index_R[0], &self.column_R[0], self.trace_index_R.shape[0])
             facts = self.recent_facts[slot] = template.facts.copy_for_trace_pod(demand, self.source, pod)

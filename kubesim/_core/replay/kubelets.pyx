@@ -6,7 +6,8 @@ the other events with the same simulated time. An ``Attempt`` is one Pod object,
 The kubelet of a node without power does nothing. When the node boots, the kubelet reports the Pods that were running as failed, except that
 it restarts those without a duration, whose ``restartPolicy`` is Always. It also starts the Pods that were bound meanwhile.
 
-The ``prefetch_*`` calls only load memory into the processor's cache early; they do not change the result.
+The ``prefetch_*`` calls only load memory into the processor's cache early; they do not change the result. A number that they
+take counts cache lines.
 """
 
 cimport cython

@@ -28,7 +28,7 @@ cdef class AutoscalerWatcher(PodHandler):
         autoscaler: Receives the changes.
         infos: Builds the autoscaler's ``PodInfo`` for a Pod of the trace. Its uid is that of the attempt.
         record_type: The class of the autoscaler's Pod records.
-        on_gpus: Called with that ``PodInfo`` when it has been given the GPUs that the scheduler chose. May be None.
+        on_gpus: Called with the autoscaler's ``PodInfo`` when it has been given the GPUs that the scheduler chose. May be None.
     """
 
     cdef DirectPodStore store
@@ -79,6 +79,7 @@ cdef class AutoscalerWatcher(PodHandler):
         cdef PodInfo info = self.infos.info(attempt.pod, attempt.info.uid)
         cdef int64_t created_ns = self.store.feed.origin_ns + self.store.log.log_FA[CREATED_NS, attempt.number]
         sequence_number = self.autoscaler.view.version  # grows with every change, so it orders Pods that were created in the same second
+        # The creation time is rounded down to whole seconds, like a creationTimestamp.
         record = self.record_type(info, info.facts.demand, created_ns // SECOND * SECOND, sequence_number)
         # Pods of one template have the same scheduling constraints, so reuse what the autoscaler has derived from them.
         first = self.first_by_template.setdefault(info.template, record)

@@ -51,7 +51,16 @@ cdef class Containers:
 
 @cython.final
 cdef class Progress(Actor):
-    """The progress of all units of ``trace``. The caller sets ``containers`` before a Pod starts."""
+    """The progress of all units of ``trace``. The caller sets ``containers`` before a Pod starts.
+
+    ``unit_P`` has a ``Unit`` at the index of each unit's first Pod, which the methods call ``entry``. Its ``saved`` is the saved position.
+    Its ``now`` is the present position, except that it is not updated while the unit works: it is then as of ``since_ns``. ``catch_up``
+    brings both up to date, and ``position`` computes the present one without storing it. A position's ``clock_ns`` is the time that its
+    work and its costs have taken.
+
+    A Pod *has siblings* if its job has several units. ``varies`` says whether any job may run longer or shorter than its duration in the
+    trace.
+    """
 
     def __init__(self, Steps steps not None, trace):
         self.steps = steps
@@ -205,7 +214,7 @@ cdef class Progress(Actor):
     def job_totals(self, int64_t ago_ns=0):
         """Return three arrays with an entry per job: for how long some unit of it has run, its latest size, and its Pod-seconds of work."""
         cdef int64_t time_ns = self.kernel.now_ns - ago_ns
-        # This is the result for jobs of several units (see ``working_ns_J``). The loop fills in the jobs of one unit.
+        # This is the result for jobs of several units (see ``count_sibling``). The loop fills in the jobs of one unit.
         running_ns_J = np.array(self.working_ns_J) + (np.asarray(self.working_count_J) > 0) * time_ns
         done_ns_J = np.zeros(len(running_ns_J))
         cdef int64_t[::1] running_view_J = running_ns_J
@@ -232,6 +241,7 @@ cdef class Progress(Actor):
             return 0
         self.changed_ns = self.kernel.now_ns
         self.pod_P[pod].is_running = True
+        # One scripted Pod makes the whole unit scripted. The first Pod of a new attempt discards the value of the previous attempt.
         entry.is_scripted = is_scripted or (entry.is_scripted and entry.running_count > 0)
         entry.running_count += 1
         if entry.running_count == entry.size:
@@ -240,7 +250,7 @@ cdef class Progress(Actor):
             self.ending_count += will_end(entry)
             if self.pod_P[pod].has_siblings:
                 self.count_sibling(entry.job, 1)
-            elif self.correction_ns_JT is not None:
+            elif self.correction_ns_JT is not None:  # some job has been resized
                 entry.speed = <double> entry.size / self.nominal_size_J[entry.job]
             self.set_timer(unit)
         if self.speeds is not None:
@@ -289,6 +299,7 @@ cdef class Progress(Actor):
         """Set the number of Pods of the next attempt of a gang that has no Pods now. ``spare_pods`` are those beyond its nominal size."""
         cdef Unit *entry = &self.unit_P[unit]
         cdef Py_ssize_t pod
+        # A gang above its nominal size has returned its spare Pods and borrowed anew, so it goes on even if its size stays the same.
         if size == entry.size and not spare_pods:
             return 0
         if self.correction_ns_JT is None:
@@ -349,7 +360,11 @@ cdef class Progress(Actor):
             unit.since_ns = self.kernel.now_ns
 
     cdef void count_sibling(self, Py_ssize_t job, int change) noexcept:
-        """Record that one of a job's several units begins (1) or ceases (-1) to work."""
+        """Record that one of a job's several units begins (1) or ceases (-1) to work.
+
+        ``working_ns_J`` sums the time in which at least one of them works. The clock is subtracted when such a period begins, and added
+        when it ends: a period from 10 to 25 adds -10 + 25. During a period, a reader must add the present time.
+        """
         if self.working_count_J[job] == (change < 0):  # the count goes from 0 to 1, or from 1 to 0
             self.working_ns_J[job] -= change * self.kernel.now_ns
         self.working_count_J[job] += change

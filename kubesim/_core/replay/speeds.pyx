@@ -35,7 +35,7 @@ cdef class Speeds:
     cdef dict units_on  # node -> a list with the unit of each running Pod on it; None until it is needed
     cdef dict readers   # node -> the units whose speed depends on what runs there
     cdef set outdated   # the units whose speed must be computed again
-    cdef Wakeup wakeup  # the event that calls ``_update``
+    cdef Wakeup wakeup  # the event that calls ``_update``, after the kubelets have written the statuses of the same time
 
     def __init__(self, Progress progress not None, job_of, ask):
         self.progress = progress
@@ -75,6 +75,7 @@ cdef class Speeds:
 
     cdef list change_node(self, node_name):
         """Mark the speeds that depend on a node as outdated. Return the list of the node's units, for the caller to change."""
+        # The readers are forgotten here. A unit becomes one again if its speed function calls ``Neighbours`` again.
         if readers := self.readers.pop(node_name, None):
             self.outdated |= readers
             self.wakeup.set()

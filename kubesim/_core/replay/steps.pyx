@@ -23,7 +23,10 @@ cdef enum:
 
 @cython.final
 cdef class Fifo:
-    """A queue of integers in a ring buffer. steps.pxd has its functions ``push``, ``pop`` and ``is_empty``."""
+    """A queue of integers in a ring buffer. steps.pxd has its functions ``push``, ``pop`` and ``is_empty``.
+
+    ``start`` and ``end`` count all pops and pushes. The ring's size is a power of two, so ``position & mask`` is the slot of a position.
+    """
 
     def __cinit__(self):
         self.items, self.mask = <int64_t *> PyMem_Malloc(FIFO_SIZE * sizeof(int64_t)), FIFO_SIZE - 1
@@ -80,7 +83,13 @@ cdef class Step(Wakeup):
 
 @cython.final
 cdef class Steps:
-    """Schedules the steps of one replay, either through the shortcut or in the kernel."""
+    """Schedules the steps of one replay, either through the shortcut or in the kernel.
+
+    The shortcut is open only while ``is_running``, that is, inside a step that the kernel has called. The steps that take it wait in three
+    places, which ``run_next_steps`` empties in this order: ``next_steps`` has the addresses of those for this instant, ``late_step`` is the
+    one for the end of this instant, and ``ahead_step`` is one for the later time ``ahead_ns``. The shortcut never moves the clock beyond
+    ``horizon_ns``, at which the present run ends.
+    """
 
     def __init__(self, EventQueue kernel not None):
         self.kernel = kernel

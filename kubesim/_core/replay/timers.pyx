@@ -18,7 +18,10 @@ import numpy as np
 
 @cython.final
 cdef class Timers:
-    """Timers for the keys below ``key_count``. ``step`` runs when one is due, and must call ``pop_due`` until that returns -1."""
+    """Timers for the keys below ``key_count``. ``step`` runs when one is due, and must call ``pop_due`` until that returns -1.
+
+    ``handle`` identifies the kernel's event for ``step``, and is 0 if there is none. ``step_ns`` is the time of that event.
+    """
 
     def __init__(self, Step step not None, Py_ssize_t key_count):
         self.kernel = step.steps.kernel
@@ -41,7 +44,7 @@ cdef class Timers:
         self.last_ticket += 1
         self.ticket_K[key] = self.last_ticket
         self.count += 1
-        # Sift up. The parent of ``index`` is ``(index - 1) >> 1``.
+        # Sift up. The parent of ``index`` is ``(index - 1) >> 1``. The new timer has the highest ticket, so it loses every tie.
         while index and time_ns < self.heap[(index - 1) >> 1].time_ns:
             self.heap[index] = self.heap[(index - 1) >> 1]
             index = (index - 1) >> 1
