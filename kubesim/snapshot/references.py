@@ -41,7 +41,10 @@ DEFAULT_ACCESS_MODES = ["ReadWriteOnce"]
 
 
 def add_referenced(snapshot: Snapshot, pods: PodsByOwner) -> None:
-    """Add placeholders for everything that the dumped Pods and workloads refer to, so that new Pods are admitted and can start."""
+    """Add placeholders for everything that the dumped Pods and workloads refer to, so that new Pods are admitted and can start.
+
+    ``pods`` has the dumped Pods by their controller's uid, oldest first.
+    """
     is_listed = cache(partial(has_listed, snapshot))
     identical_pod_owners = set(map(uid_of, snapshot.all(REPLICA_SETS, DAEMON_SETS, JOBS)))
     for uid, owned_pods in pods.items():
@@ -69,7 +72,8 @@ def add_namespace(snapshot: Snapshot, name: str) -> None:
 def has_listed(snapshot: Snapshot, resource: str, namespace: str) -> bool:
     """Whether the dump has all objects of a resource in a namespace. If so, an object that it lacks does not exist in the cluster either.
 
-    The evidence is the resource's witness (see ``WITNESSES``) if it has one, and otherwise any dumped object of it in that namespace.
+    The evidence is the resource's witness (see ``WITNESSES``) if it has one, and otherwise any dumped object of it in that namespace. A
+    resource without namespaces, for which ``namespace`` is "", counts as listed unless the dump may have omitted its kind.
     """
     if snapshot.may_omit_kind(KINDS.by_resource(resource).kind):
         return False

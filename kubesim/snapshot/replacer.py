@@ -55,6 +55,9 @@ class PodReplacer(ControllerBase):
 
     ``absent`` has the uids of owners that the dump lacks, which always count as existing. A Pod with a generated name is replaced as soon
     as its deletion begins. Any other Pod keeps its name, so the old Pod must be gone first.
+
+    ``_on_pod`` saves a Pod in ``_deleted_pods`` when its deletion begins. It stays there until ``reconcile`` has created the copy, or has
+    found that the owner is gone.
     """
 
     name = "stand-in-controller"
@@ -69,7 +72,10 @@ class PodReplacer(ControllerBase):
 
     @reads_fields("metadata.deletionTimestamp")
     def _on_pod(self, view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-        """Remember a Pod whose deletion has just begun, and return its key so that it is reconciled."""
+        """Remember a Pod whose deletion has just begun, and return its key so that it is reconciled.
+
+        The key is returned for the Pod's later changes too, because a copy of the same name waits for the final removal.
+        """
         if old is None or controller_uid_of(old) not in self._owners:
             return ()
         was_active = not is_terminal(old) and not is_terminating(old)

@@ -67,6 +67,7 @@ def _load_objects(snapshot: Snapshot, etcd: LocalEtcd, kinds: Iterable[Kind], fr
             kind = kind_of(definition)
             registry.define(Resource(kind, custom_prefix(kind)), api_versions=())
     allocated_ports = {"ports": _node_ports(snapshot)}  # the state of the apiserver's node port allocator
+    # A record is a key with its value and etcd's metadata. ``sub`` is the index of a change within its transaction.
     records = [record_of(PORTS_KEY, allocated_ports, create_revision=1, mod_revision=1, version=1, lease=0, sub=0)]
     leases: dict[int, int] = {}  # the ids of the etcd leases for Events, by their time to live in minutes
     for name in sorted(snapshot.objects.keys() & registry.by_name.keys()):
@@ -126,4 +127,5 @@ def hold(snapshot: Snapshot, manager: ControllerManager) -> None:
     for worker in manager.workers:
         if snapshot.held and worker.controller.name in CONTROLLERS_THAT_SKIP_HELD:
             objects = snapshot.objects.get(worker.controller.resource, {})
+            # This drops the keys of the held objects from the controller's work queue.
             worker.keep_only({key for key, obj in objects.items() if uid_of(obj) not in snapshot.held})

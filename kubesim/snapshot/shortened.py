@@ -64,7 +64,10 @@ def _with_prefixed_labels(job: Object) -> Object:
 
 
 def _with_established_status(definition: Object) -> Object:
-    """A CustomResourceDefinition with the status that the apiserver would give it, so that its kind is served from the start."""
+    """A CustomResourceDefinition with the status that the apiserver would give it, so that its kind is served from the start.
+
+    Raises ValueError if no version is stored. ``read_snapshot`` turns that into a SnapshotError.
+    """
     status = definition.get("status", {})
     spec = definition["spec"]
     stored = [each["name"] for each in spec["versions"] if each.get("storage")]

@@ -36,7 +36,7 @@ class StartUp(NamedTuple):
     probing_ns: int
 
     def scripted(self, pod: Object, behaviour: PodBehaviour) -> PodBehaviour:
-        """Return a copy of ``behaviour`` with which ``pod`` takes these times to start. If the user has set its start, that stays.
+        """Return a copy of ``behaviour`` with which ``pod`` takes these times to start. A start that is set already stays.
 
         Each container becomes ready at its last probe within ``probing_ns``. The rest of the total time becomes the start delay of the
         first container.
@@ -72,6 +72,7 @@ def own_behaviour(behaviour: PodBehaviour, container: Object) -> ContainerBehavi
 
 
 def _has_scripted_start(behaviour: ContainerBehaviour) -> bool:
+    """Whether an annotation or a recording has set a container's start. ``explicit_settings`` shows an annotation even if it is 0."""
     return behaviour.ready_after_ns != 0 or behaviour.start_delay_ns != 0 or "ready-after" in behaviour.explicit_settings
 
 
@@ -84,7 +85,8 @@ def _probes(container: Object) -> list[ParsedProbe]:
 def _last_probe_ns(container: Object, limit_ns: int) -> int:
     """Return the time from a container's start to its last probe within ``limit_ns``, or 0 if it has no probe.
 
-    The result is never before the probes' initial delays, and never so late that a startup probe would have killed the container.
+    The result is never before the probes' initial delays, and never so late that a startup probe would have killed the container. For
+    example, a probe with an initial delay of 5 s and a period of 10 s runs at 5, 15 and 25 s, so a limit of 22 s gives 15 s.
     """
     probes = _probes(container)
     if not probes:

@@ -35,6 +35,7 @@ def infer_storage(snapshot: Snapshot) -> None:
     for disk_capacities in capacities_by_disk.values():
         class_names = ",".join(sorted({each["storageClassName"] for each in disk_capacities}))
         for capacity in disk_capacities:
+            # ``used_bytes_of`` reads this annotation, and counts the volumes of all classes that it names.
             annotated = with_annotations(capacity, {SHARED_BY_ANNOTATION: class_names})
             total_bytes = quantity.value(annotated["capacity"]) + usage.used_bytes_of(annotated)
             snapshot.put(CAPACITIES, with_annotations(annotated, {TOTAL: quantity.from_value(total_bytes, quantity.BINARY)}))
@@ -65,6 +66,7 @@ def _infer_topology(snapshot: Snapshot) -> None:
             keys = {key for volume in volumes for key in affinity_keys(volume)}
         else:
             keys = keys_by_driver.get(driver) or _allowed_keys(storage_class)
+        # If the volumes have no node affinity, the topology key is "": they show that the class is not limited to some nodes.
         if keys or volumes:
             topology_key = most_specific_topology_key(keys & value_counts.keys(), value_counts)
             snapshot.put(CLASSES, with_annotations(storage_class, {TOPOLOGY_KEY: topology_key}))

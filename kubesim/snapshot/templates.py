@@ -19,8 +19,8 @@ TEMPLATE = ("spec", "template")
 def align(snapshot: Snapshot, pods: PodsByOwner, hold: bool) -> None:
     """Adjust the ReplicaSets and ControllerRevisions that controllers compare a workload's template with.
 
-    ``hold`` asks that the cluster stay as it was dumped. The templates of active Jobs then get the annotation ``RUN_FOREVER_ANNOTATION``,
-    so that their new Pods never finish.
+    ``pods`` has the dumped Pods by their controller's uid, oldest first. ``hold`` asks that the cluster stay as it was dumped. The
+    templates of active Jobs then get the annotation ``RUN_FOREVER_ANNOTATION``, so that their new Pods never finish.
     """
     _mark_old_replica_sets(snapshot)
     _align_revisions(snapshot, pods)

@@ -88,7 +88,7 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
         # Encodes the replay's state as observations, and decodes action numbers into choices.
         self._encoding = NodeChoice(self.replay) if decisions == NODE else JobChoice(self.replay, slots)
         if episode_jobs is None:
-            self._start_episode(None)
+            self._start_episode(None)  # so that a trace without any decision raises ValueError here, and not only in ``reset``
         boxes = {name: spaces.Box(0, largest, shape) for name, (largest, shape) in self._encoding.bounds.items()}
         self.observation_space = spaces.Dict({**boxes, "action_mask": spaces.MultiBinary(self._encoding.action_count)})
         self.action_space = spaces.Discrete(self._encoding.action_count)

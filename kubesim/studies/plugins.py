@@ -68,6 +68,7 @@ def _import_file(file: str) -> ModuleType:
     if not path.is_file():
         raise ValueError(f"{path}: there is no such file; expected the Python file of a plugin")
     module = ModuleType(f"kubesim_plugin_{path.stem}")
+    # Dataclasses and pickle look up the module of a class by its name.
     sys.modules[module.__name__] = module
     module.__file__ = str(path.resolve())
     folder = str(path.resolve().parent)

@@ -51,6 +51,7 @@ class Comparison:
 
     def __init__(self, runs: Table) -> None:
         self.variants: list[str] = list(dict.fromkeys(runs["variant"]))
+        # Besides the metrics, this has the hidden columns that ``_run`` in run.py saves, such as "setting", "details" and "replayed".
         self._all_runs = runs
         self._settings = _settings(runs)
         self._baselines = _baselines(self._settings)
@@ -110,9 +111,11 @@ class Comparison:
         slack = 0 if is_plain_count else self._rarity.get(name, Rarity()).slack
         summary = summarise(metric, values, baseline, direction, slack)
         row = {"metric": metric, "variant": name, **summary._asdict(), "baseline": self._baselines[name]}
+        # Weaken the verdict where needed. A baseline's own row has no pairs, and no ``Likeness``.
         if summary.pairs:
             row["verdict"] = self._likeness[name].fair_verdict(metric, summary.verdict, direction)
             if self._agreement is not None:
+                # The last argument stands for the baseline's mean.
                 row["verdict"] = self._agreement.limited(row["verdict"], row["mean"], row["mean"] - row["difference"])
         return row
 

@@ -49,7 +49,10 @@ class Side(NamedTuple):
         return [totals.shortfall.get(name, 0) for totals in self.totals]
 
     def was_given_more_faults(self, other: "Side") -> bool:
-        """Return whether this side has another scenario, with more or longer faults."""
+        """Return whether this side has another scenario, with more or longer faults.
+
+        Under the same scenario, a difference in the faults comes from chance or from the variant itself, and does not count.
+        """
         scenario = self.totals[0].faults
         if scenario is not None and scenario == other.totals[0].faults:
             return False

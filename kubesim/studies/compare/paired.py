@@ -93,7 +93,10 @@ def _verdict(metric: str, pairs: Sequence[tuple[float, float]], difference: Inte
 
 
 def _detectable(difference: Interval, ratio: Interval, base_mean: float) -> float:
-    """Return how large a rise these seeds would probably have shown."""
+    """Return how large a rise these seeds would probably have shown, in the metric's unit.
+
+    That is ``POWER_FACTOR`` margins of error. The margin of a ratio is a factor, so it is raised to that power instead.
+    """
     if ratio.value is None or ratio.high is None:
         return POWER_FACTOR * (difference.margin or 0)
     return base_mean * float((ratio.high / ratio.value) ** POWER_FACTOR - 1)

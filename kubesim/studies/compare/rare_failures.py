@@ -56,9 +56,11 @@ def expected_failures(results: Results, injector: "Injector | None") -> list[tup
     counts: dict[tuple[int, int], float] = defaultdict(float)
     for each in injector.recurrences:  # one for each node or other target of a recurring fault
         end_ns = injector.target.kernel.now_ns if each.end_ns is None else each.end_ns
+        # A target that is no node counts as in use for the whole run.
         used_ns = seconds_in_use.get(each.name, results.metrics["duration_seconds"]) * 1e9
         counts[each.mtbf_ns, each.mttr_ns] += min(used_ns, end_ns - each.start_ns) / each.mtbf_ns
     # The victims matter only among jobs, since the replicas of a service are alike. With many victims in each run, luck evens out.
+    # ``victim_chances`` has an entry for each victim: the chance that it was one given candidate, such as 0.05 among twenty.
     if len(results.jobs) and len(injector.victim_chances) < FAILURES_MIN:
         counts[0, 0] = sum(injector.victim_chances)
     return [(*source, count) for source, count in counts.items()]
@@ -78,7 +80,11 @@ def rarity(sides: Iterable[Sequence[Run]]) -> Rarity:
 
 
 def _rare_sources(runs: Sequence[Run]) -> Iterable[Rarity]:
-    """Yield a ``Rarity`` for each source of which the runs of one variant expect too few failures."""
+    """Yield a ``Rarity`` for each source of which the runs of one variant expect too few failures.
+
+    For example, five runs expect 0.5 failures in all, with no time to repair. Each run may then have missed 0.1 failures, so the slack is
+    0.1, and it takes 100 seeds to expect ``FAILURES_MIN``.
+    """
     expected: dict[tuple[int, int], float] = defaultdict(float)
     for run in runs:
         for mtbf_ns, mttr_ns, count in run.get(EXPECTED_FAILURES) or ():

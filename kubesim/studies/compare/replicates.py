@@ -2,6 +2,8 @@
 
 Both depend on the seed alone. So all *variants* (the configurations that are compared) get the same jobs and the same order with one seed,
 and their runs can be compared in pairs.
+
+An array whose name ends in ``_J`` has one entry per job of the trace, in order of arrival.
 """
 
 import re
@@ -35,7 +37,7 @@ class Draws(NamedTuple):
         if jobs := re.fullmatch(r"([1-9]\d*) ?jobs?", text):  # such as "1000jobs"
             return cls(shuffle_nodes, jobs=int(jobs[1]))
         try:
-            span_ns = read_duration(text) if text[-1:].isalpha() else 0
+            span_ns = read_duration(text) if text[-1:].isalpha() else 0  # a bare number is refused, since it could mean jobs or seconds
         except ValueError:
             span_ns = 0
         if span_ns <= 0:
@@ -81,6 +83,7 @@ class Draws(NamedTuple):
             end_ns = arrival_ns_J[first] + round(span_ns) - 1000
             stop = max(first + 1, int(arrival_ns_J.searchsorted(end_ns)))
         part = trace.take(range(first, stop))
+        # ``read`` and ``left_out`` account for the work in the whole file, which says nothing about a slice.
         return part.with_times(part.arrival_ns_J - arrival_ns_J[first], read=None, left_out=())
 
     def config(self, config: ClusterConfig, seed: int) -> ClusterConfig:

@@ -141,6 +141,8 @@ def _run(first_seed: int, custom_metrics: CustomMetrics, variant: Variant, seed:
     if len(results.owners):
         row["owners"] = results.owners[:OWNERS_MAX]
     row["distributions"] = distributions_of(results)
+    # A run has a ``player`` if it replays a trace, and a ``playback`` if it replays a recording. The ``nominal`` trace has the jobs as
+    # they were submitted, without the Pods that an allocator may add.
     trace = None if run.player is None else run.player.trace.nominal
     row["outcome"] = Totals.of(results, trace, run.until_ns, variant.workload.faults)._asdict()
     row[EXPECTED_FAILURES] = expected_failures(results, run.faults)

@@ -1,7 +1,7 @@
 """``Totals``: a summary of what one run was given and what it did, from which ``likeness`` tells whether two runs did the same work.
 
 Each job of a replay has an *account*: its outcome (finished, rejected, given up or unfinished), and how much of its work is left. The
-totals sum these up. They are saved with every run, so a set of jobs is stored only as a hash of their names (a *digest*).
+totals sum these up. They are saved with every run, so a set of jobs is stored only as a hash of their names.
 
 An array whose name ends in ``_J`` has one entry per job. ``table.coded(column).where(test)`` is the mask of the rows whose text in that
 column passes the test.
@@ -26,7 +26,7 @@ CAUSES = {"Pending": "still waited", "TimedOut": "reached its time limit", "Fail
 
 
 class Totals(NamedTuple):
-    """The totals of one run. The fields are part of the format of an output folder. Without a trace, counts replace the digests."""
+    """The totals of one run. The fields are part of the format of an output folder. Without a trace, counts replace the hashes."""
 
     given: str | None  # the jobs of the trace
     until: int | None  # the time limit of the run, in nanoseconds
@@ -88,7 +88,10 @@ def _seconds_left(jobs: Table) -> Any:
 
 
 def _shortfall(jobs: Table, trace: Trace) -> dict[str, float]:
-    """Return how much a run has left undone, by several measures. A *service* is a job without a duration."""
+    """Return how much a run has left undone, by several measures. A *service* is a job without a duration.
+
+    A job that requests no CPU counts as one millicore, so that its work left still shows in "core_seconds".
+    """
     outcome = jobs.coded("outcome")
     count = len(jobs)  # the table has only the jobs that have arrived
     left_J = _seconds_left(jobs)
@@ -116,6 +119,7 @@ def _causes(results: Results, trace: Trace, until_ns: int | None) -> dict[str, s
         for job in jobs.take(np.flatnonzero(is_unfinished_J)[:CAUSES_MAX]):
             reason = reasons.get(job["name"])
             causes[job["name"]] = _cause(job, until_ns) + (f" ({reason})" if reason else "")
+    # The jobs that have not arrived come after those in the table.
     late_jobs = range(len(jobs), trace.job_count)[: CAUSES_MAX - len(causes)]
     return causes | {trace.job_name(job): "had not arrived when until ended the run" for job in late_jobs}
 

@@ -93,6 +93,8 @@ class Agreement:
         """Weaken the ``verdict`` of ``compare`` on a metric that the recording lacks, if the replay is too inexact to support it.
 
         The verdict stands only if ``mean`` and ``baseline`` differ by a larger share than the worst relative error of any measure.
+        If the replay misses some measure by 20 %, for example, a gain of 15 % becomes "within error". An error within its measure's
+        resolution is ignored. If any measure could not be checked, no difference counts.
         """
         rows = self._rows_of(self._variants[0])
         inexact = [row for row in rows if (row["error"] or 0) > MEASURES[row["measure"]].resolution]

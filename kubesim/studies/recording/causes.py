@@ -83,13 +83,13 @@ class CauseFinder:
     def __init__(self, snapshot: Snapshot, notes: Notes) -> None:
         self.causes: list[Cause] = []
         self.history = History(snapshot.now_ns, snapshot.all("pods"), snapshot.all("nodes"))
-        self.resources_with_objects: set[str] = set()
+        self.resources_with_objects: set[str] = set()  # the played resources of which some write was logged with its object
         self._snapshot = snapshot
         self._notes = notes
         self._unreplayed = UnreplayedChanges(snapshot, notes)
         self._latest: dict[Identity, Object | None] = {}  # the last version of each written object, or None once it is being deleted
-        self._deleted_uids: set[str] = set()
-        self._effect_uids: set[str] = set()  # new objects that stay effects if they are orphaned
+        self._deleted_uids: set[str] = set()  # the objects whose deletion has begun; their later writes give no cause
+        self._effect_uids: set[str] = set()  # the objects that first appeared as effects; they stay effects if they lose their owner
         dumped_pods = snapshot.objects.get("pods", {})  # by "namespace/name", as are the next two
         self._lifecycles = {name: self.history.pods[uid_of(pod)] for name, pod in dumped_pods.items()}
         self._simulated_pods = {name for name, pod in dumped_pods.items() if is_effect(pod)}  # those that a simulated controller makes
@@ -141,6 +141,9 @@ class CauseFinder:
 
     def _on_scale(self, write: Write) -> None:
         """Add an update of the replicas for a write to the scale subresource, unless it changes nothing, is outdated or scales an effect.
+
+        Such a write lacks the scaled object, so its new version is made up here. That gets the next generation, as in the real cluster,
+        or else ``_on_version`` would take the object's next change for a gap.
         """
         old = self._previous(write.identity)
         replicas = value_at(write.obj, "spec.replicas") or 0
@@ -204,6 +207,8 @@ class CauseFinder:
         if has_gap:
             self._notes.add(GAP, write.subject)
         if cause is not None and (old is None or TEMPLATE in cause.fields):
+            # An update needs the whole object too, if it has a new template: ``_add_mutations_to_template`` completes that template
+            # later, and recorded.py adds to the dump what it refers to.
             cause.obj = redacted(new)
             self._new_templates[write.namespace, new["kind"], write.name] = cause
         if write.resource == "nodes":
@@ -212,7 +217,8 @@ class CauseFinder:
     def _on_node(self, write: Write, old: Object | None, new: Object, cause: Cause | None) -> None:
         """Follow a node's boot, failures and recoveries. ``cause`` is the creation or update that this write has given, if any."""
         if cause is not None:
-            # A kubelet registers its node, whoever has launched the machine. So each such node is taken for an autoscaler's.
+            # A kubelet registers its node, whoever has launched the machine. So each such node is taken for an autoscaler's, as
+            # is any new node of a log that does not name its clients.
             is_launch = old is None and (not write.actor.strip() or write.is_by_control_plane)
             cause.by_autoscaler = is_launch or _concerns_autoscaler(write, new) or _concerns_autoscaler(write, old or new)
         if not is_cordoned(new):
@@ -273,6 +279,7 @@ class CauseFinder:
         if lifecycle.is_evicted and not was_evicted:
             self._on_eviction(write, lifecycle)
         if name not in self._simulated_pods:  # no simulated controller makes this Pod, so it is replayed like any other object
+            # Once the Pod has ended by itself, its writes and its clean-up are not replayed.
             had_finished = lifecycle.exit_code is not None and write.verb != CREATE
             if (is_whole or write.verb == DELETE) and not had_finished:
                 self._on_object(write)
@@ -296,7 +303,7 @@ class CauseFinder:
 
     def _on_part_of_pod(self, write: Write, body: Object, lifecycle: PodLifecycle) -> None:
         """Take a binding, an eviction, a patch of the status, or a deletion without its response."""
-        lifecycle.node = value_at(body, "target.name") or lifecycle.node
+        lifecycle.node = value_at(body, "target.name") or lifecycle.node  # only a binding has a target
         lifecycle.is_evicted |= write.subresource == "eviction"
         if write.verb == DELETE and lifecycle.deleted_ns and not lifecycle.ended_ns:  # the second deletion, by the kubelet, removes it
             lifecycle.ended_ns = write.time_ns
@@ -319,7 +326,10 @@ class CauseFinder:
         self._add_mutations_to_template(write, pod, lifecycle.template.workload)
 
     def _add_mutations_to_template(self, write: Write, pod: Object, workload: Workload) -> None:
-        """If a Pod is the first of a new template, copy into that template what admission has added, such as a sidecar."""
+        """If a Pod is the first of a new template, copy into that template what admission has added, such as a sidecar.
+
+        The template is that of an earlier cause, which is changed in place.
+        """
         cause = self._new_templates.get(workload)
         template = cause and value_at(cause.obj, "spec.template")
         if not (cause and template and _images(template) <= _images(pod)):  # with other images, the Pod is of an earlier template

@@ -24,7 +24,9 @@ from kubesim.studies.recording.notes import Notes
 from kubesim.types import Object
 
 # The resources whose changes need no warning. They are effects (Endpoints), get stand-ins (Secrets), act only through other recorded writes
-# (CronJobs), or do not influence where and when Pods run (RBAC). It matches a listed plural of a built-in group, and all of two groups.
+# (CronJobs), or do not influence where and when Pods run (RBAC). The first two lines of the pattern match a listed plural, alone
+# or with a built-in group, as in "secrets", "cronjobs.batch" and "tokenreviews.authentication.k8s.io". The third matches every resource of
+# the groups for RBAC and for flow control.
 IGNORED = re.compile(
     r"(events|leases|endpoints|endpointslices|controllerrevisions|volumeattachments|csinodes|ipaddresses|secrets|configmaps|cronjobs"
     r"|serviceaccounts|horizontalpodautoscalers|certificatesigningrequests|\w+reviews)(\..*k8s\.io|\.apps|\.batch|\.autoscaling)?"
@@ -45,10 +47,10 @@ class UnreplayedChanges:
     def __init__(self, snapshot: Snapshot, notes: Notes) -> None:
         self._snapshot = snapshot
         self._notes = notes
-        self._latest: dict[Identity, PackedWrite] = {}
+        self._latest: dict[Identity, PackedWrite] = {}  # each object's last write that had the whole object
 
     def check(self, write: Write) -> None:
-        """Take the next write."""
+        """Take the next write. Its resource is "" if the reader of the log has found that it needs no warning."""
         if write.resource in PLAYED:
             for change in self._unplayed(write):
                 self._notes.add(f"these changes of {write.resource} are not replayed ({change})", key(write.namespace, write.name))
@@ -78,7 +80,7 @@ class UnreplayedChanges:
             # A user has deleted or scaled an effect, such as a Deployment's ReplicaSet. For a Pod, ``causes.py`` replays that.
             is_left_out = write.is_by_user and is_effect(old) and write.resource != "pods"
             return [write.subresource or "deletion"] if is_left_out else []
-        if not is_whole or value_at(write.obj, "metadata.uid") != old["metadata"].get("uid"):
+        if not is_whole or value_at(write.obj, "metadata.uid") != old["metadata"].get("uid"):  # with another uid, the object is a new one
             return []
 
         new = completed(write)
@@ -162,12 +164,13 @@ def changed_fields(kind: Kind, old: Object, new: Object) -> Fields:
         return {}
     after = _played_fields(redacted(new))
     fields = _differences(_played_fields(redacted(old)), after)
-    template = value_at(old, "spec.template")
-    # If the old template is from a redacted dump, it differs from the logged one in any case. Then only a new generation that no other
-    # field explains shows that the template has changed.
-    is_redacted = template == value_at(kind.default(redacted(old)), "spec.template")
-    may_differ = not is_redacted or (generation_of(new) > generation_of(old) and not fields)
-    has_hidden_change = may_differ and template != value_at(new, "spec.template")
+    # Look for a change of the template that redaction hides, by comparing the templates as they were given. If redacting the old one
+    # changes nothing, it may be from a redacted dump, and then differs from the logged one in any case. So their difference counts only if
+    # there is a new generation that no other field explains.
+    old_template = value_at(old, "spec.template")
+    looks_redacted = old_template == value_at(kind.default(redacted(old)), "spec.template")
+    difference_counts = not looks_redacted or (generation_of(new) > generation_of(old) and not fields)
+    has_hidden_change = difference_counts and old_template != value_at(new, "spec.template")
     if TEMPLATE in fields or has_hidden_change:
         marks = {"kubesim.dev/revision": str(generation_of(new))} if new["kind"] != "Job" else {}  # a Job does not roll out
         fields[TEMPLATE] = with_annotations({"metadata": {}, **after[TEMPLATE]}, marks)  # type: ignore[dict-item]

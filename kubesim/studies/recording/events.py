@@ -44,7 +44,7 @@ PLAYED = frozenset((
     "priorityclasses.scheduling.k8s.io", "runtimeclasses.node.k8s.io", "storageclasses.storage.k8s.io",
     "resourceclaimtemplates.resource.k8s.io",
 ))  # fmt: skip
-# Recognises a built-in component in "USER AGENT": by its user name, such as "system:kube-scheduler", "system:node:a" or
+# Recognises a built-in component in ``Write.actor``: by its user name, such as "system:kube-scheduler", "system:node:a" or
 # "system:serviceaccount:kube-system:job-controller", or by its user agent, such as "kubelet/v1.36.2".
 CONTROL_PLANE = re.compile(
     r"system:(kube-|node:|serviceaccount:kube-system:\S*(controller|collector) )|\bkube(let|-scheduler|-controller-manager|-apiserver)/"
@@ -54,7 +54,11 @@ Identity = tuple[str, str, str]  # resource, namespace, name
 
 @dataclass(slots=True)
 class Write:
-    """One successful write. ``obj`` is None if the log lacks it, and ``actor`` has the client's user name and user agent, if known."""
+    """One successful write to a ``resource`` such as "pods" or "deployments.apps". ``obj`` is None if the log lacks it.
+
+    ``actor`` is the client's user name, a space and its user agent, as in "alice kubectl/v1.36.2". An audit log may lack either part. For a
+    watch event it is "", so that both ``is_by_control_plane`` and ``is_by_user`` are false.
+    """
 
     time_ns: int
     verb: str
@@ -133,7 +137,7 @@ class _Log:
         self.others: dict[tuple[str, int], PackedWrite] = {}
         self.undated: list[Write] = []  # watch events without a time
         self.unversioned: list[Write] = []  # GKE's entries whose object has no resourceVersion; they are dry runs if ``has_versions``
-        self.has_versions = False
+        self.has_versions = False  # whether any audit Event has an object with a resourceVersion
         self.clusters: set[str] = set()  # an export from GKE has all clusters of a project, unless it is filtered
         self._notes = notes
 
@@ -295,10 +299,10 @@ def _with_estimated_times(writes: list[Write]) -> list[Write]:
     waiting: list[Write] = []  # the writes that wait for the next one with a time
     clock_ns = 0  # never goes back
     for write in writes:
-        has_time = write.time_ns > previous_ns.get(write.identity, 0)
+        has_new_time = write.time_ns > previous_ns.get(write.identity, 0)
         previous_ns[write.identity] = write.time_ns
         write.time_ns = clock_ns = max(clock_ns, write.time_ns)
-        if has_time:
+        if has_new_time:
             while waiting:
                 waiting.pop().time_ns = clock_ns
         elif write.resource != "pods":  # each write of a Pod has a time, but it is often the same second as the last

@@ -34,7 +34,7 @@ def events_in(record: object) -> Iterator[Object | None]:
             yield from events_in(each)
     elif not isinstance(record, dict):
         yield None
-    elif "stage" in record or ("object" in record and "type" in record):
+    elif "stage" in record or ("object" in record and "type" in record):  # an audit Event, or a watch event
         yield record
     elif "protoPayload" in record:
         yield from _gke_events(record)

@@ -52,7 +52,10 @@ def runs_to_completion(pod: Object) -> bool:
 
 @dataclass(slots=True)
 class PodLifecycle:
-    """The times of one Pod, each None until it has come. ``ended_ns`` is when it has finished or is gone."""
+    """The times of one Pod, each None until it has come.
+
+    ``deleted_ns`` is when its deletion began, and ``ended_ns`` when it has finished or is gone.
+    """
 
     template: TemplateKey
     is_job: bool  # whether it runs to completion

@@ -94,6 +94,7 @@ class Playback:
         return [Problem("changes", text) for text in texts]
 
     def _on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
+        """Follow the simulated Pods and nodes. The apiserver calls this after every write."""
         if request.resource == "pods":
             self._history.on_pod(time_ns, obj, is_removal(request, obj, revision))
         elif request.resource == "nodes":
@@ -144,7 +145,7 @@ class Playback:
                 self._notes.add("Jobs are cut short, since the recording uses their name again", key(cause.namespace, cause.name))
             cluster.delete(cause.resource, cause.name, cause.namespace, gracePeriodSeconds=0)
         # Remove what the real cluster has assigned, such as the uid, the node and the volume. ``without(obj, SECTION, keys)`` drops keys
-        # from a section of an object, or from its top level if SECTION is "".
+        # from a section of an object, or from its top level if SECTION is "". The lambda says that no recorded node or volume exists here.
         obj = without(without_assigned_fields(obj, lambda kind, name: False), "metadata", {*SERVER_FIELDS, "finalizers"})
         if cause.resource == "pods":
             spec = without_label_key_terms(without(obj["spec"], "", ASSIGNED_FIELDS))

@@ -34,6 +34,7 @@ def run_of(pod: PodLifecycle) -> PodRun | None:
     probing_ns = max((pod.ready_ns or 0) - pod.started_ns, 0)
     if not (pod.is_job or pod.ready_ns or pod.deleted_ns or pod.ended_ns):  # it ran to the end of the recording, and never got ready
         probing_ns = NEVER_NS
+    # With a delay of at least 1 ns, the start counts as set, and ``DumpedStartUps`` does not replace it with the workload's usual one.
     start_up = StartUp(max(pod.started_ns - pod.bound_ns, 1), probing_ns)
     if pod.ended_ns and pod.exit_code is not None:
         return PodRun(start_up, max(pod.ended_ns - pod.started_ns, 0), pod.exit_code)

@@ -68,6 +68,8 @@ def read_recording(dumps: Sequence[Any], changes: Any, progress: Callable[[str],
         raise ValueError("changes need the files of the dump that was taken before them; expected --from DUMP (snapshot= in Python)")
     source = ", ".join(map(str, paths))
     notes = Notes()
+    # The cluster goes on from the dump, so nothing is held. The Pods that custom controllers create are among the causes, so no
+    # stand-in controller may replace them too.
     snapshot = read_snapshot(*dumps, hold=False, replace_pods=False)
     writes = _after_dump(read_writes(paths, notes, progress), snapshot, source, notes)
     snapshot.now_ns = max(snapshot.now_ns, writes[0].time_ns - SECOND)  # skip the idle time before the first write
@@ -153,7 +155,7 @@ def _remove_recorded_controllers(snapshot: Snapshot, notes: Notes) -> None:
     for resource, text in texts.items():
         removed = snapshot.objects.pop(resource, {})
         notes.add(text, *removed)
-        snapshot.absent_owners |= set(map(uid_of, removed.values()))
+        snapshot.absent_owners |= set(map(uid_of, removed.values()))  # so that the garbage collector leaves a CronJob's dumped Jobs
     snapshot.warnings = [each for each in snapshot.warnings if "HorizontalPodAutoscalers" not in each]
 
 
@@ -175,6 +177,7 @@ def _add_references(snapshot: Snapshot, causes: list[Cause], notes: Notes) -> No
         if cause.verb == CREATE and cause.resource in (PRIORITIES, RUNTIMES) and not snapshot.get(cause.resource, "", cause.name):
             snapshot.put(cause.resource, snapshot.with_identity(cause.resource, cause.obj))  # in place of a stand-in
     for cause in filter(attrgetter("obj"), causes):
+        # The simulation may have no owner with the recorded uid. The garbage collector treats ``absent_owners`` as existing.
         snapshot.absent_owners |= {each["uid"] for each in owner_references_of(cause.obj)}
         if cause.resource == "pods" and owner_references_of(cause.obj):
             notes.add("Pods of custom controllers are created and deleted as recorded, whatever a variant does", key_of(cause.obj))

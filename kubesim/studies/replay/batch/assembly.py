@@ -4,8 +4,8 @@ A batch queue delays jobs before they reach the scheduler, as Slurm or Kueue do.
 an ``Order`` sorts the waiting jobs, and a ``Strategy`` picks the jobs that start. With quotas but no queue, a ``QuotaGate`` is used.
 
 A *gang* is a job whose Pods must start together. A *trial* is a dry run of the scheduler, for when resource amounts alone do not tell
-whether a job fits. The suffix of an array's name gives its dimensions: J jobs, R resources, T Pod templates, X the columns of a job's size
-(see ``_job_sizes``).
+whether a job fits. The suffix of an array's name gives its dimensions: J jobs, P Pods, R resources, T Pod templates, X the columns of a
+job's size (see ``_job_sizes``).
 """
 
 from typing import NamedTuple
@@ -79,9 +79,12 @@ def attach_queue(
     # Whether a job may fit the free amounts and still be refused, so that only a trial (a dry run of the scheduler) can tell.
     needs_scheduler = interference.has_other_pods or _has_other_filters(player, config)
 
-    # The model of the jobs and the nodes, and the test of whether a job fits. A ``trial_J`` of 0 means that the job needs no trial.
+    # The model of the jobs and the nodes, and the test of whether a job fits. Merging interchangeable nodes into one is faster, but
+    # valid only if amounts alone decide.
     jobs = Jobs(player.trace, player.progress, columns.priority_J)
     nodes = QueueNodes(player, jobs, interference, is_autoscaled=player.autoscaler is not None, may_merge_nodes=not needs_scheduler)
+    # ``trial_J`` says when each job needs a trial: always, never (0), or if it is tight. The last is for a gang of unequal Pods, and means
+    # that it would fit if all its Pods were like its smallest, but not if all were like its largest.
     is_uneven_gang_J = nodes.has_unequal_pods_J & player.trace.gang_J
     trial_J = np.where(needs_scheduler, TRIAL_ALWAYS, TRIAL_IF_TIGHT * is_uneven_gang_J).astype(np.uint8)
     fit = FitTest(nodes.node_resources, SchedulerTrials(player), trial_J)
@@ -94,6 +97,7 @@ def attach_queue(
     dispatcher = Dispatcher(player, _strategy(player, queue, nodes, fit, order, quota), quota, nodes, timing)
     # The handling of jobs that cannot start, of an autoscaler, and of changing nodes.
     pools = None if player.autoscaler is None else PoolRoom(player.autoscaler, nodes)
+    # A blocked job holds up later ones even in a non-blocking queue, where it keeps them from preempting, unless that queue suspends.
     dispatcher.stalls = stalls = Stalls(player, dispatcher, nodes, fit, pools, holds_up_others=queue.blocking or not queue.suspend)
     if pools is not None:
         dispatcher.demand = QueueDemand(player, nodes, pools, stalls, order, quota, _is_strict(queue))
@@ -171,7 +175,8 @@ def _z_order(size_JX: Ints) -> Ints:
     Each value is replaced by its quantile within its column, as an integer of ``Z_BITS`` bits. The key interleaves the bits of these
     integers, with the most significant first.
     """
-    # Use only the columns whose values differ, and no more of them than fit into an int64.
+    # Use only the columns whose values differ, and no more of them than fit into an int64. They are taken from the last to
+    # the first, so the run time counts least, and is the first to be left out.
     varied = [column_J for column_J in size_JX.T[::-1] if (column_J != column_J[0]).any()][: 63 // Z_BITS]
     quantiles = [(np.searchsorted(np.sort(column_J), column_J) << Z_BITS) // len(column_J) for column_J in varied]
     key_J = np.zeros(len(size_JX), np.int64)
@@ -206,7 +211,7 @@ def _may_preempt(player: Player) -> Bools:
 
 def _watch_nodes(player: Player, nodes: QueueNodes, latency_ns: int) -> None:
     """Refresh the queue's nodes after each change, once the scheduler has seen that change."""
-    due_ns = -1  # the time of the latest scheduled check, or -1
+    due_ns = -1  # the time of the latest scheduled check, or -1; the changes of one instant share a check
 
     def check() -> None:
         nonlocal due_ns

@@ -23,7 +23,11 @@ from kubesim.studies.replay.player import Player
 
 
 class QueueDemand:
-    """Keeps the autoscaler's queued Pods equal to the units that ``Demand`` lists. The dispatcher calls ``update`` and ``withdraw``."""
+    """Keeps the autoscaler's queued Pods equal to the units that ``Demand`` lists. The dispatcher calls ``update`` and ``withdraw``.
+
+    ``update`` shows a unit, and notes the time in ``_shown``. When the unit gets real Pods, ``withdraw`` hides it and moves that time to
+    ``_released``. When those Pods are bound, ``_on_bind`` tells the autoscaler since when they have waited.
+    """
 
     def __init__(
         self, player: Player, nodes: QueueNodes, pools: PoolRoom, stalls: Stalls, order: Order, quota: Quota | None, blocking: bool
@@ -41,6 +45,7 @@ class QueueDemand:
 
     def update(self) -> None:
         """Add and remove queued Pods after the dispatcher has made a pass over the queue."""
+        # The size of a new node of each pool, times the number of nodes that the pool can still add.
         addable_LR = self._pools.size_LR * self._pools.missing_L[:, None].astype(float)
         headroom_KR = self._holds_KL @ addable_LR  # what the pools that are large enough for a kind can still add
         units = self._demand.units(headroom_KR, self._stalls.waiting_for_nodes())
@@ -58,6 +63,10 @@ class QueueDemand:
             self._released |= dict.fromkeys(self._player.gang_pods(unit), shown_ns)
 
     def _show(self, unit: int) -> None:
+        """Give the autoscaler a queued Pod for each Pod of a unit.
+
+        A new Pod resets the autoscaler's detection of flapping. A unit that was shown or has run before must not do that.
+        """
         self._shown[unit] = self._player.kernel.now_ns
         for pod in self._player.gang_pods(unit):
             obj = without_field(self._player.pods.stored_object(pod, _uid(pod)), ("spec", "schedulingGroup"))

@@ -68,6 +68,7 @@ class JobColumns:
     @cached_property
     def gpu_milli_J(self) -> Ints:
         """Each job's GPU request in thousandths of a GPU, which covers both whole GPUs and fractions."""
+        # ``SHARE_RESOURCE`` counts whole GPUs too, so the sum of the two would count them twice.
         gpu_milli_J: Ints = np.maximum(self.request_J(GPU) * WHOLE, self.request_J(SHARE_RESOURCE))
         return gpu_milli_J
 

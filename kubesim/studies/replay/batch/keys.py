@@ -63,9 +63,10 @@ class SortKeys:
 
     def _as_floats(self, keys: object, jobs_Q: Ints) -> Floats:
         """Convert the result of a rank function, an array or a tuple of arrays, to one float per job that sorts in the same order."""
-        if isinstance(keys, tuple) and keys and np.ndim(keys[0]):
+        if isinstance(keys, tuple) and keys and np.ndim(keys[0]):  # a tuple of scalars is one array, with a key for each job
             return _sort_positions([self._validated_array(each, jobs_Q) for each in keys]).astype(float)
         key_Q = self._validated_array(keys, jobs_Q)
+        # Keys that are not floats are replaced by their positions, since strings and large integers do not convert exactly.
         return np.ascontiguousarray(key_Q if key_Q.dtype.kind == "f" else _sort_positions([key_Q]), float)
 
     def _validated_array(self, keys: object, jobs_Q: Ints) -> NDArray[Any]:

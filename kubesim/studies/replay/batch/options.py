@@ -32,7 +32,8 @@ class BatchQueue(NamedTuple):
         blocking: Whether a job that does not fit blocks the later ones. It has no effect with ``backfill``.
         interval: Start jobs only at multiples of this time, such as ``"60s"``. By default, jobs can start at each arrival and completion.
         suspend: Rank the running jobs too. A running job that is displaced by higher-ranked ones is suspended, and keeps its progress.
-        resume_cost: A duration for the ``restart_cost`` of the replay, such as ``"40s"``.
+        resume_cost: The time that a job loses after each suspension or other interruption, such as ``"40s"``. It sets the ``restart_cost``
+            of the replay, and needs ``suspend``.
 
     Examples:
         >>> wfp3 = BatchQueue(rank=lambda jobs, now: -jobs.request("cpu") * ((now - jobs.arrival) / jobs.duration) ** 3, backfill=True)

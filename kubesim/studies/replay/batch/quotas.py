@@ -59,8 +59,8 @@ def compile_quotas(quotas: Quotas, borrowing: bool, columns: JobColumns) -> tupl
     trace = columns.trace
     known_resources = tuple(dict.fromkeys((*trace.resources, GPU, PODS)))
     limited_resources = set().union(*quotas.values())
-    names = [name for name in known_resources if name in limited_resources] or [PODS]
-    # The limits of each owner, and their sum, which is the cohort's quota.
+    names = [name for name in known_resources if name in limited_resources] or [PODS]  # the arrays need at least one column
+    # The limits of each owner, and their sum, which is the cohort's quota. ``UNLIMITED`` is negative, and adds nothing to it.
     limits = [_limits(quotas.get(owner, quotas.get(WILDCARD_OWNER, {})), names) for owner in trace.owners]
     absent_owners = [owner for owner in quotas if owner != WILDCARD_OWNER and owner not in trace.owners]
     lent_limits = [_limits(quotas[owner], names) for owner in absent_owners]  # an owner without jobs still lends its quota to the cohort
@@ -71,7 +71,7 @@ def compile_quotas(quotas: Quotas, borrowing: bool, columns: JobColumns) -> tupl
     owner_J = np.ascontiguousarray(trace.owner_J, np.int64)
     demand_JK = np.column_stack([columns.gpu_milli_J if name == GPU else columns.request_J(name) for name in names]).astype(np.int64)
     demand_JK[owner_quota_OK[owner_J] == UNLIMITED] = 0  # a request counts only if the job's owner has a limit for that resource
-    owner_quota_OK = np.maximum(owner_quota_OK, 0)
+    owner_quota_OK = np.maximum(owner_quota_OK, 0)  # so ``UNLIMITED`` can become 0, which a demand of 0 always fits
     warnings = _mismatch_warnings(quotas, known_resources, absent_owners, trace)
     is_too_large_J = (demand_JK > (cohort_quota_K if borrowing else owner_quota_OK[owner_J])).any(axis=1)
     if count := int(is_too_large_J.sum()):

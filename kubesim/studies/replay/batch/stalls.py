@@ -9,6 +9,9 @@ queue then does one of two things with it:
 
 ``Outlook`` estimates whether more nodes could help a unit. If not, the unit is *hopeless*. A hopeless unit is parked too if an autoscaler
 would otherwise buy nodes for a part of its Pods.
+
+A unit is identified by the index of its first Pod. The suffix of an array's name gives its dimensions: J jobs, P Pods, R resources, L node
+pools.
 """
 
 from collections.abc import Iterator
@@ -53,6 +56,10 @@ class Stalls:
     """Handles the stalled units of ``dispatcher``, which calls ``on_too_large`` and ``on_blocked``.
 
     ``holds_up_others`` says whether a unit that cannot start delays later ones. If it does not, ``on_blocked`` does nothing.
+
+    The queue has one wait, and not one for each unit. ``on_blocked`` asks ``_waited_ns`` how long it has lasted, and has the dispatcher
+    decide again when it would run out. A unit that is blocked behind one that was just set aside continues the same wait, so that a row of
+    stalled units does not take one timeout each. Setting ``_since_start_count`` to -1 makes the next call begin a new wait.
     """
 
     def __init__(
@@ -93,10 +100,10 @@ class Stalls:
         may_get_nodes = not outlook.is_hopeless
         # Choose how long to wait. ``has_other_pods`` means that Pods from outside the trace use the nodes, and these may leave.
         if may_get_nodes or self._nodes.has_other_pods:
-            patience_ns = NEW_NODES_TIMEOUT_NS
+            timeout_ns = NEW_NODES_TIMEOUT_NS
         else:  # only the scheduler's next attempt can still help
-            patience_ns = self._player.scheduler.config.backoff_max_ns if is_submitted else 0
-        left_ns = patience_ns - self._waited_ns(may_get_nodes)
+            timeout_ns = self._player.scheduler.config.backoff_max_ns if is_submitted else 0
+        left_ns = timeout_ns - self._waited_ns(may_get_nodes)
         if left_ns > 0:
             self._dispatcher.wake(left_ns)
             return
@@ -109,7 +116,11 @@ class Stalls:
         self._dispatcher.wake(0)
 
     def on_nodes_change(self) -> None:
-        """Queue the parked units again that the nodes can now hold."""
+        """Queue the parked units again that the nodes can now hold.
+
+        A unit that was too large returns once it would fit on empty nodes. Any other passed that test when it was parked, so it returns
+        only once it fits in what is free now.
+        """
         for unit, parked in list(self._parked.items()):
             if self._nodes.node_resources.fits_empty(unit) and (parked.was_too_large or self._fit.fits_now(unit)):
                 del self._parked[unit]
@@ -126,7 +137,8 @@ class Stalls:
     def _waited_ns(self, may_get_nodes: bool) -> int:
         """Return how long the queue has waited for its blocked unit.
 
-        The wait begins anew whenever a unit starts. It also does not begin for as long as nodes are starting or recovering.
+        The wait begins anew whenever a unit starts. It also does not begin for as long as nodes are starting or recovering: each call in
+        that time resets it, and so does the first call afterwards.
         """
         is_launching = self._pools is not None and self._pools.is_growing
         is_expecting = may_get_nodes and (is_launching or self._player.awaits_recovery())
@@ -151,5 +163,6 @@ class Stalls:
         needed = int(nodes.count_J[job])
         request_R = nodes.request_PR[unit + needed - 1]  # of its smallest Pod
         present, returning = nodes.room_for(job, request_R, on_empty)
+        # For each pool, the Pods that fit on one new node, times the nodes that the pool can still add.
         new = 0.0 if self._pools is None else np.dot(pod_counts(self._pools.size_LR, request_R), self._pools.missing_L.astype(float))
         return Outlook(needed, present, returning, int(min(new, needed)))

@@ -37,8 +37,8 @@ class QueuedJobs:
     __slots__ = ("_columns", "_states", "index", "state")
 
     def __init__(self, state: "QueueState", index: Ints) -> None:
-        self._columns = state._columns
-        self._states = state._jobs
+        self._columns = state._columns  # what is fixed about each job of the trace
+        self._states = state._jobs  # what changes, such as how long each has run
         self.state = state
         self.index = index
 
@@ -239,7 +239,7 @@ class QueueState:
         """Return the sum of request times run time for each owner."""
         trace = self._player.trace
         # With an allocator, the same Pod index serves one job after another. ``OwnerUsage`` needs a fixed owner, so sum by job instead.
-        if trace.inelastic is not None:
+        if trace.inelastic is not None:  # it is set only if an allocator may resize the jobs
             arrived = np.arange(self._player.arrived_count)
             return np.bincount(trace.owner_J[arrived], QueuedJobs(self, arrived).usage(resource), len(trace.owners)).astype(float)
         return self._usage_of(resource).used() / (WHOLE if resource == "gpu" else 1)
@@ -247,7 +247,7 @@ class QueueState:
     def _allocated_O(self, resource: str) -> Floats:
         """Return what the running Pods of each owner request."""
         trace = self._player.trace
-        if trace.inelastic is None:
+        if trace.inelastic is None:  # there is no allocator; see ``_usage_O``
             held_O = self._usage_of(resource).held()
         else:
             pods = np.array(self._nodes.node_resources.placed_pods(), np.int64)
@@ -271,7 +271,7 @@ class QueueState:
         if resource in trace.resources:
             return np.ascontiguousarray(trace.requests_PR[:, trace.resources.index(resource)], np.int64)
         self._columns.request_J(resource)  # raises KeyError for an unknown name
-        return np.full(trace.pod_count, resource == PODS, np.int64)
+        return np.full(trace.pod_count, resource == PODS, np.int64)  # 1 of "pods", and 0 of a resource that the trace lacks
 
 
 Rank = Callable[[QueuedJobs, float], ArrayLike]  # takes the jobs and the current time in seconds, and returns their sort keys

@@ -4,6 +4,7 @@ The queue usually compares resource amounts. That is not enough with custom filt
 start together) whose Pods have different requests. It then asks for a dry run, called a *trial*.
 
 A *unit* is a gang, or one Pod of any other job. Pods are identified by their index in the trace, and nodes by their row in the node table.
+A unit is identified by its first Pod, and its last Pod is its smallest. An array with the suffix ``_N`` has one entry per node row.
 """
 
 from collections.abc import Iterable, Sequence
