@@ -49,6 +49,7 @@ def node_subset(nodes: Sequence[Object], count: int | None) -> list[Object]:
         return list(nodes)
     if not 1 <= count <= len(nodes):
         raise ValueError(f"nodes is {count}; expected 1 to {len(nodes):,}, a part of the workload's own nodes, or a file of nodes")
+    # The capacities are compared as text, which is enough to put the nodes of one size next to each other.
     by_size = sorted(range(len(nodes)), key=lambda index: sorted(nodes[index]["status"].get("capacity", {}).items(), reverse=True))
     # Divide the sorted nodes into ``count`` equal ranges, and take the middle node of each.
     chosen = [by_size[(2 * number + 1) * len(nodes) // (2 * count)] for number in range(count)]

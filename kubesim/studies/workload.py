@@ -120,7 +120,7 @@ class Run(NamedTuple):
 
     def close(self) -> None:
         """Stop the process of an external scheduler, if there is one."""
-        if self.cluster is not None and self.cluster.supervisor.replaceable:
+        if self.cluster is not None and self.cluster.supervisor.replaceable:  # the components that a program may replace
             self.cluster.supervisor.close()
 
     def results(self, warnings: Sequence[str] = ()) -> Results:
@@ -162,8 +162,8 @@ class Run(NamedTuple):
 class Workload(ClusterContents):
     """The parsed inputs that all runs share.
 
-    The base class has the manifests (``manifest``), the number of Pods to generate as Deployments (``pods``), ``faults``, ``demand`` and
-    ``warnings``.
+    The base class has the manifests (``manifest``), the number of Pods to generate as Deployments (``pods``), ``faults``, ``demand`` (load
+    over time), ``recording`` (the changes of a real cluster after its snapshot, to be replayed) and ``warnings``.
     """
 
     trace: Trace | None = None
@@ -172,7 +172,7 @@ class Workload(ClusterContents):
     saturate: float | None = None  # if set, jobs are repeated until they request this percentage of the scarcest resource
     until_ns: int | None = None  # the length of a run; None runs to the end
     mode: str = AUTO
-    has_generated_nodes: bool = False  # whether the trace's nodes come from a table
+    has_generated_nodes: bool = False  # whether kubesim has built the trace's nodes from a file, so that they need no further checks
 
     def __getstate__(self) -> dict[str, Any]:
         """Leave out what a worker process does not need.
@@ -336,6 +336,7 @@ def read_workload(
     """Read the inputs of ``replay`` or ``compare``, which document them. Raises ValueError.
 
     ``nodes`` are those that a trace is to run on, and ``status`` and ``trace_options`` are further arguments of ``read_trace``.
+    ``changes`` is a recording of what happened in the real cluster after ``snapshot`` was taken.
     """
     if trace is not None and demand is not None:
         raise ValueError("demand applies to manifests or a dump; expected no trace beside it")
@@ -370,7 +371,8 @@ def read_workload(
                 trace, warn=workload.warnings.append, limit=limit, target=target, needs_times=needs_times, status=status, **trace_options
             )
         except ValueError as error:
-            # If the error ends with options to copy, add the nodes that would be asked for next.
+            # Some errors end with command line options to copy, as in "... (columns= in Python): --column ...". If no nodes were given,
+            # the next attempt could fail for lack of them, so add an option for the nodes as well.
             if "in Python): --" in str(error) and nodes is None:
                 raise ValueError(f"{error} --machine size=fit") from None
             raise

@@ -92,9 +92,9 @@ class ClusterContainers(Containers):
             self._progress.stop(pod)
 
     def finish(self, pod: int, is_timed_out: bool) -> int:
-        """Make a Pod's container exit now."""
+        """Make a Pod's container exit now. The result is always 0, since the compiled base class uses -1 to signal an exception."""
         worker = self._workers.pop(pod)
-        if is_timed_out:
+        if is_timed_out:  # ``started`` has removed the Pod's deadline, so set one now and let the kubelet notice it
             worker.state.deadline_ns = worker.node.kernel.now_ns
             worker.handle((WAKE,))
         worker.end_container(0, KILLED_EXIT_CODE if is_timed_out else 0)

@@ -150,6 +150,10 @@ AnyDecision = Decision | JobDecision | AllocationDecision
 class DecisionLoop:
     """Runs a replay from one decision to the next. A Pod that fits nowhere is left to the scheduler, which may preempt for it.
 
+    The caller alternates between ``advance`` and ``decide``, and ``current`` is the open decision in between. Two things can pause the
+    replay. The scheduler *offers* a Pod with its feasible nodes, and goes on after ``choose``. The batch queue's *dispatcher*, which starts
+    the jobs, sets ``is_paused``, and goes on after ``resume`` (start a job) or ``skip`` (start none for now).
+
     Args:
         player: The replay.
         until_ns: The time since the start of the trace at which the replay ends.

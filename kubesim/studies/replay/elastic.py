@@ -51,7 +51,7 @@ class ElasticTrace(Trace):
             raise ValueError(f"max_pods is {size_max:,} for {nominal.job_count:,} jobs; expected at most {PODS_MAX:,} Pods in all")
         # Copy the nominal trace, make every job a gang, and append the spare Pods to the arrays by Pod.
         trace = cls.from_columns(**nominal.__getstate__())
-        trace.inelastic = nominal
+        trace.inelastic = nominal  # marks the trace as elastic, and makes ``trace.nominal`` return the user's trace
         trace.gang_J = np.ones(nominal.job_count, bool)
         like_P = np.append(np.arange(nominal.pod_count), np.zeros(spare_count, np.int64))  # until it is lent, a spare Pod is like Pod 0
         trace.job_P = int64_array(nominal.job_P[like_P])  # the compiled modules then share these arrays, and do not copy them
@@ -102,6 +102,7 @@ def _capacity(trace: Trace, nodes: Sequence[Object]) -> int:
     totals: Counter[str] = Counter()
     for node in nodes:
         totals.update(node_amounts(node["status"]["allocatable"]))
+    # If every Pod had the smallest request of each resource, the resource that runs out first would limit their number.
     smallest = dict(zip(trace.resources, trace.requests_PR.min(axis=0).tolist())) | {PODS: 1}
     counts = [totals[name] // amount for name, amount in smallest.items() if amount and totals[name]]
     return min(counts, default=PODS_MAX)

@@ -5,7 +5,14 @@ and user code that advances a replay step by step use only this interface, so th
 
 The suffix of an array says what it has one entry for: ``_J`` jobs, ``_P`` Pods, ``_N`` nodes. A *gang* is a job whose Pods must all start
 together. The compiled base class ``TraceFeed`` provides ``submit`` (create all Pods of a job), ``release`` (create one Pod, or its whole
-gang), ``interrupt`` (end a Pod early) and ``done`` (whether the replay is over).
+gang), ``interrupt`` (end a Pod early) and ``done`` (whether every job has ended). It also has these attributes:
+
+- ``arrived_count`` and ``ended_count``: how many jobs have arrived and have ended. Jobs arrive in the order of their indices.
+- ``stops_when_done``: whether the event loop stops at the end of the last job, rather than running on to a given time.
+- ``abandoned``: the jobs that were given up, because they were interrupted again and again.
+- ``progress``: the record of the work that each job has done. Its ``ending_count`` is the number of working units that will end by
+  themselves, and its ``changed_ns`` is when a Pod last started or stopped. An *argument* called ``progress`` is something else: a function
+  that is called from time to time, for example to draw a bar.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -40,7 +47,8 @@ class Player(TraceFeed):
     """Creates the Pods of each job when it arrives. A Pod that is preempted or evicted is created again; in a gang, all Pods are.
 
     Pods and jobs are identified by their indices in ``trace``, and nodes by their row in the scheduler's node table. An *attempt* is one
-    creation of a Pod. A *unit* is a gang or a single Pod. The callbacks run at the moment when an apiserver would store the change.
+    creation of a Pod. A *unit* is a gang or a single Pod, and is identified by the index of its first Pod. The callbacks run at the moment
+    when an apiserver would store the change.
 
     Attributes:
         kernel (Kernel): The event loop. The trace's time 0 is ``origin_ns`` on its clock.

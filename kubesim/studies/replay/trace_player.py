@@ -78,7 +78,7 @@ class ClusterPlayer(Player):
             elif not self.is_over:
                 self.cluster.run_until_converged(Nanoseconds(TIMEOUT_NS), progress)
         except NotConverged:
-            if not self.is_over:
+            if not self.is_over:  # once the replay is over, it does not matter that the cluster is still busy
                 raise
 
     def results(self, warnings: Iterable[object] = ()) -> Results:

@@ -62,9 +62,10 @@ class TracePods:
         if self._trace.has_group_J[job]:
             obj = {**obj, "spec": {**obj["spec"], "schedulingGroup": {"podGroupName": self.group_name(job)}}}
         run_ns, limit_ns = self._progress.planned_ns(self._progress.unit_of(pod))
-        if limit_ns < run_ns:
+        if limit_ns < run_ns:  # the job reaches its time limit before its work is done
             obj = {**obj, "spec": {**obj["spec"], "activeDeadlineSeconds": max(-(-limit_ns // SECOND), 1)}}  # rounded up
-        # The annotation RUN_FOR tells the simulated kubelet how long the Pod's containers run.
+        # The annotation RUN_FOR tells the simulated kubelet how long the Pod's containers run. The trace's Pod has the job's duration
+        # there, or no annotation if the job never ends. This attempt may need another time, for example if it resumes from a checkpoint.
         if self._trace.duration_ns_J[job] not in (run_ns, NEVER):
             obj = with_annotations(obj, {RUN_FOR: "never" if run_ns == ENDLESS_NS else format_duration(run_ns)})
         if self._progress.attempt_count(pod) > 1:
@@ -97,6 +98,7 @@ class TracePods:
 
         Each attempt has its own name. kube-scheduler deletes its victims by name, so a late deletion could otherwise hit the next attempt.
         """
+        # If an allocator resizes jobs (``inelastic`` is set), one index serves several jobs in turn, so its name cannot be cached.
         name = self._names[pod] if self._trace.inelastic is None else self._trace.pod_name(pod)
         attempt = self._progress.attempt_count(pod)
         if attempt <= 1:

@@ -58,6 +58,7 @@ class LocalPool(Executor):
                 if self._closed:
                     break
                 if slot not in self._processes:
+                    # The initializer makes the worker exit if this process dies.
                     self._processes[slot] = loky.ProcessPoolExecutor(
                         1, timeout=IDLE_SECONDS, initializer=end_with_parent, initargs=(os.getpid(),), env={"OPENBLAS_NUM_THREADS": "1"}
                     )

@@ -34,7 +34,7 @@ def expand(grid: Grid, seeds: Seeds) -> tuple[list[Point], list[int]]:
     else:
         raise ValueError(f"grid is {grid!r:.60}; expected a dict from argument name to its values, or a list of dicts of arguments")
     points = []
-    for triples in islice(combinations, RUNS_MAX + 1):
+    for triples in islice(combinations, RUNS_MAX + 1):  # one more than the limit is enough to refuse a huge grid below
         arguments = {name: value for name, _, value in triples}
         labels = {name: label for name, label, _ in triples}
         points.append(Point(arguments, labels))

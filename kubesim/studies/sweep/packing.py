@@ -58,6 +58,7 @@ def pack(value: Any) -> bytes:
     registered = cloudpickle.list_registry_pickle_by_value()
     user_modules = []
     for name, module in list(sys.modules.items()):
+        # Skip a second name of a module. Also skip the modules that others have registered, since ``_dump`` would unregister them.
         if _is_user_module(name) and module.__name__ == name and name not in registered:
             user_modules.append(module)
     try:
@@ -136,6 +137,7 @@ def _pickle_components(value: Any) -> list[Any]:
         reduced = reducer(value) if reducer else value.__reduce_ex__(_PICKLE_PROTOCOL)
     except (pickle.PicklingError, TypeError):
         return []  # a lock, an open file or the like
+    # A string means that the value is pickled by its name, as an ``lru_cache`` wrapper is. Its function must count too.
     if isinstance(reduced, str):
         return [reduced, getattr(value, "__wrapped__", None)]
     # In the tuple of ``__reduce__``, the items after the callable, the arguments and the state may be iterators.

@@ -1,6 +1,9 @@
 """``sweep``: call a function for every combination of parameter values and every seed, usually in parallel.
 
 With an output folder, each result is appended to a journal file as it arrives, so that an interrupted sweep can resume.
+
+A run's ``Key`` is the index of its point (its combination of values) and its seed. Its *task* is the arguments of ``run_task``, which a
+worker calls. Its ``Outcome`` is a dict with either "values" or "error", and its ``Record`` is that dict with the point and the seed added.
 """
 
 import inspect

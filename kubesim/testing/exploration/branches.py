@@ -3,8 +3,9 @@
 The *scenario* is the user's test function, a *step* is one of its ``run_*`` calls, and a *plan* is the faults of one run. All runs are
 equal up to their first fault. If those steps build a large cluster, forking the process is faster than repeating them.
 
-One run without faults, the *trunk*, forks the process at the start of each step in which a plan's first fault hits. The forked copy, a
-*branch*, takes on that plan and runs to the end. ``Detour`` is the class of such a child process, which sends one result back.
+One run without faults, the *trunk*, forks the process for each plan, at the start of the last suitable step before the plan's first fault
+hits. The forked copy, a *branch*, takes on that plan and runs to the end. ``Detour`` is the class of such a child process, which sends one
+result back.
 
 Only a branch that passes is trusted. A run that fails, or whose check needs further runs, is made again in this process, so that reports,
 tracebacks and cached results are those of an ordinary run.
@@ -50,20 +51,21 @@ class BranchingRunner:
 
     def _first_step(self, plan: Plan) -> int:
         """Return the last step from which a plan can branch, or -1."""
-        if not plan or plan[0].kind in CHILD_KINDS:
+        if not plan or plan[0].kind in CHILD_KINDS:  # ``children.py`` makes a run of its own to delete or edit a child
             return -1
-        if any(each.verb == "watch" and each.through for each in plan):  # such a fault changes how earlier steps wait
+        # With a watch that stays stalled into a later step (``through``), the steps before that one wait differently from the trunk's.
+        if any(each.verb == "watch" and each.through for each in plan):
             return -1
-        point = self._checker.trace.point_of(plan[0])
+        point = self._checker.trace.point_of(plan[0])  # the request or event of the first fault, in the run without faults
         if point is None and plan[0].verb:  # a fault at a request that the run without faults does not make
             return -1
-        first = point.step if point else plan[0].after  # a fault without a verb is placed at the step ``after``
-        return max((step for step in self._steps if step <= first), default=-1)
+        fault_step = point.step if point else plan[0].after  # a fault without a verb is placed at the step ``after``
+        return max((step for step in self._steps if step <= fault_step), default=-1)
 
     def _try_in_branches(self, plans: Sequence[Plan]) -> dict[Plan, Outcome]:
         """Run one trunk for these plans, and return the outcomes of the branches that have passed."""
         steps = {plan: step for plan in plans if (step := self._first_step(plan)) >= 0}
-        if len(steps) < 2:
+        if len(steps) < 2:  # the trunk is a whole run, so a single branch would save nothing
             return {}
         passed: dict[Plan, Outcome] = {}
         # The thread that enforces a deadline does not survive a fork, so each branch starts its own.
@@ -76,7 +78,7 @@ class BranchingRunner:
                 outcome = outcome_of(trunk.plan, evidence)
         finally:
             if is_in_detour():
-                finish_detour(outcome)
+                finish_detour(outcome)  # a branch sends its outcome and exits here, so only the trunk goes on
         # The trunk must equal the first run without faults. If not, the branches have changed something that the processes share, such as
         # a file. Their results are then void, and no more branches are made.
         if outcome is None or _requests(trunk.trace) != _requests(self._checker.trace):

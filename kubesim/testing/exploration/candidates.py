@@ -2,10 +2,11 @@
 
 The plans are derived from the ``Trace`` of an earlier run of the *scenario*, the user's test function. A fault is placed either at a
 *point*, which is a request or a watch event of a controller in that trace, or at a *step*, which is one ``run_*`` call of the scenario.
-``writes_by_step`` has the scenario's own writes that precede each step.
+``writes_by_step`` has the scenario's own writes that precede each step. This ``Trace`` is the record of a run, not a table of jobs.
 
 An ``Injection`` counts the requests or steps before it in ``after``. If it has ``through``, it lasts until that step. ``lag`` is how many
-revisions an apiserver is behind when the controller restarts on it.
+revisions an apiserver is behind when the controller restarts on it. A fault at a watch event always lasts for its ``seconds``. There,
+``through`` means that the steps before that one do not wait for the stalled watch, so that the scenario goes on while the cache is stale.
 
 There are two groups of plans. The first has a simple fault at each point: a request fails or loses its answer, the controller crashes just
 before or after a write, or a watch event is delayed or *coalesced* (merged with later events of its object). The second group has faults
@@ -99,9 +100,10 @@ def _plans_with_stale_own_write(trace: Trace, point: FaultPoint) -> Iterator[Pla
     user = point.request.user
     resource = point.request.resource
     if trace.counts[user, "event", resource] > point.events:  # the controller got an event of this resource after the write
+        # Two faults: the answer is lost, and the next event is late. ``point.events`` counts the events before the write.
         yield _injection_at(point, api.LOST_ANSWER), Injection(api.DELAY_EVENT, user, "watch", resource, point.events, SHORT_FAULT_SECONDS)
     if user in trace.stale_readers:
-        yield (_injection_at(point, api.CRASH_AFTER)._replace(lag=1),)
+        yield (_injection_at(point, api.CRASH_AFTER)._replace(lag=1),)  # the restarted controller lists from before its write
 
 
 def _plans_with_stale_restart(trace: Trace, writes: list[FaultPoint], step: int) -> Iterator[Plan]:
@@ -129,7 +131,10 @@ def _plans_with_missed_step(name: str, writes_by_step: WritesByStep) -> Iterator
 
 
 def _plans_until_deletion(trace: Trace, writes: list[FaultPoint]) -> Iterator[Plan]:
-    """Yield plans in which the controller crashes at a write that stores something, and stays down until any later deletion."""
+    """Yield plans in which the controller crashes at a write that stores something, and stays down until a later deletion.
+
+    Only the scenario's deletions of objects that no controller has created count. ``trace.effects`` has the requests that stored something.
+    """
     made_by_controllers = {each.uid for each in trace.controller_creations}
     deleting_steps = {each.step for each in trace.scenario_writes if each.verb == "delete" and each.uid not in made_by_controllers}
     for step, point, kind in product(sorted(deleting_steps), writes, (api.CRASH_AFTER, api.CRASH_BEFORE)):
@@ -138,7 +143,11 @@ def _plans_until_deletion(trace: Trace, writes: list[FaultPoint]) -> Iterator[Pl
 
 
 def _plans_with_unseen_edit(trace: Trace, name: str, writes_by_step: WritesByStep) -> Iterator[Plan]:
-    """Yield plans in which the cache still lacks the scenario's edit when the next step makes the controller write that object."""
+    """Yield plans in which the cache still lacks the scenario's edit when the next step makes the controller write that object.
+
+    For example, the scenario edits a ConfigMap before step 2, and changes a custom resource before step 3, in which the controller updates
+    that ConfigMap. The plan stalls the controller's watch of ConfigMaps from its first event in step 2 into step 3.
+    """
     # The objects that the controller writes in each step. ``edited`` are the resources of those that the scenario edits one step before.
     written = {(each.step, each.object_key) for each in trace.controller_writes if each.user == name}
     for step, step_writes in writes_by_step.items():

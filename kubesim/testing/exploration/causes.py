@@ -51,6 +51,7 @@ def likely_cause(differences: Sequence[Difference], is_deterministic: bool, is_r
 def fight_hint(trace: Trace, ignore: Ignore) -> str:
     """Return a line that names a field which several writers have lately kept changing, or ""."""
     changes: dict[tuple[str, str], Counter[str]] = defaultdict(Counter)  # by object and field, how often each user has changed it
+    # The sort is stable, so the writes of each object come together and stay in the order in which they were made.
     for old, new in pairwise(sorted(trace.recent_writes, key=lambda write: write.uid)):
         if old.uid == new.uid:
             # The (path, value) pairs that only one of two consecutive versions has.

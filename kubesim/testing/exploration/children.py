@@ -65,6 +65,7 @@ def try_child(reference: Reference, fault: Injection) -> Evidence:
         creation = next((write for each, write in _children(run.trace) if each == wanted), None)
         child = creation and run.state().objects_by_uid.get(creation.uid)
         evidence = _disturb_and_restart(reference, run, fault, child) if child and run.finding is None else Evidence()
+    # A failure of this run may come from cutting the scenario off, or from disturbing the child. So it is only a doubt, and no finding.
     return evidence if run.finding is None else Evidence(doubts=[set_aside(run.finding, FAILED_REASON)])
 
 

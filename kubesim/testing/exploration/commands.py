@@ -23,7 +23,7 @@ ANY_WORD = "*"
 class _Command(NamedTuple):
     """A command that has succeeded, with generated names and values normalized."""
 
-    target: str
+    target: str  # namespace/pod/container
     words: tuple[str, ...]
     change_count: int  # the scenario's writes before it
     step: int
@@ -62,6 +62,7 @@ class ExpectedCommands:
             generalized = (_generalized(each, self._commands, others) for each in self._commands)
             self._commands = [*filter(None, generalized)]
         # Find the generated fields whose value a command contains in every run. The command must contain it under faults too.
+        # For each run, ``runs`` has the generated values by field (an object's name and a path), and the commands that have succeeded.
         runs = [(generated.source_values(state), _succeeded(state)) for state in (reference, *variations)]
         self._copied_fields: dict[_Command, list[ObjectField]] = {each: [] for each in self._commands}
         for command, field in product(self._copied_fields, generated.source_values(reference)):

@@ -50,6 +50,8 @@ class ExploredCluster(Cluster):
         if Capability.OS_PROCESS in controller.capabilities:
             if isinstance(self.apiserver, ApiServer):  # delay compaction: a stale-restart fault needs revisions from minutes ago
                 self.apiserver.compactor.interval_ns = 1000 * HOUR
+            # A simulation starts at the fixed date ``EPOCH_NS``, with which a process on the real clock would disagree. Unless the user
+            # has chosen a start or a snapshot, repeat the run from today's date. That run has another ``start_ns``, so it gets past here.
             if controller.wall_clock_ns is not None and self.config.start_ns == EPOCH_NS and self.config.snapshot is None:
                 raise NeedsWallClock(controller.wall_clock_ns)
         return controller
@@ -68,7 +70,9 @@ class ExploredCluster(Cluster):
             except NotConverged:
                 if not run.injector.is_controller_down:
                     raise
-                run.is_misled = True  # the condition cannot come true while the controller is down, so go on as a user would
+                # The condition cannot come true while the controller is down, so go on as a user would. ``is_misled`` keeps the controller
+                # from being blamed if a later assertion of the scenario fails.
+                run.is_misled = True
                 return self
 
     def run_until_converged(self, timeout: Duration = "1h", progress: OnProgress = None) -> Self:
@@ -84,6 +88,7 @@ class ExploredCluster(Cluster):
             return super().run_until_converged(self._with_recovery_time(timeout), progress)
 
     def _apply(self, manifest: Manifest) -> list[Object]:
+        """Record what the scenario applies. In a search of edits, ``substitute`` changes the sample or leaves it out."""
         run = self._exploration_run
         if not in_process(self.kernel):  # a spawned function is no part of the scenario
             run.applied += manifest.items
@@ -91,10 +96,12 @@ class ExploredCluster(Cluster):
         return self._retrying(partial(super()._apply, manifest))
 
     def _call(self, verb: str, kind: str, namespace: str, name: str = "", **request_fields: Any) -> Any:
+        """Send a request of the scenario. The run notes it, in case it looks for the work of a controller that a fault keeps down."""
         self._exploration_run.note_request(resource_of(self.apiserver, kind).name)
         return self._retrying(partial(super()._call, verb, kind, namespace, name, **request_fields))
 
     def _can_read_store(self, resource: str) -> bool:
+        """Note a read as ``_call`` does, since a read that goes straight to the store does not pass through that method."""
         self._exploration_run.note_request(resource)
         return super()._can_read_store(resource)
 
@@ -106,9 +113,10 @@ class ExploredCluster(Cluster):
             except (ApiError, ManifestError) as error:
                 run = self._exploration_run
                 may_recover = run.trace.fault_count and not run.injector.is_controller_down
+                # Waiting means running the cluster, which is impossible in a callback of its own event loop (``is_running``).
                 if not may_recover or self.kernel.is_running or not _is_webhook_failure(error):
                     raise
-            Cluster.run_for(self, delay)
+            Cluster.run_for(self, delay)  # bypasses this class's ``run_for``, so that the wait is no step
         return send()
 
     def _with_recovery_time(self, timeout: Duration) -> int:

@@ -94,24 +94,25 @@ def explore(
     checks = checked_invariants(scenario, invariants)
     check_numbers(max_writes=max_writes)
     deadline = deadline_after("time_limit", time_limit)
-    wanted = None if replay is None else decode(replay)
-    config = configure(nodes, seed if wanted is None else wanted.seed, **options)
+    replayed = None if replay is None else decode(replay)
+    config = configure(nodes, seed if replayed is None else replayed.seed, **options)
     if config.is_spread:  # a highly available control plane on several hosts
         raise ValueError("explore needs a control plane in one process; use ClusterMachine for faults of hosts and quorum")
     ignored = Ignore([ignore] if isinstance(ignore, str) else ignore, VOLATILE_FIELDS)
     selection = Selection(faults, skip_faults)
     accepted = as_string_tuple("accept", accept)
-    edited_fields = _edited_fields(edits, wanted)
+    edited_fields = _edited_fields(edits, replayed)
     if edited_fields:
         if faults or skip_faults or budget:
             raise ValueError("edits are tried without faults; leave out faults, skip_faults and budget")
         keep_going = True
-    common = Options(wanted, keep_going, accepted, selection, workers, budget, max_runs, deadline, progress, on_finding)
+    search_options = Options(replayed, keep_going, accepted, selection, workers, budget, max_runs, deadline, progress, on_finding)
+    # An operator that writes nothing is normally an error. It is allowed if a pattern of ``accept`` matches a finding named "idle".
     accepts_idle = bool(identity_of("idle", (), ["idle"], ()).accepted_by(accepted))
     setup = Setup(scenario, checks, config, ignored, max_writes, selection, deadline, accepts_idle=accepts_idle, edits=edited_fields)
     if edited_fields:
-        return search(partial(EditChecker, setup), common)
-    return search(partial(RunChecker, setup), common, BranchingRunner if branch and CAN_FORK else serial_runner)
+        return search(partial(EditChecker, setup), search_options)
+    return search(partial(RunChecker, setup), search_options, BranchingRunner if branch and CAN_FORK else serial_runner)
 
 
 def _edited_fields(edits: bool | Iterable[str], replay: Replay | None) -> tuple[str, ...]:

@@ -29,7 +29,7 @@ from kubesim.workload.traces.reading import Trace
 class DirectEnvironment:
     """Creates the autoscaler, and implements its ``Environment``: the interface through which it changes nodes and evicts Pods."""
 
-    records_events = False
+    records_events = False  # the autoscaler then need not build the messages of Events
 
     def __init__(self, config: ClusterConfig, trace: Trace, pods: TracePods, store: DirectPodStore, nodes: DirectNodes) -> None:
         assert config.autoscaler is not None
@@ -51,7 +51,11 @@ class DirectEnvironment:
         nodes.api.nodes.handlers.append(self._on_node)
 
     def _annotate_gpus(self, info: PodInfo) -> None:
-        if self.autoscaler.view.filters.gpu_checker is None and info.gpus:  # a custom plugin may read the annotation
+        """Write the GPUs that a Pod was given into an annotation of its object, where a custom filter plugin may read them.
+
+        That is not needed if the autoscaler has its built-in ``gpu_checker``, which it has only if there is no custom filter.
+        """
+        if self.autoscaler.view.filters.gpu_checker is None and info.gpus:  # ``info.gpus[0]`` has the indexes of the GPUs
             info.obj = with_annotations(info.obj, devices_annotation(info.gpus[0]))
 
     def _on_node(self, old: Object | None, new: Object | None) -> None:
@@ -80,7 +84,7 @@ class DirectEnvironment:
         """Remove a node, and those of its Pods that the autoscaler knows."""
         self._nodes.remove(node.name)
         for attempt in self._store.log.on_node(node.name):
-            if attempt.is_seen_bound:
+            if attempt.is_seen_bound:  # the watch has delivered the Pod's binding
                 self._store.end(attempt, State.TERMINATED)
 
     def evict(self, pod: Pod, grace_seconds_max: int | None, done: Callable[[bool], object], force_delete: bool = False) -> None:

@@ -65,6 +65,7 @@ class DirectControllers:
         """Queue a Pod that was bound to, or has ended on, a tainted or deleted node."""
         self._eviction.queue.add(str(attempt.number))
         if attempt.info.node_name not in self._api.nodes.seen:
+            # This is the garbage collector's key for all Pods of a node that may be missing.
             self._collector.queue.add(f"node {attempt.info.node_name}")
 
     def get(self, resource: str, key: str) -> Object | None:
@@ -83,18 +84,18 @@ class DirectControllers:
         return {"metadata": {"namespace": "", "name": uid, "uid": uid}, "spec": spec, "status": status}
 
     def derived(self, build: Any) -> "DirectControllers":
-        """Return the index of Pods by node."""
+        """Return the index of Pods by node, which is this object. ``build``, which would create that index in a cluster, is not used."""
         return self
 
     def on(self, node: str) -> list[str]:
-        """Return the keys of the Pods on a node."""
+        """Return the keys of the Pods on a node, as far as the watch has delivered their bindings."""
         return [str(attempt.number) for attempt in self._store.log.on_node(node) if attempt.is_seen_bound]
 
     def _send(self, request: Request) -> bool:
         """Carry out a request. Return False for a conflict, or if the Node is gone."""
         if request.resource == "pods":
             attempt = self._store.log.attempt(request.name)
-            if request.verb == "delete":
+            if request.verb == "delete":  # the Pod counts as evicted by a taint if its Node exists, and otherwise as orphaned
                 self._store.end(attempt, State.TAINTED if attempt.info.node_name in self._api.nodes.seen else State.ORPHANED)
             elif request.verb == "update":  # a patch only sets the condition that precedes the deletion
                 self._store.mark_unready(attempt)
@@ -123,6 +124,7 @@ class _Worker:
             self.queue.add(key)
 
     def _process(self) -> None:
+        """Reconcile as many keys as are queued now. Keys that are added meanwhile wait for the next wakeup."""
         for _ in range(len(self.queue)):
             self._reconcile(self.queue.get())
         if len(self.queue):

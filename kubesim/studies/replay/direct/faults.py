@@ -76,5 +76,6 @@ class DirectTarget:
         return [partial(self._evict, attempt) for attempt in attempts]
 
     def _evict(self, attempt: Attempt) -> bool:
+        """End a Pod, and return True: the eviction need not be tried again."""
         self._store.end(attempt, State.EVICTED)
         return True

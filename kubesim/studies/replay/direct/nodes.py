@@ -102,6 +102,7 @@ class DirectNodes:
         """Register a node. As in a cluster, it starts with the not-ready taint, which the node lifecycle controller removes."""
         name = name_of(node)
         now_ns = self.api.kernel.now_ns
+        # A node's serial number determines its address and its Pod CIDR. The numbers start again when the CIDRs are used up.
         node = complete_node(node, self._log.add_node(name) % NODE_COUNT_MAX, KUBELET.node_capacity, KUBELET.version, now_ns)
         spec = {**node["spec"], "taints": [*node["spec"].get("taints", ()), NOT_READY]}
         self.api.nodes.write({**with_metadata(node, creationTimestamp=format_time(now_ns)), "spec": spec})

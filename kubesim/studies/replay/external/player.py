@@ -97,13 +97,19 @@ class ExternalPlayer(ClusterPlayer):
             if self.is_over or self._is_futile():
                 return
             if supervisor.is_idle:
+                # The results end at the last write that really changed the cluster.
                 self._quiet_since_ns = max(supervisor.progress.time_ns, self.origin_ns)
                 return
             # The simulation is idle, but the scheduler may still act on a timer of its own. Let time pass for that.
             cluster._drive(min(supervisor.busy_until_ns(), limit_ns), progress)
 
     def _is_futile(self) -> bool:
-        """Return whether the scheduler only retries, as with a gang that never fits. Such retries can change Pods without end."""
+        """Return whether the scheduler only retries, as with a gang that never fits. Such retries can change Pods without end.
+
+        Each call moves ``_active_ns`` to the present if a Pod was bound or a job has arrived or ended since the previous call, or if the
+        end of a job, an arrival or a recovery is still to come. The run is futile if the scheduler is still busy ``FUTILE_NS_MAX`` after
+        ``_active_ns``. The answer is kept in ``_has_given_up``, for a warning.
+        """
         counts = (self._bind_count, self.arrived_count, self.ended_count)
         awaits_change = self.progress.ending_count or self.arrived_count < self.trace.job_count or self.awaits_recovery()
         if counts != self._counts or awaits_change:
@@ -120,6 +126,7 @@ class ExternalPlayer(ClusterPlayer):
         """Count a binding, note whether it came later than a batch queue waits for, and track the gangs that are only partly bound."""
         self._bind_count += 1
         size = len(self.gang_pods(pod))
+        # This is how long the batch queue waits for a job that it has released: two watch latencies, and a cycle for each Pod.
         allowed_ns = 2 * self.cluster.config.watch_latency_ns + CYCLE_NS * size
         self._late_count += self.kernel.now_ns - self._store.created_ns[pod] > allowed_ns
         if size > 1:

@@ -76,7 +76,12 @@ class ExternalPodStore(ClusterPodStore):
             raise PluginError(f"objects returned a {obj['kind']} for the job {job_name} that cannot be created: {error}") from None
 
     def _is_due_to_fault(self, reason: str) -> bool:
-        """Also replace a Pod that a kubelet rejects because the scheduler has misplaced it. Otherwise its job would count as ended."""
+        """Return whether a Pod that has failed for ``reason`` is to be replaced. Otherwise it counts as completed.
+
+        The base class replaces it only if a fault explains the failure. Here a Pod is also replaced if a kubelet has rejected it, because
+        the scheduler has misplaced it. The keys of ``FAULT_BY_EXIT_REASON`` are the reasons of a container's exit; any other reason is a
+        rejection.
+        """
         if super()._is_due_to_fault(reason):
             return True
         is_rejected = reason not in FAULT_BY_EXIT_REASON

@@ -46,13 +46,16 @@ UNCHECKED = {
 
 
 class EditChecker(RunChecker):
-    """Implements ``Subject``, which documents the public methods. The run without faults is checked as in any search."""
+    """Implements ``Subject``, which documents the public methods. The run without faults is checked as in any search.
+
+    The base class makes that run. It provides ``reference``, the run's end state, and ``samples``, the objects that the scenario applied.
+    """
 
     def __init__(self, setup: Setup) -> None:
         super().__init__(setup)
         if not self.samples.custom:
             raise ValueError("edits has no sample; expected a scenario that adds an operator, applies a custom resource, and then waits")
-        self.combinations = 0
+        self.combinations = 0  # the default number of random plans with several faults; edits are never combined
         self._comparison = EditComparison(self.setup, self.samples)
         self._edits: dict[Injection, Edit] = {}
         counts: Counter[Injection] = Counter()
@@ -95,7 +98,11 @@ class EditChecker(RunChecker):
         return any(fnmatchcase(field, pattern) or field.startswith(f"{pattern}.") for pattern in self.setup.edits)
 
     def _strict_differences(self, run: Run) -> list[Difference]:
-        """Ignore all generated values. Unlike a fault, an edit can be replayed even if a reconcile function draws random values."""
+        """Return how a second run without faults differs from the first, for the check that the scenario is deterministic.
+
+        The base class ignores only random names. Here all generated values are ignored: unlike a fault, an edit can be replayed even if a
+        reconcile function draws random values.
+        """
         return self.reference.differences(run)
 
     def candidates(self) -> list[Plan]:
@@ -158,6 +165,7 @@ class _Validator:
     def __init__(self, definition: Object, version: Object, sample: Sample) -> None:
         self._sample = sample
         self._cluster = Cluster(nodes=0)
+        # Keep only the sample's version, so that no conversion webhook is needed.
         spec = {**definition["spec"], "versions": [{**version, "storage": True}], "conversion": None}
         self._cluster.apply({**definition, "metadata": {"name": meta.name_of(definition)}, "spec": spec, "status": None})
 
@@ -178,6 +186,7 @@ class _Validator:
 
 def _source_of(other: Sample, sample: Sample) -> Object | str:
     """Return an entry of ``setup`` for another object of the scenario: its file, unless that has the sample too."""
+    # The source of an object that a tool such as kustomize has produced is its path, followed by " (rendered)".
     path = other.item.source.removesuffix(" (rendered)")
     if other.item.source != sample.item.source and Path(path).exists():
         return path

@@ -52,7 +52,9 @@ COMPARED = "compared"  # it was made and checked; the result may have a finding
 SKIPPED = "skipped"  # it could not be checked, as when the operator fails on one of the bodies
 IMMUTABLE = "immutable"  # the apiserver refused it
 WITHOUT_EFFECT = "without effect"  # the operator makes the same children for both bodies
-PATIENCE_NS = 3 * MINUTE  # an edit is skipped if the operator fails on the new sample for this long, since an hour of retries is costly
+# An edit is skipped if the operator fails on the new sample for this long, since an hour of retries is costly. This is virtual time, and
+# has nothing to do with the option ``patience``.
+PATIENCE_NS = 3 * MINUTE
 LONG_RUNNING_KINDS = {"Deployment", "StatefulSet", "DaemonSet"}
 
 
@@ -70,7 +72,7 @@ class EditResult(NamedTuple):
     Attributes:
         outcome: COMPARED, SKIPPED, IMMUTABLE or WITHOUT_EFFECT.
         edit: The edit, in the direction that the result is about.
-        report: The writes and the log of the run, unless the differences say more.
+        report: The writes and the log of the run. It is empty if the edit has led only to ``differences``, which say more.
         reason: Why it was skipped.
         differences: All that differs from the new cluster, even if it is no finding.
         states: The state of the new cluster, and the state after the edit.
@@ -99,6 +101,8 @@ class EditResult(NamedTuple):
 
         It is right if the fault has made the operator apply an edit that it otherwise ignores, so that it ends as the new cluster does.
         """
+        # ``self.differences`` lead from the new cluster to the edited one, and ``differences`` from the run without faults to the other.
+        # So reverse the latter. ``shared`` keeps those that are in the same objects and fields as the former, which must be all of them.
         undone = without_history([each.reversed() for each in differences])
         return bool(undone) and shared(undone, self.differences) == undone
 
@@ -111,6 +115,8 @@ class EditComparison:
     """Makes the runs. Each plays the first steps of the scenario, which build the cluster, with another body of one sample."""
 
     def __init__(self, setup: Setup, samples: Samples) -> None:
+        # The scenario is cut off before the wait of its last building step, and the cluster converges instead. What the scenario waits
+        # for may never happen with another body, or without the sample.
         self._setup = replace(setup, steps=samples.steps, skips_last_wait=True)
         self._sample_kinds = {each.kind for each in samples.custom}
         self._new_clusters: dict[str, NewCluster] = {}
@@ -143,6 +149,7 @@ class EditComparison:
                 backward = [_try_edit(run, edit.reversed(), goal=old, known=old, absent=absent)]
                 if backward[0].is_exact:  # the cluster now equals a new one with the old body, so it can take that one's place
                     forward = _try_edit_and_deletion(run, edit, new, old, absent)
+        # The edit has not been made yet, or it has shown a difference, which may be due to the way back.
         if not forward or not all(each.is_exact for each in forward):
             forward = self._try_in_fresh_cluster(edit, new, old, absent, is_thorough)
         return self._most_telling(forward + backward, edit.sample, old, new)
@@ -206,7 +213,7 @@ class EditComparison:
             run = self._start(sample, body)
             with run.cluster:
                 self._new_clusters[key] = _play(run)
-            self._new_clusters[key].reference.prepare()
+            self._new_clusters[key].reference.prepare()  # may make a further run, so it must follow the closing of this one
         return self._new_clusters[key]
 
     def _start(self, sample: Sample, body: Object | None) -> Run:
@@ -272,7 +279,7 @@ def _try_edit(run: Run, edit: Edit, goal: NewCluster, known: NewCluster, absent:
     may_resync = any(Capability.LEVEL_TRIGGERED in each.capabilities for each in known.reference.controllers.values())
     if may_resync and significant(differences, edit.sample.display_name):  # the operator may only be late
         _failure_in(run, run.run_extra_hour)
-        differences = shared(differences, known.reference.differences_between(expected, run.state()))
+        differences = shared(differences, known.reference.differences_between(expected, run.state()))  # those that remain after the hour
     return EditResult(COMPARED, edit, differences=differences, states=states)
 
 
@@ -296,7 +303,7 @@ def _try_deletion(run: Run, edit: Edit, absent: NewCluster, excused: Container[s
     _failure_in(run, run.converge)
     if run.finding is None and _find_leftovers(run.state(), absent, excused):
         _failure_in(run, run.run_extra_hour)
-    deletion = edit._replace(field="", before=edit.after)
+    deletion = edit._replace(field="", before=edit.after)  # a report then creates the sample with the body that it had when deleted
     return EditResult(COMPARED, deletion, run.report_data(), finding=_find_leftovers(run.state(), absent, excused) or run.finding)
 
 
@@ -307,7 +314,7 @@ def _find_leftovers(state: State, absent: NewCluster, excused: Container[str]) -
     differences = without_history(absent.reference.differences_between(absent.reference.state, state))
     extra = [each for each in differences if len(each.found) > len(each.expected) and each.name not in excused]
     leaked = [each for each in extra if not all(map(_is_collectable, each.found))]
-    if absent.problem or not leaked:
+    if absent.problem or not leaked:  # if the operator fails without the sample, that cluster is no standard to compare with
         return None
     summary = "the deletion of the sample leaves objects that were made for it"
     return Finding("leak", summary, leaked, places=symptoms.edit_places(leaked, ()))
@@ -319,6 +326,6 @@ def _is_collectable(obj: Object) -> bool:
 
 
 def _unready_count(state: State) -> int:
-    """Return the number of Pods that are neither ready nor finished."""
+    """Return the number of Pods that are not ready and have not succeeded."""
     unfinished = [pod for pod in state.objects["pods"] if pod["status"].get("phase") != "Succeeded"]
     return sum(not is_ready(pod) for pod in unfinished)

@@ -90,7 +90,12 @@ class Drawing:
                 yield Change((name, *path), [{**obj, name: each} for each in values])
 
     def _list_changes(self, item_schema: Object, items: list[Json], peers: Sequence[list[Json]], name: str) -> Iterator[Change]:
-        """Yield the changes of a list: without its last item, with the name of one more object, with a first item, or with that edited."""
+        """Yield the changes of a list.
+
+        - A list of several items loses its last one.
+        - A list of strings that is named after a kind, such as ``secretNames``, gains the name of another object of that kind.
+        - An empty list gains an item. In any other list, the first item is edited.
+        """
         if len(items) > 1:
             yield Change((), [items[:-1]])
         if items and isinstance(items[0], str):
@@ -114,16 +119,19 @@ class Drawing:
         if values == [True] and "default" not in schema:  # the operator, or the default of the parent, may take an absent flag for true
             yield Change((), [False])
         if schema.get("properties") and name not in CORE_VALUES and depth < ABSENT_DEPTH_MAX:
+            # Walk the likeliest value of the added object, as if the sample had it.
             yield from self._object_changes(schema, values[0], (), depth + 1)
 
     def _examples(self, schema: Object, name: str) -> list[Json]:
         """Return values for a schema that differ from its default, the likeliest to be valid first."""
+        # The end of a name is enough, so that a list called ``extraEnv`` gets the value of ``env``.
         for core_name, value in CORE_VALUES.items():
             is_same_type = schema.get("type") == ("array" if isinstance(value, list) else "object")
             if name.lower().endswith(core_name.lower()) and is_same_type:
                 return [value]
         if schema.get("type") == "array":
             return [[each] for each in self._examples(schema.get("items", {}), name)]
+        # A map gets one entry. In resource limits and requests, the key must be the name of a resource.
         if isinstance(schema.get("additionalProperties"), dict):
             key = "cpu" if name in ("limits", "requests") else "edited"
             return [{key: each} for each in self._examples(schema["additionalProperties"], key)]

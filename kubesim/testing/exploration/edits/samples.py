@@ -54,6 +54,7 @@ class Sample(NamedTuple):
         _, namespace, name = self.key
         if item.object["kind"] != self.kind or meta.name_of(item.object) != name:
             return False
+        # A cluster-scoped sample has no namespace to compare, and a manifest without a namespace means the default one.
         return namespace in ("", meta.namespace_of(item.object) or "default")
 
     def with_body(self, body: Object) -> Object:
@@ -78,7 +79,8 @@ class Samples:
     """What the run without faults shows of the scenario's objects.
 
     Attributes:
-        steps: How many steps of the scenario build the cluster: up to its last creation before it first changes or deletes a sample.
+        steps: How many steps of the scenario build the cluster: up to its last creation, or start of an operator, before it first changes
+            or deletes a custom resource.
         applied: What those steps apply.
         custom: The custom resources among them.
         own_edits: The scenario's later changes of a body.
@@ -119,11 +121,11 @@ def body_of(obj: Object) -> Object:
 def _edits_of(sample: Sample, writes: list[Write]) -> list[Edit]:
     """Return an edit for each patch with which the scenario has changed a sample's body."""
     edits = []
-    # An edit is named after the first of the paths whose values it changes.
     before = body_of(sample.creation.obj)
     for write in writes:
         if write.uid == sample.creation.uid and write.verb == "patch":
             after = body_of(write.obj)
+            # These are the (path, value) pairs that only one of the two bodies has. The edit is named after the first of their paths.
             if changed := {*flatten(before)} ^ {*flatten(after)}:
                 edits.append(Edit(sample, min(path for path, _ in changed), before, after))
             before = after
