@@ -100,7 +100,7 @@ class _Reader:
         self._render = render
         self._recursive = recursive
         self.warnings: list[Problem] = []
-        self.empty: list[str] = []  # sources without a document
+        self.empty: list[str] = []  # sources without a document, and a folder's files without a Kubernetes object
 
     def read(self, source: str | Path | Manifest) -> list[Manifest]:
         if isinstance(source, Manifest):
@@ -213,4 +213,5 @@ def _references(path: Path) -> list[Path]:
 def is_installed(item: Item) -> bool:
     """Whether ``helm install`` creates an object: it does not run the hooks of tests, upgrades and deletions."""
     annotations = item.object["metadata"].get("annotations")
+    # The substring "install" matches the hooks pre-install and post-install, and the default for an object that is no hook.
     return not isinstance(annotations, dict) or "install" in str(annotations.get("helm.sh/hook", "install"))

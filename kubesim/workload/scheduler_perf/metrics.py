@@ -56,8 +56,8 @@ class Collector:
         self._outcome = outcome
         self._clock_ns = clock_ns
         self.measured: dict[str, int] = {}
-        self._is_selected: PodPredicate | None = None
-        self._is_in_cycle = False
+        self._is_selected: PodPredicate | None = None  # None while no metrics are being collected
+        self._is_in_cycle = False  # whether a timed call is in progress
         engine = testbed.scheduler.engine
         # A scheduling cycle runs either in compiled code, which has the hook ``measure``, or in one of three methods of the engine. Time
         # all four. ``decide`` takes one Pod, and the other two methods take a batch of similar Pods. Each lambda maps a call's argument

@@ -71,7 +71,7 @@ class ObjectTemplate:
             text = template.render(values)
         except TemplateError as error:
             raise refusal(self.source, str(error)) from None
-        if "<no value>" in text:
+        if "<no value>" in text:  # what a Go template prints for a missing key
             raise refusal(self.source, f"prints a value that is not set; expected one of {', '.join(values)}, or more templateParams")
         return text
 
@@ -112,6 +112,7 @@ def _with_schema_case(value: Any, field: Field) -> Any:
         return {key: _with_schema_case(item, field.item) for key, item in value.items()}
     known = definition(field.ref) if field.ref else None
     fields = known.fields if known else {}
+    # A field that the value already has in the right case is left out, so that another spelling cannot overwrite it.
     names = {name.lower(): name for name in fields if name not in value}
     renamed = {names.get(str(key).lower(), key): item for key, item in value.items()}
     return {name: _with_schema_case(item, fields[name]) if name in fields else item for name, item in renamed.items()}

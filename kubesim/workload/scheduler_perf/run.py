@@ -154,6 +154,7 @@ class _Run:
     def _verify(self) -> None:
         """Check that the results are what the workload expects, and that no node is overcommitted."""
         outcome = self._outcome
+        # ``expect`` has the numbers of "scheduled" and "unschedulable" Pods. Without it, every measured Pod must be scheduled.
         expected = {name: self._scaled(count) for name, count in self._workload.expect.items()} or {"scheduled": outcome.pod_count}
         for name, found in (("scheduled", outcome.scheduled_count), ("unschedulable", outcome.unschedulable_count)):
             if found != expected.get(name, 0):
@@ -168,7 +169,7 @@ class _Run:
         return operation.get("namespace") or f"namespace-{self._operation_index}"
 
     def _prepared_for_create(self, obj: Object, namespace: str = "") -> Object:
-        """Return ``obj``, with a number appended to its name if that was used before. A Node also gets its defaults and a missing name."""
+        """Return ``obj``, with a number appended to a name that was used before. A Node gets its defaults, and a name if it has none."""
         name = obj["metadata"].get("name")
         if name and (number := self._next_number(namespace, f"{obj['kind']}/{name}")):
             obj = with_metadata(obj, name=f"{name}-{number}")
@@ -205,6 +206,7 @@ class _Run:
         for obj in operation["template"].objects(operation["count"], operation["templateParams"]):
             self._testbed.sleep(_period_ns(operation.get("updatePerSecond")))
             self._testbed.update(obj, namespace, "/".join(operation.get("subresources", ())))
+            # An update of the object itself ignores its status.
             if obj.get("status"):
                 self._testbed.update(obj, namespace, "status")
 
@@ -279,12 +281,13 @@ class _Run:
             self._collector.track(pod)
             yield pod
             if (index + 1) % BURST_PODS == 0 or index + 1 == count:
-                testbed.sleep((index % BURST_PODS + 1) * POD_INTERVAL_NS)
+                testbed.sleep((index % BURST_PODS + 1) * POD_INTERVAL_NS)  # one interval for each Pod of this burst
 
     def _wait_until_scheduled(self, uids: Collection[str]) -> bool:
         """Wait until these Pods are scheduled, and return whether they are. Record a problem if they unexpectedly are not."""
         self._testbed.wait(lambda pod: pod["metadata"]["uid"] in uids)
         still_pending = [pod for uid, pod in self._testbed.pending.items() if uid in uids]
+        # A workload that sets ``expect`` may leave Pods pending on purpose. ``_verify`` checks their number.
         if still_pending and not self._workload.expect:
             reason = (get_condition(still_pending[0], "PodScheduled") or {}).get("message", "no scheduler tried them")
             self._outcome.problems.append(f"operation {self._operation_index}: {len(still_pending)} Pods stay pending: {reason}")

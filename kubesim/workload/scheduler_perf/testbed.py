@@ -44,6 +44,7 @@ class Testbed:
 
     def __init__(self, config: SchedulerConfig, seed: int) -> None:
         kernel = self.kernel = Kernel(seed=seed)
+        # The apiserver serves PodGroups only with this gate. The scheduler keeps the gates of ``config``.
         release = config.release.with_gates({"GenericWorkload": True})
         self._version = release.git_version
         self._kinds = kinds_of(release)
@@ -80,7 +81,7 @@ class Testbed:
     def call(self, request: Request) -> Any:
         """Send a request and return its response."""
         responses: list[Any] = []
-        self._client.send(request, responses.append)
+        self._client.send(request, responses.append)  # a ``DirectLink`` calls back before ``send`` returns
         if isinstance(responses[0], ApiError):
             raise responses[0]
         return responses[0]

@@ -47,7 +47,7 @@ class _Columns:
     """
 
     def __init__(self) -> None:
-        self._buffers: dict[str, tuple[np.dtype[Any], Any]] = {}
+        self._buffers: dict[str, tuple[np.dtype[Any], Any]] = {}  # name -> (the type of its items, their bytes)
 
     def extend(self, arrays: dict[str, Any], rows: Any) -> None:
         """Append some rows of each array. The rows ``WHOLE_TABLE`` mean that no others will follow, so nothing is copied."""
@@ -56,7 +56,7 @@ class _Columns:
                 self._buffers[name] = array.dtype, np.ascontiguousarray(array)
                 continue
             dtype, buffer = self._buffers.setdefault(name, (array.dtype, bytearray()))
-            if array.itemsize > dtype.itemsize:  # longer names
+            if array.itemsize > dtype.itemsize:  # this piece has longer names, so widen the earlier ones
                 dtype, buffer = self._buffers[name] = array.dtype, bytearray(np.frombuffer(buffer, dtype).astype(array.dtype))
             buffer += np.ascontiguousarray(array[rows], dtype).data
 
@@ -70,10 +70,13 @@ class _Columns:
 
 
 class TraceBuilder:
-    """Call ``add`` for each piece of a table, and then ``build``. Both raise ValueError for a bad cell, and NeedsAllRows."""
+    """Call ``add`` for each piece of a table, and then ``build``.
+
+    Both raise ValueError for a bad cell, and NeedsAllRows if the table must be read again as a whole.
+    """
 
     def __init__(self, context: ReadContext, selection: Selection, first_arrival_ns: int = TIME_NS_MAX) -> None:
-        self.first_arrival_ns = first_arrival_ns  # as the file gives it
+        self.first_arrival_ns = first_arrival_ns  # the earliest so far, as the file gives it
         # A window counts from the first arrival. If that is found only in a later piece, the wrong jobs have been left out of the
         # earlier ones, and the table must be read again by a builder that is told ``first_arrival_ns``.
         self.has_window_moved = False
@@ -85,9 +88,9 @@ class TraceBuilder:
         self._order = _Columns()  # the sort keys of jobs that arrive together
         self._extra_columns: defaultdict[str, list[Cells]] = defaultdict(list)  # the columns that are no field, by header
         self._templates: dict[str, tuple[int, Template]] = {}  # the repr of a template -> (its number, the template)
-        self._owners: dict[str, int] = {}  # the number of each
+        self._owners: dict[str, int] = {}  # an owner -> its number
         # The warnings about rows, by their text. Each says "N of M rows". M is ``_read_count``, plus the rows that were skipped after the
-        # check that gave the warning. Only that second part is stored as ``rows``.
+        # check that gave the warning. Only that second part is stored as ``rows``, since a piece need not have made every check.
         self._warnings: dict[str, RowWarning] = {}
         self._left_out: list[WorkTotals] = []
         self._after_E2: Edges = None
@@ -95,7 +98,7 @@ class TraceBuilder:
 
     def add(self, frame: Frame, order: Sequence[str] = ()) -> None:
         """Take the jobs of a frame. The numbers in the fields ``order`` decide between jobs that arrive together."""
-        self._frame = frame
+        self._frame = frame  # ``build`` takes the file's name and its set of fields from the last piece
         if len(frame):
             self._add_jobs(frame, order)
         self._left_out += [skipped_totals(each, self._context) for each in frame.skipped]
@@ -128,6 +131,7 @@ class TraceBuilder:
         columns["owner_J"] = np.take(owners, columns["owner_J"])
         self._columns.extend(columns, kept)
         self._amounts.extend(jobs.amounts, kept)
+        # The keys are reversed because ``np.lexsort`` sorts by its last key first.
         self._order.extend({field: frame.numbers(field) for field in reversed(order)}, kept)
         self._add_extra_columns(frame, kept)
         self._kept_count += len(frame.lines[kept])
@@ -135,13 +139,17 @@ class TraceBuilder:
             raise ValueError(f"{frame.location(-1)}: there are too many jobs; expected at most {PODS_MAX:,} (use --window)")
 
     def _rows_to_keep(self, frame: Frame, jobs: JobColumns) -> Any:
-        """Return an index for the jobs that may be selected, and account for the others."""
+        """Return an index for the jobs that may be selected, and account for the others.
+
+        The index is ``WHOLE_TABLE`` if the frame is no piece, a slice of all rows if there is no window, and otherwise an array of rows.
+        """
         window = self._selection.window
         if not frame.is_piece:
             return WHOLE_TABLE
         if window is None:
             return slice(None)
         origin_ns = origin_of(jobs.first_arrival_ns)
+        # ``self.first_arrival_ns`` is still that of the earlier pieces. If time 0 differs now, so does the start of the window.
         if window[0] and self._read_count and origin_ns != origin_of(self.first_arrival_ns):
             self.has_window_moved = True
         times = _times(jobs.by_name, origin_ns)
@@ -152,6 +160,7 @@ class TraceBuilder:
         return np.flatnonzero(is_kept_J)
 
     def _add_extra_columns(self, frame: Frame, kept: Any) -> None:
+        """Store the kept jobs' cells of the extra columns. Those columns still have the rows that the format's reader has removed."""
         if frame.extra_columns is None:
             return
         rows = np.arange(len(frame)) if frame.original_rows is None else frame.original_rows
@@ -239,6 +248,7 @@ def _check_across_pieces(name_J: Any, size_J: Any, arrival_J: Any) -> None:
         raise NeedsAllRows("the arrivals span over 10 years")
     if name_J.dtype.kind != "S":  # the jobs are numbered, not named
         return
+    # The Pods of a job "a" are named "a.0", "a.1" and so on, so only a name with a dot can equal that of a Pod.
     may_equal_pod_name = size_J.max() > 1 and (name_J.view(np.uint8) == ord(".")).any()
     if may_equal_pod_name or has_repeats(name_J):
         raise NeedsAllRows("names may repeat")
@@ -265,7 +275,8 @@ def _per_pod(resource: str, amount_J: Any, size_J: Any, is_total: bool) -> Any:
     if not is_total:
         return amount_J if size_J.max() == 1 else np.repeat(amount_J, size_J)
     unit = WHOLE if resource == SHARE_RESOURCE else SPLIT_UNITS.get(resource, 1)
-    # Split in whole units, such as cores, unless that would leave a Pod with nothing. Whole GPUs are never divided.
+    # Split in whole units, such as cores. If the amount is no multiple of the unit, or a Pod would get nothing, split in millicores or
+    # bytes instead. Whole GPUs are never divided, even if they are counted in thousandths.
     has_enough_units_J = (amount_J >= unit * size_J) | (resource == SHARE_RESOURCE)
     unit_J = np.where((amount_J % unit == 0) & has_enough_units_J, unit, 1)
     units_per_pod_J, remainder_J = np.divmod(amount_J // unit_J, size_J)

@@ -18,11 +18,12 @@ ROWS_MAX = 30_000_000
 # The lower-case texts that count as an empty cell.
 EMPTY = frozenset(("", "-", "–", "—", "na", "n/a", "nan", "nat", "<na>", "null", "none"))
 OPTIONAL_FIELDS = ("name", "priority", "gpu_model", "labels", "time_limit")  # other tables often mean something else by these
+# A plain number with a decimal point, such as -12, .5 or 1.5e-3.
 _NUMBER = re.compile(r"[-+]?(\d{1,30}\.?\d{0,30}|\.\d{1,30})([eE][-+]?\d{1,2})?")
-# A number with thousands separators, such as 1,234,567.8. Group 1 is the separator.
+# A number with thousands separators, such as 1,234,567.8. Group 1 is the separator, and the decimal mark must differ from it.
 _GROUPED = re.compile(r"[-+]?[1-9]\d{0,2}([.,' \xa0\u202f’])\d{3}(\1\d{3})*((?!\1)[.,]\d+)?")
 _AMBIGUOUS = re.compile(r"[-+]?[1-9]\d{0,2}[.,]\d{3}")  # such as 1,234: the mark may be a decimal mark or a thousands separator
-_FRACTION = re.compile(r"[-+]?\d+([.,])\d+")
+_FRACTION = re.compile(r"[-+]?\d+([.,])\d+")  # such as 0,5; group 1 is the mark
 
 
 class Column(NamedTuple):
@@ -54,6 +55,7 @@ class Row:
         """Return the number in a cell (or in ``text``, a part of it), or None if it is not a number. Raises ValueError if ambiguous."""
         text = (self.cells.get(field, "") if text is None else text).replace("−", "-")
         if _AMBIGUOUS.fullmatch(text):
+            # The file's decimal mark decides. If that is unknown, a point is a decimal mark unless ``point_may_group``.
             mark = text[-4]
             if not self.decimal_mark and (mark == "," or self.point_may_group):
                 raise self.error(field, f"an unambiguous number: write {text.replace(mark, '')} or {text}0")
@@ -73,5 +75,5 @@ def decimal_mark(cells: Iterable[str]) -> str:
         if fraction := _FRACTION.fullmatch(cell):
             marks.add(fraction[1])
         elif (grouped := _GROUPED.fullmatch(cell)) and grouped[1] in ".,":
-            marks.add("." if grouped[1] == "," else ",")
+            marks.add("." if grouped[1] == "," else ",")  # the decimal mark is the one that does not group
     return marks.pop() if len(marks) == 1 else ""

@@ -1,6 +1,7 @@
 """The column ``after`` of a trace, which names the jobs that must end before a job may start.
 
 The dependencies are an array ``after_E2`` with a row for each edge: (job, job that must end first). It is None if there are no edges.
+A job is given by its row in the table. An array with the suffix ``_J`` has an entry per job.
 """
 
 import re
@@ -15,7 +16,8 @@ from kubesim.workload.traces.tables import Frame, Warn
 
 Edges = NDArray[np.int64] | None
 _SEPARATOR = re.compile(r"[\s,;|]+")
-_NO_JOB = re.compile(r"""[][(){}'"]*(-1(\.0+)?)?[][(){}'"]*|set\(\)""")  # an empty list, or SWF's -1
+# A word that names no job: only brackets and quotes, as in [], perhaps around the -1 of the Standard Workload Format, or Python's set().
+_NO_JOB = re.compile(r"""[][(){}'"]*(-1(\.0+)?)?[][(){}'"]*|set\(\)""")
 CYCLE_NAMES_MAX = 6
 
 
@@ -25,8 +27,8 @@ class _JobNames:
     def __init__(self, frame: Frame, names: Sequence[str], namespaces: Sequence[str]) -> None:
         self._frame = frame
         self._namespaces = namespaces
-        self._rows_by_text = _rows_by_name(frame.texts("name").tolist())
-        self._rows_by_name = _rows_by_name(names)
+        self._rows_by_text = _rows_by_name(frame.texts("name").tolist())  # as written, such as "Job_7"
+        self._rows_by_name = _rows_by_name(names)  # as made valid, such as "job-7"
 
     def rows_in(self, row: int, cell: str) -> Iterator[int]:
         """Yield the rows that the cell of ``row`` names. The whole cell may be one name that has spaces."""
@@ -34,6 +36,7 @@ class _JobNames:
             if word not in self._rows_by_text and _NO_JOB.fullmatch(word):
                 continue
             rows = self._rows_by_text.get(word) or self._rows_by_name.get(word) or self._rows_of_variant(row, word)
+            # Jobs in different namespaces may share a name. The one in the namespace of ``row`` is preferred.
             rows = [each for each in rows if self._namespaces[each] == self._namespaces[row]] or rows
             if len(rows) != 1:
                 problem = f"{word!r} is in several other namespaces" if rows else f"no job is named {word!r}"
@@ -74,7 +77,7 @@ def _reject_cycles(frame: Frame, edges: Sequence[tuple[int, int]], names: Sequen
     try:
         sorter.prepare()
     except CycleError as error:
-        cycle = error.args[1][::-1]
+        cycle = error.args[1][::-1]  # graphlib lists each job before the one that waits for it
         chain = " after ".join(names[row] for row in cycle[:CYCLE_NAMES_MAX]) + (" ..." if len(cycle) > CYCLE_NAMES_MAX else "")
         raise frame.row(cycle[0]).error("after", f"no cycle, and there is one: {chain}") from None
 

@@ -17,6 +17,7 @@ ARCHIVE_SUFFIXES = r"(\.(gz|bz2|xz|zst|zip|tar|tgz))*"
 _TABLE = re.compile(rf"(?i).*\.(csv|tsv|swf|sacct|parquet|sqlite|sqlite3|db){ARCHIVE_SUFFIXES}")
 _SUFFIXES = re.compile(rf"(?i)(\.(csv|tsv|swf|sacct|parquet|sqlite|json|txt))?{ARCHIVE_SUFFIXES}$")
 # Text near the start of a file that identifies the formats of Batsim and Philly, the Standard Workload Format, or Slurm's sacct.
+# In that order, these are a JSON key, a comment such as "; MaxProcs: 128", and a first line with a header such as "JobID|".
 _TRACE_SIGNATURES = re.compile(
     rb'(?m)"(subtime|nb_res|submitted_time)"\s*:|^;\s*Max(Procs|Nodes|Jobs):|\A(?i:.*\b(jobid|jobidraw|submit)\|)'
 )
@@ -37,6 +38,8 @@ def is_trace(source: object) -> bool:
         if not path.is_dir():
             return _is_trace_file(path)
         entries = _entries(path)
+        # A table with a known name, or a Parquet data set, makes the folder a trace. Any other table does so only if there are no
+        # manifests beside it.
         has_manifests = any(each.suffix in (".yaml", ".yml", ".json") and not _is_trace_file(each) for each in entries)
         has_jobs = any(_stem(each) in POD_FILES and _TABLE.fullmatch(each.name) for each in entries)
         return has_jobs or bool(parquet_files(path)) or (not has_manifests and bool(_candidates(path)))

@@ -2,7 +2,7 @@
 
 The input is a ``Frame``: a table with one row per job, whose columns have standard field names such as "arrival" and "cpu".
 An array with the suffix ``_J`` has an entry per job, and a *piece* is a frame with only some rows of a long table.
-Times are in nanoseconds; MISSING marks an empty cell, and NEVER an unlimited time.
+Times are in nanoseconds; MISSING marks an empty cell, and NEVER an unlimited time. GPUs are counted in thousandths, and WHOLE is one GPU.
 """
 
 import re
@@ -27,8 +27,8 @@ from kubesim.workload.traces.trace import NEVER, PODS_MAX, Template
 DAY_NUMBERS = (40_000, 50_000)  # how a spreadsheet stores the dates from 2009 to 2036
 GPU_MILLI = "gpu_milli"
 BASE_UNITS = {"cpu": "m", "memory": "b", "gpu": ""}  # millicores, bytes and GPUs
-_NEGATIVE = re.compile(r"-[\d.]*[1-9]")
-BAD_SHARE_MAX = 0.05  # of the rows, for each kind of fault
+_NEGATIVE = re.compile(r"-[\d.]*[1-9]")  # the start of a number below zero, such as "-0.5" but not "-0"
+BAD_SHARE_MAX = 0.05  # the largest fraction of the rows that may be left out for any one reason
 
 
 class JobColumns(NamedTuple):
@@ -91,7 +91,7 @@ def set_job_totals(frame: Frame, per_node: Collection[str]) -> None:
     nodes_J = np.fmax(frame.numbers("nodes"), 1)
     for field, unit in BASE_UNITS.items():
         if field in frame:
-            if unit and frame.as_floats(field) is None:  # quantities such as 4Gi
+            if unit and frame.as_floats(field) is None:  # quantities such as 4Gi must become numbers before they are multiplied
                 frame.set(field, values.amounts(frame, field), unit)
             count_J = nodes_J if field in per_node else tasks_J
             frame.set(field, frame.numbers(field) * count_J, frame.unit(field))
@@ -104,6 +104,7 @@ def skip_bad_rows(frame: Frame) -> None:
         if is_bad_J.mean() <= BAD_SHARE_MAX:
             frame.skip(is_bad_J, f"jobs {what}")
         else:
+            # The bad rows of a piece may still be few in the whole table. If this is the whole table, they stay, and cause an error.
             frame.require_all_rows(f"many are jobs {what}")
 
     skip_if_few(values.is_empty(frame, "arrival"), "whose arrival is empty")
@@ -134,13 +135,14 @@ def _resolve_units(frame: Frame, context: ReadContext, fields: Collection[str] =
 def _check_arrivals(frame: Frame, times_J: Any, first_ns: int) -> None:
     """Raise ValueError for arrivals that are probably not in seconds. ``first_ns`` is the earliest in the whole table so far."""
     origin_ns = origin_of(first_ns)
-    if origin_ns >= TIME_NS_MAX:
+    if origin_ns >= TIME_NS_MAX:  # even the first arrival is so large that it was clipped
         raise frame.row(0).error("arrival", "seconds; for milliseconds, name the column arrival_ms or map it with a unit")
     frame.require("arrival", times_J <= origin_ns + SPAN_NS_MAX, "a time within 10 years of the start")
     # Reject times that look like a spreadsheet's dates, which are fractional numbers of days.
     first_day, last_day = DAY_NUMBERS
     are_in_day_range = first_day <= first_ns // SECOND and times_J.max() // SECOND < last_day
     look_like_days = are_in_day_range and (times_J % MILLISECOND).any()  # some have more than three decimals
+    # Only bare numbers can be day numbers. A piece does not decide it, since later arrivals may be outside the range.
     if look_like_days and not frame.unit("arrival") and frame.row(0).number("arrival") is not None:
         frame.require_all_rows("the arrivals may be day numbers")
         raise frame.row(0).error("arrival", "a timestamp in place of a spreadsheet's day number; for seconds, name the column arrival_s")
@@ -154,7 +156,7 @@ def _durations(frame: Frame, arrival_J: Any) -> Any:
     if "end" in frame and (duration_J == MISSING).any():
         start_J = values.times_ns(frame, "start")
         end_J = values.times_ns(frame, "end")
-        lacks_start_J = (start_J == MISSING) | (start_J == 0)
+        lacks_start_J = (start_J == MISSING) | (start_J == 0)  # batch systems write 0 for an unknown time
         span_J = end_J - np.where(lacks_start_J, arrival_J, start_J)
         uses_span_J = (duration_J == MISSING) & (end_J != MISSING)
         frame.require("end", ~uses_span_J | ((span_J >= 0) & (span_J <= SPAN_NS_MAX)), expected)
@@ -170,7 +172,10 @@ def _time_limits(frame: Frame) -> Any:
 
 
 def _sizes(frame: Frame) -> tuple[Any, Any]:
-    """Return the number of Pods of each job, and whether they are a gang, which must start together."""
+    """Return the number of Pods of each job, and whether they are a gang, which must start together.
+
+    Without a cell for "gang", a job that is split over "nodes" is a gang, and one with "instances" is not.
+    """
     if "nodes" in frame and "instances" in frame:
         titles = " and ".join(repr(frame.headers[field][0]) for field in ("instances", "nodes"))
         raise ValueError(f"{frame.source}: columns {titles} both give the number of Pods; expected one")
@@ -184,6 +189,7 @@ def _amounts(frame: Frame, size_J: Any) -> dict[str, Any]:
     for field in ("cpu", "memory"):
         if field in frame:
             frame.warn_about_rows(values.is_empty(frame, field), f"no {field}, so the Pod requests none")
+    # With "nodes", a cell has the total of a job, so the limit for one node is multiplied.
     gpus_max = trace_rows.GPUS_MAX * (int(size_J.max()) if "nodes" in frame else 1)
     milli_J = frame.convert(["gpu", "gpu_milli"], lambda row: trace_rows.gpu_milli(row, gpus_max), np.int64)
     if "nodes" in frame:
@@ -232,6 +238,7 @@ def _reject_names_of_pods(frame: Frame, row_by_key: dict[tuple[str, str], int], 
     for (namespace, name), row in row_by_key.items():
         other_job, _, pod_index = name.rpartition(".")
         other_row = row_by_key.get((namespace, other_job)) if pod_index.isdecimal() else None
+        # The other job must have a Pod with this index. The only Pod of a job has no index in its name.
         if other_row is not None and size_J[other_row] > max(int(pod_index), 1):
             raise frame.row(row).error("name", f"a name that differs from those of the Pods of {frame.location(other_row)}")
 

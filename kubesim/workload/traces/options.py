@@ -91,6 +91,7 @@ def _constant(name: str, text: str) -> Constant:
     if not text or name in ("name", "after"):
         raise ValueError(f"the constant for {name} is {text!r}; expected a value, for a field other than name and after")
     parts = _AMOUNT.fullmatch(text)
+    # The constant stays text unless it is a number, its field is numeric, and its unit (if any) is one that the field accepts.
     if parts is None or (name not in _UNITS and name != "instances") or parts[2].lower() not in ("", *map(str.lower, _UNITS.get(name, ()))):
         return Constant(text)
     return Constant(float(parts[1]), _column_with_unit(name, parts[2]).unit)
@@ -103,6 +104,7 @@ def _column_with_unit(name: str, text: str) -> Column:
     units = _UNITS.get(name, ())
     parts = _UNIT.fullmatch(text)
     factor_text, unit = parts.groups(default="1") if parts else ("", "")  # a missing factor is 1
+    # The pattern also matches factors such as "1.2.3" and ".", which are no numbers.
     if parts and factor_text.count(".") <= 1 and factor_text != ".":
         factor = float(factor_text)
         if unit == "%" and MACHINE_FRACTION in units:
@@ -177,6 +179,7 @@ class ReadContext:
         decimal_marks = set()
         for grid in grids:
             frame = to_frame(grid, layout, self.warn, self.mapping)
+            # Each piece guesses its own decimal mark. If the guesses differ, only the whole table can decide.
             decimal_marks.add(frame.decimal_mark)
             if len(decimal_marks) > 1:
                 frame.require_all_rows("only some rows show the decimal mark")
@@ -199,7 +202,7 @@ class ReadContext:
             nodes = self.target()
         elif self.target is None and "size" not in self.machine:
             nodes = []
-        else:  # a number of nodes of the default size, for which one stands
+        else:  # with a number of nodes or with ``size=fit``, one node of the default size stands for all
             nodes = from_count(1)
         statuses = {id(node["status"]): node["status"] for node in nodes}.values()  # a status that nodes share is parsed only once
         return sorted({amounts_of(status.get("allocatable")).get(GPU if resource == "gpu" else resource, 0) for status in statuses} - {0})

@@ -139,6 +139,7 @@ def _read(source: Source, name: str | None, context: ReadContext, selection: Sel
     module = _format_module(content, name)
     folder_nodes = _folder_nodes(folder, module, context) if folder and context.needs_nodes else []
     if folder_nodes:
+        # The folder's nodes then give the size of a machine, and the format's reader need not derive any.
         context.target = lambda: folder_nodes
     if module in NON_TABLE_FORMATS and (context.mapping.columns or context.mapping.ignored):
         context.warn(f"{content.name}: this format has no columns to map, so only constants such as cpu=const:2 apply")
@@ -153,6 +154,7 @@ def _read(source: Source, name: str | None, context: ReadContext, selection: Sel
             raise ValueError(f"{error}, since {reason}") from None
     except ValueError as error:
         # No guess from the headers would find Alibaba's units: hundredths of a core, and fractions of a machine's memory.
+        # So if a required column is missing and the user has chosen neither a format nor columns, check whether the rows are Alibaba's.
         needs_guesses = not name and not context.mapping.columns and "is missing" in str(error)
         if needs_guesses and any(re.match(alibaba_batch.ROW_START, line) for line in content.head):
             raise ValueError(
@@ -161,7 +163,7 @@ def _read(source: Source, name: str | None, context: ReadContext, selection: Sel
             ) from None
         raise
     trace.nodes = folder_nodes or trace.nodes
-    if "size" in context.machine and not trace.nodes:
+    if "size" in context.machine and not trace.nodes:  # the user has asked for ``size=fit``
         trace.nodes = common.fitting_nodes(trace, context.warn)
     return trace
 
@@ -238,6 +240,7 @@ def read_openb(nodes: str | Path, pods: str | Path, limit: int | None = None) ->
     builder = TraceBuilder(ReadContext(lambda _: None), Selection())
     builder.add(frame)
     trace = builder.build(with_share_resource=False)  # a fraction of a GPU is then only a label, and no request
+    # The builder has sorted the jobs by arrival in the same way. Restore the file's own times, which it may have shifted to start at 0.
     order = np.argsort(created_ns, kind="stable")
     trace.arrival_ns_J = created_ns[order]
     trace.deletion_ns_P = np.where(deleted_ns == values.MISSING, NEVER, deleted_ns)[order]
@@ -279,6 +282,7 @@ def replay(kernel: Kernel, send: Callable[[Request], Any], stays: Sequence[Trace
             number, trace_pod = pending
             send(create("pods", trace_pod.pod["metadata"]["namespace"], trace_pod.pod))
             if trace_pod.gone_ns is not None:
+                # Every Pod exists for at least a second, even if its recorded deletion is earlier.
                 heapq.heappush(departures, (max(trace_pod.gone_ns, trace_pod.come_ns + SECOND), number))
             pending = next(arrivals, None)
         while departures and departures[0][0] <= now_ns:

@@ -92,7 +92,10 @@ def in_window(selection: Selection, times: Times, origin_ns: int) -> NDArray[np.
 
 
 def _bounds(selection: Selection, origin_ns: int) -> tuple[int, int]:
-    """Return the window relative to the trace's time 0."""
+    """Return the window relative to the trace's time 0.
+
+    An end of more than 10 years (``SPAN_NS_MAX``) is a timestamp on the file's clock, on which the trace's time 0 is ``origin_ns``.
+    """
 
     def relative(time_ns: int) -> int:
         is_timestamp = time_ns > SPAN_NS_MAX  # or else it counts from the start of the trace
@@ -134,9 +137,9 @@ def _run_times(times: Times) -> Ints:
 
 def _remaining_at(times: Times, from_ns: int) -> tuple[Times, Ints]:
     """Return the jobs' times with everything before ``from_ns`` deducted, and how much of each duration had elapsed by then."""
-    age_K = np.maximum(from_ns - times.arrival_ns_J, 0)
+    age_K = np.maximum(from_ns - times.arrival_ns_J, 0)  # the time since the job arrived: it first waited, and then ran
     done_K = np.maximum(age_K - times.recorded_wait_ns_J, 0)
     duration_K, limit_K = (np.where(each == NEVER, NEVER, each - done_K) for each in (times.duration_ns_J, times.time_limit_ns_J))
     wait_K = np.maximum(times.recorded_wait_ns_J - age_K, 0)
     remaining = Times(times.arrival_ns_J, wait_K, duration_K, limit_K, times.done_ns_J + done_K)
-    return remaining, np.where(duration_K == NEVER, 0, done_K)
+    return remaining, np.where(duration_K == NEVER, 0, done_K)  # a job without a duration counts as no work

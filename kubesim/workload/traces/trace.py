@@ -97,7 +97,7 @@ class Trace:
     name_J: Any  # strings, ASCII bytes, or the numbers N of the default names "pod-N"
     objects: list[Object] | None  # the Pods as they were given to the constructor; None if the trace was read from a table
     is_pod_per_core: bool  # whether a job has one Pod per core; nodes then need a Pod limit of at least their core count
-    deletion_ns_P: Any  # when each Pod is deleted, or None if all are left to finish
+    deletion_ns_P: Any  # when each Pod is deleted, or NEVER; None if all are left to finish
     after_E2: Edges = None  # a row (job, job that must end before it starts) for each dependency, or None if there are none
     inelastic: "Trace | None" = None  # the trace that ``elastic`` has made this one from
 
@@ -132,6 +132,7 @@ class Trace:
     @cached_property
     def first_pod_J(self) -> Any:
         """The index of each job's first Pod."""
+        # If each job has one Pod, both arrays are 0, 1, 2, ..., and can be shared.
         return self.job_P if self.pod_count == self.job_count else self.size_J.cumsum() - self.size_J
 
     @cached_property
@@ -179,6 +180,7 @@ class Trace:
     def work(self) -> Work:
         """Return each job's total request of CPUs and GPUs, and its duration."""
         amounts = dict(zip(self.resources, self.requests_PR.T))
+        # ``SHARE_RESOURCE``, if the trace has it, counts whole GPUs as well as shares, so the two must not be added.
         gpu_milli_P = np.maximum(amounts.get(GPU, 0) * WHOLE, amounts.get(SHARE_RESOURCE, np.zeros(self.pod_count, np.int64)))
         if self.pod_count == self.job_count:
             return Work(amounts[CPU], gpu_milli_P, self.duration_ns_J)
@@ -271,7 +273,10 @@ class Trace:
         return self._copy_with(nodes=nodes)
 
     def take(self, jobs: Any, arrival_ns: Any = None, duration_ns: Any = None, names: Sequence[str] | None = None) -> Self:
-        """Return the jobs with these indices, which may repeat, and optionally with new arrivals (ascending), durations and names."""
+        """Return the jobs with these indices, which may repeat, and optionally with new arrivals (ascending), durations and names.
+
+        With new durations, the trace has no recorded deletions and no dependencies. With new arrivals, no job has run before time 0.
+        """
         jobs = np.asarray(jobs, np.int64)
         changes = {field.name: getattr(self, field.name)[jobs] for field in fields(self) if field.name.endswith("_J")}
         size_J = changes["size_J"]
@@ -348,6 +353,7 @@ class Trace:
     def refreshed(self) -> "Trace":
         """Return a trace that reflects any changes that the caller has made to the list ``stays``."""
         # ``stays`` is cached, so it is in ``vars`` only if it has been used. A copy has no cache, and so gives the unchanged list.
+        # Pod objects that were given to the constructor may have been edited in place, which no comparison would show.
         if "stays" in vars(self) and (self.objects is not None or self.stays != self._copy_with().stays):
             return Trace(self.nodes, self.stays)
         return self
@@ -392,6 +398,7 @@ def memory_text(amount_bytes: int) -> str:
 
 
 def _defaults(job_count: int) -> dict[str, Any]:
+    """Return the values of the fields that a new ``Trace`` may omit."""
     zero_J = np.broadcast_to(np.int64(0), job_count)
     absent = dict.fromkeys(("objects", "deletion_ns_P", "others", "read"))
     return {**absent, "is_pod_per_core": False, "left_out": (), "recorded_wait_ns_J": zero_J, "done_ns_J": zero_J, "row_J": zero_J}

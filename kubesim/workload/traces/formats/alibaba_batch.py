@@ -59,6 +59,7 @@ def _grids(content: Content, context: ReadContext) -> tuple[Sequence[str], Itera
     grids = content.grids(COLUMNS)
     first = next(grids)
     header = first.header
+    # If neither kubesim nor the user's mapping knows the titles, the first row of data may still show which year's columns these are.
     are_titles_known = matches(content) or context.mapping.columns
     if not are_titles_known and (implied := _header_of([column[0] for column in first.columns])):
         context.warn(f"{first.source}:{first.header_line}: the header is unknown; taking the columns as {', '.join(implied)}")
@@ -105,7 +106,7 @@ def _parse_task(task: str) -> tuple[int | None, list[int]]:
     if parts is None:
         return None, []
     number, *earlier = map(int, (parts[1] + parts[2]).split("_"))
-    return number, [each for each in earlier if each != number]
+    return number, [each for each in earlier if each != number]  # a task cannot wait for itself
 
 
 def _read_task_graphs(frame: Frame, has_dependencies: NDArray[np.bool_], context: ReadContext) -> None:
@@ -113,6 +114,7 @@ def _read_task_graphs(frame: Frame, has_dependencies: NDArray[np.bool_], context
     job_codes = frame.factorized("job")[0]  # an integer per row, equal for the tasks of one job
     # ``tasks`` has (number, numbers that it depends on) for each distinct task name, and ``task_codes`` gives each row's index in it.
     task_codes, tasks = frame.distinct(["task"], lambda row: _parse_task(row.cells.get("task", "")))
+    # A task's number is unique only within its job, so ``row_by_task`` is keyed by (job code, task number).
     rows = list(zip(job_codes.tolist(), task_codes.tolist()))
     row_by_task = {(job, tasks[task][0]): row for row, (job, task) in enumerate(rows)}
     earlier_rows = {
@@ -136,7 +138,7 @@ def _drop_incomplete(frame: Frame) -> None:
     memory = frame.numbers("memory")
     has_ended = (end > 0) & (end >= start) & ~np.isin(frame.texts("status"), ("Waiting", "Ready"))
     is_valid = (frame.numbers("cpu") >= 0) & (memory >= 0) & (frame.numbers("instances") >= 1)
-    is_valid &= (memory <= 1) | (frame.unit("memory") != MACHINE_FRACTION)
+    is_valid &= (memory <= 1) | (frame.unit("memory") != MACHINE_FRACTION)  # a fraction cannot exceed one machine
     frame.set("arrival", start, frame.unit("arrival"))  # a negative time is before the trace began
     frame.skip(~(has_ended & is_valid), "tasks without an end, instances or valid requests")
 

@@ -52,6 +52,7 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
         pod_priority = (priority == 0).astype(int)  # Azure's priority 0 is the high one
         columns = {"name": name, "owner": tenant, "priority": pod_priority, "cpu": cores[type_index], "memory": memory[type_index]}
         row_numbers = piece.rows_before + np.arange(1, len(name) + 1)
+        # A VM without an end has NaN there, and so gets an empty duration: it never finishes.
         frame = new_frame(content.name, row_numbers, piece, **columns, arrival=arrival, duration=np.maximum(end - arrival, 0))
         frame.headers |= HEADERS
         frame.skip(hosted_ids[type_index] != vm_type, f"requests of types that machineId {machine} does not host")

@@ -68,6 +68,7 @@ def fitting_nodes(trace: Trace, warn: Warn) -> list[Object]:
             (term,) = affinity["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]["nodeSelectorTerms"]
             labels[MODEL_LABEL] = term["matchExpressions"][0]["values"][0]
         label_sets[repr(labels)] = labels
+    # The initial value makes 100 the least number of nodes in a set.
     largest_gang = int(trace.size_J.max(where=trace.gang_J, initial=100))
     count = min(largest_gang, NODES_MAX // len(label_sets))
     nodes: list[Object] = []
@@ -97,6 +98,7 @@ def new_frame(source: str, lines: Any, piece: Piece = WHOLE_TABLE, **columns: An
 
 def json_frame(source: str, piece: Piece, keys: Mapping[str, str]) -> Frame:
     """Return the frame of a piece of JSON rows. ``keys`` has the JSON key of each field, which messages then name."""
+    # In a piece of JSON, each item of ``chunks`` is (line number, object).
     lines, rows = zip(*piece.chunks)
     frame = new_frame(source, lines, piece)
     for field, key in keys.items():
@@ -145,7 +147,10 @@ def set_dependencies(frame: Frame, earlier_rows: Mapping[int, Sequence[int | Non
 
 
 def set_time_limits(frame: Frame, run_seconds: Any, limit_seconds: Any) -> None:
-    """Set the jobs' time limits. A limit below the recorded run time is increased to it, so that the job runs as long as it really did."""
+    """Set the jobs' time limits. A limit below the recorded run time is increased to it, so that the job runs as long as it really did.
+
+    A limit of 0 or less means that the job has none.
+    """
     is_short = (limit_seconds > 0) & (limit_seconds < run_seconds)
     frame.warn_about_rows(is_short, "the job ran past its time limit, which is raised to its run time")
     frame.set("time_limit", np.where(is_short, run_seconds, np.where(limit_seconds > 0, limit_seconds, np.nan)))

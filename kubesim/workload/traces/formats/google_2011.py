@@ -75,14 +75,16 @@ def _task_ids(frame: Frame) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
 
 
 def _add_events(frame: Frame, tasks: TaskEvents) -> None:
+    """Add the events of a frame to ``tasks``, with their times in seconds since the trace began. Infinity is after its end."""
     time_us = frame.numbers("time")
     event = values.integers(frame, "event", SUBMIT, UPDATE_RUNNING, default=-1)
     frame.require("time", time_us >= 0, "a whole number")
     frame.require("event", event >= 0, "a whole number")
     seconds = np.where(time_us > AFTER_END_US, np.inf, np.maximum(time_us - START_US, 0) / 1e6)
+    # The events of one frame are sorted below, but they cannot be put before those of an earlier piece.
     if seconds.min() < tasks.latest_seconds:
         frame.require_all_rows("the events are not in order of time")
-    has_requests = ~np.isnan(frame.numbers("cpu"))
+    has_requests = ~np.isnan(frame.numbers("cpu"))  # a task's last event with requests is the row that will stand for it
     tasks.add(np.argsort(time_us, kind="stable"), *_task_ids(frame), frame.lines, seconds, event, has_requests)
 
 

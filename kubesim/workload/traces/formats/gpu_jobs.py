@@ -55,6 +55,7 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
             _split_over_nodes(frame, context)
         if "memory_per_pod" in frame and "memory" not in frame:
             frame.set("memory", frame.numbers("memory_per_pod") * np.fmax(frame.numbers("nodes"), 1), "gb")
+        # Timestamps need no unit, so warn only if the first arrival is a bare number.
         if len(frame) and not frame.unit("arrival") and frame.row(0).number("arrival") is not None:
             context.warn(f"{frame.source}: the times have no stated unit, and are read as seconds (set another with --column)")
         if "owner" not in frame:

@@ -1,5 +1,7 @@
 """Read the job log of Microsoft's Philly GPU cluster. Each job becomes a gang with one Pod for each server of its last attempt.
 
+Here an *attempt* is the log's own term: one run of a job in the real cluster, with its start, its end and the GPUs that it used.
+
 ``read_trace`` calls ``matches`` to detect the format, and ``read`` to convert the file to a ``Frame``: a table of jobs whose columns
 have kubesim's standard field names, such as "arrival" and "cpu".
 """
@@ -83,11 +85,11 @@ def _durations(frame: Frame, attempts: _Attempts, log_end: float) -> Any:
     """Return each job's total run time in seconds, or NaN if it has no timed attempt."""
     job_A, start_A, end_A = attempts
     # A job's last attempt that has a start but no end was still running when the log ended.
-    is_last_A = np.diff(job_A, append=-1) != 0
+    is_last_A = np.diff(job_A, append=-1) != 0  # a job's attempts are adjacent, so its last is where ``job_A`` changes
     is_unfinished_A = np.isnan(end_A) & ~np.isnan(start_A) & is_last_A
     frame.warn_about_rows(np.isin(np.arange(len(frame)), job_A[is_unfinished_A]), "the job was still running, and ends with the log")
     run_A = np.where(is_unfinished_A, log_end, end_A) - start_A
-    is_timed_A = run_A >= 0
+    is_timed_A = run_A >= 0  # false for NaN, which a missing start or end gives
     counts = np.bincount(job_A[is_timed_A], minlength=len(frame))
     sums = np.bincount(job_A[is_timed_A], weights=run_A[is_timed_A], minlength=len(frame))
     return np.where(counts > 0, sums, np.nan)

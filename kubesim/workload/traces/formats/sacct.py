@@ -60,6 +60,8 @@ FALLBACKS = {  # sacct's headers for each field, the preferred one first
 IGNORED_HEADERS = ("JobName", "ExitCode", "NTasks", "MaxRSS", "TotalCPU", "CPUTime", "CPUTimeRAW", "Cluster", "Group", "UID", "GID")
 # A file must have at least one field of each group.
 REQUIRED = (("arrival",), ("duration", "end"), ("cpu", "asked_cpu", "allocated", "requested"))
+# sacct may print several columns for one field, such as JobID and JobIDRaw. As fallbacks they do not conflict, and since they are also
+# listed as ignored, those that are not chosen cause no warning.
 LAYOUT = Layout(ignored_headers([*FALLBACKS, *IGNORED_HEADERS]), REQUIRED, FALLBACKS)
 FREE_TEXT = (  # the columns that may contain the separator "|"
     "jobname",
@@ -76,6 +78,7 @@ TIME_PLACEHOLDERS = ("unknown", "unlimited", "partition_limit", "invalid")  # wh
 # Prefixes of the trackable resources (TRES) that need no warning, because they are modelled or are not requests.
 UNREPORTED_TRES = ("billing", "energy", "vmem", "pages", "fs/", "ic/", "cpu", "mem", "node", "gres/gpu")
 SPLITS_MAX = 1000  # the most ways to split a row that are tried when its free text contains the separator "|"
+# A timestamp, a duration such as 1-02:03:04, an empty cell, or a word in place of a time.
 _TIME_CELL = re.compile(r"(?i)[\d:T .+Z-]*|none|" + "|".join(TIME_PLACEHOLDERS))
 _CELL_PATTERNS = {  # what a valid cell of each field looks like
     **dict.fromkeys(("arrival", "start", "end", "duration", "time_limit"), _TIME_CELL),
@@ -83,7 +86,7 @@ _CELL_PATTERNS = {  # what a valid cell of each field looks like
     **dict.fromkeys(("allocated", "requested"), re.compile(r"(\S+=\S+)?")),
     "state": re.compile(r"[A-Z_+]*( by \d+)?"),
 }
-_FIELDS = {header_key(title): column.field for title, column in FALLBACKS.items() if column}
+_FIELDS = {header_key(title): column.field for title, column in FALLBACKS.items() if column}  # a normalised header -> its field
 # A number, a suffix, and "c" (per core) or "n" (per node). The suffix is binary even where an export spells Slurm's M as MB.
 _AMOUNT = re.compile(r"(\d+(?:\.\d+)?(?:[eE][+-]?\d\d?)?)(?: ?([KMGTP])(?:i?B)?)?([cn?]?)")
 
@@ -118,7 +121,7 @@ def _rejoin_free_text(cells: list[str], header: Sequence[str], where: str) -> li
     """Repair a row that has more cells than the header, because sacct does not quote a "|" in free text.
 
     Try each way to assign the surplus bars to the free-text columns, and keep the one in which the other cells are valid. Raises ValueError
-    if several are valid and disagree.
+    if several are valid and disagree. If none is valid, the cells are returned unchanged, and a later step rejects the long row.
     """
     free_text_columns = [index for index, title in enumerate(header) if title in FREE_TEXT]
     fields = {index: _FIELDS[title] for index, title in enumerate(header) if title in _FIELDS}
@@ -130,6 +133,7 @@ def _rejoin_free_text(cells: list[str], header: Sequence[str], where: str) -> li
         # Each column takes the next cell, and one more for each bar that it contains.
         remaining_cells = iter(cells)
         row = ["|".join(islice(remaining_cells, 1 + extra_bars.count(index))) for index in range(len(header))]
+        # The only possible split is taken without a check, so that a bad cell in it gets its own error later.
         if len(choices) == 1 or all(pattern.fullmatch(row[index]) for index, pattern in patterns.items()):
             plausible_rows[tuple(row[index] for index in fields)] = row
     if len(plausible_rows) > 1 or len(choices) == SPLITS_MAX:
@@ -207,6 +211,7 @@ def _totals(row: Row) -> tuple[float, float, float, float]:
     cores = _count(row, "cpu") or allocated.get("cpu") or _count(row, "asked_cpu") or requested.get("cpu", 0)
 
     gpus = _gpus(allocated) or _gres_gpus(row, "gres")
+    # If there is a list of allocated resources and it has no GPUs, the job did not get those in its requested TRES.
     if not gpus and not allocated:
         gpus = _gpus(requested)
     if not gpus:
@@ -217,7 +222,7 @@ def _totals(row: Row) -> tuple[float, float, float, float]:
     multiplier = {"c": cores, "n": nodes}.get(per, 1)
     tres = allocated or requested
     memory_bytes = tres.get("mem") or req_mem_bytes * multiplier
-    return nodes, cores, gpus, min(memory_bytes, trace_cells.AMOUNT_MAX + 1)  # capped just above the valid range
+    return nodes, cores, gpus, min(memory_bytes, trace_cells.AMOUNT_MAX + 1)  # a huge amount stays invalid, but cannot overflow
 
 
 def _resources(row: Row, field: str) -> dict[str, float]:
@@ -244,6 +249,7 @@ def _gpus(amounts: dict[str, float]) -> float:
 
 def _gres_gpus(row: Row, field: str) -> int:
     """Return the GPUs in a list such as gpu:v100:2. AllocGRES has a job's total, and ReqGRES its request per node."""
+    # Each match is "gpu", an optional ":model", and ":count".
     return sum(map(int, re.findall(r"gpu(?::[^:,(]+)?:(\d+)", row.cells.get(field, ""))))
 
 

@@ -94,14 +94,18 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
         _set_names_and_dependencies(frame, reads_dependencies, context.warn)
         if memory_unit != MACHINE_FRACTION:
             bytes_per_core = int(values.amounts(frame, "memory").max(initial=bytes_per_core))
+        # The trace gets the nodes of the last piece, for which the largest request of the whole log is known.
         nodes = _nodes(content, bytes_per_core, context) if context.needs_nodes else ()
         yield ParsedJobs(frame, nodes, is_pod_per_core=True)
 
 
 def _keep_jobs_that_ran(frame: Frame) -> None:
+    """Set each job's number of Pods to its allocated processors, or else the requested ones, and leave out the jobs that did not run."""
     allocated = frame.numbers("instances")
     status = frame.numbers("status")
     frame.set("instances", np.where(allocated > 0, allocated, frame.numbers("asked")))
+    # A run time of 0 may be a real, very short run. It means that the job never started only if the job was cancelled, or if it has no
+    # allocated processors and did not complete. Unlike ``<= 0``, ``~(... > 0)`` is also true for NaN, which is an unknown value.
     got_nothing = ~(allocated > 0) & (status != COMPLETED)
     frame.skip((frame.numbers("duration") == 0) & ((status == CANCELLED) | got_nothing), "jobs that never started")
     has_run = (frame.numbers("duration") >= 0) & (frame.numbers("instances") > 0) & (frame.numbers("arrival") >= 0)
@@ -114,7 +118,7 @@ def _set_names_and_dependencies(frame: Frame, reads_dependencies: bool, warn: Wa
         deduplicate_names(frame)
         frame.warn_about_rows(has_preceding, "the job's dependency on another is not modelled without --column after=true")
         return
-    preceding_rows = _preceding_rows(frame)
+    preceding_rows = _preceding_rows(frame)  # this needs the job numbers as written, before repeats are renamed
     deduplicate_names(frame)
     set_dependencies(frame, preceding_rows, warn)
     has_think_time = has_preceding & (frame.numbers("think_time") > 0)

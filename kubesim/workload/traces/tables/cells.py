@@ -35,6 +35,7 @@ class Cells:
             # A float32 is converted through its text, so that 0.1 does not become 0.10000000149.
             return cls(array=values.astype(str).astype(float) if values.dtype == np.float32 else values)
         if isinstance(values, np.ndarray) and values.dtype.kind == "m":  # timedelta64
+            # NaT becomes "nan", which counts as an empty cell. A negative time stays a bare number.
             values = [f"{seconds!r}s" if seconds >= 0 else str(seconds) for seconds in (values / np.timedelta64(1, "s")).tolist()]
         elif isinstance(values, np.ndarray):  # the dtype kind "M" is datetime64
             values = (np.datetime_as_string(values, "us") if values.dtype.kind == "M" else values).tolist()
@@ -77,6 +78,7 @@ class Cells:
 
     def texts(self) -> Iterator[str]:
         """Yield each cell without surrounding blanks."""
+        # A compact chunk is ASCII without blanks, so its cells need no stripping.
         parts = (chunk.split(JOINER) if is_compact(chunk) else map(str.strip, chunk.split(JOINER)) for chunk in self.joined())
         return chain.from_iterable(parts)
 
@@ -101,7 +103,7 @@ class Cells:
         if self.array is not None:
             numbers, codes = np.unique(self.array, return_inverse=True)
             texts = list(map(_text, numbers.tolist()))
-        elif self.chunks and (numbered := number_cells(JOINER.join(self.chunks))):
+        elif self.chunks and (numbered := number_cells(JOINER.join(self.chunks))):  # compiled, for ASCII without blanks
             codes, texts = numbered
         else:
             index: dict[str, int] = defaultdict(count().__next__)  # each new text gets the next number
@@ -124,6 +126,7 @@ def _in_chunks(texts: list[str]) -> list[str]:
 
 
 def _text(value: Any) -> str:
+    """Return a value as a CSV file would have it: 3.0 is "3", None is "", a list is its items, and a dict is "key=value" words."""
     if isinstance(value, float):
         return str(int(value)) if value.is_integer() and abs(value) < 1e16 else str(value)
     if isinstance(value, bytes):  # text from a Parquet file that does not mark it as such

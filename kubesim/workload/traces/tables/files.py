@@ -26,7 +26,11 @@ _NO_DATA = re.compile(r"(?i)(^|/)(__MACOSX|readme|licen[sc]e)")  # members of an
 
 
 class TableFiles:
-    """Reads the files of one table, any number of times. Raises ValueError if they are damaged or too large."""
+    """Reads the files of one table, any number of times. Raises ValueError if they are damaged or too large.
+
+    ``progress`` is called with a line of text that says how much has been read. Each pass over the files has its own ``InputReader``,
+    which decompresses them and counts their bytes, both as stored and as unpacked.
+    """
 
     def __init__(self, path: str | Path, progress: Warn) -> None:
         self._name = source_name(path)
@@ -52,6 +56,7 @@ class TableFiles:
         """
         for file in self._files(_reader(self._progress, is_held_whole)):
             for block in text_blocks(file.chunks, file.name, cut_after, _line_count):
+                # The last line of a part must not run into the first line of the next.
                 lacks_line_end = len(self._paths) > 1 and not block.endswith("\n")
                 yield block.replace(JOINER, "\ufffd") + "\n" * lacks_line_end  # JOINER is reserved as the separator of stored cells
 
@@ -129,6 +134,7 @@ def _line_count(chunk: bytes) -> int:
 
 
 def _reader(progress: Warn, is_held_whole: bool = False) -> InputReader:
+    """Return a reader that stops at ``BYTES_MAX``. A table that is read in pieces may also be ``EXPANSION_MAX`` times its stored size."""
     expansion_max = 0 if is_held_whole else EXPANSION_MAX
     return InputReader(BYTES_MAX, expansion_max, lambda member: not _NO_DATA.search(member.as_posix()), progress, takes_any_zip=True)
 

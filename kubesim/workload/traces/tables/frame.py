@@ -117,6 +117,7 @@ class Frame:
     def as_floats(self, field: str) -> Any:
         """Return a column as floats if it has only simple numbers. Return None if it must be parsed cell by cell."""
         cells = self.cells[field]
+        # Where a point may separate thousands, "1.234" may be 1234, which a plain conversion to float would get wrong.
         may_group = self.decimal_mark == "," or (not self.decimal_mark and self.point_may_group)
         return None if may_group and cells.has(".") else cells.as_floats
 

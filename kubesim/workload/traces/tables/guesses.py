@@ -4,6 +4,8 @@ A guess is never applied. It goes into an error or a warning, as an option ``--c
 
 A *field* is kubesim's name for what a column means, such as "arrival". A *demand* is a column that looks like a request or a number of
 Pods. A *bare* number has no unit. ``found`` always maps each field that is known so far to its column.
+The unit "machine" means a fraction of one machine. To find a time or a demand, a header's words are joined in lower case, without a
+unit, and then matched against patterns: "Run Time (ms)" is "runtime".
 """
 
 import re
@@ -35,7 +37,7 @@ class TitledColumn(NamedTuple):
 
 
 Found = Mapping[str, TitledColumn]
-Demands = Mapping[TitledColumn, str]
+Demands = Mapping[TitledColumn, str]  # a column -> the field that it probably gives
 _FILLER_WORDS = (  # words that may surround the name of a resource in a header
     "(?:n|nb|no|nr|num|number|of|count|cnt|req|requests?|requested|required|demand|plan|alloc|allocated|total|per|job|pod|task|size|vm|amount)"
 )
@@ -58,7 +60,7 @@ _HINTS = {  # field -> a pattern for any part of a header
     "arrival": "submi|arriv",
     "duration": "duration|elapsed|run.?time",
     "gpu": "gpu|[gt]res",
-    "cpu": r"(?<!%)cpu|(?<!s)core",
+    "cpu": r"(?<!%)cpu|(?<!s)core",  # neither "%cpu" nor "score"
     "memory": "mem",
     "nodes": "nodes|node.?(?:count|num)",
 }
@@ -66,11 +68,14 @@ _NO_IDENTIFIER = "(?!(?:node|instance|worker|replica|inst)$)"  # as a whole head
 # Words that may end the header of a time, as in "created_at".
 _TIME = "(?:time|timestamp|ts|date|datetime|at|on)"
 TIME_HEADERS = {  # field -> patterns for a header without its unit, the likeliest first
+    # A word for submitting, or a short form such as "qtime". Failing that, a start, or any plain time such as "timestamp".
     "arrival": (rf".*(?:submi|arriv|creat|queued|enqueue|release).*|(?:sub|q|c){_TIME}", rf".*(?:start|begin|launch).*|(?:job)?{_TIME}|t"),
     "duration": (
+        # The lookahead rules out requested, estimated, CPU and waiting times. The second pattern is looser, and has no such check.
         r"(?!.*(?:req|limit|max|est|pred|cpu|gpu|wait|queue)).*(?:duration|(?:run|running|real)time|exec|elapsed|length|servicetime|lifetime|wallclock).*",
         r".*(?:duration|runtime|wall|burst|processing).*|dur|run|len",
     ),
+    # The lookahead rules out words that merely contain "end", such as "suspended".
     "end": (rf"(?!.*(?:pend|spend|depend)).*(?:end|ended|finish|stop|complet|delet|terminat)(?:ed|ion)?{_TIME}?",),
     "start": (r".*(?:start|begin|launch).*",),
 }
@@ -81,6 +86,7 @@ VALUE_PATTERNS = {  # for a table without a header: field -> patterns for the ce
     "duration": (_CLOCK,),
     "end": (_MOMENT,),
     "start": (_MOMENT,),
+    # Typical core counts, then fractions below 1, then any whole number below 100.
     "cpu": (r"2|4|8|12|16|20|24|28|32|36|40|48|64|96|128|256", r"0?\.\d+", r"[1-9]\d?"),
 }
 # A date that is not in ISO form, as in 05/01/2024, 5-Jan-2024 or Fri Jan 5. The formats that are tried on it have "{}" for the time of day.
@@ -125,12 +131,16 @@ def advice(found: Found, missing: Sequence[Sequence[str]] = (), unknown: Sequenc
     One field of each ``missing`` group is still needed, and is looked for among the ``unknown`` columns. ``demands`` gives the probable
     field of some columns; the field "ignore" marks a column whose field another column has already.
     """
+    # First choose the columns. ``chosen`` has those that the options will map, by field, and ``ignored`` those that they will skip. If
+    # several demands have the same field, the first is chosen. ``remarks`` is the text that precedes the options.
     chosen: dict[str, TitledColumn] = {}
     ignored = [found[field] for field in _unusable_fields(found)]
     for column, field in demands.items():
         if field == "ignore" or chosen.setdefault(field, column) != column:
             ignored.append(column)
     remarks = ""
+    # A count of machines is the field "nodes", over which the requests are split. A count of tasks, as Slurm has it, is packed onto nodes
+    # by "tasks_per_node". Mapping that field to the count of tasks itself puts all the tasks of a job on one node.
     if _has_words(chosen, "instances", "node|host|machine|server") and _splits_totals({**found, **chosen}):
         chosen["nodes"] = chosen.pop("instances")
     elif _has_words(chosen, "instances", "tasks"):
@@ -148,6 +158,7 @@ def advice(found: Found, missing: Sequence[Sequence[str]] = (), unknown: Sequenc
         return "no column looks like one of these; name them, as in --column arrival=HEADER"
 
     # Each chosen column gets the unit that its header names or its values suggest. Known columns may need a unit too.
+    # A field gets an option exactly if it is in ``units``, even with the unit "".
     units = {field: _unit_in_header(column.title, field) for field, column in chosen.items()}
     columns = {**found, **{field: column._replace(unit=units[field]) for field, column in chosen.items()}}
     units |= doubtful_units(columns)
@@ -156,6 +167,7 @@ def advice(found: Found, missing: Sequence[Sequence[str]] = (), unknown: Sequenc
         unit = units.get(field, "")
         if field in units:
             options.append(option(column, field, unit))
+        # Say how bare numbers will be read if their unit is a guess: from the values, or the default of seconds.
         if not column.unit and (unit or field in ("arrival", "duration")) and _sample(column).size:
             remarks += f"with the options below, {assumption(column, field, unit)}; "
     if columns.keys() & ("nodes", "tasks_per_node"):
@@ -183,7 +195,10 @@ def assumption(column: TitledColumn, field: str, unit: str = "") -> str:
 
 
 def is_impossible(numbers: np.ndarray, field: str) -> np.ndarray:
-    """Return which bare numbers cannot be in the field's default unit."""
+    """Return which bare numbers cannot be in the field's default unit.
+
+    That is memory of less than 1 MiB, or a time of more than 10 years. Unix times of arrival count from the earliest. Any cpu is possible.
+    """
     if field == "memory":
         return (numbers > 0) & (numbers < UNITLESS_MEMORY_BYTES_MIN)
     origin = unix_origin(numbers) if field == "arrival" else 0
@@ -196,7 +211,7 @@ def unix_origin(numbers: np.ndarray) -> float:
     Among Unix times since 2001, a 0 stands for an unknown time. Among smaller numbers, it shows that they count from the trace's start.
     """
     earliest: float = np.min(numbers, where=numbers > 0, initial=np.inf)
-    least_plausible = 1e9 if 0 in numbers else SPAN_SECONDS_MAX
+    least_plausible = 1e9 if 0 in numbers else SPAN_SECONDS_MAX  # 1e9 is the Unix time of September 2001
     return earliest if least_plausible < earliest < UNIX_MILLISECONDS_MIN else 0
 
 
@@ -211,14 +226,18 @@ def option(column: TitledColumn, field: str, unit: str = "") -> str:
 
 
 def demand_columns(header: Sequence[str], unknown: Iterable[TitledColumn], supplied: Set[str]) -> dict[TitledColumn, str]:
-    """Return the field of each unknown column that looks like a request or a number of Pods which no other column supplies."""
+    """Return the field of each unknown column that looks like a request or a number of Pods which no other column supplies.
+
+    ``header`` has all titles of the table, and ``supplied`` the fields that already have a column or a constant.
+    """
     patterns = {field: pattern for field, pattern in REQUEST_HEADERS.items() if field not in supplied}
-    if supplied & {"nodes", "count"}:
+    if supplied & {"nodes", "count"}:  # these also give a number: of a job's Pods, and in a table of nodes of equal nodes
         patterns.pop("instances", None)
     if supplied.isdisjoint(REQUEST_FIELDS):  # then a resource without a name, such as "res_0", is taken for processors
         patterns["cpu"] += "|res(?:ources?)?0?"
     first_words = Counter(word for title in header for word in _words(title)[:1])
-    prefix = "".join(word for word, count in first_words.items() if 2 * count > len(header))  # that most headers share
+    # The first word that more than half of the headers share, such as "slurm" in slurm_id and slurm_cpus, or else "".
+    prefix = "".join(word for word, count in first_words.items() if 2 * count > len(header))
     demands: dict[TitledColumn, str] = {}
     for column, field in product(unknown, patterns):
         key = _without_unit(column.title, field)
@@ -268,6 +287,8 @@ def listed_amounts(column: TitledColumn, field: str) -> TitledColumn:
 def doubtful_units(found: Found) -> dict[str, str]:
     """Return the unit that the values suggest for each column without one, where that is not the default."""
     units: dict[str, str] = {}
+    # ``clock_unit`` is the unit of the arrivals, given or guessed. They are judged first, since other times tend to share their unit.
+    # In ``units``, "" means that the default is plausible. A column that has a unit or a factor gets no entry.
     clock_unit = found["arrival"].unit if "arrival" in found else ""
     for field in ("arrival", "duration", "cpu", "memory"):
         if field in found and not found[field].unit and found[field].factor == 1:
@@ -276,9 +297,10 @@ def doubtful_units(found: Found) -> dict[str, str]:
     # A clock that starts near 0 probably has the unit of the durations.
     if units.get("arrival") == "" and units.get("duration") and (_sample(found["arrival"]) < SPAN_SECONDS_MAX).any():
         clock_unit = units["arrival"] = units["duration"]
+    # If memory is a fraction of a machine and every cpu is below 1, cpu is probably such a fraction too.
     if units.get("memory") == "machine" and "cpu" in units and 0 < _sample(found["cpu"]).max(initial=0) < 1:
         units["cpu"] = "machine"
-    if "duration" in units:
+    if "duration" in units:  # the time from start to end is better evidence than the size of the values
         units["duration"] = _unit_of_spans(found, clock_unit) or units["duration"] or _unit_of_long_jobs(found)
     return {field: unit for field, unit in units.items() if unit not in ("", "B", "s")}
 
@@ -287,7 +309,7 @@ def _unit_of_values(found: Found, field: str, clock_unit: str) -> str:
     """Return the unit or the date format that the values of one column suggest, or "" if the default is plausible."""
     column = found[field]
     values = _sample(column)
-    if not values.size:
+    if not values.size:  # no positive bare numbers, so the column may have clock times or dates
         if field == "duration" and any(re.fullmatch(r"\d+:\d\d", text) for text in column.cells.head.texts()):
             return "sec"  # MM:SS
         return date_format(column.cells) if field == "arrival" else ""
@@ -300,12 +322,14 @@ def _unit_of_values(found: Found, field: str, clock_unit: str) -> str:
         return "MiB" if unit == "KiB" and _has_words(found, field, "req_mem|mem_req") else unit  # as Slurm names and counts it
     if field == "cpu":
         return "m" if median >= 500 and not (values % 50).any() else ""
+    # The field is a time. If some are over 10 years as seconds, milliseconds are the last resort.
     unit_if_too_long = "ms" if is_impossible(column.cells.as_floats, field).any() else ""
     if field == "arrival":
         # Unix times are close together for their size. Large times that are not count from the trace's start, in the next finer unit.
         if median >= UNIX_MILLISECONDS_MIN and _median(abs(values - median)) > median / 5:
             median *= 1000
         return unix_time_unit(median) or unit_if_too_long
+    # The field is the duration. It shares a fine unit with the arrivals, or else gets one in which a typical job is not absurdly long.
     if clock_unit in ("ms", "us", "ns"):
         return clock_unit
     if median > 100 * WEEK_SECONDS:
@@ -313,6 +337,7 @@ def _unit_of_values(found: Found, field: str, clock_unit: str) -> str:
     are_whole_thousands = not (values % 1000).any() and len(set(values)) > 10  # whole seconds, written as milliseconds
     if median > WEEK_SECONDS or are_whole_thousands:
         return "ms"
+    # Many small numbers with decimals, such as 0.25 and 1.5, are more likely hours than seconds.
     is_mostly_fractions = len(values) >= ROWS_MIN and (values % 1 > 0).mean() > 0.5
     return "h" if median < 5 and is_mostly_fractions else unit_if_too_long
 
@@ -377,6 +402,7 @@ def _first_text(cells: Cells) -> str:
 
 def _words(title: str) -> list[str]:
     """Return the words of a header in lower case. A capital begins a word, except within a unit such as GiB."""
+    # For example, "reqMemGiB" gives "req", "mem" and "gib". A percent sign is a word of its own.
     return re.findall(r"[^\W_]+|%", re.sub(r"(?<=[a-z])(?<![KMGT]i)(?=[A-Z])", " ", title).lower())
 
 
@@ -401,6 +427,7 @@ def _has_amounts(cells: Cells, field: str) -> bool:
     """
     harmless = r"[01](\.0)?" if field == "instances" else r"0(\.0)?"
     _, distinct_texts = cells.factorized
+    # A cell counts if it begins with a digit or a point, is not harmless, and does not end in "n" or "c".
     return any(re.match(rf"(?!{harmless}$|.*[nc]$)[\d.]", text) for text in distinct_texts)
 
 
@@ -442,6 +469,7 @@ def _likely_columns(found: Found, missing: Sequence[Sequence[str]], free: list[T
     is_headless = all(column.title.isdecimal() for column in free)
     patterns, matching = (VALUE_PATTERNS, _matching_values) if is_headless else (TIME_HEADERS, _matching_headers)
 
+    # Take the columns that match the field's first pattern that any column matches, and return whether there are any.
     def choose(field: str) -> bool:
         for pattern in patterns.get(field, ()):
             if matches := matching(free, field, pattern):
@@ -458,6 +486,7 @@ def _likely_columns(found: Found, missing: Sequence[Sequence[str]], free: list[T
                 chosen["duration"] = spans
                 free.remove(spans[0])
     fields = {*found, *chosen}
+    # With an end but no start, the duration would count from the arrival, and so include the wait.
     if "end" in fields and fields.isdisjoint(("duration", "start")):
         choose("start")
     return chosen

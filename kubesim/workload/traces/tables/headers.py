@@ -75,6 +75,7 @@ def to_frame(grid: Grid, layout: Layout, warn: Warn, mapping: ColumnMapping = Co
     columns = _titled_columns(grid)
     mapping = _with_numbers_resolved(columns, layout, mapping, warn, where)
     found, conflicts, unused = _match(columns, layout, mapping, where)
+    # The layout maps a header to None if its column is to be skipped without a warning.
     ignored_keys = {header_key(title) for title, column in layout.columns.items() if column is None}
     unknown = [column for column in unused if column.title and header_key(column.title) not in ignored_keys]
     _check_columns(grid.header, layout, found, found.keys() | mapping.constants.keys(), unknown, conflicts, where)
@@ -151,7 +152,11 @@ def _with_numbers_resolved(columns: list[TitledColumn], layout: Layout, mapping:
 
 
 def drop_ignored_column_warnings(warnings: Iterable[str], used: Collection[str]) -> list[str]:
-    """Return the warnings, with the ``used`` columns removed from each list of ignored columns. A list left empty is dropped."""
+    """Return the warnings, with the ``used`` columns removed from each list of ignored columns. A list left empty is dropped.
+
+    A column that ``to_frame`` has called unknown may be read later after all, for example by the user's function that orders the batch
+    queue. Such a warning is ``UNKNOWN_COLUMNS`` followed by quoted titles, as in ``'a', 'b'``. Other warnings are returned unchanged.
+    """
     kept = []
     for warning in warnings:
         where, marker, column_list = warning.partition(UNKNOWN_COLUMNS)
@@ -182,10 +187,12 @@ def _match(
     conflicts = {}
     used = set()
 
+    # If a request's column has lists such as "cpu=8,mem=4G", ``listed_amounts`` picks out the field's amount. Other columns are unchanged.
     def use(column: TitledColumn, target: Column) -> None:
         found[target.field] = guesses.listed_amounts(column, target.field)._replace(unit=target.unit, factor=target.factor)
         used.add(column)
 
+    # An ignored column is given to the dummy field "ignore", which marks it as used.
     for name, target in [*mapping.columns, *((name, Column("ignore")) for name in mapping.ignored)]:
         if (column := _named_column(columns, name)) is None:
             raise ValueError(f"{where}: there is no column {name!r}; expected one of {guesses.titles(columns):.300}")
@@ -219,8 +226,8 @@ def _check_columns(
 ) -> None:
     """Raise one ValueError for all columns that are missing, conflict, or are unknown and look like demand, with options to mend them.
 
-    ``supplied`` has the fields that have a column or a constant. *Demand* is a request or a number of Pods. Ignoring such a column would
-    give results that are wrong but look plausible.
+    ``supplied`` has the fields that have a column or a constant. ``conflicts`` has a message for each further column of a field.
+    *Demand* is a request or a number of Pods. Ignoring such a column would give results that are wrong but look plausible.
     """
     missing = [group for group in layout.required if supplied.isdisjoint(group)]
     demands = guesses.demand_columns(header, unknown, supplied)
@@ -255,16 +262,16 @@ def _check_units(frame: Frame, found: Found, warn: Warn, where: str) -> None:
         if column.cells.as_floats is None:  # local dates, or durations such as 12:34
             expected = "an ISO timestamp or a format, or for a duration the unit sec (MM:SS) or min (HH:MM)"
             raise frame.row(0).error(field, f"{expected}; {guesses.advice(found)}")
-        is_impossible_J = guesses.is_impossible(column.cells.as_floats, field)
-        if is_impossible_J.any():
-            frame.require(field, ~is_impossible_J, f"{_EXPECTED_IN_DEFAULT_UNIT[field]}; {guesses.advice(found)}")
-        if not frame.rows_before:
+        is_impossible = guesses.is_impossible(column.cells.as_floats, field)
+        if is_impossible.any():
+            frame.require(field, ~is_impossible, f"{_EXPECTED_IN_DEFAULT_UNIT[field]}; {guesses.advice(found)}")
+        if not frame.rows_before:  # only the first piece warns
             remedy = guesses.option(column, field, unit)
             warn(f"{where}: column {guesses.assumption(column, field)}, but its values suggest another unit, as in {remedy}")
 
 
 def _decimal_mark(frame: Frame) -> str:
-    """Guess whether the table's numbers use "." or "," as the decimal mark."""
+    """Guess whether the table's numbers use "." or "," as the decimal mark. Return "" if they may use either, and do not show which."""
     columns = [column for field, column in frame.cells.items() if field not in NAME_FIELDS]
     may_use_commas = frame.point_may_group or any(column.has(",") or _has_dots_as_thousands_separators(column) for column in columns)
     if not may_use_commas:
@@ -283,9 +290,10 @@ def reject_totals_row(frame: Frame) -> None:
     last = frame.row(len(frame) - 1)
     # The non-zero numbers of the last row, by field.
     totals = {field: float(total) for field in last.cells if field not in NAME_FIELDS and (total := last.number(field))}
-    if len(totals) < 2:
+    if len(totals) < 2:  # a single number could equal the sum by chance
         return
     # The sum of a whole column includes the last row, so it is twice the total. The sum of only a piece of the column is less.
+    # A table of up to three rows is never rejected, since its last row may well be the sum of the others.
     if frame.is_piece and all(abs(_sum(frame, field)) <= 2.001 * abs(total) for field, total in totals.items()):
         frame.require_all_rows("a row may hold totals")
     if len(frame) > 3 and all(isclose(_sum(frame, field), 2 * total, rel_tol=1e-12) for field, total in totals.items()):

@@ -1,4 +1,7 @@
-"""Read a Parquet file, or a folder of them, as grids."""
+"""Read a Parquet file, or a folder of them, as grids.
+
+A ``Grid`` is a header and columns of unparsed cells. A long table yields several, called *pieces*, each with some consecutive rows.
+"""
 
 import re
 from collections.abc import Iterator
@@ -14,11 +17,12 @@ from kubesim.workload.traces.tables.grid import Grid, from_memory, in_pieces
 PARQUET = b"PAR1"  # the magic bytes at the start of a file
 BATCH_ROWS = 8192
 INDEX_COLUMNS = ("__index_level_", "__null_dask_index")  # what pandas and Dask add
+# The name of one file of a data set: "part-0.parquet" or the like, or 32 hexadecimal digits and a number.
 _PARQUET_PART = re.compile(r"(part[-._].*|[0-9a-f]{32}-\d+)\.parquet")
 
 
 class ParquetTable:
-    """The table in a file, or in the files of a data set."""
+    """The table in a file, or in the files of a data set. ``name`` is the path that the user gave: for a data set, its folder."""
 
     def __init__(self, source: Path | list[Path], name: str) -> None:
         self._name = name
@@ -29,6 +33,7 @@ class ParquetTable:
                 schema = file.schema_arrow
                 self._batches = file.iter_batches
             else:
+                # A subfolder such as "day=3" gives its rows a column "day" with the value 3.
                 folders = {"partitioning": "hive", "partition_base_dir": str(Path(name).expanduser())}
                 dataset = _import_arrow("pyarrow.dataset", name).dataset(list(map(str, source)), format="parquet", **folders)
                 schema = dataset.schema

@@ -3,9 +3,8 @@
 Each function has a fast path that converts a regular column with numpy. Any other column, including one with a bad cell, is converted
 cell by cell by ``traces/cells.py``, which defines the results and the error messages.
 
-The table is a trace of recorded jobs. A text column is stored in *chunks*:
-strings of many cells that are joined by ``JOINER``, a NUL character. ``frame.as_floats`` returns None unless a column has only plain
-numbers and empty cells, which become NaN.
+The table is a trace of recorded jobs. A text column is stored in *chunks*: strings of many cells that are joined by ``JOINER``, a NUL
+character. ``frame.as_floats`` returns None unless a column has only plain numbers and empty cells, which become NaN.
 """
 
 import re
@@ -24,8 +23,8 @@ MISSING = np.iinfo(np.int64).min  # the time of an empty cell
 TIME_NS_MAX = 2**62  # later times are clipped to it
 SPAN_NS_MAX = 10 * 365 * DAY  # no job or trace lasts longer, so a later time must be a Unix time
 FLOAT_DIGITS = 15  # the significant decimal digits of a float
-_TIMESTAMP = r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d(?:\.\d{1,6})?"
-_NAME_BYTES = b"abcdefghijklmnopqrstuvwxyz0123456789-\0"
+_TIMESTAMP = r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d(?:\.\d{1,6})?"  # such as 2024-05-01 09:30:00.5
+_NAME_BYTES = b"abcdefghijklmnopqrstuvwxyz0123456789-\0"  # the characters of a simple name, and ``JOINER``
 
 
 def times_ns(frame: Frame, field: str) -> Any:
@@ -66,7 +65,7 @@ def timestamps(cells: Cells) -> Any:
         return None
     # The suffix is "", "Z" or an offset such as "+02:00". Every cell must have that of the first.
     suffix, sign, offset_hours, offset_minutes = first.groups("")
-    chunk_pattern = re.compile(rf"(?:(?:{_TIMESTAMP}{re.escape(suffix)})?\0)*+")
+    chunk_pattern = re.compile(rf"(?:(?:{_TIMESTAMP}{re.escape(suffix)})?\0)*+")  # each cell is such a timestamp, or is empty
     if not all(chunk_pattern.fullmatch(chunk + JOINER) for chunk in cells.chunks):
         return None
     try:
@@ -99,9 +98,12 @@ def amounts(frame: Frame, field: str) -> Any:
     unit = frame.unit(field)
     value_of = quantity.milli_value if field == "cpu" else quantity.value
     if values is not None:
+        # Multiply by the millicores or bytes in one unit of the column. ``BYTE_UNITS`` turns a unit such as "gib" into the suffix "Gi".
         unrounded = _filled(values) * value_of(f"1{trace_cells.BYTE_UNITS.get(unit.lower(), unit)}")
+        # Less than 1 MiB of memory without a unit is a mistake. The slow path reports it, as it does an amount that is out of range.
         lacks_unit = field == "memory" and not unit and ((unrounded > 0) & (unrounded < trace_cells.UNITLESS_MEMORY_BYTES_MIN)).any()
         if not (lacks_unit or ((unrounded < 0) | (unrounded > trace_cells.AMOUNT_MAX)).any()):
+            # Round up, unless the amount differs from a whole number only by floating-point noise.
             nearest = np.rint(unrounded)
             is_nearly_whole = abs(unrounded - nearest) <= trace_cells.ROUNDING_TOLERANCE * unrounded
             return np.where(is_nearly_whole, nearest, np.ceil(unrounded)).astype(np.int64)
@@ -131,6 +133,7 @@ def names(frame: Frame, field: str) -> list[str]:
         # Surround each name with dashes. An empty name, or a leading, trailing or double dash, then shows up as "--".
         text = f"\0{chunk}\0".lower().replace("_", "-").replace(JOINER, "-\0-")
         chunk_names = text[3:-3].split("-\0-")  # without the two outer separators
+        # ``translate`` deletes the valid characters, so anything that is left is invalid.
         has_valid_characters = text.isascii() and not text.encode().translate(None, _NAME_BYTES)
         if not (has_valid_characters and "--" not in text and max(map(len, chunk_names)) <= 63):
             chunk_names = [
