@@ -17,6 +17,7 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.testing.rules import ADDRESSES, BINDING, CAPACITY, GENERATION, PHASES, REVISIONS, ROLLOUT, UIDS
 from kubesim.types import Object
 
+# A Pod may go only to a phase of the same or a higher rank.
 PHASE_ORDER = {"Pending": 0, "Unknown": 1, "Running": 1, "Succeeded": 2, "Failed": 2}
 
 
@@ -46,6 +47,7 @@ class Watchdog:
             self._created_uids.add(metadata["uid"])
         self._check_generation(request, obj)
         if request.resource == "pods":
+            # ``obj`` does not show whether the write has removed the Pod, so look up what is stored now.
             self._check_pod(meta.key_of(obj), self._apiserver.peek("pods", metadata["namespace"], metadata["name"]))
 
     def _check_generation(self, request: Request, obj: Object) -> None:
@@ -61,7 +63,7 @@ class Watchdog:
     def _check_pod(self, key: str, pod: Object | None) -> None:
         """Check a Pod against its previous state, and update the indexes. ``pod`` is None if it was deleted."""
         old = self._pods.pop(key, None)
-        if old is not None and (pod is None or meta.uid_of(old) != meta.uid_of(pod)):
+        if old is not None and (pod is None or meta.uid_of(old) != meta.uid_of(pod)):  # deleted, or created again under its name
             self._forget(key, old)
             old = None
         if pod is None:
@@ -205,6 +207,7 @@ def overcommitted(node: Object, pods: list[Object]) -> str:
         return f"{len(pods)} Pods of at most {allocatable['pods']}"
     used: Counter[str] = Counter()
     for pod in pods:
+        # An extended resource that the Pod gets through a ResourceClaim takes nothing from the node's allocatable amounts.
         from_devices = resources_from_devices(pod)
         used.update({name: amount for name, amount in requests(pod).items() if name not in from_devices})
     for name, amount in used.items():

@@ -88,7 +88,10 @@ class TrackedWorkload:
 
     @property
     def is_service(self) -> bool:
-        """Whether it should always have a ready Pod. A Job need not, and a DaemonSet's Pods go with their nodes."""
+        """Whether it should always have a ready Pod, whether or not a Service selects it.
+
+        A Job or a bare Pod need not, and a DaemonSet's Pods go with their nodes.
+        """
         is_daemon = any(owner["kind"] == "DaemonSet" for owner in self.owners.values())
         return not is_daemon and all(map(is_replaceable, self.initial.values()))
 
@@ -122,10 +125,11 @@ class TrackedWorkload:
 
 
 def _asked_for(owner: Object, alive_count: int) -> int:
-    """Return how many Pods a controller wants."""
+    """Return how many Pods a controller wants. ``alive_count`` is the number of alive Pods of its workload."""
     spec = owner["spec"]
     status = owner.get("status", {})
-    if owner["kind"] == "DaemonSet":  # its desired number alone would include the nodes that are down
+    if owner["kind"] == "DaemonSet":
+        # Its desired number includes the nodes that are down. So count its alive Pods, and those that it has yet to create.
         not_created = status.get("desiredNumberScheduled", 0) - status.get("currentNumberScheduled", 0)
         return int(alive_count + not_created)
     if owner["kind"] != "Job":
@@ -138,12 +142,16 @@ def _asked_for(owner: Object, alive_count: int) -> int:
 
 
 class Comparison:
-    """Follows the workloads of a cluster from the time of construction. They are named ``namespace/Kind/name``."""
+    """Follows the workloads of a cluster from the time of construction. They are named ``namespace/Kind/name``.
+
+    Each write updates the present state of a workload. ``start_over`` copies that state into the fields that describe the *start*
+    (``initial``, ``absent``, ``unready`` and the first entry of ``history``), and ``result`` compares the two.
+    """
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._down_nodes = {name for name, agent in cluster.parts.kubelets.nodes.items() if not agent.alive}
-        self._names: dict[str, str] = {}  # the workload of each controller, by its uid
+        self._names: dict[str, str] = {}  # the workload of each controller and of each Pod without one, by uid
         self._pods_by_node: defaultdict[str, dict[str, Object]] = defaultdict(dict)
         self._changed: set[str] = set()  # the workloads whose Pods or specs have changed since the start
         self.last_to_leave: dict[str, Object] = {}  # by node, the Pod that has disappeared from it most recently
@@ -264,12 +272,13 @@ def _compare(workload: TrackedWorkload, now_ns: int) -> Readiness:
         after=counts[-1],
         missing=max(wanted - counts[-1] - workload.absent - len(still_unready), 0),
         down_seconds=workload.seconds_below(1, now_ns),
-        minority_seconds=workload.seconds_below(counts[0] // 2 + 1, now_ns),
+        minority_seconds=workload.seconds_below(counts[0] // 2 + 1, now_ns),  # below a majority of the initial number
     )
 
 
 def _explain(readiness: Readiness, workload: TrackedWorkload, warnings: dict[str, Object]) -> None:
     """Fill in why Pods are missing. ``warnings`` has the last warning Event about each object, by its uid."""
+    # Leave out the Pods that were unready at the start, since they do not count as missing.
     not_ready = [pod for uid, pod in workload.alive.items() if uid not in workload.ready and uid not in workload.unready]
     pending = [pod for pod in not_ready if not node_of(pod)]
     events = [warnings[uid] for uid in workload.owners if uid in warnings]
@@ -277,8 +286,10 @@ def _explain(readiness: Readiness, workload: TrackedWorkload, warnings: dict[str
     active_sets = [owner for owner in workload.owners.values() if owner["kind"] == "ReplicaSet" and owner["spec"]["replicas"]]
     readiness.pending = min(len(pending), readiness.missing)
     readiness.is_refused = bool(refusals) and len(workload.alive) < readiness.wanted
+    # A Deployment has more than one ReplicaSet with replicas only during a rollout.
     readiness.is_rolling_out = len(active_sets) > 1
     gone = workload.gone()
+    # If a Pod exists and is not ready, it gives the reason. Otherwise the question is why no replacement was created.
     if not_ready:
         pod = (pending or not_ready)[-1]
         readiness.reason = why_not_ready(pod, warnings)

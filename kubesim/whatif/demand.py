@@ -3,7 +3,7 @@
 These commands count the Pods that a simulated cluster creates and schedules. Some workloads would get no Pods there, such as suspended Jobs
 and custom resources, and so would be missed. This module rewrites them so that they do, or reports them as uncounted.
 
-A workload is named by the key ``namespace/Kind/name``.
+The *demand* is here the Pods that the manifests will create. A workload is named by the key ``namespace/Kind/name``.
 """
 
 from collections.abc import Iterator
@@ -82,7 +82,7 @@ def scale_to_minimums(cluster: Cluster) -> None:
         if kind not in SCALABLE_KINDS:
             continue
         target = cluster.apiserver.peek(resource_of(cluster.apiserver, kind).name, namespace, object_name)
-        if target and 0 < replica_count(target) < minimum:
+        if target and 0 < replica_count(target) < minimum:  # the autoscaler leaves a workload with zero replicas alone
             cluster.scale(kind, object_name, minimum, namespace)
 
 
@@ -135,7 +135,10 @@ def _scaled_to_minimum(cluster: Cluster, obj: Object, resource: str, minimum: in
 
 
 def _made_schedulable(cluster: Cluster, obj: Object, path: str, is_applied: bool, demand: Demand) -> Object:
-    """Remove ``suspend``, scheduling gates and an unknown ``schedulerName``. A malformed workload is left for ``apply`` to reject."""
+    """Remove ``suspend``, scheduling gates and an unknown ``schedulerName``. A malformed workload is left for ``apply`` to reject.
+
+    ``path`` leads to the Pod template, as in "spec.template". The changes are recorded in ``demand.rewritten``.
+    """
     template = value_at(obj, path) if path else obj  # a bare Pod is its own template
     spec = value_at(template, "spec")
     if not isinstance(spec, dict):

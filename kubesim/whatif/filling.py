@@ -102,7 +102,10 @@ class Filler:
         return False
 
     def _has_started(self, copy: Copy) -> bool:
-        """Whether a copy has started. If it has not, record that as the reason why the filling ends."""
+        """Whether a copy has started. If it has not, record that as the reason why the filling ends.
+
+        A copy that no longer exists does not count as a failure.
+        """
         pod = self._latest(copy.pod)
         if pod is None or is_true(pod, "Ready") or pod["status"].get("phase") == "Succeeded":
             return True
@@ -117,6 +120,7 @@ class Filler:
         name = f"{name_of(template.pod)[:40].rstrip('.-')}-capacity-{number}"
         namespace = namespace_of(template.pod)
         pod = with_metadata(template.pod, name=name)
+        # As a StatefulSet does, create a claim from each claim template, and let it replace any volume of the same name.
         for claim in template.claims:
             claim_name = f"{name_of(claim)}-{name}"
             call(create(CLAIMS, namespace, {"metadata": {"name": claim_name}, "spec": claim["spec"]}))
@@ -128,13 +132,17 @@ class Filler:
         return created
 
     def _await_scheduling(self, pod: Object) -> tuple[Object, bool]:
-        """Run until a Pod is bound or finally unschedulable. Return its latest state, and whether it preempted other Pods."""
+        """Run until a Pod is bound or finally unschedulable. Return its latest state, and whether it preempted other Pods.
+
+        The first failed scheduling is final, unless the Pod has a nominated node and so waits for its victims to end, or has claims that
+        may yet be provisioned or allocated. Such a Pod is given up only when the cluster is idle, or after ``SCHEDULING_TIMEOUT_NS``.
+        """
         kernel = self._cluster.kernel
         deadline_ns = kernel.now_ns + SCHEDULING_TIMEOUT_NS
         has_claims = bool(claims_of_pod(pod) or pod["spec"].get("resourceClaims"))
         preempts = False
         while not node_of(pod) and not self._cluster.converged and kernel.now_ns < deadline_ns:
-            kernel.run_due(kernel.next_time())
+            kernel.run_due(kernel.next_time())  # advance to the next event
             pod = self._latest(pod) or pod
             is_unschedulable = status_of(pod, "PodScheduled") == "False"
             preempts |= is_unschedulable and "nominatedNodeName" in pod["status"]

@@ -1,7 +1,8 @@
 """The findings from which every what-if answer takes its sentence, its JSON and its exit status.
 
 A finding is one thing that goes wrong, such as a Pod that stays pending. A finding that lasts makes the answer harmful, which gives the
-exit status 1. One that ends by itself, such as a short interruption, makes it harmful only with the option ``strict``.
+exit status 1. One that ends by itself, such as a short interruption, makes it harmful only with the option ``strict``. ``outage``
+and ``capacity`` are always strict, and ``preflight`` has a rule of its own.
 """
 
 from collections import Counter
@@ -15,7 +16,11 @@ from kubesim.whatif.comparison import NO_CONTROLLER, Readiness
 
 
 class Harm(NamedTuple):
-    """How a sentence counts one kind of finding, as in "2 Pods left pending", and whether it lasts."""
+    """How a sentence counts one kind of finding, as in "2 Pods left pending", and whether it lasts.
+
+    ``lasts`` decides whether the finding is harmful without ``strict``. It is also False for two kinds that do not end by themselves: a
+    lost Pod, which has no controller and so cannot survive an eviction, and a condition that was not checked.
+    """
 
     noun: str
     effect: str
@@ -54,7 +59,7 @@ class Finding:
         message: What happens, and why.
         seconds: How long it takes to pass; None if it does not.
         count: The number of Pods, for ``pending``.
-        step: The scenario or step in which it happens, if the answer has several.
+        step: The part of the answer in which it happens, if there are several: one outage, one drain, or a step of ``preflight``.
         harmful: Whether it makes the answer harmful.
     """
 
@@ -87,7 +92,7 @@ def shortfalls(readiness: Mapping[str, Readiness]) -> Iterator[Finding]:
         if not each.missing:
             continue
         message = f"{each.after:,} of {format_count(each.wanted, 'Pod')} ready: {each.reason}"
-        if each.is_rolling_out and each.after >= each.before:
+        if each.is_rolling_out and each.after >= each.before:  # it has lost no ready Pod, and only the rollout does not end
             yield Finding("rollout", name, f"its rollout is stuck with {message}")
         elif each.pending:
             yield Finding("pending", name, message, count=each.pending)

@@ -33,7 +33,8 @@ from kubesim.workload.manifests import Manifest
 
 PODS_MAX = 100_000
 SENTENCE_END = re.compile(r"\.(?: |$)")  # not the dot in a name such as "nvidia.com/gpu"
-COUNTED_REASON = re.compile(r"(?:^|, )(\d+) (.*?)(?=, \d+ |$)")  # a number of nodes, and the text up to the next such number
+# A number of nodes, and the text up to the next such number. "2 Insufficient cpu, 3 Too many pods" has two matches.
+COUNTED_REASON = re.compile(r"(?:^|, )(\d+) (.*?)(?=, \d+ |$)")
 
 
 @dataclass(kw_only=True)
@@ -79,7 +80,10 @@ class Capacity(Answer):
         return f"{text}.{self._unchecked_sentence()}"
 
     def _other_findings(self) -> list[Finding]:
-        """Return the findings that the count does not explain."""
+        """Return the findings that the count does not explain.
+
+        If too few fit, the count already says that Pods are missing, and only a stuck rollout is worth mentioning besides.
+        """
         if self.fits >= self.required:
             return self.findings
         return [each for each in self.findings if each.kind == "rollout"]
@@ -183,6 +187,7 @@ def _running_replicas(cluster: Cluster, templates: Sequence[WorkloadTemplate], d
     counts = Counter(workload_of(cluster, pod) for pod in cluster.objects("pods") if is_active(pod) and node_of(pod))
     running = {}
     for template in templates:
+        # If the template is a ReplicaSet that stands for a custom workload, the running Pods belong to that workload.
         count = counts[demand.substitutes.get(template.workload, template.workload)]
         if count and kind_of(template.workload) in SCALABLE_KINDS:
             running[template.workload] = count
@@ -190,7 +195,11 @@ def _running_replicas(cluster: Cluster, templates: Sequence[WorkloadTemplate], d
 
 
 def _apply_and_compare(manifest: Manifest, demand: Demand, limit: int, cluster: Cluster) -> list[Finding]:
-    """Update the workloads that run already, add the Pods of the others, and return the workloads that then lack ready Pods."""
+    """Update the workloads that run already, add the Pods of the others, and return the workloads that then lack ready Pods.
+
+    ``manifest`` is as the user gave it, and ``demand`` is its rewritten form. The updates are real rollouts. The Pods of a new workload are
+    copies that a ``Filler`` creates, so no controller asks for them, and the comparison must be told to ``expect`` them.
+    """
     comparison = Comparison(cluster)
     templates = prepare_templates(cluster, demand.manifest)
     running = _running_replicas(cluster, templates, demand)
@@ -218,10 +227,11 @@ def _required(answer: Capacity, templates: Sequence[WorkloadTemplate], findings:
     """Return how many more Pods or sets the manifests need.
 
     If all their workloads got ready when the manifests were applied, the result is at most ``answer.fits``, so that the count and the
-    verdict agree.
+    verdict agree. Otherwise it is at least the number that did not get ready. For example, a Deployment whose replicas all run asks for
+    no new Pod, but requires one if the extra Pod of its rollout stays pending.
     """
     own = {template.workload for template in templates}
-    lacking = sum(each.count for each in findings if each.subject in own)  # the Pods that did not get ready
+    lacking = sum(each.count for each in findings if each.subject in own)  # each pending Pod, and 1 for any other finding
     # ``new`` is how many Pods or sets the manifests ask for beyond those that run already.
     if answer.unit == "set":
         new = 0 if answer.running else 1

@@ -1,7 +1,7 @@
 """Predict where Pods would be placed, using only the scheduling engine, without controllers or kubelets.
 
 ``whatif.plan`` uses a ``Forecast`` to try out many possible changes to a cluster's nodes. That is much cheaper than simulating the whole
-cluster, and each attempt can be undone. A *trial* is a block of tentative changes to the engine, which are undone unless they are kept.
+cluster, and each change can be undone. A *trial* is a block of tentative changes to the engine, which are undone unless they are kept.
 """
 
 from collections.abc import Iterable, Iterator
@@ -29,7 +29,8 @@ class Forecast:
     def _change(self) -> Iterator[Trial]:
         """Make a lasting change.
 
-        It runs as a trial that is kept, because only inside a trial does a moved Pod release the claims that it has reserved.
+        It runs as a trial that is kept, because only inside a trial does a moved Pod release the claims that it has reserved. Since it is
+        kept, it need not save the *selection state*: the engine's random number generator, and the node at which its next search starts.
         """
         with Trial(self._engine, restores_selection_state=False) as trial:
             yield trial
@@ -49,7 +50,7 @@ class Forecast:
         return self._engine.node(name)
 
     def pods(self, node: str) -> list[PodInfo]:
-        """Return the Pods on a node."""
+        """Return the Pods on a node, as the scheduler's records with their parsed specs."""
         return list(self._engine.pods_at(self._engine.row_of(node)).values())
 
     def movable(self, node: str) -> list[Object]:
@@ -66,8 +67,8 @@ class Forecast:
         node = template.named(name)
         self._engine.add_node(node)
         for resource, obj in template.companion_objects(node):  # such as the node's CSINode
-            self._engine.set_object(resource.partition(".")[0], obj)
-        for pod in daemons:
+            self._engine.set_object(resource.partition(".")[0], obj)  # the engine names resources without their API group
+        for pod in daemons:  # the same Pods are copied to many nodes, so each copy needs a uid of its own
             self.add_pod(with_field(pod, ("metadata", "uid"), f"{name}/{uid_of(pod)}"), name)
 
     def remove_nodes(self, names: Iterable[str]) -> list[Object]:
@@ -148,7 +149,7 @@ class Forecast:
 
 
 def _alone_and_pending(pod: Object) -> Object:
-    """Return a Pod without its node, its gang and its nomination."""
+    """Return a Pod without its node, its gang and its nomination, so that it can be scheduled afresh and on its own."""
     return without_field(without_field(as_pending(pod), ("spec", "schedulingGroup")), ("status", "nominatedNodeName"))
 
 

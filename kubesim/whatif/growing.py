@@ -43,7 +43,11 @@ ROLLOUT_TIMEOUT = "6h"
 
 
 class NodeAdditionSearch:
-    """The search for nodes to add. ``outcome(counts)`` simulates a choice on a copy of the cluster, and caches the result."""
+    """The search for nodes to add. ``outcome(counts)`` simulates a choice on a copy of the cluster, and caches the result.
+
+    ``apply`` changes the cluster on which it runs, and so does every method that calls it. The search therefore runs those methods through
+    ``runner.run``. Only the planner calls ``apply`` directly, to carry out the final choice.
+    """
 
     def __init__(self, cluster: Cluster, manifest: Manifest, pools: Sequence[Pool], spare: SpareCapacity, runner: SimulationRunner) -> None:
         self._cluster = cluster
@@ -51,6 +55,7 @@ class NodeAdditionSearch:
         self._spare = spare
         self._runner = runner
         self._pool_sizes = Counter(pool.name for pool in pools for node in cluster.objects("nodes") if pool.contains_node(node))
+        # The Pods before any manifest is applied, by uid. They tell the new Pods from the old ones later.
         self._initially_bound = {uid_of(pod): pod for pod in cluster.objects("pods") if node_of(pod)}
         self._initially_pending = {uid_of(pod) for pod in cluster.objects("pods") if not node_of(pod)}
         self.offers = offers_of(cluster, pools)
@@ -81,6 +86,7 @@ class NodeAdditionSearch:
         baseline = self.outcome(self.no_nodes)
         if not baseline.pending and not any(baseline.shortage):  # everything runs, and no requested spare capacity is missing
             return self.no_nodes
+        # This first use of ``supplies`` caches them in this process, so that the copies below inherit them.
         greedy = GreedyNodeChooser(self.offers, self.supplies, self._pool_sizes, self.outcome)
         counts, predicted = self._runner.run("searching for nodes to add", self._predict)
         simulated = self.outcome(counts)
@@ -162,6 +168,7 @@ class NodeAdditionSearch:
         workloads = {uid_of(pod): workload_of(self._cluster, pod) for pod in pods}
         outcome = cache(partial(self._predict_outcome, forecast, pods, workloads))
         start = GreedyNodeChooser(self.offers, self.supplies, self._pool_sizes, outcome).grow(self.no_nodes)
+        # A workload that stays incomplete even with the greedy choice must not raise the needs.
         runnable_pods = [pod for pod in pods if workloads[uid_of(pod)] not in outcome(start).reasons]
         needs = self._resource_needs(runnable_pods)
         best = self._search_cheaper(start, outcome, needs, self._prediction_budget(forecast, len(pods))).best
@@ -197,12 +204,16 @@ class NodeAdditionSearch:
             for offer, supply, count in zip(self.offers, self.supplies, counts):
                 for number in range(count):
                     forecast.add_node(replace(offer.template, node=supply.node), f"{offer.prefix}forecast-{number}", supply.daemons)
+            # ``place`` returns the Pods that fit nowhere, each with the scheduler's message.
             stuck = {uid_of(pod): (workloads[uid_of(pod)], pod, why) for pod, why in forecast.place(pods)}
             placed = [(workloads[uid_of(pod)], pod) for pod in pods if uid_of(pod) not in stuck]
             return outcome_of(placed, list(stuck.values()), self._spare.predicted(forecast))
 
     def _measure_supplies(self) -> list[NodeSupply]:
-        """Add one cordoned node of each offer, to see which DaemonSet Pods it gets and what they leave free."""
+        """Add one cordoned node of each offer, to see which DaemonSet Pods it gets and what they leave free.
+
+        DaemonSet Pods tolerate the cordon, which keeps the other Pods away.
+        """
         names = self.apply((1,) * len(self.offers), cordoned=True)
         daemons = [pod for pod in self._cluster.objects("pods") if is_daemon_or_mirror(pod)]
         free = free_resources(self._cluster, daemons)
@@ -222,7 +233,8 @@ class NodeAdditionSearch:
         cluster = self._cluster
         new_controllers = {workload_of(cluster, pod): controller_of(pod) for pod in self.new_pods()}
         old_pods = (pod for pod in cluster.objects("pods") if uid_of(pod) in self._initially_bound or is_daemon_or_mirror(pod))
-        # A workload whose new Pods have another controller, such as a new ReplicaSet, is rolling out. Its old Pods will go.
+        # A workload whose new Pods have another controller, such as a new ReplicaSet, is rolling out. Its old Pods will go. So a Pod
+        # stays if its workload has no new Pod with a controller (None), or if the new Pods have the same controller as itself.
         staying = (pod for pod in old_pods if new_controllers.get(workload_of(cluster, pod)) in (None, controller_of(pod)))
         free = free_resources(cluster, staying)
         existing_nodes = [NodeSupply(node, free[name_of(node)]) for node in cluster.objects("nodes")]

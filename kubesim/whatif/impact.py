@@ -71,17 +71,22 @@ class Impact:
 
 
 def totals_of(scenarios: Sequence[Impact]) -> Object:
-    """Return the fields ``findings`` and ``unchecked`` of an answer that sums up several scenarios."""
+    """Return the fields ``findings`` and ``unchecked`` of an answer that sums up several separate drains or outages."""
     findings = []
     unchecked: dict[str, str] = {}
     for scenario in scenarios:
         findings += scenario.findings
-        unchecked = scenario.unchecked | unchecked
+        unchecked = scenario.unchecked | unchecked  # the first description of a condition wins
     return {"findings": sorted(findings, key=severity), "unchecked": unchecked}
 
 
 class ImpactTracker:
-    """Tracks how a cluster's workloads, Services and budgets change after the time of construction."""
+    """Tracks how a cluster's workloads, Services and budgets change after the time of construction.
+
+    Attributes:
+        services: Records how long each Service has no ready endpoint. Its ``selecting(pod)`` names the Services of a Pod.
+        comparison: Follows the ready Pods of each workload.
+    """
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
@@ -99,7 +104,7 @@ class ImpactTracker:
         for finding in impact.findings:
             _add_shortfall(impact, finding)
         for name in impact.readiness:
-            if kind_of(name) != "DaemonSet":
+            if kind_of(name) != "DaemonSet":  # its Pods belong to their nodes, and do not move
                 _add_moves(impact, name, self.comparison.workloads[name])
         impact.findings += self._interruptions(impact)
         return impact
@@ -136,7 +141,10 @@ def _add_shortfall(impact: Impact, finding: Finding) -> None:
 
 
 def _add_moves(impact: Impact, name: str, workload: TrackedWorkload) -> None:
-    """Pair each Pod that has gone with a replacement that has a node, and note the data that it leaves behind."""
+    """Pair each Pod that has gone with a replacement that has a node, and note the data that it leaves behind.
+
+    Kubernetes does not record which Pod replaces which, so they are paired in the order of their names.
+    """
     gone = workload.gone()
     for pod in gone:
         if any("emptyDir" in volume for volume in pod["spec"].get("volumes", ())):

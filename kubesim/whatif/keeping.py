@@ -31,7 +31,9 @@ def reasons_to_keep_nodes(cluster: Cluster, movable: Mapping[str, Sequence[Objec
     reasons = dict(_nodes_with_volumes(cluster))
     view = View()
     now_ns = cluster.kernel.now_ns
-    for budget in cluster.objects(BUDGETS):  # only a PodDisruptionBudget that never allows an eviction keeps a node
+    # The drain rules keep a node if a PodDisruptionBudget allows no eviction right now. A plan can wait, so the view gets each budget with
+    # a made-up status: it allows one eviction, unless it demands that all its Pods be healthy.
+    for budget in cluster.objects(BUDGETS):
         expected_pods = value_at(budget, "status.expectedPods") or 0
         never_allows_eviction = expected_pods > 0 and budget["status"].get("desiredHealthy", 0) >= expected_pods
         view.set_object(BUDGETS, {**budget, "status": {"disruptionsAllowed": int(not never_allows_eviction)}})
@@ -68,6 +70,7 @@ def _lost_work_blocker(pod: Pod) -> KeepReason | None:
 
 def _nodes_with_volumes(cluster: Cluster) -> Iterator[tuple[str, str]]:
     """Yield (node name, reason) for the nodes that store a claimed PersistentVolume. A zonal volume is tied to no single node."""
+    # An index by (key, value), so that a volume is not matched against every node. The name is in it for the sake of ``matchFields``.
     nodes_by_label = defaultdict(list)
     for node in cluster.objects("nodes"):
         for label in (*labels_of(node).items(), ("metadata.name", name_of(node))):

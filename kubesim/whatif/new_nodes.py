@@ -40,7 +40,11 @@ def replacement_templates(cluster: Cluster, names: Sequence[str], changes_zone: 
 
 
 def _pool_of(node: Object) -> tuple[str, bool]:
-    """Return the key of a node's pool: (its pool label or else its name, whether it is a control plane node)."""
+    """Return the key of a node's pool: (its pool label or else its name, whether it is a control plane node).
+
+    The instance type does not count as a pool label here. A replacement gets only the labels and taints that its pool has in common, and
+    nodes of one type may differ in those.
+    """
     labels = labels_of(node)
     pool_labels = (f"{key}={labels[key]}" for key in POOL_LABELS if key in labels and key != INSTANCE_TYPE)
     return next(pool_labels, name_of(node)), is_control_plane(node)

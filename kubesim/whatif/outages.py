@@ -36,6 +36,8 @@ class Scenario(Impact):
     ``pending`` has the new Pods without a node, by workload.
 
     Attributes:
+        name: The lost node or zone, or else the selector or a short list of the nodes.
+        nodes: The names of the lost nodes.
         settled: False if the cluster was still changing at the end.
         stops_control_plane: Whether a real control plane would stop. The simulated one keeps running, so in that case the
             ``moved`` Pods would not move in a real cluster.
@@ -94,7 +96,7 @@ class Outage(Answer):
         points = f"{format_count(len(self.single_points_of_failure), 'single point')} of failure in {len(self.scenarios):,} outages"
         if not self.harmful:
             return f"{points}. Everything recovers.{notes}"
-        harmful_count = sum(bool(each.findings) for each in self.scenarios)
+        harmful_count = sum(bool(each.findings) for each in self.scenarios)  # in an outage, every finding is harmful
         effects = ", ".join(counted(worst.findings))
         return f"{points}; {harmful_count:,} harmful. The worst is {worst.name}: {effects}.{worst.scaling_sentence()}{notes}"
 
@@ -136,7 +138,7 @@ def outage(
     def run_scenario(tracker: ImpactTracker, outsiders: Outsiders, name: str) -> Scenario:
         """Fail the nodes of one scenario. This runs in a branch, where ``cluster`` is a fresh copy."""
         lost = groups[name]
-        if each == "zone" or ZONE in selector:
+        if each == "zone" or ZONE in selector:  # the selector's text mentions the zone label; a failed zone has no new nodes either
             _close_zones(cluster, lost)
         stops = stops_control_plane(cluster, lost)
         for node in lost:
@@ -152,8 +154,9 @@ def outage(
 
     def experiment(show_progress: Progress) -> Outage:
         caveats = DisruptionCaveats(cluster, [node for group in groups.values() for node in group])
-        trial = partial(run_scenario, ImpactTracker(cluster), Outsiders(cluster, trust))
-        scenarios = run_each(cluster, "outage", list(groups), trial, show_progress)
+        # The tracker and the outsiders are set up once. Each scenario runs in a fork, and so gets an untouched copy of both.
+        simulate = partial(run_scenario, ImpactTracker(cluster), Outsiders(cluster, trust))
+        scenarios = run_each(cluster, "outage", list(groups), simulate, show_progress)
         answer = _outage(scenarios)
         answer.warnings = _scenario_warnings(cluster, scenarios, horizon_ns)
         caveats.add_to(answer, has_pending_pods=any(scenario.pending for scenario in scenarios), more_kinds=["Service"])

@@ -8,6 +8,9 @@ admits every request. Only if the real webhook's Service has no ready Pod does i
 The dump is evidence of what an admitter lets pass: the cluster's everyday requests, and the Pods of any workload that has a Pod which was
 created after that admitter. It shows nothing about evictions. If an admitter sees a request without such evidence, it becomes a *condition*
 of the answer (``Answer.unchecked``), unless the user vouches for it with ``--trust``.
+
+An *operator* is here a controller that is not simulated, such as that of a custom resource. Its deleted Pods are replaced by copies, and
+``Snapshot.replaced_owners`` has the uids of their owners. An operator becomes a condition once the answer depends on what it would do.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
@@ -89,6 +92,7 @@ class Outsiders:
         self.exist = bool(self._sources or self._snapshot.replaced_owners)
         self.unchecked: dict[str, str] = {}
         self.configurations: dict[str, str] = {}
+        # The loader of the dump begins a warning with ``UNREAD`` if it could not read something that may matter.
         if any(text.startswith(UNREAD) for text in self._snapshot.warnings):
             self.unchecked["objects that kubesim cannot read"] = "the scheduler or a controller may depend on them"
         admitters = [*self._webhooks(), *self._policies()]
@@ -146,6 +150,7 @@ class Outsiders:
             policy = self._snapshot.get(f"{plural}.{GROUP}", "", spec.get("policyName", ""))
             conditions = value_at(policy, "spec.matchConditions") or ()
             constraints = value_at(policy, "spec.matchConstraints") or {}
+            # The rules of a webhook have no ``resourceNames``.
             rules = [without_field(rule, ("resourceNames",)) for rule in constraints.get("resourceRules", ())]
             hook = {"rules": rules, "failurePolicy": "Ignore", "matchConditions": conditions}
             admitter = Admitter(f"policy {spec.get('policyName')}", binding, hook)
@@ -169,6 +174,7 @@ class Outsiders:
 
         hook = admitter.hook
         url = f"https://{address}/"
+        # A request must meet all match conditions, so leaving one out takes it as true.
         conditions = [each for each in hook.get("matchConditions", ()) if not _is_about_user(each["expression"])]
         stand_in = {field: hook[field] for field in MATCH_FIELDS if field in hook}
         stand_in |= {"name": hook.get("name", address), "clientConfig": {"url": url}, "matchConditions": conditions}
@@ -183,7 +189,8 @@ class Outsiders:
 
     def _is_down(self, webhook: Admitter) -> bool:
         """Whether a webhook's Service has no ready Pod. A Service that the dump lacks, or that has no selector, counts as up."""
-        # A ``group`` has the running counts of the desired and the ready Pods of one Service or workload.
+        # A ``group`` has the running counts of the desired and the ready Pods of one Service or workload. For a Service,
+        # ``desired`` is 1, or 0 once it is deleted.
         group = self._cluster._replicas.groups.get(webhook.service)
         return group is not None and group.desired > 0 and group.ready == 0
 
@@ -194,6 +201,7 @@ class Outsiders:
         if is_premise or not self._is_down(webhook):
             self._note(webhook, request)
             return
+        # Remember the webhook for ``blocking``. With the failurePolicy Ignore, the eviction succeeds despite the error below.
         if request.get("subResource") == "eviction" and webhook.hook.get("failurePolicy") != "Ignore":
             self._failed_evictions[f"{request['namespace']}/{request['name']}"] = webhook
             self.unchecked[webhook.name] = "it failed evictions while its Service had no ready Pod, and kubectl would not retry them"
@@ -203,8 +211,9 @@ class Outsiders:
     def _review_as_policy(self, matches: list[Object], policy: Admitter, request: Object) -> None:
         """Note a request about a Pod if it meets all ``matches``: the constraints of the policy, and those of its binding."""
         apiserver = self._cluster.apiserver
-        if request["resource"]["resource"] != "pods":
+        if request["resource"]["resource"] != "pods":  # ``_note`` would ignore it
             return
+        # Convert the AdmissionReview's request back into the apiserver's own form, to reuse its matching of policies.
         sent = Request("", "pods", request["namespace"], request.get("name", ""), subresource=request.get("subResource", ""))
         operation = Operation(request["operation"], apiserver.registry.by_name["pods"], sent, request["object"], request["oldObject"])
         get_namespace = partial(apiserver.peek, "namespaces", "")
@@ -212,15 +221,19 @@ class Outsiders:
             self._note(policy, request)
 
     def _note(self, admitter: Admitter, request: Object) -> None:
-        """Note a request that an admitter would have seen. It becomes a condition, unless the dump shows that such requests pass."""
+        """Note a request that an admitter would have seen. It becomes a condition, unless the dump shows that such requests pass.
+
+        Only evictions and new Pods can become conditions. Both are CREATE requests for ``pods``, an eviction with a subresource. A Pod of a
+        workload that the dump lacks gives just a warning.
+        """
         if request["resource"]["resource"] != "pods" or request["operation"] != "CREATE" or admitter.names & self._trusted:
             return
         if request.get("subResource") == "eviction":
             self._add_condition(admitter, f"it may refuse a request to create pods/eviction; {_how_to_trust(admitter)}")
         if request.get("subResource"):
             return
-        workload = workload_key(request["object"])
-        last_created = self._snapshot.derived(_last_creations).get(workload)
+        workload = workload_key(request["object"])  # (namespace, kind, name)
+        last_created = self._snapshot.derived(_last_creations).get(workload)  # ``derived`` calls the function once, and caches it
         if last_created is None:
             self._with_new_pods.add(admitter.name)
         # If the workload's newest Pod is not younger than the admitter, then the admitter has never seen such a Pod.
@@ -252,7 +265,9 @@ class Outsiders:
         deployments = [group for (_, kind, name), group in groups.items() if kind == "Deployment" and name.endswith(autoscaler.name)]
 
         def on_change(pod: Object, serves: bool) -> None:
+            """React when one of the autoscaler's Pods becomes ready (``serves``) or stops being so."""
             autoscaler.adds_nodes = any(group.ready for group in deployments)
+            # An autoscaler that is back treats the waiting Pods as if they had just become unschedulable.
             autoscaler.wake(has_new_pod=serves)
 
         for group in deployments:

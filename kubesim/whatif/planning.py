@@ -170,7 +170,11 @@ def plan(
 
 
 class _Planner:
-    """Makes a plan on a copy of the cluster."""
+    """Makes a plan on a copy of the cluster.
+
+    Its methods fill in ``_answer`` step by step, and some change that copy for good. ``_plan_additions`` adds the chosen nodes and applies
+    the manifests, even if it chooses none. ``_plan_removals`` only decides; the nodes stay until ``_remove_nodes`` is called.
+    """
 
     def __init__(self, cluster: Cluster, pools: Sequence[Pool], spare: SpareCapacity, simulations: int, runner: SimulationRunner) -> None:
         self._cluster = cluster
@@ -178,7 +182,7 @@ class _Planner:
         self._spare = spare
         self._simulations = simulations
         self._runner = runner
-        self._aftermath = Aftermath(cluster)
+        self._aftermath = Aftermath(cluster)  # notes the CPU architectures in use, before any node is added
         prices = [pool.price for pool in pools for node in cluster.objects("nodes") if pool.contains_node(node)]
         cost = round(sum(prices), COST_DECIMALS)
         self._answer = Plan(unplaceable={}, cost_before=cost, cost=cost, lower_bound=cost, exhaustive=False, simulations=0)
@@ -267,6 +271,7 @@ class _Planner:
         answer.remove = [{"node": name, "pool": candidates[name].name, "price": candidates[name].price} for name in names]
         self._note_aftermath(shrinkage.forecast_without(names))
         answer.kept = shrinkage.reasons(set(names))
+        # The search prices the candidates that are kept, so the base is the cost of all other nodes.
         self._record_costs(search, answer.cost_before - sum(pool.price for pool in candidates.values()))
         evicted = [pod for name in names for pod in shrinkage.movable[name]]
         with_local_data = list(filter(local_volume, evicted))

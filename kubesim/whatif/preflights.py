@@ -127,13 +127,15 @@ def preflight(
     """
     if not isinstance(cluster, Cluster):
         sources = (cluster, *sources)
-        cluster = Cluster(0, record=False)
+        cluster = Cluster(0, record=False)  # it has no nodes, so ``_apply`` makes some up
     if rolling < 0:
         raise ValueError(f"rolling is {rolling}; expected a number of extra nodes, or 0 for an upgrade in place")
     target = _target_release(cluster, target_version)
+    # Two kinds of object are not applied. Those of a removed API version become the findings ``unserved``, and the webhook
+    # configurations (``admission``) are handed to ``Outsiders``.
     manifest, unserved = split_removed(cluster, read_manifest(*sources, recursive=recursive))
     manifest, admission = _split_admission(manifest)
-    if any(item.object["kind"] == "Node" and uid_of(item.object) for item in manifest.items):
+    if any(item.object["kind"] == "Node" and uid_of(item.object) for item in manifest.items):  # only a server assigns a uid
         raise ValueError(f"{manifest.source} is the dump of a cluster; give it with --from, or load it with Cluster.from_snapshot")
     timeout_ns = duration_ns("timeout", timeout)
 
@@ -222,13 +224,13 @@ def _play_on_both(cluster: Cluster, release: Release, play: Callable[..., Prefli
         finding.is_new = (finding.kind, finding.subject) not in known_problems
     answer.findings += refused_objects(current, target)
     answer.target_version = release.version
-    if release.replaces:
+    if release.replaces:  # the version that the user asked for, if kubesim does not have it
         answer.unchecked[f"version {release.replaces}"] = f"it is not simulated, and runs as {release.version}"
     return answer
 
 
 def _merged(findings: Iterable[Advice]) -> list[Advice]:
-    """Return one finding for each change to make, the worst first."""
+    """Return one finding for each change to make, the worst first. The subjects of the merged ones are added to its ``others``."""
     by_change: dict[tuple[str, str], Advice] = {}
     for finding in sorted(findings, key=severity):
         first = by_change.setdefault((finding.object, finding.field), finding)

@@ -28,7 +28,7 @@ from kubesim.whatif.pods import kind_of, node_of
 from kubesim.whatif.remedies import Remedy
 from kubesim.whatif.upgrades import STALL_TIMEOUT_NS, Batch, Upgrade, upgrade_batches
 
-APPLY = "apply"
+APPLY = "apply"  # the step of the findings that arise before the rehearsal, when the manifests are applied
 UPGRADE = "upgrade"
 ROLLOUT = "rollout"
 BRIEF_SECONDS = 60  # a single replica that is away for less than this is only a minor finding
@@ -70,7 +70,7 @@ class Rehearsal:
 
     Attributes:
         rollout_count: How many rollouts were played.
-        skipped: The workloads that have no rollout: those that are paused, update on deletion, or lack Pods already.
+        skipped: The workloads that have no rollout: those that are paused, update on deletion, lack Pods already, or cannot be patched.
     """
 
     def __init__(self, cluster: Cluster, outsiders: Outsiders, show: Progress) -> None:
@@ -95,6 +95,7 @@ class Rehearsal:
 
     def upgrade(self, names: list[str], surge: int, timeout_ns: int) -> None:
         """Upgrade the nodes. A blocked Pod is noted and then deleted, as providers do after a while, so that the later nodes are tried."""
+        # Each batch is yielded after its drain. Its nodes are removed or uncordoned only when this loop asks for the next one.
         for batch in upgrade_batches(self._cluster, self._comparison, names, Upgrade(surge), self._show):
             self._note_obstacles(batch)
             self._note_slow_nodes(batch, timeout_ns)
@@ -151,7 +152,7 @@ class Rehearsal:
             name = workload_key(obj)
             self._show(f"rollout {number:,} of {len(workloads):,}: {name}")
             is_manual = obj["spec"].get("paused") or value_at(obj, "spec.updateStrategy.type") == "OnDelete"
-            lacks_pods = self._comparison.workloads[name].absent
+            lacks_pods = self._comparison.workloads[name].absent  # how many of its wanted Pods have no node
             if is_manual or lacks_pods or not self._restart(obj, "true"):
                 self.skipped.append(name)
                 continue
@@ -160,7 +161,7 @@ class Rehearsal:
             self._compare(ROLLOUT, readiness)
             if readiness[name].missing:
                 self._restart(obj, None)  # undo the stuck rollout
-            self._comparison.start_over(changed_only=True)
+            self._comparison.start_over(changed_only=True)  # so that the next rollout is not blamed for the effects of this one
 
     def _restart(self, workload: Object, value: str | None) -> bool:
         """Set or remove the annotation of the template, and wait. Return False if the request fails, as it does if a webhook is down."""
@@ -186,6 +187,7 @@ class Rehearsal:
             if each.missing or not workload.is_service:
                 continue
             for finding in _interruptions(name, each):
+                # Any one of the workload's Pods serves to find its budgets.
                 budgets = budgets_of(self._cluster, next(iter(workload.initial.values())))
                 self._add(step, finding, remedies.for_interruption(name, each, budgets, step == ROLLOUT))
 

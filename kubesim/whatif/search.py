@@ -48,6 +48,10 @@ class Search:
 
     Option ``i`` belongs to ``pools[i]`` and can be chosen up to ``limits[i]`` times. ``fixed`` counts, by pool name, the nodes that
     exist whatever the choice. ``passes_test`` is the expensive test, which is called only for choices that meet all ``needs``.
+
+    Attributes:
+        best: The cheapest choice so far that passes the test; empty before ``run``.
+        lower_bound: No choice that meets the needs within the limits costs less.
     """
 
     def __init__(
@@ -93,6 +97,7 @@ class Search:
             self.lower_bound = min(map(self.cost, [*cheaper, self.best]))
             # Many choices take the same number of nodes from each pool, and differ only in the zones or nodes. The budget may not cover
             # them all, so first try just the earliest, most evenly spread one of each such group.
+            # In a dict the last entry of a key wins, hence the reversal.
             earliest_by_pool_sizes = {tuple(self._counts_by_pool(each)): each for each in reversed(cheaper)}
             self._try_in_order(list(earliest_by_pool_sizes.values())[::-1])
             self.exhaustive = self._try_in_order(cheaper)
@@ -104,7 +109,7 @@ class Search:
     @property
     def calls_left(self) -> int:
         """How many more tests the budget allows."""
-        return self.budget - self._passes_test.cache_info().misses
+        return self.budget - self._passes_test.cache_info().misses  # a cached result costs nothing
 
     def _counts_by_pool(self, counts: Counts) -> np.ndarray:
         """Return how many nodes a choice takes from each pool."""
@@ -114,7 +119,7 @@ class Search:
         """Whether a choice supplies enough, and grows no pool beyond its maximum."""
         if (self._shares @ counts < 1 - EPSILON).any():
             return False
-        # A pool that is already above its maximum may stay at that size.
+        # A pool that is already above its maximum may stay at that size: the one in ``best``, or before ``run`` the one in the limits.
         allowed_by_pool = np.maximum(self._pool_limits, self._counts_by_pool(self.best or self._limits))
         return bool((self._counts_by_pool(counts) <= allowed_by_pool).all())
 
@@ -150,6 +155,7 @@ class Search:
         for removed, count in enumerate(self.best):
             if not count or self.calls_left <= 0:
                 continue
+            # ``removed`` and ``added`` are indices of options. The new nodes together may cost up to ``price_max``.
             price_max = self._prices[removed] - EPSILON
             for added in np.flatnonzero(self._prices < price_max).tolist():
                 added_count = min(int(price_max // self._prices[added]), self._limits[added] - self.best[added])
@@ -160,7 +166,10 @@ class Search:
                     yield tuple(choice)
 
     def _try_in_order(self, choices: list[Counts]) -> bool:
-        """Accept the cheapest choice that passes. Return False, without testing any, if the budget does not cover them all."""
+        """Accept the cheapest choice that passes. Return False, without testing any, if the budget does not cover them all.
+
+        So True does not mean that one has passed, but that none of ``choices`` is left that could improve on ``best``.
+        """
         choices = sorted((each for each in choices if self.cost(each) < self.cost(self.best) - EPSILON), key=self.cost)
         if len(choices) > self.calls_left:
             return False

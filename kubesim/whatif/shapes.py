@@ -36,6 +36,7 @@ COUNTABLE_KINDS = frozenset((
     ("batch/v1", "Job"), ("batch/v1", "CronJob"),
 ))  # fmt: skip
 # The copies have a controller in this fictitious group. Without one, a ReplicaSet that selects their labels would adopt them.
+# The reference has the kind and name of the workload, so the copies still count as that workload's Pods.
 PROBE_API_VERSION = "kubesim.dev/v1"
 SELDOM_GIVEN = ("secrets", "configmaps", "serviceaccounts")  # what Pods need, and manifests often leave to others
 CLASSES = (PRIORITIES, RUNTIMES)
@@ -68,7 +69,7 @@ def add_prerequisites(cluster: Cluster, manifest: Manifest, resources: Sequence[
     for resource in resources:
         for obj in needed.all(resource):
             existing = cluster.apiserver.peek(resource, namespace_of(obj), name_of(obj))
-            is_real = existing is not None and not is_placeholder(existing)
+            is_real = existing is not None and not is_placeholder(existing)  # a placeholder was made up when the dump was loaded
             if not is_real and workload_key(obj) not in given:
                 stand_ins.append(without(obj, "metadata", SERVER_FIELDS))
     if stand_ins:
@@ -81,8 +82,8 @@ def add_prerequisites(cluster: Cluster, manifest: Manifest, resources: Sequence[
 def _referenced_objects(cluster: Cluster, manifest: Manifest) -> Snapshot:
     """Return a placeholder for each object that the manifest's Pods refer to, unless the dump has listed all objects of its kind."""
     dump = cluster.config.snapshot
-    is_listed = partial(has_listed, dump) if dump and dump.kinds else None
-    needed = Snapshot("")
+    is_listed = partial(has_listed, dump) if dump and dump.kinds else None  # only a real cluster's dump has ``kinds``
+    needed = Snapshot("")  # an empty container, which ``add_for_spec`` fills
     for namespace, spec in pod_specs(manifest):
         with suppress(LookupError, TypeError, AttributeError):  # ``apply`` will reject a malformed spec
             add_for_spec(needed, namespace, spec, is_listed)
@@ -104,6 +105,7 @@ def prepare_templates(cluster: Cluster, manifest: Manifest) -> list[WorkloadTemp
         raise refusal(manifest.source, f"has nothing to count; expected one of {', '.join(sorted(kind for _, kind in COUNTABLE_KINDS))}")
     add_prerequisites(cluster, manifest)
     cluster.apply(replace(manifest, items=tuple(item for item in manifest.items if _type_of(item) not in COUNTABLE_KINDS)))
+    # The workloads are not applied, but only decoded and checked, since ``capacity`` creates their Pods itself.
     decoded_workloads = Decoder(cluster.apiserver, workloads).decode(range(len(workloads)), cluster.warnings)
     return list(map(_workload_template, decoded_workloads))
 
@@ -125,6 +127,7 @@ def _workload_template(decoded: Decoded) -> WorkloadTemplate:
     """
     obj = decoded.object
     _, namespace, name = decoded.key
+    # ``spec`` is that of the workload, or of a CronJob's Job. A bare Pod has no ``template``, and serves as its own.
     spec = value_at(obj, "spec.jobTemplate.spec") or obj.get("spec", {})
     template = {"metadata": {}, "spec": {}, **spec.get("template", obj)}
     name = name or obj["metadata"]["generateName"]
@@ -134,7 +137,8 @@ def _workload_template(decoded: Decoded) -> WorkloadTemplate:
     workload = f"{namespace}/{obj['kind']}/{name}"
     owner = {"apiVersion": PROBE_API_VERSION, "kind": obj["kind"], "name": name, "uid": workload, "controller": True}
     pod = with_metadata(pod, name=name, namespace=namespace, ownerReferences=[owner])
-    if node := template["spec"].get("nodeName"):  # as a node affinity, so that the scheduler checks whether the Pod fits
+    # ``template_from`` has dropped any nodeName. Restore it as a node affinity, so that the scheduler checks whether the Pod fits.
+    if node := template["spec"].get("nodeName"):
         pod = with_field(pod, ("spec", "affinity", "nodeAffinity"), pinned_to(node)["nodeAffinity"])
     replicas = spec.get("replicas", spec.get("parallelism", 1))
     replicas = max(min(replicas, spec.get("completions", replicas)), 1)  # a Job runs no more Pods at once than it needs to complete

@@ -45,7 +45,11 @@ class Failure(NamedTuple):
 
 
 class NodeRemovalSearch:
-    """The search for nodes to remove. ``candidates`` maps each removable node to its pool, lowest CPU requests per price first."""
+    """The search for nodes to remove. ``candidates`` maps each removable node to its pool, lowest CPU requests per price first.
+
+    Predictions use ``_forecast``, and undo their changes. Simulations run in forks, each of which inherits ``_impact_tracker`` as it was
+    before any drain. So the cluster itself never changes.
+    """
 
     def __init__(self, cluster: Cluster, pools: Sequence[Pool], spare: SpareCapacity, runner: SimulationRunner) -> None:
         self._cluster = cluster
@@ -125,7 +129,7 @@ class NodeRemovalSearch:
         """Drain nodes in the forecast; return those that could be emptied. The others are uncordoned again."""
         forecast = self._forecast
         emptied = []
-        for name in names:
+        for name in names:  # all are cordoned first, so that no Pod moves to a node that is drained later
             forecast.cordon(name)
         for name in sorted(names):
             stuck_pods = forecast.drain(name)
@@ -145,7 +149,8 @@ class NodeRemovalSearch:
     def _initial_removal(self, search: Search) -> list[str]:
         """Return a first set of nodes to remove.
 
-        Each sweep removes as many untried nodes as resource totals allow, and then restores those that cannot be drained.
+        Each sweep removes as many untried nodes as resource totals allow, and then restores those that cannot be drained. The next sweep
+        offers the room that this leaves to nodes that have not been proposed yet. ``search`` only checks the totals and gives the prices.
         """
         best: list[str] = []
         tried: set[str] = set()
@@ -188,13 +193,14 @@ class NodeRemovalSearch:
 
     def _shorten_until_verified(self, names: list[str]) -> list[str]:
         """Shorten the list of nodes to remove until a simulation succeeds."""
-        for attempt in count():
+        for earlier_failures in count():
             failure = self._simulate(names) if names else None
             if failure is None:
                 break
+            # The last candidates are the least worth removing, so they are the first to be kept.
             blamed = [name for name in reversed(self.candidates) if name in failure.reasons]
-            # If capacity is lacking, keep one blamed node after the first attempt, two after the second, then four, and so on.
-            restored = set(blamed[: 2**attempt] if failure.lacks_capacity else blamed)
+            # If capacity is lacking, keep one blamed node after the first failure, two after the second, then four, and so on.
+            restored = set(blamed[: 2**earlier_failures] if failure.lacks_capacity else blamed)
             names = [name for name in names if name not in restored]
         return names
 
@@ -223,6 +229,7 @@ class NodeRemovalSearch:
                     budgets = ", ".join(blocked[key_of(pod)])
                     reasons[node_of(pod)] = f"{budgets} refuses to evict {key_of(pod)}"
             return Failure(reasons, lacks_capacity=False)
+        # Only lasting harm counts, and not an interruption while Pods move. ``harms`` has a message for each workload or Service.
         harms = {each.subject: f"{each.subject}: {each.message}" for each in impact.findings if HARMS[each.kind].lasts}
         harms |= self._preempted_work(impact, names)
         if harms:

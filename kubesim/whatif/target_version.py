@@ -34,6 +34,7 @@ def restarted(cluster: Cluster, release: Release) -> Cluster:
     """Return a new cluster with the same objects and options, whose control plane has another release."""
     scheduler = with_release(cluster.config.scheduler or SchedulerConfig(), release)
     snapshot = capture(cluster.parts, cluster.config)
+    # The nodes come from the snapshot. A cluster that starts from one must have its control plane in one process, without etcd members.
     start = {"snapshot": snapshot, "start_ns": snapshot.now_ns, "nodes": (), "control_planes": 1, "etcd_members": 0}
     return Cluster(config=replace(cluster.config, release=scheduler.release, scheduler=scheduler, **start))  # type: ignore[arg-type]
 
@@ -45,7 +46,7 @@ def split_removed(cluster: Cluster, manifest: Manifest) -> tuple[Manifest, list[
     CustomResourceDefinition, its custom resources are taken out too, unless the cluster has their definition already.
     """
     kinds = {each.kind.kind: each.kind for each in cluster.apiserver.registry.built_in.values()}
-    groups = {"extensions", *(kind.group for kind in kinds.values())}
+    groups = {"extensions", *(kind.group for kind in kinds.values())}  # "extensions" was built in, but has no kind any more
     versions = Versions(cluster.apiserver)
     unserved = [item.object for item in manifest.items if not versions.of(item.object["apiVersion"], item.object["kind"])]
     removed = []
@@ -91,7 +92,7 @@ def refused_objects(current: Cluster, target: Cluster) -> Iterator[Advice]:
 
 
 def _refusal(cluster: Cluster, resource: str, obj: Object) -> ApiError | None:
-    """Return why an object could not be created, apart from its name being taken."""
+    """Return why an object could not be created, if its kind is not served or it is invalid. Any other error gives None."""
     served = cluster.apiserver.registry.by_name.get(resource)
     if served is None or not (served.kind.is_custom or served.kind.api_version == obj["apiVersion"]):
         return ApiError(404, "NotFound", f"{obj['apiVersion']} {obj['kind']} is not served")

@@ -43,7 +43,7 @@ class Batch(NamedTuple):
         drained: The outcome of the evictions.
         pods: The Pods that were on the nodes before, by ``namespace/name``.
         returned: The Pods that were created on a node after it was cordoned.
-        replacements: The nodes that were added for them.
+        replacements: The surge nodes that were added in place of ``nodes``.
         dropped_labels: The labels that the nodes had and their replacements lack.
     """
 
@@ -86,8 +86,9 @@ def _was_about_to_end(cluster: Cluster, pod: Object) -> bool:
 
     The simulation keeps such a Pod as it was dumped, but the real one was gone seconds later, and would not hold up a drain.
     """
-    deadline = pod["metadata"].get("deletionTimestamp")
+    deadline = pod["metadata"].get("deletionTimestamp")  # the end of its grace period
     snapshot = cluster.config.snapshot or Snapshot("")
+    # ``held`` has the objects that stay as they were dumped. On a node that is down, no kubelet would have finished the deletion.
     if deadline is None or uid_of(pod) not in snapshot.held or node_of(pod) in snapshot.down_nodes:
         return False
     return parse_time(deadline) + OVERDUE_NS > snapshot.now_ns
@@ -116,7 +117,7 @@ def upgrade_batches(cluster: Cluster, comparison: Comparison, names: list[str], 
         yield batch._replace(replacements=replacements, dropped_labels=sorted(dropped_labels))
         for name in old_names:
             cluster.remove_node(name)
-        comparison.mark_nodes_down(old_names)
+        comparison.mark_nodes_down(old_names)  # any Pods that were left on them still exist in the API for a while
 
 
 def _upgrade_in_place(cluster: Cluster, comparison: Comparison, name: str) -> Iterator[Batch]:

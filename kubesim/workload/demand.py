@@ -22,7 +22,8 @@ from kubesim.workload.traces.csv_rows import EMPTY, Row
 from kubesim.workload.traces.tables.content import Content
 from kubesim.workload.traces.tables.grid import Grid, from_memory
 
-# A cell as Grafana formats it: "512 MiB", "1.2 K" or "300 req/s". The groups are the number and its unit, without a rate's name.
+# A cell as Grafana formats it: "512 MiB", "1.2 K" or "300 req/s". The groups are the number and its unit, without a rate's name:
+# ("512", "MiB"), ("1.2", "K") and ("300", ""). The first group is anything that ends in a digit or "digit.", and is checked later.
 _NUMBER_AND_UNIT = re.compile(r"(.*?\d\.?)\s?([a-zA-Z]{0,3}?)(?:\s?(?:req/s|ops/s|rps|cores?))?")
 _COUNT_UNITS = {"K": "k", "Mil": "M", "Bil": "G"}  # Grafana's abbreviations -> the suffixes of a quantity
 
@@ -77,7 +78,10 @@ def read_demands(source: Any, custom: Collection[str] = ()) -> dict[str, dict[st
 
 
 def _as_table(source: Any) -> Any:
-    """Convert pairs, a mapping from time to value, or a pandas Series into columns."""
+    """Convert pairs, a mapping from time to value, or a pandas Series into columns. A file or a table stays as it is.
+
+    For example, ``{0: 1, 60: 4}`` becomes ``{"seconds": [0, 60], "value": [1, 4]}``.
+    """
     if isinstance(source, str | Path) or hasattr(source, "columns"):
         return source
     items = list(source.items() if hasattr(source, "items") else source)
@@ -110,6 +114,7 @@ def _time_cell(time: Any) -> Any:
 def read_grid(source: Any) -> Grid:
     """Read the cells of a file or table, without parsing them. Raises ValueError."""
     content = Content(_with_index_as_column(source) if hasattr(source, "columns") and hasattr(source, "reset_index") else source)
+    # A JSON export of a monitoring tool is converted by ``columns_of``. Bare series are first wrapped like a Prometheus response.
     is_bare_series = content.has_json_rows and content.has_columns("metric", "values")  # as ``promtool query range -o json`` prints
     if content.is_json_object or is_bare_series:
         documents = [document for _, document in content.json_rows()]
@@ -166,7 +171,7 @@ def _reject_midnight_wrap(grid: Grid, times_ns: Sequence[int], groups: Iterable[
 def _amounts(grid: Grid, column: int, metric: str) -> list[float | None]:
     """Parse a column of amounts. An empty cell gives None, which means that the previous value still applies."""
     title = grid.header[column]
-    unit = unit_of(title, metric)
+    unit = unit_of(title, metric)  # "" if the header says cores or bytes, and None if it names no unit
     rows = list(cell_rows(grid, title, grid.columns[column].texts()))
     if unit == "%":
         raise rows[0].error(CELL, f"{'cores' if metric == 'cpu' else 'bytes'} of the whole workload: a percentage does not say of what")
@@ -184,13 +189,14 @@ def _amount(row: Row, metric: str, header_unit: str) -> float | None:
     text = row.cells[CELL]
     if text.lower() in EMPTY or text == "undefined":  # Grafana's word for a series without a sample at that time
         return None
+    # A custom metric may be a rate such as "5 MB/s", which is read like "5 MB".
     is_byte_rate = metric not in RESOURCES and text.endswith("B/s")
     parts = _NUMBER_AND_UNIT.fullmatch(text.removesuffix("/s") if is_byte_rate else text)
     number = None if parts is None else row.number(CELL, parts[1])
-    amount: str | float = text
+    amount: str | float = text  # any other cell goes to ``read_amount`` as it is
     if parts is not None and number is not None:
         # Rewrite the cell as a Kubernetes quantity: "512 MiB" becomes "512Mi", and "1.2 K" becomes "1.2k".
-        unit = header_unit if parts[1] == text else parts[2]
+        unit = header_unit if parts[1] == text else parts[2]  # if the number is the whole cell, the header gives the unit
         suffix = _COUNT_UNITS.get(unit, unit if metric == "cpu" else BYTE_UNITS.get(unit.lower(), unit))
         amount = f"{number:f}{suffix}" if suffix else float(number)
     try:

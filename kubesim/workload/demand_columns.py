@@ -64,7 +64,9 @@ def classify(grid: Grid, custom: Collection[str] = ()) -> Columns:
         if names and not any(map(quantity.is_quantity, names)):
             raise ValueError(f"{where}: there are {len(names)} series; expected one, such as their sum, or a column called {WORKLOAD}")
         resource = resource_of(title)
-        keeps_title = resource != keys[index] and (title in custom or resource in keys)  # it only resembles a resource's name
+        # A synonym such as ``cpu_milli`` gives the metric "cpu". It is a custom metric under its own title instead if the caller says so,
+        # or if another column is called exactly ``cpu``.
+        keeps_title = resource != keys[index] and (title in custom or resource in keys)
         metric = title if keeps_title or not resource else resource
         if not title or index in times:
             continue
@@ -82,6 +84,7 @@ def _is_label_or_row_number(key: str, grid: Grid, index: int) -> bool:
         return False
     texts = list(grid.columns[index].texts())
     counts_rows = any(texts == [str(first + row) for row in range(len(texts))] for first in (0, 1))
+    # In a table of one row and two columns, a lone 0 or 1 is not ignored, since it may be the time.
     return counts_rows and (len(texts) > 1 or len(grid.header) > 2)
 
 
@@ -104,11 +107,14 @@ def _time_column(grid: Grid, keys: Sequence[str], candidates: Sequence[int], has
     4. Any column whose header names a time or a unit of time.
     """
     exact = [keys.index(name) for name in TIME_COLUMNS if name in keys]
+    # Each of the next four lists has the indices of the candidates that show one sign of being the time.
     first = [each for each in candidates[:1] if each < len(keys) - 1]  # the first candidate, unless it is the last column
-    named = [each for each in candidates if names_time(grid.header[each])]
+    named = [each for each in candidates if names_time(grid.header[each])]  # the header names a time
+    # The first cell is a date or a time of day.
     dated = [each for each in candidates if _DATE.fullmatch(grid.columns[each][0]) or is_time_of_day(grid.columns[each][0])]
     units = [each for each in candidates if unit_in(keys[each])]  # the whole header is a unit, such as "minute"
-    evident = [each for each in first if each in named + dated + units]
+    evident = [each for each in first if each in named + dated + units]  # rule 2
+    # Rule 3. This is a generator, so that the cells are parsed only if the earlier rules find nothing.
     ordered = (each for each in named + dated + first if has_workloads or _is_in_order(list(grid.columns[each].texts())))
     if (found := next(chain(exact, evident, ordered, named, units), None)) is not None:
         return found
@@ -132,7 +138,7 @@ def _words(title: str) -> list[str]:
 def resource_of(title: str) -> str:
     """Return "cpu" or "memory" for a header such as ``cpu_milli`` or ``Memory usage (GiB)``, and "" for any other."""
     column = _TRACE_COLUMNS.get(header_key(title))
-    if column is None or "%" in title:
+    if column is None or "%" in title:  # the key has lost the percent sign, so such a header is judged by its words too
         # Without filler words such as "usage", the header must be a resource and at most a unit.
         words = [word for word in _words(title) if word not in _FILLER_WORDS]
         column = _TRACE_COLUMNS.get(words[0]) if words else None
@@ -142,7 +148,10 @@ def resource_of(title: str) -> str:
 
 
 def unit_of(title: str, metric: str) -> str | None:
-    """Return the unit that a header gives to bare numbers of a metric, as the suffix of a quantity or "%". None if it gives none."""
+    """Return the unit that a header gives to bare numbers of a metric, as the suffix of a quantity or "%". None if it gives none.
+
+    The suffix is "m" for millicores and "Gi" for GiB, for example. It is empty for cores and for bytes.
+    """
     column = _TRACE_COLUMNS.get(header_key(title))
     words = [column.unit] if column is not None and column.field == metric and column.unit else _words(title)
     return next((unit for word in reversed(words) if (unit := _unit_of_word(word, metric)) is not None), None)

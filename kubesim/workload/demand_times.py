@@ -23,6 +23,7 @@ _COMPACT_DATE = re.compile(r"((?:19|20)\d\d)(0[1-9]|1[0-2])(0[1-9]|[12]\d|3[01])
 
 def cell_rows(grid: Grid, title: str, texts: Iterable[str], unit: str = "") -> Iterator[Row]:
     """Wrap each text in a ``Row`` with the single field ``CELL``, which parses numbers and reports errors with the file and line."""
+    # Whether "1,500" is 1.5 or 1500 depends on the decimal mark, which is inferred from the whole table and not only from these texts.
     with_marks = [column for column in grid.columns if column.has(".") or column.has(",")]
     mark = decimal_mark({text for column in with_marks for text in column.texts()})
     headers = {CELL: (title, unit)}
@@ -73,7 +74,10 @@ def _with_iso_dates(texts: Sequence[str]) -> list[str]:
 
 
 def _with_24_hour_time(text: str) -> str:
-    """Rewrite a time of day such as ``1:30 PM`` as ``13:30:00``."""
+    """Rewrite a time of day such as ``1:30 PM`` as ``13:30:00``.
+
+    A time without a date always gets seconds, because the trace reader could take ``13:30`` for minutes and seconds.
+    """
     clock = _TIME_OF_DAY.fullmatch(text)
     if clock is None:
         return text
@@ -83,13 +87,16 @@ def _with_24_hour_time(text: str) -> str:
 
 
 def _infer_unit(title: str, rows: Sequence[Row]) -> str:
-    """Return the unit of bare numbers: the one in the header, or else the one that makes them Unix timestamps, or else seconds."""
+    """Return the unit of bare numbers: the one in the header, or else the one that makes them Unix timestamps, or else seconds.
+
+    A header that says seconds is overruled if the numbers are as large as Unix timestamps in milliseconds or a finer unit.
+    """
     header_unit = unit_in(title)
     numbers = [number for row in rows if (number := row.number(CELL)) is not None]
     if not numbers or header_unit not in ("", "s"):
         return header_unit
     are_serial_days = SERIAL_DAYS[0] <= min(numbers) and max(numbers) <= SERIAL_DAYS[1]
-    look_like_dates = "date" in _words(title) or any(number % 1 for number in numbers)
+    look_like_dates = "date" in _words(title) or any(number % 1 for number in numbers)  # a fraction would be the time of day
     if not header_unit and are_serial_days and look_like_dates:
         # The numbers could be dates, days or seconds, so ask for real dates or for a unit in the header.
         raise rows[0].error(CELL, expected="a date, or the header days or seconds: this may be a spreadsheet's number for a date")

@@ -87,6 +87,7 @@ class ExportAdapter:
         if SERVER_FIELDS.isdisjoint(metadata):
             return False
         live = self._find(obj["apiVersion"], obj["kind"], _namespace(obj), metadata.get("name", ""))
+        # It comes from elsewhere if the cluster has no object of that name, or has one with another uid.
         return live is None or metadata.get("uid") not in (None, live["metadata"]["uid"])
 
     def _exists(self, kind: str, name: str) -> bool:
@@ -120,20 +121,22 @@ def without_assigned_fields(obj: Object, exists: Callable[[str, str], bool]) -> 
     """
     spec = obj.get("spec") or {}
     match obj["apiVersion"], obj["kind"]:
-        case "v1", "Service":
+        case "v1", "Service":  # the clusterIP "None" of a headless Service was chosen by its author, and stays
             return without(obj, "spec", ("clusterIPs",) if spec.get("clusterIP") == "None" else ("clusterIP", "clusterIPs"))
         case "v1", "PersistentVolume":
             return without(obj, "spec.claimRef", ("uid", "resourceVersion"))
         case "v1", "PersistentVolumeClaim":
             obj = without(obj, "metadata.annotations", BINDING_ANNOTATIONS)
             return obj if exists("PersistentVolume", spec.get("volumeName", "")) else without(obj, "spec", ("volumeName",))
-        case "batch/v1", "Job" if not spec.get("manualSelector"):
+        case "batch/v1", "Job" if not spec.get("manualSelector"):  # its generated selector and labels have the uid of the old Job
             obj = without(without(obj, "spec", ("selector",)), "metadata.labels", JOB_LABELS)
             return without(obj, "spec.template.metadata.labels", JOB_LABELS)
         case "v1", "Pod":
             if spec.get("nodeName") and not exists("Node", spec["nodeName"]):
                 obj = without(obj, "spec", ("nodeName",))
             obj = without(obj, "metadata.annotations", ("kubernetes.io/config.mirror",))
+            # A Pod cannot be created with ephemeral containers, and admission derives the priority from its class again. The finalizers
+            # belong to controllers of the old cluster.
             return without(without(obj, "spec", ("ephemeralContainers", "priority")), "metadata", ("finalizers",))
     return obj
 
@@ -161,6 +164,7 @@ def _has_finished(obj: Object) -> bool:
 
 
 def _describes_old_cluster(obj: Object) -> bool:
+    """Whether an object is a record that the old cluster kept about itself, such as its apiserver's Service or a node's Lease."""
     kind = obj["kind"]
     namespace = _namespace(obj)
     if kind in ("Service", "Endpoints", "EndpointSlice"):

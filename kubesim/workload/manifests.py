@@ -28,7 +28,11 @@ NO_MANIFEST = f"the directory holds no manifest; expected files named *{', *'.jo
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """One object of a manifest, with its location. ``prefix`` is its path inside the document: ``items[3].`` in a List, else empty."""
+    """One object of a manifest, with its location. ``prefix`` is its path inside the document: ``items[3].`` in a List, else empty.
+
+    ``source`` names the file, for messages. ``document`` is the parsed YAML or JSON document, which knows the line of each field. It is
+    None for an object that was given in Python.
+    """
 
     source: str
     object: Object

@@ -61,6 +61,7 @@ def node_factory(template: Mapping[str, Any]) -> Callable[[str], Object]:
 
 
 def _status(template: Mapping[str, Any]) -> Object:
+    """Return the template's status. Capacity and allocatable fill each other's gaps, and ``CAPACITY`` gives what both lack."""
     status = dict(template.get("status") or {})
     status["capacity"] = {**CAPACITY, **(status.get("allocatable") or {}), **(status.get("capacity") or {})}
     status["allocatable"] = {**status["capacity"], **(status.get("allocatable") or {})}
@@ -99,6 +100,7 @@ def not_ready_warnings(nodes: Iterable[Object]) -> list[Problem]:
     """Return a warning for each node whose manifest says that it is unhealthy. Such a node either stays down or starts healthy."""
     warnings = []
     for node in nodes:
+        # A shortcut for generated nodes: a node without a spec has no taints, and one without conditions reports no problem.
         may_be_unhealthy = node.get("spec") or "conditions" in (node.get("status") or ())
         if may_be_unhealthy and (text := _health_warning(node)):
             warnings.append(Problem(f"Node {node['metadata'].get('name')}", text))
@@ -142,7 +144,7 @@ def _group_nodes(item: Item, preceding_count: int) -> list[Object]:
     prefix = group.get("prefix")
     nodes = from_count(group["count"], _decoded(template), prefix or "node-", first=1 if prefix else preceding_count + 1)
     if nodes:
-        _validated(template, nodes[0])
+        _validated(template, nodes[0])  # the others differ only in their names and hostname labels
     return nodes
 
 

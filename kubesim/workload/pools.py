@@ -35,6 +35,9 @@ class Pool:
     Attributes:
         price: The price of one node.
         selector: A label selector for the existing nodes that belong to the pool.
+        allocatable: The resources of a new node. They override those of the existing nodes, and so do the ``labels``.
+        taints: The taints of a new node. With None, it gets those of the existing nodes.
+        zones: The zones in which new nodes can be created. If there are none, ``new_node_templates`` infers them.
         min: The minimum number of nodes, including existing ones. ``max`` is the maximum.
         count: The number of nodes to create at the start.
         provision_time_ns: The time from an autoscaler's request until the node is ready.
@@ -73,6 +76,7 @@ class Pool:
             raise ValueError(f"pool {self.name!r} has no existing node to copy; give it allocatable cpu and memory, or another selector")
         selector_labels = dict(selectors.parse(self.selector).pairs)  # the label values that the selector requires
         labels = {**labels_of(base_node), **selector_labels, **self.labels, POOL_LABEL: self.name, **({ZONE: zone} if zone else {})}
+        # An AWS instance type implies some labels, such as the architecture. They are only defaults.
         labels = instance_types.node_labels(labels.get(INSTANCE_TYPE, self.name), zone) | labels
         metadata = {"labels": labels, "annotations": {PRICE_ANNOTATION: str(self.price)}}
         spec = base_node.get("spec", {}) if self.taints is None else {"taints": list(self.taints)}
@@ -95,6 +99,7 @@ class Pool:
         for zone in zones or [""]:
             member_template = templates.of(members, zone)
             node = self.template(zone, member_template.node)
+            # If the pool sets its own allocatable amounts, the members' capacity need not match them, and is left out.
             node["status"]["capacity"] = {} if self.allocatable else member_template.node["status"]["capacity"]
             by_zone[zone] = replace(member_template, node=node, drivers=member_template.drivers or drivers)
         return by_zone

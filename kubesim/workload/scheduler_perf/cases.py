@@ -109,7 +109,11 @@ def template_parameter(value: Any, params: Mapping[str, Any]) -> Any:
 
 
 class _Reader(Checker):
-    """Reads one case, and collects its errors in ``problems``. Each ``at`` argument is the path of a value in the file."""
+    """Reads one case, and collects its errors in ``problems``. Each ``at`` argument is the path of a value in the file.
+
+    From ``Checker`` come ``record`` and ``value``, which check a mapping or a value against its schema and return None if it is wrong, and
+    ``invalid`` and ``complain``, which note a problem. None of them raises, so that one pass finds many problems.
+    """
 
     def __init__(self, path: Path, document: Document) -> None:
         super().__init__(str(path), document, any_case=True)
