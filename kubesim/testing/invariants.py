@@ -44,7 +44,7 @@ def deployments(objects: Lister) -> list[str]:
         status = each.get("status") or {}
         owned = [candidate for candidate in replica_set_list if is_owned(candidate, each)]
         sizes = sorted((candidate["spec"]["replicas"] for candidate in owned), reverse=True)
-        if sum(sizes) != wanted or sizes[:1] != [wanted]:
+        if sum(sizes) != wanted or sizes[:1] != [wanted]:  # one ReplicaSet must have all the replicas, and the others none
             result.append(REPLICAS(f"{_name(each)} wants {wanted} Pods; its ReplicaSets want {sizes}"))
         images = _images(each["spec"]["template"])
         for candidate in owned:
@@ -57,7 +57,7 @@ def deployments(objects: Lister) -> list[str]:
 
 
 def dangling(objects: Lister) -> list[str]:
-    """Check that every owner of a ReplicaSet or Pod exists."""
+    """Check that every Deployment or ReplicaSet that a ReplicaSet or Pod names as its owner exists."""
     uids = {each["metadata"]["uid"] for resource in ("deployments.apps", "replicasets.apps") for each in objects(resource)}
     problems = []
     for obj in (*objects("replicasets.apps"), *objects("pods")):

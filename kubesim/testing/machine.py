@@ -50,9 +50,10 @@ class ClusterMachine(HealingMachine):
         for kind in self.fault_kinds or ():
             if kind not in all_kinds():
                 raise ValueError(f"fault_kinds has {kind!r}; expected some of {', '.join(all_kinds())}")
-        self._drawn_options: dict[str, Any] = {}
-        self._added_nodes: list[str] = []
-        self._added_count = 0
+        self._drawn_options: dict[str, Any] = {}  # the arguments of ``Cluster`` that ``choose_seed`` has drawn
+        self._added_nodes: list[str] = []  # the added nodes that are still there, oldest first
+        self._added_count = 0  # how many were ever added, so that each gets a new name
+        # This is 0 if ``fault_kinds`` has no kind that applies to requests. That also turns off the rule ``fail_request``.
         self._initial_faults_max = 0 if request_faults(self.fault_kinds).is_empty else INITIAL_FAULTS_MAX
 
     @cached_property

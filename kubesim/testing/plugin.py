@@ -94,7 +94,9 @@ def _renew_for_each_example(request: pytest.FixtureRequest, start: Callable[[], 
     """Give each hypothesis example a new cluster, unless the test opts to share fixtures or another fixture uses it."""
     from hypothesis import HealthCheck, settings
 
-    test = getattr(request.function, "__func__", request.function)
+    # pytest sets a fixture up once for all examples. So ``inner_test``, the undecorated test that hypothesis calls for each example, is
+    # wrapped in a function that replaces the argument ``kubesim``.
+    test = getattr(request.function, "__func__", request.function)  # the function behind a bound method
     test_settings = test._hypothesis_internal_use_settings
     inner = test.hypothesis.inner_test
     # pytest lists all definitions of each fixture name. The last one overrides the others.
@@ -108,6 +110,7 @@ def _renew_for_each_example(request: pytest.FixtureRequest, start: Callable[[], 
         with start() as served:
             return inner(*arguments, **{**keywords, "kubesim": served})
 
+    # Hypothesis rejects a fixture that its examples share, which this one no longer is. Its deadline would count each cluster's start.
     suppressed = [*test_settings.suppress_health_check, HealthCheck.function_scoped_fixture]
     patch.setattr(test, "_hypothesis_internal_use_settings", settings(test_settings, suppress_health_check=suppressed, deadline=None))
     patch.setattr(test.hypothesis, "inner_test", example)

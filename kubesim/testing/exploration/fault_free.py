@@ -19,7 +19,11 @@ PERIODIC_HINT = "hint: If the controller works periodically, end the scenario wi
 
 
 def check(run: Run, warnings: dict[str, str]) -> list[Finding]:
-    """Return the findings that do not prevent a search, and add to ``warnings``. Raises Violation if the run is no usable reference."""
+    """Return the findings that do not prevent a search. Raises Violation if the run is no usable reference.
+
+    ``run.health`` lists the requests, commands and handlers that have failed and never succeeded afterwards. The serious ones, such as a
+    write that is refused again and again, are findings. The others are added to ``warnings``, which maps a name to a message.
+    """
     if run.finding is None and _stuck_or_leaked(run):
         run.run_extra_hour()  # a periodic resync may still repair them
     serious = []
@@ -32,7 +36,8 @@ def check(run: Run, warnings: dict[str, str]) -> list[Finding]:
         # If the cluster did not converge, a controller that keeps failing is the more useful thing to report.
         may_be_caused_by_failures = run.finding.oracle == "convergence"
         raise run.violation(serious[0] if serious and may_be_caused_by_failures else _with_periodic_hint(run, run.finding))
-    for error in filter(None, run.invariants.unevaluated.values()):  # the 404 of an invariant that was never evaluated
+    # An invariant that has raised a 404 at each call has checked nothing, and would let every run pass.
+    for error in filter(None, run.invariants.unevaluated.values()):
         raise run.violation(Finding("invariant", f"an invariant never found its object: {error}", cause=error))
     return (serious or _check_controllers_did_work(run, warnings)) + _stuck_or_leaked(run)
 
@@ -46,7 +51,7 @@ def check_repetition(reference: Reference, run: Run, differences: Sequence[Diffe
         reason = f"only a later run failed: {run.finding.summary}"
     elif differences:
         reason = "two runs ended in different states"
-    elif first_mismatch and reference.is_deterministic:
+    elif first_mismatch and reference.is_deterministic:  # the writes of an external program may vary with its timing
         reason = f"one run did {first_mismatch[0]} where another did {first_mismatch[1]}"
     else:
         return

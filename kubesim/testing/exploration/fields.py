@@ -16,7 +16,8 @@ from kubesim.types import Object
 
 ORDERED_LISTS = ("args", "command")  # other lists of plain values are compared as multisets
 BASE64_FIELDS = {"Secret": "data", "ConfigMap": "binaryData"}  # by kind of the core group
-# ``Kind/name:path``, of which each part is optional. A dot may stand for the colon.
+# ``Kind/name:path``, of which each part is optional. A kind is recognized by its capital letter, so ``status.phase`` is only a path.
+# If there is no name, a dot may stand for the colon, as in ``Secret.data``.
 _PATTERN = re.compile(r"(?:(?P<kind>[A-Z]\w*)(?:/(?P<name>[^:]+))?(?:[:.]|$))?\.?(?P<path>.*)")
 
 
@@ -50,7 +51,8 @@ class Ignore:
                 raise ValueError(f'ignore has {pattern!r}; expected a field such as "status.attempts" or "Secret:data", or a kind')
             # Turn the path into a regular expression, in which "*" matches any text and "[]" any list entry.
             path = re.escape(found["path"].replace("[]", "[*]")).replace(r"\*", ".*")
-            path = path.replace(r"\.", r"(?:\[[^]]*\])?\.")  # a pattern may leave out the list key before a dot
+            # Allow a list key before each dot, so that ``containers.image`` matches ``containers[web].image``.
+            path = path.replace(r"\.", r"(?:\[[^]]*\])?\.")
             self._rules.append((found["kind"], found["name"] or "*", path))
 
     def _paths(self, obj: Object) -> list[str]:
@@ -58,7 +60,7 @@ class Ignore:
         kind = obj.get("kind")
         name = obj["metadata"]["name"]
         paths = self._paths_for(kind, name)
-        if self._built_in is not None:
+        if self._built_in is not None:  # a custom resource is passed as the kind None, which only the rules without a kind match
             paths += self._built_in._paths_for(kind if _is_built_in(obj) else None, name)
         return paths
 

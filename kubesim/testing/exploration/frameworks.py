@@ -52,12 +52,14 @@ class SplitPatches:
     """Finds the intervals in which kopf has patched an object, but not yet its status. A crash in such an interval loses the status.
 
     Attributes:
-        spans: The ranges of request numbers between the two patches.
+        spans: The numbers of the requests after which a crash would lose a status. If request 7 patches an object and request 9 its
+            status, the span is ``range(7, 9)``.
     """
 
     def __init__(self) -> None:
         self.spans: list[range] = []
-        # By object and user: the request number of the object's patch, and whether a fault hit it, so that the next patch is a retry.
+        # The intervals that have begun and not ended, by object and user. Each has the request number of the object's patch, and whether a
+        # fault hit that patch, in which case the next patch of the object is its retry.
         self._patches: dict[tuple[str, ...], tuple[int | None, bool]] = {}
 
     def on_patch(self, request: RequestInfo, number: int, has_fault: bool) -> None:

@@ -27,7 +27,11 @@ TIME_LIKE = re.compile(r"(?<!\d)1[6-9]\d{8}|20\d\d[-/]?[01]\d[-/]?[0-3]\d|\d\d:\
 
 
 class GeneratedValues:
-    """The random names and values of a scenario. Comparisons ignore them, but check that a copied value still equals its source."""
+    """The random names and values of a scenario. Comparisons ignore them, but check that a copied value still equals its source.
+
+    ``reference`` and ``variations`` are the end states of those runs. ``State.differences`` compares two states, and ``State.values``
+    reads one field. Both name an object as in "Secret default/db-*", with a wildcard for a generated part.
+    """
 
     def __init__(self, reference: State, variations: Sequence[State]) -> None:
         self._patterns = name_patterns(reference, variations)
@@ -117,6 +121,7 @@ def name_patterns(reference: State, variations: Sequence[State]) -> tuple[NamePa
             lost_names = [name for name in reference_names if name not in variation_names]
             new_names = [name for name in variation_names if name not in reference_names]
             patterns |= {NamePattern(resource, *_split_names(*pair), fixed_names) for pair in zip(lost_names, new_names)}
+    # A ``State`` uses the first pattern that matches a name, so those with the least fixed text come first. The other keys break ties.
     return tuple(sorted(patterns, key=lambda each: (len(each.prefix + each.suffix), each.resource, each.prefix, each.middle, each.suffix)))
 
 
@@ -128,7 +133,7 @@ def _split_names(one: str, two: str) -> tuple[str, str, str]:
     prefix = re.sub(r"[^-.]*$", "", commonprefix([one, two]))  # without a last, partly equal word
     rests = one.removeprefix(prefix), two.removeprefix(prefix)
     common_end = commonprefix([each[::-1] for each in rests])[::-1]
-    suffix = re.sub(r"^[^-.]*", "", common_end)
+    suffix = re.sub(r"^[^-.]*", "", common_end)  # without a first, partly equal word
     # Each word of the middle stands for any word of its length.
     middle_patterns = {re.sub(r"[^-.]+", lambda word: f"[^-.]{{{len(word[0])}}}", each.removesuffix(suffix)) for each in rests}
     middle = middle_patterns.pop() if len(middle_patterns) == 1 else ".+"  # any text, if the lengths of the words differ

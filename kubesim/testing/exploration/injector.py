@@ -6,7 +6,11 @@ The run plays the user's test function, in which each ``run_*`` call is a *step*
   matching requests pass and then fails the next one.
 - A fault at a step has no ``verb``. It is started here when step number ``after`` begins or, for a restart, when that step ends.
 
-A fault with ``through`` lasts until that many steps have finished.
+Steps are numbered from 0. A fault with ``through`` lasts until that many steps have finished. A fault's ``user`` is the name of the
+controller that it hits, and its ``lag`` is how many revisions the apiserver is behind when that controller restarts.
+
+A crash or a pause with ``through`` is a *suspension*. ``_suspend_controller`` starts it, and sets ``missed_steps``. ``around_step`` ends it
+when the step ``missed_steps.stop`` begins. If the scenario ends before that, the run calls ``resume_controller`` itself.
 """
 
 from collections.abc import Callable, Iterator
@@ -46,10 +50,15 @@ class Injector:
         return all(each.after >= (self._trace.count_of(each) if each.verb else self._trace.step) for each in plan)
 
     def adopt(self, plan: Plan) -> None:
-        """Take on a plan, and register its faults at requests and events."""
+        """Take on a plan, and register its faults at requests and events.
+
+        A forked run (see ``branches.py``) takes on its plan in the middle of the scenario. So each fault is told, as ``seen``, how many of
+        the requests that it counts have passed already.
+        """
         self.plan = plan
         self._trace.planned_kinds = {*map(_first_effect, plan)}
-        self._supervisor.faults.add(  # add the later fault first, so that it also counts the request that the earlier one fails
+        # The interceptor stops at the first fault that fails a request. So the later fault is added first, and counts that request too.
+        self._supervisor.faults.add(
             Fault(
                 _first_effect(each), verbs=(each.verb,), resources=(each.resource,), users=(each.user,), after=each.after, times=1,
                 delay_ns=each.seconds * SECOND, lag=each.lag, seen=self._trace.count_of(each),
@@ -85,10 +94,14 @@ class Injector:
         """Restart controllers, and wait until they are up."""
         for name in names:
             self._supervisor.restart(name, SECOND)
-        Cluster.run_for(self._cluster, Nanoseconds(2 * CATCH_UP_NS))
+        Cluster.run_for(self._cluster, Nanoseconds(2 * CATCH_UP_NS))  # the base class's method does not count as a step
 
     def _inject(self, fault: Injection) -> None:
-        """Start a fault that is placed at a step. After a restart, wait until the controller has caught up."""
+        """Start a fault that is placed at a step.
+
+        A restart comes at the end of its step, so it is followed by a wait until the controller is up and its apiserver has caught up. If
+        the step had left the cluster converged, the cluster converges again, since the scenario may rely on that.
+        """
         self._trace.on_fault(f"{fault.kind} of {fault.user}")
         if fault.through:
             self._suspend_controller(fault)
@@ -105,7 +118,11 @@ class Injector:
             self._cluster.faults.start({"fault": fault.kind, "component": fault.user, "duration": fault.seconds})
 
     def _lag_of(self, fault: Injection) -> int:
-        """Return a fault's lag in revisions. For a program, Leases and Events are not counted, since their number varies."""
+        """Return by how many revisions of the store the apiserver must be behind for a fault.
+
+        For an external process, ``fault.lag`` leaves out the writes of Leases and Events, since their number varies between runs. Those of
+        this run are added here.
+        """
         if Capability.OS_PROCESS not in self._supervisor.controllers[fault.user].capabilities:
             return fault.lag
         unseen_revisions = self._trace.revisions[-fault.lag :]  # the last ``lag`` writes, other than those to Leases and Events

@@ -65,9 +65,10 @@ def find_leaked(state: State) -> Iterator[Finding]:
         if obj is None or creation is None or creation.user != last_write.user:
             continue
         is_in_use = any(_mentions(obj, each) for each in remaining_names)
+        # The owners are those that the controller last wrote. It is no leak if a deletion that orphans its dependents has removed them.
         if is_in_use or meta.owner_references_of(last_write.obj) or state.ignore.ignores_object(obj):
             continue
-        for deletion in deletions:
+        for deletion in deletions:  # an object that the controller has written since the deletion is taken to be kept on purpose
             if last_write.revision < deletion.revision and _mentions(obj, meta.name_of(deletion.obj)):
                 hint = f'if it is meant to stay, ignore "{obj["kind"]}/{meta.name_of(obj)}"'
                 summary = f"{display_name(obj)} is leaked: it has no owner, and {display_name(deletion.obj)} is gone ({hint})"
@@ -89,7 +90,8 @@ def find_lost(reference: State, state: State) -> Finding | None:
     trace = state.trace
     losses = []
     recreations = []
-    # The objects that were deleted more often than in the run without faults.
+    # The objects that were deleted more often than in the run without faults. Uids can differ between runs, so they are counted by
+    # ``object_key``, which is their resource, namespace and name.
     extra_deletions = Counter(each.object_key for each in trace.deletions.values())
     extra_deletions -= Counter(each.object_key for each in reference.trace.deletions.values())
     for uid, deletion in trace.deletions.items():

@@ -37,7 +37,11 @@ def without_repeats(plans: Sequence[Plan], trace: Trace) -> list[Plan]:
 
 
 def likeliest_first(plans: Sequence[Plan], trace: Trace) -> list[Plan]:
-    """Return the plans by tier. Within a tier their families take turns, so that no long family delays the others."""
+    """Return the plans by tier. Within a tier their families take turns, so that no long family delays the others.
+
+    A plan's rank is its tier and its turn. For example, a tier with the plans a1, a2 and a3 of one family and b1 of another is tried as a1,
+    b1, a2, a3.
+    """
     first_effects = _first_effects(trace)
     turns: Counter[tuple[int, str]] = Counter()  # by tier and family, the plans that have been ranked so far
     ranks = {}
@@ -59,14 +63,14 @@ def _first_effects(trace: Trace) -> set[int]:
 
 
 def _classify(plan: Plan, trace: Trace, first_effects: set[int]) -> tuple[int, str]:
-    """Return the tier and the family of a plan."""
+    """Return the tier and the family of a plan. A write is *distinct* if its request is among ``first_effects``."""
     fault = plan[0]
     point = trace.point_of(fault)
     family = "+".join(each.kind for each in plan)
     if fault.kind == "stale-restart":
         is_distinct = any(each.number in first_effects for each in _points_of_stale_state(fault, trace))
         return LIKELY if is_distinct else PLAUSIBLE, family
-    if fault.kind in CHILD_KINDS:
+    if fault.kind in CHILD_KINDS:  # it deletes or edits an object that the controller has created
         return LAST, family
     if point is None or fault.through:  # it is placed at a step, or lasts until one
         return LIKELY if fault.kind in ("pause", "crash") else PLAUSIBLE, "missed-step"
@@ -95,6 +99,9 @@ def _rank_of_point(point: FaultPoint) -> tuple[int, int]:
 
 
 def _points_of_stale_state(fault: Injection, trace: Trace) -> list[FaultPoint]:
-    """Return the writes that the controller made when the cluster was in the state to which a stale restart takes it back."""
+    """Return the writes that the controller made when the cluster was in the state to which a stale restart takes it back.
+
+    That state is ``fault.lag`` revisions before the end of the step ``fault.after``. Seeing it again, the controller may repeat them.
+    """
     writes = (each for each in trace.points if each.request.user == fault.user and each.request.verb in api.WRITES)
     return [each for each in writes if trace.lag(each, fault.after) == fault.lag]

@@ -1,4 +1,6 @@
-"""The parts of ``explore`` that apply only to a program, which is a controller under test that runs as an external process.
+"""The parts of ``explore`` that apply only to a controller under test that runs as an external process.
+
+This module calls only such a controller a *program*, as ``Run.programs`` does. The class ``Program`` stands for any controller under test.
 
 A program can hold ports, and its requests can differ between runs. Its timers may also outlast the scenario, which gives a warning.
 The scenario is the user's test function, and a step is one of its ``run_*`` calls.
@@ -41,7 +43,11 @@ def has_virtual_clock(controllers: Iterable[Program]) -> bool:
 
 
 def is_fault_misplaced(run: Run, reference: Trace) -> bool:
-    """Whether the first fault hit at another step or time than planned, because the program's request count varied."""
+    """Whether the first fault hit at another step or time than planned, or not at all, because the program's request count varied.
+
+    A fault is planned as the n-th request of its kind in ``reference``, the record of the run without faults. If that run had no such
+    request, there is nothing to compare with, and the result is False.
+    """
     fault = run.plan[0] if run.plan else None
     if fault is None or not fault.verb:  # only a fault that targets a request or a watch event has a verb
         return False
@@ -76,7 +82,10 @@ def late_timer_warnings(setup: Setup, trace: Trace) -> Iterator[tuple[str, str]]
 
 
 def _find_late_write(run: Run) -> tuple[Write, int] | None:
-    """Find the first write triggered by a timer that is longer than the scenario's wait after its own last write."""
+    """Run on until the next write. Return it and the delay of its timer, unless the scenario has waited long enough for such a timer.
+
+    The timer itself cannot be seen. Its delay is taken to be the time from the cluster's previous change to that write.
+    """
     cluster = run.cluster
     trace = run.trace
     waited_ns = cluster.kernel.now_ns - max((write.time_ns for write in trace.scenario_writes), default=cluster.start_ns)

@@ -39,7 +39,11 @@ RECONCILE_ORDER_COUNT = 24
 
 
 class Reference:
-    """The end state of a fault-free run. Construct it while the run's cluster is still open."""
+    """The end state of a fault-free run. Construct it while the run's cluster is still open.
+
+    Several methods ask for a run's ``scenario_ran_ahead``. It is true if the scenario went on while the controller was down or still
+    recovering from a fault, so that the controller may never have seen some of the scenario's states.
+    """
 
     def __init__(self, run: Run, variation_count: int = SEED_VARIATION_COUNT) -> None:
         self.setup = run.setup
@@ -86,6 +90,7 @@ class Reference:
 
         They are found by restarting the controller at the end of a run, and comparing the states before and after. The list is empty if
         that proves nothing: a second restart changes the state again, or the controller made the last write and so cannot have missed one.
+        In each difference, ``expected`` is from after the restart, and ``found`` is the outdated state before it.
         """
         writes = self.state.trace.controller_writes
         if writes and writes[-1].revision == self.state.trace.revisions[-1]:
@@ -118,8 +123,8 @@ class Reference:
         # Keep those whose fields the controller changes again by itself, which the reference shows after an extra hour.
         later = self._state_an_hour_later
         rewritten = generated.with_name_patterns(later.written_after(step, later.trace))
-        changed = {each.name: _paths(each) for each in generated.differences(expected, later) if rewritten.fields_of(each.name)}
-        return [each for each, paths in unreached if paths & changed.get(each.name, set())]
+        changed_paths = {each.name: _paths(each) for each in generated.differences(expected, later) if rewritten.fields_of(each.name)}
+        return [difference for difference, paths in unreached if paths & changed_paths.get(difference.name, set())]
 
     def differences(self, run: Run) -> list[Difference]:
         """Return the differences that no fault-free run shows too, and that remain after another hour."""
@@ -150,7 +155,11 @@ class Reference:
         return self._stable_values.find_replaced(run.state())
 
     def find_lost_command(self, run: Run) -> Finding | None:
-        """Find a command that does not run even within another hour. Doubtful and extra commands become warnings of ``run``."""
+        """Find a command in a Pod that succeeds without faults, but not in this run, even within another hour.
+
+        If the scenario ran ahead, the loss is certain only for a command that follows the scenario's last write, since a later write may
+        have made any other needless. Those others become doubts of ``run``. A command that runs only under faults becomes a warning.
+        """
         if not self.state.trace.commands and not run.trace.commands:
             return None
         if any(self._commands.lost(run.state(), run.injector.missed_steps)):
@@ -162,7 +171,7 @@ class Reference:
                 return finding
             summary = f"{finding.summary}. It cannot be checked, because the scenario went on while the controller was recovering."
             run.doubts.append(Finding("not-compared", summary, symptom=f"exec-{finding.symptom}"))
-        return run.finding
+        return run.finding  # the extra hour may have failed
 
     @cached_property
     def _variations(self) -> list[State]:
@@ -243,7 +252,8 @@ def _is_missing_due_to_skipped_step(run: Run, reference: State, difference: Diff
         for reference_write, run_write in write_pairs
         if meta.is_terminating(reference_write.obj) and not meta.is_terminating(run_write.obj)
     ]
-    # The reference's creations in those steps, and in the steps that the controller has missed, may be lacking in this run.
+    # Such a step shows that the controller had not yet got to that object. So what the reference creates up to the last such step may be
+    # lacking in this run, and so may what it creates in the steps that the controller has missed.
     down_steps = run.injector.missed_steps
     missed = [step for step in down_steps if not _is_created_once_per_parent(reference.trace, step, down_steps.stop, difference)]
     last_step_without_finalizer = max(steps_without_finalizer, default=-1)

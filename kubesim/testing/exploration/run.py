@@ -4,7 +4,8 @@ The *scenario* is the user's test function, and the *controllers* are the code u
 ``injector.py`` injects. A failed check is a ``Finding``.
 
 A *step* is one ``run_*`` call of the scenario. Calls of the form ``Cluster.run_for(cluster, ...)`` bypass the overrides of
-``ExploredCluster``, so they do not count as steps.
+``ExploredCluster``, so they do not count as steps. Steps are numbered from 0, so ``trace.step`` is both the number of the current step and
+the count of those that are over. ``Run.play`` adds a last step of its own, in which the cluster converges.
 
 A fault can keep a controller down while the scenario goes on. An assertion of the scenario may then fail although the controller has no
 bug. Such a failure is recorded as an ``interruption``, and not as the run's ``finding``.
@@ -80,6 +81,7 @@ class Run:
     ``before_step`` is called at the start of each step, and may give a run without faults a plan with ``injector.adopt``.
 
     Attributes:
+        expects_faults: Whether the run has a plan, or may get one from ``before_step``.
         revisions_at_copyable_steps: By step, the revision at its start, if ``branches.py`` could fork the cluster then.
         applied: What the scenario has applied, as it gave it.
         finding: The first failure, or None.
@@ -120,6 +122,7 @@ class Run:
         self._supervisor = cluster.supervisor  # manages the controllers under test
         self._supervisor.shuffles_work = setup.shuffles_work
         self._supervisor.restarts_spawned_functions = True  # restart a function from ``Cluster.spawn`` if a fault makes it raise
+        # Once a fault has hit, an exception in a secondary thread of a spawned function ends only that thread, and not the function.
         self._supervisor.is_disturbed = lambda: self._supervisor.faults.log or self.trace.fault_count
         self._supervisor.progress.relevant = setup.ignore.fields  # changes of ignored fields do not delay convergence
         self._shift_variation()
@@ -140,7 +143,11 @@ class Run:
         self._reseed_uids(self.setup.config.seed, "start")
 
     def _reseed_uids(self, seed: int, phase: str) -> None:
-        """Give the scenario's objects the same uids in every run: controllers derive names from them."""
+        """Start the apiserver's random uids afresh, so that they do not depend on how many objects were created before this ``phase``.
+
+        Between steps, when the scenario creates its objects, ``seed`` is that of the setup. Those objects then have the same uids in every
+        run, and so do the names that controllers derive from them. During a step it is the cluster's own seed, which a variation changes.
+        """
         self.cluster.kernel.rng("kube-apiserver/uid").reseed(seed, f"explore/{phase}")
 
     @property
@@ -166,7 +173,8 @@ class Run:
     def note_request(self, resource: str) -> None:
         """Note that the scenario has made a request, and set ``is_misled`` if it may have looked for work that the controller could not do.
 
-        That is so if the controller is down, and the request is for a resource that the scenario itself has never written.
+        That is so if the controller is down, and the request is for a resource that the scenario itself has never written. A request does
+        not count if an invariant makes it, or if it is made from inside an event, while the kernel is running.
         """
         if self.injector.is_controller_down and not self.invariants.is_checking and not self.cluster.kernel.is_running:
             self.is_misled |= all(each.resource != resource for each in self.trace.scenario_writes)
@@ -208,7 +216,11 @@ class Run:
         return State(objects, self.trace, self.setup.ignore)
 
     def violation(self, finding: Finding) -> Violation:
-        """Build the report of a finding. It lists no faults if none was triggered."""
+        """Build the report of a finding.
+
+        If a run with an external process fails before any fault has hit, the faults cannot be the cause. The report then lists none, and
+        says that the scenario is not deterministic, since the run without faults has passed.
+        """
         plan = self.plan
         if plan and self.programs and not self.trace.fault_count:
             summary = f"the scenario is not deterministic without faults: in a run that no fault reached, {finding.summary}"
@@ -242,7 +254,7 @@ class Run:
                 yield
         except _StopScenario:
             pass
-        except OperatorError as error:
+        except OperatorError as error:  # an operator that cannot run even without a fault is an error of the setup, and no finding
             if not self.trace.fault_count:
                 raise
             self._fail(Finding("operator", str(error).partition("; its output:")[0]))
@@ -270,7 +282,8 @@ class Run:
     def _convergence_finding(self, error: NotConverged) -> Finding:
         """Return the finding for a cluster that does not converge.
 
-        It is named after the object that a controller keeps trying to write, or else after the statement of the scenario that timed out.
+        After a fault, it is named after the object that a controller keeps trying to write, or else after the statement of the scenario
+        that timed out. If no fault has hit, it gets no such place.
         """
         request = self.trace.last_write_request
         is_busy = request is not None and self.cluster.kernel.now_ns - self.trace.last_write_request_ns < RECOVERY_NS
@@ -300,8 +313,10 @@ class Run:
         trace.first_steps = dict.fromkeys(self._supervisor.controllers, trace.step) | trace.first_steps
         self._reseed_uids(self.cluster.config.seed, f"during/{trace.step}")
         try:
+            # In a scenario that was cut off, the step after the cut is the one that ``play`` adds, and must not get the planned faults.
             with self.injector.around_step(is_cut_off=0 < self.setup.steps <= trace.step):
                 yield
+            # With a plan, the extra waits begin only after its first fault, so that this fault still meets the request it was planned for.
             if self.setup.converges_after_each_step and (trace.fault_count or not self.plan):
                 self._run_until_converged()
         finally:
@@ -337,7 +352,7 @@ class Run:
                 self._fail(finding)
 
     def stop_if_failing(self, step: int) -> None:
-        """End the run if it is still in this step, and a controller keeps failing."""
+        """End the run if it is still in this step, and a controller keeps failing. ``edits/comparison.py`` calls this from a timer."""
         finding = self.health.serious_finding()
         if finding is not None and self.trace.step == step:
             self._fail(finding)

@@ -40,7 +40,15 @@ RAN_AHEAD_REASON = "The controller was still recovering from a fault, or had mis
 
 
 class RunChecker(Subject):
-    """Implements ``Subject``, which documents the public methods. ``trace`` and ``reference`` are those of the run without faults."""
+    """Implements ``Subject``, which documents the public methods.
+
+    Attributes:
+        fault_free: The run without faults.
+        trace: Its record of requests and writes.
+        reference: Its end state, with the methods that compare another run with it.
+        warnings: Its warnings, by name.
+        revisions_at_copyable_steps: The steps at which ``branches.py`` may fork a run, each with the revision at its start.
+    """
 
     def __init__(self, setup: Setup) -> None:
         self.warnings: dict[str, str] = {}
@@ -52,7 +60,7 @@ class RunChecker(Subject):
                 setup = replace(setup, wall_clock_ns=needed.args[0])  # the exception's argument reads that clock
         self.reference.prepare()
         self.fault_free = run
-        self._is_script_faithful = cache(self._test_script)
+        self._is_script_faithful = cache(self._test_script)  # cached by its argument, since each answer takes a run
         self.setup = run.setup
         self.trace = run.trace
         self.seed = setup.config.seed
@@ -100,7 +108,7 @@ class RunChecker(Subject):
 
     @cached_property
     def _own_edit_results(self) -> list[EditResult]:
-        """How each of the scenario's own edits compares with a new object."""
+        """For each edit that the scenario makes to one of its samples, how the result compares with creating the sample in that form."""
         comparison = EditComparison(self.setup, self.samples)
         return [comparison.check(edit, is_thorough=False) for edit in self.samples.own_edits]
 
@@ -120,7 +128,7 @@ class RunChecker(Subject):
         run = Run(self.setup)
         with run.cluster:
             run.play()
-            self.fixed_ports &= programs.ports(run)
+            self.fixed_ports &= programs.ports(run)  # a port is fixed only if every run without faults has used it
             differences = self._strict_differences(run) if self.is_deterministic else self.reference.differences(run)
             fault_free.check_repetition(self.reference, run, differences)
 
@@ -132,7 +140,7 @@ class RunChecker(Subject):
         return reference_state.with_name_patterns(patterns).differences(state.with_name_patterns(patterns))
 
     def run(self, plan: Plan) -> Evidence:
-        if plan and plan[0].kind in CHILD_KINDS:
+        if plan and plan[0].kind in CHILD_KINDS:  # it deletes or edits an object that the controller has created, and has its own check
             return children.try_child(self.reference, plan[0])
         return self.check(Run(self.setup, plan))
 
@@ -156,7 +164,8 @@ class RunChecker(Subject):
         if not self._is_script_faithful(run.interrupted_step):
             violation = None
             run.step_states = {step: state for step, state in run.step_states.items() if step < run.interrupted_step}
-        # Try the plan again with time to recover after each step. If the assertion still fails, the bug is real.
+        # Try the plan again with time to recover after each step. If the assertion still fails, the bug is real. That proves nothing if the
+        # scenario has looked for the controller's work while a fault kept it down (``is_misled``), or if the waits alone make it fail.
         if not run.is_misled and self._passes_with_convergence:
             return self._run_with_convergence(run.plan) or violation
         return violation
@@ -187,27 +196,28 @@ class RunChecker(Subject):
         with control.cluster:
             control.play(partial(script.follow, self.fault_free))
             has_all_programs = control.cluster.supervisor.controllers.keys() == self.reference.controllers.keys()
+        # ``Setup.steps`` cannot cut a scenario off before its first step: 0 means no cut. So the control run then shows nothing.
         is_complete = bool(steps) and has_all_programs and control.finding is None
         return is_complete and self.reference.matches_except_generated(control.state())
 
     def _check_health(self, run: Run) -> Finding | None:
         """Find work that fails only after the faults, and is still failing an hour later."""
         # ``_known_failures`` are the symptoms of the failures that the run without faults has too.
-        before = [finding for finding, _ in run.health.findings() if finding.symptom not in self._known_failures]
-        if not before or not self.reference.is_comparable(run):
+        new_failures = [finding for finding, _ in run.health.findings() if finding.symptom not in self._known_failures]
+        if not new_failures or not self.reference.is_comparable(run):
             return None
         run.run_extra_hour()
         for finding, is_serious in run.health.findings():
-            has_failed_again = finding not in before  # its summary has the number of failures
+            has_failed_again = finding not in new_failures  # a summary has the number of failures, so each further one changes the finding
             if is_serious and has_failed_again and finding.symptom not in self._known_failures:
                 return finding._replace(places=[(finding.symptom, "")])
-        return run.finding
+        return run.finding  # the extra hour may have failed
 
     def _extensions(self, run: Run) -> tuple[list[Plan], list[Plan]]:
         """Return two lists of plans that add one fault to the plan of a run.
 
         The first is a random sample. The second has the plan in which the retry of the last failed request fails too, if there is such a
-        retry.
+        retry. Both are empty if the plan has a fault that lasts until a later step (``through``).
         """
         plan = run.plan
         if not 0 < len(plan) < FAULTS_MAX or any(each.through for each in plan):
@@ -226,7 +236,7 @@ class RunChecker(Subject):
         """
         if not reference.is_comparable(run):
             return None
-        differences = reference.differences(run)
+        differences = reference.differences(run)  # this may run an extra hour, in which the run can fail
         if run.finding is not None or not differences:
             return run.finding or oracles.find_lost(reference.state, run.state())
         kinds = self.trace.written_kinds | run.trace.written_kinds

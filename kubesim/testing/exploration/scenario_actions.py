@@ -56,7 +56,11 @@ def patch_or_delete(verb: str, target: Object, cluster: Cluster) -> None:
 
 
 def _implied_subresource(resource: Resource, body: Object | list[Object]) -> str:
-    """Return "status" for a patch that the resource itself would drop. Raises ValueError if that holds for a part of it."""
+    """Return "status" if a patch changes only the status and that is a subresource, and otherwise "".
+
+    The apiserver would drop such a patch if it were sent to the object itself. Raises ValueError if it changes other fields too.
+    """
+    # The top-level fields that the patch changes: the keys of a merge patch, or the first segment of each path of a JSON patch.
     fields = {*body} if isinstance(body, dict) else {str(each.get("path")).lstrip("/").partition("/")[0] for each in body}
     if "status" not in fields or "status" not in resource.kind.subresources:
         return ""
@@ -100,6 +104,7 @@ def _resolve_kind(cluster: Cluster, kind_name: str, namespace: str, name: str) -
     resources_with_object = [
         each for each in resources if cluster.apiserver.peek(each.name, namespace if each.namespaced else "", name) is not None
     ]
+    # A tie among built-in resources, such as the two groups that serve Events, is left to the cluster's own lookup of ``kind_name``.
     if len(resources_with_object) > 1 and not all(each.name in cluster.apiserver.registry.built_in for each in resources_with_object):
         raise ValueError(f"several objects are called {kind_name} {name}")
     return resources_with_object[0].name if len(resources_with_object) == 1 else kind_name

@@ -3,6 +3,9 @@
 An ``Exploration`` has a ``setup`` to apply before the operator starts, and a list of ``steps``, each of which is one of ``apply``,
 ``patch``, ``delete``, ``runFor`` and ``waitFor``. Its other fields are arguments of ``explore`` and of ``add_operator``. The file is
 checked against a schema, and each step becomes an ``Action``: a function of the cluster, which every run calls again.
+
+A *step* here is an entry of the file. In the rest of ``explore`` it is a ``run_*`` call, that is, one of the waits that the entries become
+or that are put between them.
 """
 
 from collections.abc import Sequence
@@ -102,7 +105,7 @@ def _checked_exploration(path: str, document: Document) -> Any:
     exploration = check(document.value, Record(fields, ("apiVersion", "kind", "steps")), path, document)
     checker = Checker(path, document)
     steps = checker.value("steps", _as_list(exploration["steps"]), list_of(Record(step_fields)))
-    for index, each in enumerate(steps):
+    for index, each in enumerate(steps):  # a step is None if the checker has already recorded a problem with it
         if each is not None and (len(each) != 1 or each.get("apply") == []):
             checker.complain(f"steps[{index}]", "expected exactly one of apply, patch, delete, runFor and waitFor")
     checker.finish()  # raises ManifestError if any problem was recorded

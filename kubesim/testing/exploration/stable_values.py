@@ -52,7 +52,7 @@ class StableValues:
         self._histories = _by_field(reference)
 
     def find_replaced(self, state: State) -> Finding | None:
-        """Find such a field that is generated, and got a second value in the run that led to ``state``."""
+        """Find a field that keeps one generated value without faults, but got a second value in the run that led to ``state``."""
         for history in _histories(state, versions_min=2):
             if len(history.values) == 1:
                 continue
@@ -76,8 +76,9 @@ class StableValues:
         similar_values = {state.normalize(each) for each in values if abs(len(each) - length) <= LENGTH_TOLERANCE * length}
         if len(similar_values) < 2:
             return False
-        samples = {_normalized(each, field) for each in (self._reference, *self._variations())}
-        is_generated = len(samples - {frozenset()}) > 1  # a run that never wrote the field does not count
+        # The remaining checks come last, since they may need further runs.
+        values_of_runs = {_normalized(each, field) for each in (self._reference, *self._variations())}
+        is_generated = len(values_of_runs - {frozenset()}) > 1  # a run that never wrote the field does not count
         return is_generated and _is_stable(_by_field(self._later()).get(field, ()))
 
 

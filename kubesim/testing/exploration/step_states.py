@@ -6,6 +6,8 @@ step or a timer may hide a difference.
 Right after a step, however, a controller under a fault may only be late. So a difference is confirmed with two *truncated* runs, which end
 the scenario after that step and then converge: one without faults, which is the ``Reference``, and one with the same faults. If that cannot
 decide it, the difference becomes a *doubt*, and the run neither passes nor fails.
+
+Steps are numbered from 0 in the code, and from 1 in messages. So a scenario that ends after ``step`` has ``step + 1`` steps.
 """
 
 from collections.abc import Callable
@@ -92,6 +94,7 @@ class StepStates:
             return
         kinds = self._trace.written_kinds | run.trace.written_kinds
         symptom = symptom_of(differences, kinds)
+        # A symptom names only the most significant differences, separated by commas. Show one of those.
         example = next(each for each in differences if symptom_of([each], kinds) in symptom.split(","))
         state = f"the state after step {step + 1}" if step < self._trace.step - 1 else "the end state"
         summary = f"{state} differs under a fault, which may be a bug or a delay ({' '.join(str(example).split())}). {reason}"
@@ -117,6 +120,8 @@ def _steps_to_compare(run: Run) -> list[int]:
     """
     steps_with_writes = {write.step for write in run.trace.writes}
     steps: list[int] = []
+    # Go backwards, so that ``steps[-1]`` is the next compared step after ``step``. The last step is always compared. A write has the number
+    # of the step during which, or just before which, it is made.
     for step in reversed(range(run.trace.step)):
         if not steps or step + 1 in steps_with_writes or run.step_ends_ns[steps[-1]] - run.step_ends_ns[step] > HOUR:
             steps.append(step)

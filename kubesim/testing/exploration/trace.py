@@ -1,6 +1,7 @@
 """Record one run of ``explore``: the controllers' requests and watch events, all writes, and the faults that were injected.
 
-The trace is used to choose the faults of later runs, to check the result, and to write the report.
+This record, the ``Trace``, is used to choose the faults of later runs, to check the result, and to write the report. It has nothing to do
+with the traces of jobs that kubesim replays.
 
 The *scenario* is the user's test function, whose requests have the user name ``USER``. A *step* is one of its ``run_*`` calls. A *point* is
 a request or a watch event at which a later run can inject a fault. That run finds it again by counting: "the third update of a ConfigMap by
@@ -13,6 +14,10 @@ The ``on_...`` methods are observers that the run registers. A controller that p
 point only if the cluster has changed since the same request was last made. A request does not show its body or command, though. A write or
 a command that was left out as a repeat is therefore kept in ``_omitted_writes``, and becomes a point after all if it turns out to do
 something new.
+
+The observers see a write request in up to three calls. ``on_request`` comes first, and adds the request's number to ``_open_requests``. If
+the apiserver stores something, ``on_write`` takes the number out again, and records the write as its *effect*. Otherwise ``on_response``
+drops the number, and the request has no effect. For a command, ``on_exec`` does what ``on_write`` does for a write.
 """
 
 from bisect import bisect
@@ -39,19 +44,19 @@ class FaultPoint(NamedTuple):
     """A request or a watch event of a controller, at which a fault can be injected."""
 
     request: RequestInfo
-    after: int  # the number of earlier points with the same user, verb and resource
+    after: int  # the number of earlier requests or events with the same user, verb and resource
     events: int  # the number of earlier watch events with the same user and resource
-    step: int
-    revision: int
+    step: int  # how many steps were over
+    revision: int  # of the store, before the request was executed
     number: int  # its position among all requests and events of the run
     time_ns: int  # since the cluster's start
 
 
 class Write(NamedTuple):
-    """A committed write that changed more than timestamps."""
+    """A committed write. ``obj`` is the object that it wrote, and ``step`` is how many steps were over by then."""
 
     user: str
-    verb: str
+    verb: str  # followed by the subresource, if any, as in "update status"
     resource: str
     obj: Object
     step: int
@@ -80,7 +85,7 @@ class Command(NamedTuple):
     exit_code: int
     is_unknown: bool  # the container lacks a program that it needs
     step: int
-    change_count: int  # the scenario's writes before it
+    change_count: int  # how many writes the scenario had made before it
 
 
 class Trace:
@@ -90,7 +95,7 @@ class Trace:
         planned_kinds: The kinds of fault that ``explore`` injects in this run. Any other was injected by the scenario itself.
         points: The requests and events after the last injected fault, at which a further fault can be injected. A request that is repeated
             while the cluster is unchanged is listed once.
-        writes: The writes of the scenario and of the controllers under test.
+        writes: The writes of the scenario, and those of the controllers under test that changed more than timestamps and ignored fields.
         commands: What the controllers ran in containers.
         effects: By the ``number`` of a point, what its request stored or ran. Requests that do the same have equal strings.
         creations: The write that created each object, by uid.
@@ -116,6 +121,7 @@ class Trace:
         self.commands: list[Command] = []
         self.effects: dict[int, str] = {}
         self._open_requests: dict[tuple[str, str], list[int]] = {}  # by user and resource, the numbers of the unanswered writes
+        # By user, verb, resource and ``after``. Unlike ``points``, this has the repeats too, and a fault does not clear it.
         self._points_by_target: dict[tuple[str, str, str, int], FaultPoint] = {}
         self.creations: dict[str, Write] = {}
         self.scheduled: dict[str, str] = {}  # by uid, the node of each Pod that the scheduler has bound
@@ -130,7 +136,9 @@ class Trace:
         self.split_patches = frameworks.SplitPatches()  # finds the intervals in which kopf has patched an object but not yet its status
         self.log_lengths: dict[str, int] = {}
         self.known_kopf_failure = ""
-        self._kopf_patch_faults: dict[str, str] = {}  # user -> the fault of its last write request, if kopf itself sent the request
+        # The users whose last write request is a patch that kopf itself sent, each with the kind of fault that hit it, or "".
+        # ``on_request`` keeps this up to date for ``_is_bookkeeping``, which sees only the stored object.
+        self._kopf_patch_faults: dict[str, str] = {}
         self._latest_objects: dict[str, Object] = {}  # by uid
         self.first_request_fault: tuple[int, int] | None = None
         self._processes: set[str] = set()  # the controllers that run as external processes
@@ -291,7 +299,8 @@ class Trace:
     def on_write(self, request: Request, obj: Object, revision: int) -> None:
         """Record a committed write."""
         self.revisions.append(revision)
-        # Whether this write has really changed the cluster, and not only a timestamp.
+        # Whether this write has really changed the cluster, and not only a timestamp. ``_progress`` sees each write before this method
+        # does, and has then counted it.
         is_change = self._progress_count != self._progress.count
         self._progress_count = self._progress.count
         verb = f"{request.verb} {request.subresource}".rstrip()

@@ -78,9 +78,10 @@ def _spawned_process_faults(process_names: Names, kinds: Names, long_seconds: in
 @lru_cache(64)
 def _member_faults(members: Names, process_names: Names, kinds: Names, long_seconds: int) -> Faults:
     """Return the faults of the etcd members and their links. The spawned functions take part in partitions and cut links."""
-    # Runs of consecutive members, of each size up to half of them.
+    # Slices of consecutive members, of each size up to half of them. A slice that reaches the end of the list may be shorter.
     minorities = [list(members[start : start + size]) for size in range(1, len(members) // 2 + 1) for start in range(len(members))]
-    # Each partition cuts off a minority of the members, alone or together with one spawned function.
+    # Each partition cuts off a minority of the members, alone or together with one spawned function. The fault's parameter ``groups`` is a
+    # list of groups of names, so each of its possible values here is a list of one group.
     groups = [[[*minority, *others]] for others in ([], *([name] for name in process_names)) for minority in minorities]
     links = [{"host": one, "to": other} for one, other in permutations((*members, *process_names), 2) if one in members or other in members]
     table = [

@@ -37,8 +37,8 @@ class Keys(NamedTuple):
 
 
 def keys_of(records: Iterable[KeyValue], ignore: Sequence[str]) -> Keys:
-    """Return the records that ``ignore`` does not match."""
-    kept = [each for each in records if each.key != COMPACTOR_KEY]
+    """Return the records whose keys match none of the shell patterns in ``ignore``."""
+    kept = [each for each in records if each.key != COMPACTOR_KEY]  # the fault "compaction" writes that key itself
     for pattern in ignore:
         kept = [each for each in kept if not fnmatchcase(each.key, pattern.encode())]
     values = {_PORT.sub(b"PORT", each.key): _PORT.sub(b"PORT", each.value) for each in kept if not each.lease}
@@ -55,7 +55,7 @@ class ExpectedKeys:
         # None means that the values keep changing, and are not compared.
         self._values = first.values if first.values == last.values else None
         self._leased = first.leased
-        # The patterns of the keys that are still being created or deleted after the scenario.
+        # The patterns of the keys that are still being created or deleted after the scenario. In etcd, a new key has version 1.
         self._transient = {key_pattern(each.key) for each in changes if each.is_delete or each.version == 1}
 
     @property

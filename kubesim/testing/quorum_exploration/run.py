@@ -81,7 +81,8 @@ class Run:
         doubt: Why the run could not be checked, or None.
         is_premature: Whether the scenario has raised before the programs had recovered, or with other leases than without faults.
         has_ended_early: Whether the scenario has returned before the programs had recovered.
-        waits: How long each wait has taken. ``waited_ns`` is the sum so far.
+        waits: At first the argument. When a wait ends, its entry becomes the time that it took, so that another run can wait as long.
+        waited_ns: The total time of the waits so far.
         step_leases: For each step so far, the numbers of the scenario's leases that existed at its end.
         leaderless_watchers: The programs with a watch that stays on a member without a leader.
     """
@@ -99,7 +100,7 @@ class Run:
         self.doubt: Finding | None = None
         self.is_premature = False
         self._is_settling = False  # whether the scenario has returned
-        self._has_leases = False  # whether the scenario itself has asked for a lease
+        self._has_leases = False  # whether the scenario itself has asked for a lease; if not, the history need not be searched for any
         self.waited_ns = 0
         self.has_ended_early = False
         self.step_leases: list[set[int]] = []
@@ -109,7 +110,7 @@ class Run:
         self._kernel = environment.kernel
         self._expected_leases = expected_leases
         self._counts: Counter[tuple[str, str, str]] = Counter()  # the messages so far by *target*: (host, verb, pattern of the key)
-        self._new_targets: set[tuple[str, str, str]] = set()  # those in ``places``
+        self._new_targets: set[tuple[str, str, str]] = set()  # the targets that ``places`` has
         self._hosts_under_test: set[str] = set()
         self._recovered_ns = 0  # when the programs must have recovered from the faults so far
         self._hits: list[tuple[float, str]] = []  # for each fault that has hit: (virtual seconds, its line in the report)
@@ -122,7 +123,9 @@ class Run:
         environment.traffic.on_watch = self._on_watch
         assert environment.processes is not None and environment.checks is not None
         environment.processes.handle_exit = self.supervisor.handle_exit
+        # Once a fault has hit, an exception in a secondary thread of a program ends only that thread, and not the program.
         environment.processes.is_disturbed = lambda: self._hits
+        # A store with all changes of keys, which is never compacted. ``quorum.history``, in contrast, has the clients' requests.
         self._history = environment.checks.reference.history
 
     def __enter__(self) -> Self:
@@ -144,7 +147,11 @@ class Run:
         return self._kernel.now_ns < self._recovered_ns
 
     def _is_under_test(self, host: str) -> bool:
-        """Whether a client host belongs to a program, and not to the scenario itself."""
+        """Whether a client host belongs to a program, and not to the scenario itself.
+
+        It does if a program runs on it, or if a spawned function is the caller (``process_name``). That holds only during the function's
+        own calls, so the host is remembered for its later messages.
+        """
         if self._environment.client_hosts[host].program is not None or self._environment.process_name() is not None:
             self._hosts_under_test.add(host)
         return host in self._hosts_under_test
@@ -164,13 +171,17 @@ class Run:
             self._new_targets.clear()
             seconds = self._environment.elapsed_seconds
             self._hits.append((seconds, f"{seconds:.6f}s  FAULT {self._faults[fault]}"))
-            self._on_fault_begin(self._kernel.now_ns)  # its end may be known only at the response
+            # Start the recovery now. The quorum calls ``_on_fault_begin`` again with the fault's end, for some kinds only at the response.
+            self._on_fault_begin(self._kernel.now_ns)
         elif not self._is_settling or target not in self._new_targets:  # after the scenario, list each kind of message once
             self.places.append(Injection("", *target, after))
             self._new_targets.add(target)
 
     def _on_watch(self, host: str, key: bytes, leaves_leaderless_member: bool) -> None:
-        """Count a program's new watch as a request, and note if the watch would stay on a member that has lost its leader."""
+        """Count a program's new watch as a request, and note if the watch would stay on a member that has lost its leader.
+
+        ``leaves_leaderless_member`` is true for a watch with etcd's option ``require_leader``.
+        """
         if self._is_under_test(host):
             self.supervisor.on_request(host, "a new watch of", key)
             if not leaves_leaderless_member:
@@ -227,15 +238,16 @@ class Run:
         """Renew the scenario's leases during a wait or a recovery, but only those that outlive this step in the run without faults."""
         environment = self._environment
         step = len(self.step_leases) + 1
-        kept = [lease.lease_id for number, lease in self._scenario_leases().items() if number in self._leases_without_faults(step)]
+        kept_ids = [lease.lease_id for number, lease in self._scenario_leases().items() if number in self._leases_without_faults(step)]
         timer = Timer(environment.kernel)
 
         def renew(client: EtcdClient) -> None:
-            for lease in kept if self.is_recovering or step in self.waits else ():
-                client.submit(KeepAlive(lease), lambda response, error: None)
+            # This runs every second. Outside a wait or a recovery it renews nothing, but goes on, since a fault may still hit.
+            for lease_id in kept_ids if self.is_recovering or step in self.waits else ():
+                client.submit(KeepAlive(lease_id), lambda response, error: None)
             timer.start(SECOND, renew, client)
 
-        if kept and environment.process_name() is None:
+        if kept_ids and environment.process_name() is None:  # the caller is the scenario, and not a spawned function
             renew(environment.client_host(RENEWER).connect(environment.member_addresses, SECOND))
         try:
             yield
@@ -249,9 +261,9 @@ class Run:
 
     def _scenario_leases(self) -> dict[int, Lease]:
         """Return the scenario's existing leases, numbered in the order of their grants, since their IDs differ between runs."""
-        grants = [each.response for each in self._scenario_operations() if each.request.kind == "grant"] if self._has_leases else []
+        granted_ids = [each.response for each in self._scenario_operations() if each.request.kind == "grant"] if self._has_leases else []
         leases = self._leases()
-        return {number: leases[each] for number, each in enumerate(grants) if each in leases}
+        return {number: leases[lease_id] for number, lease_id in enumerate(granted_ids) if lease_id in leases}
 
     def _scenario_operations(self) -> list[Operation]:
         """Return the recorded requests, with their responses, that the scenario itself has made."""
@@ -353,7 +365,7 @@ class Run:
 
         Keys with a very long lease are left out. They outlast the last chance, and so do not show whether a program still renews the lease.
         """
-        long_leases = {number for number, lease in self._leases().items() if lease.ttl_seconds >= LAST_CHANCE_SECONDS}
+        long_leases = {lease_id for lease_id, lease in self._leases().items() if lease.ttl_seconds >= LAST_CHANCE_SECONDS}
         records = self._history.range(b"\0", b"\0").kvs  # in etcd, this range means all keys
         return keys_of((each for each in records if each.lease not in long_leases), self.setup.ignore)
 

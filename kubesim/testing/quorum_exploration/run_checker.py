@@ -71,9 +71,10 @@ class RunChecker(Subject):
         self.fixed_ports = {port for each in programs for port in each.listening_ports()}
         self._daemons = {each.name for each in programs if each.is_alive}
         self._ending = {each.name for each in programs} - self._daemons  # the programs that end by themselves
+        # Whether all programs follow the virtual clock. Only then is the long fault "outage" tried, or a control run prolonged.
         self._is_virtual = all(Capability.VIRTUAL_CLOCK in each.capabilities for each in programs)
-        self._repeats_max = max(2 * run.supervisor.most_repeats, REPEATS_MIN)
-        self._step_leases = run.step_leases
+        self._repeats_max = max(2 * run.supervisor.most_repeats, REPEATS_MIN)  # so many equal requests without a pause are a hot loop
+        self._step_leases = run.step_leases  # for each step, the scenario's leases that exist at its end
         self._scenario_writes = run.scenario_writes()
         self._leaderless_watchers = run.leaderless_watchers
         self._warnings = {name: text for each in programs for name, text in each.caveats().items()}
@@ -116,9 +117,10 @@ class RunChecker(Subject):
         relies on that read.
         """
         kinds = list(KINDS)
-        turns: Counter[tuple[int, str]] = Counter()
+        turns: Counter[tuple[int, str]] = Counter()  # by group (``after``) and kind, the plans that have been ranked so far
         ranks: dict[Plan, tuple[int, int, int]] = {}  # (the earlier such messages, the turn, the position of the kind)
-        # False sorts first: pauses at reads, and other faults at writes and events.
+        # Each plan is a tuple of one fault, so ``ranks[fault,]`` is the rank of the plan.
+        # In the sort key, False comes first: pauses at reads, and other faults at writes and events.
         for (fault,) in sorted(plans, key=lambda plan: (plan[0].verb in READ_VERBS) != (plan[0].kind == "pause")):
             order = kinds.index(fault.kind)
             ranks[fault,] = fault.after, turns[fault.after, fault.kind] + order, order
@@ -191,6 +193,7 @@ class RunChecker(Subject):
         while True:
             run, violation = self._play(plan, waits)
             step = len(run.step_leases)  # the last step that has ended, counted from 1
+            # Another wait cannot help if the failure came before the first step, or right after a step that has its wait already.
             if run.finding is None or not run.is_premature or not step or step in waits:
                 return run, violation, doubts
             if not isinstance(run.finding.cause, Unavailable):  # that is no failed check, but the fault's effect on the scenario's client
@@ -222,7 +225,12 @@ class RunChecker(Subject):
             return run, run.finding and run.violation(run.finding)
 
     def _excuse(self, run: Run, finding: Finding) -> str:
-        """Return why the programs cannot be blamed for a finding, or "". A control run with the same waits and no fault may tell."""
+        """Return why the programs cannot be blamed for a finding, or "". There are two such reasons.
+
+        The fault may have disturbed the scenario itself, so that it raised too early, or made other writes than without faults. Or the mere
+        passing of time may be the cause. That is tested if the run had waits, or if its keys differ: a control run with the same waits and
+        no fault excuses the finding if it fails in all of the same objects and fields.
+        """
         if run.is_premature or (finding.oracle == "end-state" and run.scenario_writes() != self._scenario_writes):
             return UNSETTLED_REASON
         if finding.oracle != "end-state" and not run.waits:

@@ -45,7 +45,8 @@ class Supervisor:
         self._pause_ns = max(PAUSE_LATENCIES * quorum._environment.etcd.link.latency_ns, PAUSE_NS_MIN)
         self._last_request_ns: dict[str, int] = {}
         self._repeats: defaultdict[str, Counter[tuple[str, bytes]]] = defaultdict(Counter)  # by host, since its last pause
-        self._exit_counts: Counter[tuple[str, int]] = Counter()  # by program and ``faults_end_ns``
+        # By program and ``faults_end_ns``, so that the count starts again when a further fault moves that time.
+        self._exit_counts: Counter[tuple[str, int]] = Counter()
 
     def on_request(self, host: str, verb: str, key: bytes) -> None:
         """Count a request. At a hot loop, the next event raises HotLoop with a message and the host."""

@@ -74,4 +74,7 @@ class Subject(Protocol):
         """Run the scenario with these faults, and check it."""
 
     def conclude(self, coverage: Coverage, checked: Collection[str], has_time: bool) -> None:
-        """Add what the search could not check."""
+        """After the last run, add to ``coverage`` what the search could not check.
+
+        ``checked`` is the union of ``Evidence.checked`` of all runs. ``has_time`` says whether further runs may be made for this.
+        """

@@ -59,7 +59,7 @@ class UserInvariants:
 
     Attributes:
         is_checking: Whether an invariant is running, so that requests to the cluster are not the scenario's.
-        unevaluated: By index, the invariants that have never found their object, with the last 404 that each has raised.
+        unevaluated: By index, the invariants that have never returned, each with the last 404 that it has raised, or None.
     """
 
     def __init__(self, invariants: Sequence[Callable[[Any], object]]) -> None:
@@ -69,13 +69,13 @@ class UserInvariants:
 
     def findings(self, cluster: object, write: str) -> Iterator[Finding]:
         """Yield a finding for each invariant that does not hold. ``write`` describes the last write."""
-        summary = f"the invariant {{}} does not hold after {write}"
+        summary = f"the invariant {{}} does not hold after {write}"  # ``invariant_finding`` puts the name in place of the braces
         for index, invariant in enumerate(self._invariants):
             self.is_checking = True
             try:
                 result = invariant(cluster)
                 self.unevaluated.pop(index, None)
-                if result is not None and result in (False,):  # numpy's False too
+                if result is not None and result in (False,):  # ``in`` compares with ==, so numpy's False and 0 fail too
                     yield invariant_finding(self._invariants, index, summary)
             except BaseException as error:
                 if not is_failure(error):

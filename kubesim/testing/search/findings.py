@@ -24,7 +24,7 @@ class Findings:
         self.accepted: Counter[str] = Counter()
         self.used_patterns: set[str] = set()
         self._patterns = patterns
-        self._first_by_part: dict[str, Violation] = {}
+        self._first_by_part: dict[str, Violation] = {}  # the first violation that had each part, whether accepted or not
         self._examples: dict[str, Violation] = {}  # by name, the violation with the fewest faults
         self._plans: dict[str, list[Plan]] = {}  # by name, those of the runs with that finding
 
@@ -35,7 +35,9 @@ class Findings:
         name = violation.name
         parts = violation.identity.parts
         has_new_part = not self._first_by_part.keys() >= {*parts}
-        is_new = has_new_part or not self._examples  # the first violation that is not accepted is always new
+        # The first violation that is not accepted is always new, even if accepted ones have had all its parts. Otherwise it would not stop
+        # the search.
+        is_new = has_new_part or not self._examples
         self._first_by_part = dict.fromkeys(parts, violation) | self._first_by_part  # an earlier violation keeps its entry
         if patterns := violation.identity.accepted_by(self._patterns):
             self.used_patterns |= patterns
@@ -62,9 +64,10 @@ class Findings:
         """Return an example of each finding that is not accepted, with the plans of its runs, in the order found.
 
         A fault may expose only a part of a bug's damage, or several bugs at once. So a finding that includes one other takes its place, and
-        one that is just the sum of several others is counted with the first of them.
+        one that is just the sum of several others is counted with the first of them. For example, findings with the parts {a} and {a, b}
+        give only {a, b}, whereas {a}, {b} and {a, b} give {a} and {b}.
         """
-        plans: dict[Violation, list[Plan]] = {}
+        plans: dict[Violation, list[Plan]] = {}  # the findings that are kept so far; those with the fewest parts are added first
         for example in sorted(self._examples.values(), key=lambda each: len(each.identity.parts)):
             own_plans = self._plans[example.name]
             smaller = [each for each in plans if example.identity.includes(each.identity)]

@@ -100,13 +100,13 @@ class _Search:
         self._options = options
         self._random = Stream(subject.seed, "explore")
         self._extensions: list[Plan] = []  # those that have not been drawn yet
-        self._retry_extensions: list[Plan] = []
+        self._retry_extensions: list[Plan] = []  # kept apart: their further fault hits the first attempt to recover
         self._findings = Findings(options.accept)
-        self._checked: set[str] = set()
-        self._planned_run_count = 1
+        self._checked: set[str] = set()  # what the runs have shown to work, in the subject's own terms, for ``Subject.conclude``
+        self._planned_run_count = 1  # the total for the progress display; a replay starts with one run
         self._confirm_determinism = cache(self._repeat_fault_free)  # cached, so that only the first call repeats the run
         self._coverage = subject.coverage()
-        self._coverage.accepted = self._findings.accepted
+        self._coverage.accepted = self._findings.accepted  # one shared Counter
 
     def run(self, local_runner: Callable[[Any], Runner]) -> Coverage:
         """Make the runs, and return the coverage. Raises Violation if there are findings, and NoVerdict if nothing was tested."""
@@ -125,7 +125,7 @@ class _Search:
                 coverage.failed[violation.name] = len(plans)
                 violation.edits = sorted({str(fault) for plan in plans for fault in plan if fault.kind in EDIT_KINDS})
             raise Violation.of_all([*findings], coverage)
-        if "time-limit/run" in coverage.warnings and not coverage.has_verdict:
+        if "time-limit/run" in coverage.warnings and not coverage.has_verdict:  # that warning is ``trial.CUT_OFF``: a run was interrupted
             shortfall = "the time was up before any run had passed or failed; raise time_limit, unless the program spins"
         if shortfall:
             raise NoVerdict(shortfall, coverage)
@@ -145,6 +145,9 @@ class _Search:
 
         If its finding does not show, the program may have gained or lost a request since the string was made. The same faults are then
         tried at the neighbouring requests, until one of those runs shows the finding.
+
+        The outcome of the plan itself, ``first``, is recorded last. If it has another violation, recording it may raise that one, and the
+        finding that the replay is for must come before it. Until then, ``coverage.runs`` counts only the ``others``.
         """
         [first] = runner([replay.plan])
         others = moved_plans(replay.plan, self._subject.candidates()) if replay.part and not _shows(first, replay.part) else []
@@ -175,7 +178,7 @@ class _Search:
         if options.deadline.has_passed:
             coverage.left += Counter(combinations=budget - coverage.combinations)
             coverage.warnings["time-limit"] = f"the time was up after {coverage.runs} of {coverage.runs + coverage.left.total()} runs"
-        # Only a complete search can tell that an accepted finding no longer occurs.
+        # Only a complete search, with no plan left over or excluded, can tell that an accepted finding no longer occurs.
         for pattern in options.accept:
             if not coverage.left and not coverage.excluded and pattern not in self._findings.used_patterns:
                 coverage.warnings[f"not-found/{pattern}"] = "no run has this accepted finding; if it is fixed, stop accepting it"

@@ -112,7 +112,11 @@ def moved_plans(plan: Plan, candidates: Iterable[Plan]) -> list[Plan]:
 
 
 def encode(seed: int, plan: Plan, part: str = "") -> str:
-    """The replay string of a run. It needs no quoting in a shell."""
+    """Return the replay string of a run. It needs no quoting in a shell.
+
+    Each fault is written as the fields of its ``Injection`` in order. A 0 is left empty, and empty fields at the end are dropped. So
+    ``Injection("restart", "operator", after=2)`` with seed 0 gives ``v1:0+restart,operator,,,2``.
+    """
     faults = (",".join(str(field or "") for field in each).rstrip(",") for each in plan)
     return "+".join([f"{REPLAY_FORMAT_VERSION}:{seed}", *faults]) + (FINDING_PREFIX + part if plan and part else "")
 

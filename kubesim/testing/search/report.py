@@ -76,6 +76,7 @@ class Violation(PicklableError, AssertionError):
         self.oracle = finding.oracle
         self.summary = finding.summary
         self.differences = list(finding.differences)
+        # The identity is the set of wrong objects and fields (``parts``), by which violations are compared, and the name made of them.
         self.identity = identity_of(finding.oracle, finding.places, (finding.former_oracle or finding.oracle, finding.symptom), faults)
         self.name = self.identity.name
         self.faults = faults
@@ -101,7 +102,7 @@ class Violation(PicklableError, AssertionError):
         sections: dict[str, Sequence[object]] = {"faults": faults, "differences": differences, "timeline": self.timeline, **logs}
         for heading, items in {**sections, "scenario": self.scenario.splitlines()}.items():
             lines += _section(heading, items)
-        if not self.log and self.last_error not in self.summary:
+        if not self.log and self.last_error not in self.summary:  # an empty ``last_error`` is in every summary, and so adds no line
             lines.append(self.last_error)
         # A slow program does not explain a run in which every difference is more objects than expected.
         has_only_extra_objects = bool(self.differences) and all(len(each.found) > len(each.expected) > 0 for each in self.differences)
@@ -218,6 +219,7 @@ class Coverage:
     @property
     def has_verdict(self) -> bool:
         """Whether any run has passed or failed. Among edits, a deletion that passes is not enough."""
+        # True in a search of edits that has tried more than deletions, but could compare none of those edits with a new object.
         has_only_uncompared_edits = bool(self.edits.keys() - {DELETION}) and not self.edits["compared"]
         return bool(self.violations or (self.passed and not has_only_uncompared_edits))
 

@@ -4,6 +4,8 @@ The *subject* runs the user's test under the plan, and returns ``Evidence``: a v
 
 A plan that fails is shrunk to the fewest faults with the same finding. An external program is not deterministic, so its failure is reported
 only if it recurs. A fault's ``after`` is its position: the number of matching requests, events or steps before it.
+
+A *trial* here is the trying of one plan, which may take several runs. It has nothing to do with the trials of a ``SchedulingEngine``.
 """
 
 from collections.abc import Iterator
@@ -72,12 +74,13 @@ class Trials:
         is_deterministic = self._subject.is_deterministic
         evidence = self._run(plan)
         retries = 0 if is_deterministic or len(plan) > 1 else ATTEMPTS_MAX - 1
-        for _ in range(retries):
+        for _ in range(retries):  # an edit that was skipped or had no effect is "unreached" too, but not because of timing
             if outcome_of(plan, evidence).verdict == "unreached" and not evidence.edit_outcome:
                 evidence = self._run(plan)
         violation = evidence.violation
         if violation is None:
             return evidence
+        # A violation lists no faults if none had hit, and then there is no plan with which to repeat it.
         if is_deterministic or not violation.faults or self._recurs(violation):
             return Evidence(self._shrink(violation), edit_outcome=evidence.edit_outcome)
         summary = f"one run of {ATTEMPTS_MAX + 1} with the same faults failed, so a race may be the cause: {violation.summary}"
@@ -99,9 +102,9 @@ class Trials:
 def _without_one_fault(plan: Plan) -> Iterator[Plan]:
     """Yield the plans that lack one fault. The later faults may then have to move, so each comes in three forms."""
     for index, fault in enumerate(plan) if len(plan) > 1 else ():
-        before = plan[:index]
-        after = plan[index + 1 :]
-        yield before + after
-        yield before + shifted(after, fault, -1)  # without the fault, its request is not retried, so there is one fewer
+        earlier = plan[:index]
+        later = plan[index + 1 :]
+        yield earlier + later
+        yield earlier + shifted(later, fault, -1)  # without the fault, its request is not retried, so there is one fewer
         # Without a crash, the controller does not start over, so a later fault may have to hit the first such request.
-        yield before + tuple(each._replace(after=0) if each.verb else each for each in after)
+        yield earlier + tuple(each._replace(after=0) if each.verb else each for each in later)
