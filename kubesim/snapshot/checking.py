@@ -69,7 +69,7 @@ def _has_same_constraints(pod: Object, other: Object) -> bool:
     other_spec = other["spec"]
     if list(map(spec.get, SCHEDULING_FIELDS)) != list(map(other_spec.get, SCHEDULING_FIELDS)):
         return False
-    if spec["containers"] is other_spec["containers"]:
+    if spec["containers"] is other_spec["containers"] and spec.get("initContainers") is other_spec.get("initContainers"):
         return True
     return (pod_requests(spec), host_ports(spec)) == (pod_requests(other_spec), host_ports(other_spec))
 

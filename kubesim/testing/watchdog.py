@@ -180,14 +180,14 @@ def requests(pod: Object) -> dict[str, int]:
     for container in pod["spec"]["containers"]:
         total.update(_container_requests(container))
     sidecars: Counter[str] = Counter()
+    init_peak: Counter[str] = Counter()
     for container in pod["spec"].get("initContainers") or ():
         amounts = _container_requests(container)
         if container.get("restartPolicy") == "Always":  # a sidecar keeps running alongside later containers
             sidecars.update(amounts)
-            total.update(amounts)
         else:
-            for name, amount in amounts.items():
-                total[name] = max(total[name], amount + sidecars[name])
+            init_peak |= sidecars + Counter(amounts)  # | takes the larger amount of each resource
+    total = (total + sidecars) | init_peak
     total.update(_parsed(pod["spec"].get("overhead")))
     return dict(total)
 

@@ -7,6 +7,7 @@ import numpy as np
 import pytest
 
 import kubesim
+from kubesim.workload.traces.trace import Trace
 from tests.studies.modes import assert_equal_results
 
 TRACE = kubesim.read_trace(Path(__file__).parents[2] / "examples/trace").head(60)
@@ -156,3 +157,18 @@ def test_an_episode_that_until_cuts_off_is_truncated_and_charged_to_its_end():
     environment = SchedulingEnv([job(0, 7200, 8), job(0, 10, 8)], 1, until="1h")
     environment.reset(seed=0)
     assert environment.step(0)[1:4] == (pytest.approx(-1, abs=1e-5), False, True)
+
+
+def test_an_interrupted_pod_waits_again_though_another_has_a_deletion_time():
+    def pod(name):
+        metadata = {"name": name, "namespace": "default", "annotations": {"kubesim.dev/run-for": "100s"}}
+        spec = {"containers": [{"name": "main", "image": "job"}], "restartPolicy": "Never"}
+        return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
+
+    trace = Trace([], [(0, None, pod("evicted")), (200 * 10**9, 250 * 10**9, pod("deleted"))])
+    drain = [{"fault": "drain-node", "node": "node-1", "at": "10s", "duration": "20s"}]
+    run = kubesim.SteppedReplay(trace, nodes=1, faults=drain)
+    decision = run.reset()
+    while decision is not None:
+        decision = run.step()
+    assert run.total_wait_seconds == pytest.approx(run.wait_seconds) and run.wait_seconds > 10

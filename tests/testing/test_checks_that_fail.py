@@ -112,3 +112,11 @@ def test_a_deployment_whose_replica_sets_want_another_number_is_named(healthy):
     objects["replicasets.apps"][0]["spec"]["replicas"] = 1
     [message] = invariants.deployments(objects.get)
     assert "wants 2 Pods; its ReplicaSets want [1]" in message
+
+
+@pytest.mark.parametrize(("order", "cores"), [(("init", "sidecar"), 4), (("sidecar", "init"), 5)])
+def test_only_earlier_sidecars_run_beside_an_init_container(order, cores):
+    small, large = ({"resources": {"requests": {"cpu": cpu}}} for cpu in ("1", "4"))
+    containers = {"init": large, "sidecar": {**small, "restartPolicy": "Always"}}
+    pod = {"spec": {"containers": [small], "initContainers": [containers[name] for name in order]}}
+    assert watchdog.requests(pod) == {"cpu": cores * 10**9}

@@ -14,6 +14,7 @@ import numpy as np
 from kubesim.kernel.time import SECOND
 from kubesim.results.attempts import State
 from kubesim.studies.replay.player import Player
+from kubesim.workload.traces.trace import NEVER
 
 FINAL_STATES = frozenset((State.COMPLETED, State.TIMED_OUT))
 
@@ -86,8 +87,9 @@ class WaitTracker:
         """Begin a new wait for a Pod that was interrupted. A Pod that ends for good while it still waits stops waiting."""
         now_ns = self._player.now_ns
         was_bound = pod in self._interrupted_ns and self._interrupted_ns[pod] is None
-        # The Pod is not created again if it has finished, or if the trace records deletion times.
-        if state in FINAL_STATES or self._player.trace.deletion_ns_P is not None:
+        # The Pod is not created again if it has finished, or if the trace records its deletion time.
+        deletion_ns_P = self._player.trace.deletion_ns_P
+        if state in FINAL_STATES or (deletion_ns_P is not None and deletion_ns_P[pod] != NEVER):
             self._interrupted_ns.pop(pod, None)
             if not was_bound:
                 self._adjust_waiting(pod, -1, now_ns)
