@@ -89,7 +89,7 @@ class Snapshot:
     def arguments(self) -> Object:
         """The saved ``options`` as arguments of ``Cluster``.
 
-        The watch latency is saved as an integer, so it is marked as nanoseconds here.
+        The watch latency is saved as an integer. It is marked as nanoseconds here, since a bare integer would cause a ``UnitWarning``.
         """
         return {name: Nanoseconds(value) if name == "watch_latency" else value for name, value in self.options.items()}
 
@@ -141,6 +141,7 @@ class Snapshot:
         if distinct := sorted(set(names)):
             text = f"{assumption}: {list_briefly(distinct)}"
             self.warnings.append(text)
+            # A warning without an entry in ``warning_subjects`` applies to the whole cluster.
             if not general:
                 subjects = [] if minor else distinct  # without subjects, it concerns no answer
                 self.warning_subjects[text] = assumption, subjects

@@ -92,6 +92,7 @@ def shortfalls(readiness: Mapping[str, Readiness]) -> Iterator[Finding]:
         if not each.missing:
             continue
         message = f"{each.after:,} of {format_count(each.wanted, 'Pod')} ready: {each.reason}"
+        # ``before`` and ``after`` count its ready Pods at the start and at the end.
         if each.is_rolling_out and each.after >= each.before:  # it has lost no ready Pod, and only the rollout does not end
             yield Finding("rollout", name, f"its rollout is stuck with {message}")
         elif each.pending:

@@ -5,9 +5,10 @@ stand-in webhook with the same matching rules is registered, so that the apiserv
 admits every request. Only if the real webhook's Service has no ready Pod does it fail, and the apiserver then applies its
 ``failurePolicy``.
 
-The dump is evidence of what an admitter lets pass: the cluster's everyday requests, and the Pods of any workload that has a Pod which was
-created after that admitter. It shows nothing about evictions. If an admitter sees a request without such evidence, it becomes a *condition*
-of the answer (``Answer.unchecked``), unless the user vouches for it with ``--trust``.
+The dump is evidence of what an admitter lets pass. The cluster's everyday requests are taken to pass. So are the Pods of a workload if one
+of its dumped Pods is younger than the admitter, which must have admitted that one. The dump shows nothing about evictions. If an admitter
+sees a request without such evidence, it becomes a *condition* of the answer (``Answer.unchecked``), unless the user vouches for it with
+``--trust``.
 
 An *operator* is here a controller that is not simulated, such as that of a custom resource. Its deleted Pods are replaced by copies, and
 ``Snapshot.replaced_owners`` has the uids of their owners. An operator becomes a condition once the answer depends on what it would do.
@@ -142,7 +143,7 @@ class Outsiders:
         match conditions, and ``_review_as_policy`` checks the other constraints on each request.
         """
         for binding in self._sources:
-            spec = binding.get("spec")  # a webhook configuration has none
+            spec = binding.get("spec")  # the sources also include webhook configurations, which have no spec and are skipped
             if spec is None or "Deny" not in spec.get("validationActions", ["Deny"]):  # a mutating policy has no actions
                 continue
             is_mutating = binding["kind"].startswith("Mutating")

@@ -1,7 +1,7 @@
 """Generate a synthetic workload: a given number of Pods, as Deployments that fit on the nodes.
 
 Images and requests are drawn from small fixed sets with a seeded random number generator (``Stream``), so a seed always gives the same
-workload. Pods beyond ``status.allocatable.pods`` stay Pending.
+workload. Only CPU and memory are sized to fit. If there are more Pods than the nodes' ``status.allocatable.pods``, the rest stay Pending.
 """
 
 from collections.abc import Sequence

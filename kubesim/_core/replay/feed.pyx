@@ -7,7 +7,7 @@ The next attempt is created only after the scheduler has seen the previous one e
 would be scheduled before its preemptor, and with a constraint across nodes it could be preempted again and again.
 
 Jobs and Pods are indexes into the trace, and a unit is the index of its first Pod. The suffix of an array's name gives its length: J jobs,
-P Pods, E dependencies between jobs. feed.pxd explains the fields.
+P Pods, E dependencies between jobs. feed.pxd explains the fields, and defines NEVER and the states of a Pod, such as COMPLETED.
 """
 
 from libc.stdint cimport int64_t
@@ -251,7 +251,8 @@ cdef tuple index_dependencies(after_E2, Py_ssize_t job_count):
     Return ``awaited_J``, the number of jobs that each job waits for, and then ``first_follower_J`` and ``follower_E``. The jobs that wait
     for job j are ``follower_E[first_follower_J[j] : first_follower_J[j + 1]]``.
     """
-    follower_E, awaited_E = after_E2[np.lexsort(after_E2.T)].T  # sorted by the awaited job
+    # ``lexsort`` sorts by its last key first, so this orders the rows by the awaited job, and then splits them into the two columns.
+    follower_E, awaited_E = after_E2[np.lexsort(after_E2.T)].T
     first_follower_J = np.searchsorted(awaited_E, np.arange(job_count + 1))
     return int64_array(np.bincount(follower_E, minlength=job_count)), int64_array(first_follower_J), int64_array(follower_E)
 

@@ -39,7 +39,7 @@ class Rarity(NamedTuple):
     seeds_needed: int = 0
 
     def advice(self, name: str, baseline: str) -> str:
-        """Return a sentence without its full stop."""
+        """Return a sentence without its full stop. It speaks of "what is in use" because failures of idle nodes do not count."""
         problem = f"failures of what is in use are too rare to tell {name} from {baseline}"
         return f"{problem}: these seeds expect {self.expected:.2g} in all, and about {self.seeds_needed:,} seeds would do"
 
@@ -93,5 +93,6 @@ def _rare_sources(runs: Sequence[Run]) -> Iterable[Rarity]:
         if 0 < count < FAILURES_MIN:
             run_seconds = max(fmean(run["duration_seconds"] for run in runs), 1)
             harm = 1 + mttr_ns / 1e9 / run_seconds  # at worst, a failure costs the whole run and the time of the repair
+            # The seeds may have missed all the failures that they expect, but hardly more than ``UNSEEN_FAILURES``.
             missed_per_run = min(count, UNSEEN_FAILURES) / len(runs)
             yield Rarity(slack=harm * missed_per_run, expected=count, seeds_needed=ceil(FAILURES_MIN * len(runs) / count))

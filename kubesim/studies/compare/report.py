@@ -169,6 +169,7 @@ def _summary_sentence(name: str, baseline: str, pairs: list[Pair]) -> str:
     # "... is the same in completion time (...), but better in cost (...)".
     unclear = [pair for pair in _with_verdict(pairs, *UNCLEAR) if pair[0]["metric"] == COMPLETION]
     completion = [f"{UNCLEAR[row['verdict']]} in {_means(row, base)}" for row, base in unclear]
+    # The sentence has its "but" after the completion time if that is unclear, and otherwise between the verdicts.
     parts = [*completion, differences] if completion else clauses
     return f"Against {baseline}, {name} is {', but '.join(parts)}.{_detectable_sentence(unclear)}"
 
@@ -223,6 +224,7 @@ def _means(row: Row, base: Row) -> str:
 
 def _has_clear_difference(row: Row) -> bool:
     """Return whether the verdict is "better", "worse", "higher" or "lower". A plain count, such as that of the jobs, never qualifies."""
+    # ``better`` is the direction in which a built-in metric improves, or 0 if it has none.
     is_plain_count = row["metric"] in METRICS and not METRICS[row["metric"]].better
     return row["verdict"] in CLEAR and not is_plain_count
 
@@ -260,6 +262,7 @@ def metrics_sections(table: Table, settings: Mapping[str, Setting], seed_count: 
 def _overview(shown: Mapping[str, Sequence[Row]], seed_count: int) -> Section:
     """Return a row per variant with the most important metrics."""
     metrics = list(shown)[:OVERVIEW_METRICS_MAX]
+    # ``shown`` has a row per variant for each metric. Transpose it, so that ``each`` has one variant's row for each metric.
     rows = [(each[0]["variant"], *map(_short_cell, each)) for each in zip(*map(shown.get, metrics))]
     text = f"Means of {format_count(seed_count, 'seed')}, with the change from the baseline; ~ marks one that may be noise."
     if all(row["varies"] is False for metric in metrics for row in shown[metric]):
@@ -358,7 +361,7 @@ def _over_time(details: Mapping[str, Row], seed: int) -> Section:
     first = next(iter(details.values()))
     resource = first["resources"][0]  # the scarcest
     charts = []
-    # Each pass adds two charts: one of the resource's percentage, and one of a count.
+    # Each pass adds two charts: the resource's percentage by ``measure``, and the count in ``column``, whose unit starts its ``title``.
     for measure, title, column in (("allocated", "Pods in the queue", "pending_pods"), ("stranded", "Nodes in use", "nodes_in_use")):
         zero_line = [[0], [0]]  # a line is [times, values]
         lines = {name: each[measure].get(resource, zero_line) for name, each in details.items()}

@@ -36,11 +36,13 @@ def blind_spots(state: State, repaired_uids: Container[str]) -> Iterator[tuple[s
     remaining = [each for each in created if each.uid in state.objects_by_uid]
     if kinds := _kinds(each for each in remaining if not meta.owner_references_of(state.objects_by_uid[each.uid])):
         yield "cleanup", f"whether objects without an owner are deleted in the end ({kinds}); delete their parent in a last step"
-    # Repair is tested for an object if the search has seen it repaired, or if the controller wrote it after the scenario had changed it.
+
+    # An object's repair has been tested in two cases. In the first, the controller wrote it after the scenario had changed it.
     last_controller_revision = {each.object_key: each.revision for each in work}
     scenario_changes = (each for each in trace.scenario_writes if each.verb != "create")
     rewritten = {each.object_key for each in scenario_changes if each.revision < last_controller_revision.get(each.object_key, 0)}
-    # Compare by normalized name, in which generated parts are wildcards, so that one repaired Pod stands for all its siblings.
+    # In the second, the search has seen it repaired. Compare by normalized name, in which generated parts are wildcards, so that one
+    # repaired Pod stands for all its siblings.
     repaired = {state.normalize(display_name(each.obj)) for each in created if each.uid in repaired_uids}
     untouched = (each for each in created if each.object_key not in rewritten)
     if kinds := _kinds(each for each in untouched if state.normalize(display_name(each.obj)) not in repaired):

@@ -54,7 +54,7 @@ def fight_hint(trace: Trace, ignore: Ignore) -> str:
     # The sort is stable, so the writes of each object come together and stay in the order in which they were made.
     for old, new in pairwise(sorted(trace.recent_writes, key=lambda write: write.uid)):
         if old.uid == new.uid:
-            # The (path, value) pairs that only one of two consecutive versions has.
+            # The (path, value) pairs that only one of two consecutive versions has. ``ignore.fields`` omits the ignored ones.
             for path, _ in sorted({*ignore.fields(old.obj)} ^ {*ignore.fields(new.obj)}, key=str):
                 changes[display_name(new.obj), path][new.user] += 1
     for (name, path), counts in changes.items():
@@ -72,6 +72,7 @@ def _words(value: str) -> list[str]:
 def _is_count(old: str, new: str) -> bool:
     """Whether two values look like a counter that went on from one run to the next: they differ only in short numbers that have grown."""
     for one, two in zip(_words(old), _words(new)):
+        # ``one + two`` joins the words, so both must be numbers. A long number that has grown is more likely random than a count.
         are_short_numbers = (one + two).isdecimal() and len(one) < 6
         if one != two and not (are_short_numbers and int(one) < int(two)):
             return False

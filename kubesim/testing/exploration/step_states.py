@@ -50,7 +50,8 @@ class StepStates:
         self._reference = reference
         self._run_truncated = run_truncated
         self._truncated_reference = cache(self._make_truncated_reference)
-        # ``trace.step`` is the number of steps, including a final one that ``Run.play`` adds to let the cluster converge.
+        # ``trace.step`` is the number of steps, including a final one that ``Run.play`` adds to let the cluster converge. That one
+        # has the number ``trace.step - 1``, and the scenario's own last step comes before it.
         last_scenario_step = self._trace.step - 2
         # Cutting the scenario off at ``_last_step`` or later omits none of its steps or writes.
         self._last_step = max([last_scenario_step, *(action.step for action in self._trace.scenario_writes)])
@@ -59,6 +60,7 @@ class StepStates:
         """Return the first violation that a step of ``run`` shows, or None."""
         for step, expected in self._step_states.items():
             state = run.step_states.get(step)
+            # A run has no states from before its first fault, and nothing is expected in the steps that its controller was down for.
             if state is None or step in run.injector.missed_steps or not expected.differences(state):
                 continue
             if violation := self._check_step(run, step, expected, state):
@@ -66,20 +68,28 @@ class StepStates:
         return None
 
     def _check_step(self, run: Run, step: int, expected: State, state: State) -> Violation | None:
-        """Return a violation if the difference after a step lasts. If that cannot be decided, add to ``run.doubts``."""
-        # Find the state in which the scenario converges without faults, if it ends after this step. For the last step, that is the end
-        # state.
+        """Return a violation if the difference after a step lasts. If that cannot be decided, add to ``run.doubts``.
+
+        ``expected`` and ``state`` are the states right after ``step``, without faults and in ``run``. To see whether the difference lasts,
+        both sides are cut off after that step and left to converge. This gives ``reference`` without faults, and ``converged_run`` with
+        them. If cutting off would omit nothing, the full runs serve instead: ``self._reference`` and ``run``.
+        """
         reference = self._reference if step >= self._last_step else self._truncated_reference(step + 1)
         if reference is None:
             self._note_uncompared(run, step, self._reference.differences_between(expected, state), NEVER_CONVERGES_REASON)
             return None
-        # Unless the run already has that state, repeat its faults in a scenario that ends here, so that the controller can catch up.
+
+        # Repeat the faults in a truncated run, so that the controller can catch up. That is needless if nothing would be cut off, or if
+        # ``state`` is already the one in which the truncated reference ends.
         converged_run = run
         if reference is not self._reference and not reference.matches_except_generated(state):
             converged_run, violation = self._run_truncated(reference, run.plan)
             if violation is not None:
                 return violation
-        # The difference did not last. It is still a doubt if the scenario took another course, or if a timer has only covered it up.
+
+        # The difference did not last, but it is still a doubt in two cases. First, the fault may have made the scenario itself write
+        # something else, so that the runs are not comparable. Second, a timer may have covered it up: a controller that fails to scale down
+        # for the night looks right again in the morning. That is checked only if ``expected`` is steady, and not just a passing state.
         if not reference.is_comparable(converged_run):
             self._note_uncompared(run, step, reference.differences_between(expected, state), SCENARIO_DIVERGED_REASON)
         elif step in self.steady_states:
@@ -108,7 +118,7 @@ class StepStates:
             if run.finding is not None:
                 return None
             reference = Reference(run)
-        reference.prepare()
+        reference.prepare()  # may make a further run, so it must follow the closing of this one
         return reference
 
 
@@ -116,12 +126,13 @@ def _steps_to_compare(run: Run) -> list[int]:
     """Return the steps of the run without faults whose states are compared, in order.
 
     A step is left out if nothing is written until a compared step ends, at most an hour later. A difference that is gone by then would
-    count as a delay anyway.
+    count as a delay anyway. For example, if step 3 only waits for a minute and is compared, step 2 is left out.
     """
     steps_with_writes = {write.step for write in run.trace.writes}
     steps: list[int] = []
     # Go backwards, so that ``steps[-1]`` is the next compared step after ``step``. The last step is always compared. A write has the number
-    # of the step during which, or just before which, it is made.
+    # of the step during which, or just before which, it is made. It is enough to look for writes in ``step + 1``: if that step was left out
+    # itself, nothing is written between its end and the end of ``steps[-1]``.
     for step in reversed(range(run.trace.step)):
         if not steps or step + 1 in steps_with_writes or run.step_ends_ns[steps[-1]] - run.step_ends_ns[step] > HOUR:
             steps.append(step)

@@ -42,6 +42,7 @@ class Outlook(NamedTuple):
     def is_hopeless(self) -> bool:
         """Whether the unit, which does not fit now, never will."""
         more = self.returning + self.new
+        # ``present`` is only an upper bound, and may reach ``needed`` although the unit does not fit. So only more room can help.
         return not more or self.present + more < self.needed
 
 
@@ -161,7 +162,7 @@ class Stalls:
         nodes = self._nodes
         job = int(self._player.trace.job_P[unit])
         needed = int(nodes.count_J[job])
-        request_R = nodes.request_PR[unit + needed - 1]  # of its smallest Pod
+        request_R = nodes.request_PR[unit + needed - 1]  # a job's last Pod is its smallest, which makes the counts upper bounds
         present, returning = nodes.room_for(job, request_R, on_empty)
         # For each pool, the Pods that fit on one new node, times the nodes that the pool can still add.
         new = 0.0 if self._pools is None else np.dot(pod_counts(self._pools.size_LR, request_R), self._pools.missing_L.astype(float))

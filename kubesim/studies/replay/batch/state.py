@@ -4,6 +4,8 @@
 each owner (a user or team), and the free resources of the nodes. Both are passed to a queue's ``rank`` function, and are part of the
 decisions of a stepped replay. Each value is computed only when it is read.
 
+A *cost* is time in which a job runs without doing work, as when it writes a checkpoint or restarts.
+
 The suffix of an array's name gives its dimensions: J jobs, P Pods, O owners, N nodes, R resources.
 """
 
@@ -115,7 +117,10 @@ class QueuedJobs:
 
     @property
     def running(self) -> Bools:
-        """Whether each job is running. Running jobs are included only if the queue suspends jobs, or if some of their Pods still wait."""
+        """Whether each job is running.
+
+        The jobs to sort include a running one only if the queue suspends jobs, or if some of its Pods still wait.
+        """
         return self._states.running(self.index)
 
     @property
@@ -239,7 +244,7 @@ class QueueState:
         """Return the sum of request times run time for each owner."""
         trace = self._player.trace
         # With an allocator, the same Pod index serves one job after another. ``OwnerUsage`` needs a fixed owner, so sum by job instead.
-        if trace.inelastic is not None:  # it is set only if an allocator may resize the jobs
+        if trace.inelastic is not None:  # the original trace, which is kept only if an allocator may resize the jobs
             arrived = np.arange(self._player.arrived_count)
             return np.bincount(trace.owner_J[arrived], QueuedJobs(self, arrived).usage(resource), len(trace.owners)).astype(float)
         return self._usage_of(resource).used() / (WHOLE if resource == "gpu" else 1)

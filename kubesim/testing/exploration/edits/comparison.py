@@ -101,8 +101,8 @@ class EditResult(NamedTuple):
 
         It is right if the fault has made the operator apply an edit that it otherwise ignores, so that it ends as the new cluster does.
         """
-        # ``self.differences`` lead from the new cluster to the edited one, and ``differences`` from the run without faults to the other.
-        # So reverse the latter. ``shared`` keeps those that are in the same objects and fields as the former, which must be all of them.
+        # Say that an edit from 1 to 3 replicas is ignored. Then ``self.differences`` expects 3 and finds 1, while ``differences`` expects 1
+        # and finds 3. So reverse the latter. Each of them must be in an object and a field that ``self.differences`` has too.
         undone = without_history([each.reversed() for each in differences])
         return bool(undone) and shared(undone, self.differences) == undone
 
@@ -180,10 +180,13 @@ class EditComparison:
         kinds = {name.partition(" ")[0] for name in new.written | old.written}  # the kinds that the operator writes
         wrong = significant(result.differences, sample.display_name)  # without the differences that only show history
         # A Job from before the edit is usually no bug: it was a step of the setup, such as a restore, and is meant to run once.
-        # It is a bug only if the operator runs no long-running workload and the edited field affects nothing but Jobs.
+        # So such Jobs are dropped, with one exception: the operator runs no long-running workload, and the edited field affects nothing
+        # but Jobs. Then the Jobs are its real work, and an outdated one means that the edit was ignored.
         if kinds & LONG_RUNNING_KINDS or not all(map(is_old_job, effects)):
             wrong = [each for each in wrong if not is_old_job(each)]
-        # A value may be generated only with the new body. Learning which values those are takes a further run, so do it only if needed.
+        # ``_try_edit`` has left out only the values that are generated with the old body. The new body may add others, as when it turns on
+        # a random password. So compare the two states again with the reference of ``new``, and keep what differs there too. That takes a
+        # further run, so do it only if such a value could explain a difference.
         if any(may_be_generated(each, result.edit.after) for each in wrong):
             wrong = shared(wrong, new.reference.differences_between(*result.states))
         if not wrong:
@@ -231,7 +234,7 @@ def _substitute(sample: Sample, body: Object | None, item: Item) -> Item | None:
 def _play(run: Run) -> NewCluster:
     """Play a run in which nothing is edited, and return its end."""
     failure = _failure_in(run, partial(run.play, _limit_retries))
-    reference = Reference(run, variation_count=1)
+    reference = Reference(run, variation_count=1)  # it learns the generated values from a single further run, with another seed
     written = {reference.state.normalize(trace.display_name(each.obj)) for each in run.trace.controller_writes}
     return NewCluster(reference, failure.summary.splitlines()[0] if failure else "", written)
 
@@ -247,6 +250,7 @@ def _failure_in(run: Run, action: Callable[[], object]) -> Finding | None:
         action()
     except OperatorError as error:
         run.finding = Finding("operator", str(error))
+    # A failed ``assert`` in a controller ends the whole comparison. Any other failure is returned, for the caller to judge.
     if run.finding and failed_assertion(run.cluster.supervisor.last_failure):
         raise _FailedAssertion(run)
     return run.health.serious_finding() or run.finding
@@ -255,8 +259,9 @@ def _failure_in(run: Run, action: Callable[[], object]) -> Finding | None:
 def _try_edit(run: Run, edit: Edit, goal: NewCluster, known: NewCluster, absent: NewCluster) -> EditResult:
     """Edit the sample in the cluster of ``run``, and list the differences from ``goal``, the new cluster that has the edited body.
 
-    ``known`` is the new cluster with the sample's original body. It tells which values are generated, and those are left out. Learning that
-    takes an extra run, which all edits of the sample share in this way. ``absent`` is the new cluster without the sample.
+    ``known`` tells which values are generated, and those are left out. Learning that takes an extra run, so ``known`` is always ``old``,
+    which all edits of the sample share. Thus ``goal`` is ``new`` for the edit from A to B, and on the way back both are ``old``.
+    ``absent`` is the new cluster without the sample.
     """
     # The whole body is replaced, since a merge would keep the defaults of the old one.
     patch = [{"op": "remove", "path": f"/{key}"} for key in edit.before if key not in edit.after]
@@ -276,6 +281,7 @@ def _try_edit(run: Run, edit: Edit, goal: NewCluster, known: NewCluster, absent:
         return EditResult(SKIPPED, edit, reason="the operator makes nothing for it")
     states = expected, run.state()
     differences = without_copies(known.reference.differences_between(*states))
+    # A level-triggered controller acts on the current state, so a periodic resync may still make it apply the edit.
     may_resync = any(Capability.LEVEL_TRIGGERED in each.capabilities for each in known.reference.controllers.values())
     if may_resync and significant(differences, edit.sample.display_name):  # the operator may only be late
         _failure_in(run, run.run_extra_hour)

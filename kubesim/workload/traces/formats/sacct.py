@@ -97,6 +97,7 @@ def matches(content: Content) -> bool:
         return True
     has_id = content.has_columns("JobID") or content.has_columns("JobIDRaw")
     has_amounts = any(content.has_columns(each) for each in ("NCPUS", "AllocCPUS", "ReqCPUS", "AllocTRES", "ReqTRES"))
+    # sacct has no header "submit_time". A table with one is in another format, even if it shares some names.
     return has_amounts and (has_id or content.has_columns("Submit")) and not content.has_columns("submit_time")
 
 
@@ -156,6 +157,7 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
     for frame in context.frames(_grids(content), LAYOUT):
         if "name" in frame:  # a step has a JobID such as 42.batch or 42.0
             is_step = np.array(["." in name for name in frame.cells["name"].texts()])
+            # A step's work is in the row of its job, so it is not reported as left out.
             frame.skip(is_step, "steps, whose JobID has a point", is_counted_elsewhere=True, warns=False)
         for field in frame.cells.keys() & ("start", "end", "duration", "time_limit"):
             texts = ["" if text.lower() in TIME_PLACEHOLDERS else text for text in frame.cells[field].texts()]
@@ -199,7 +201,8 @@ def _set_amounts(frame: Frame) -> None:
     fields = ("cpu", "nodes", "slurm_memory", "allocated", "requested", "gres", "asked_cpu", "asked_nodes", "asked_gres")
     columns = frame.convert(fields, _totals).T  # transposed, to get one array for each of the four results of ``_totals``
     for field, totals in zip(("nodes", "cpu", "gpu", "memory"), columns):
-        if field in fields or field not in frame:  # keep a "gpu" or "memory" column that the user has mapped
+        # "nodes" and "cpu" went into the totals, and are replaced. A "gpu" or "memory" column exists only if the user gave it, and is kept.
+        if field in fields or field not in frame:
             frame.set(field, totals, "b" if field == "memory" else "")
 
 

@@ -3,6 +3,8 @@
 ``to_frame`` turns a ``Grid`` (columns by position) into a ``Frame`` (columns by field). It applies the user's column mapping first, and
 then the headers that the format's ``Layout`` lists. Unknown columns cause a warning, or an error if they look like resource requests.
 Headers are compared by their ``header_key``, which ignores case and punctuation. A *title* is the header of one column.
+
+A long table is read in *pieces* of consecutive rows, each with its own grid and frame.
 """
 
 import re
@@ -91,17 +93,22 @@ def to_frame(grid: Grid, layout: Layout, warn: Warn, mapping: ColumnMapping = Co
         for field in found.keys() & ("start", "end"):  # they are on the same clock as the arrival
             headers[field] = (found[field].title, found[field].unit or found["arrival"].unit)
     frame = Frame(grid.source, grid.lines, cells, headers, is_piece=grid.is_piece, rows_before=grid.rows_before)
+    # Semicolons are usual in locales that write 1.234,5, so in such a file a point may separate thousands.
     frame.point_may_group = grid.separator == ";"
     frame.decimal_mark = _decimal_mark(frame)
+
     if layout.is_any_table:
         _check_units(frame, found, warn, where)
         if options := guesses.unread_options(found, unknown):
             warn(f"{where}: some ignored columns may be requests or times; these options would read them: {' '.join(options)}")
     elif "arrival" in found:  # a known format has fixed units, but its dates may be local
         _check_units(frame, {"arrival": found["arrival"]}, warn, where)
+
+    # Keep the columns that the simulation does not use in a second frame, by title, so that the user's own functions can read them.
     modelled = [cells[field] for field in MODELLED_FIELDS.intersection(found)]
     others = {column.title: column.cells for column in columns if column.title and column.cells not in modelled}
     frame.extra_columns = replace(frame, cells=others, headers={title: (title, "") for title in others}, skipped=[])
+
     for field, column in found.items():
         if column.factor != 1:
             frame.set(field, frame.numbers(field) * column.factor, column.unit)
@@ -230,6 +237,7 @@ def _check_columns(
     *Demand* is a request or a number of Pods. Ignoring such a column would give results that are wrong but look plausible.
     """
     missing = [group for group in layout.required if supplied.isdisjoint(group)]
+    # For each unknown column that looks like demand, the field that it probably gives.
     demands = guesses.demand_columns(header, unknown, supplied)
     if layout.is_any_table:
         demands |= guesses.demands_in_lists(unknown, {*supplied, *demands.values()})
@@ -249,6 +257,7 @@ def _check_columns(
             problems.append(f"column {column.title!r} looks like an amount, but is unknown; rename it to {target}, or remove it")
         elif not missing:
             problems.append(f"column {column.title!r} looks like demand, but is unknown (to skip it: {guesses.option(column, 'ignore')})")
+    # The advice suggests a field for each column in question: "ignore" for a conflict, and the guessed field for demand.
     if problems and layout.can_map:
         problems.append(guesses.advice(found, missing, unknown, dict.fromkeys(conflicts, "ignore") | demands))
     if problems:
@@ -259,7 +268,8 @@ def _check_units(frame: Frame, found: Found, warn: Warn, where: str) -> None:
     """Warn of each column whose values are doubtful in the default unit. Raise ValueError if they are impossible in it."""
     for field, unit in guesses.doubtful_units(found).items():
         column = found[field]
-        if column.cells.as_floats is None:  # local dates, or durations such as 12:34
+        # Local dates, and durations such as 12:34, can be read in several ways. There is no safe default, so the user has to choose.
+        if column.cells.as_floats is None:
             expected = "an ISO timestamp or a format, or for a duration the unit sec (MM:SS) or min (HH:MM)"
             raise frame.row(0).error(field, f"{expected}; {guesses.advice(found)}")
         is_impossible = guesses.is_impossible(column.cells.as_floats, field)
@@ -292,10 +302,12 @@ def reject_totals_row(frame: Frame) -> None:
     totals = {field: float(total) for field in last.cells if field not in NAME_FIELDS and (total := last.number(field))}
     if len(totals) < 2:  # a single number could equal the sum by chance
         return
-    # The sum of a whole column includes the last row, so it is twice the total. The sum of only a piece of the column is less.
-    # A table of up to three rows is never rejected, since its last row may well be the sum of the others.
+    # The sum of a whole column includes the last row, so it is twice the total. A piece lacks some rows, so it can only rule a totals row
+    # out, by a sum that is already larger than that (2.001 allows for rounding). If it cannot, ``require_all_rows`` raises NeedsAllRows,
+    # and the table is read again as a whole.
     if frame.is_piece and all(abs(_sum(frame, field)) <= 2.001 * abs(total) for field, total in totals.items()):
         frame.require_all_rows("a row may hold totals")
+    # A table of up to three rows is never rejected, since its last row may well be the sum of the others.
     if len(frame) > 3 and all(isclose(_sum(frame, field), 2 * total, rel_tol=1e-12) for field, total in totals.items()):
         raise ValueError(f"{last.location}: this looks like a totals row, since each number is the sum of its column; remove it")
 
