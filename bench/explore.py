@@ -152,7 +152,7 @@ def go(runs: int) -> dict[str, float]:
         subprocess.run([*builder, "go", "build", "-o", manager, "./cmd"], cwd=GO_EXAMPLE, check=True)
         covered = explore(go_scenario, faults=faults, max_runs=runs, budget=0, progress=lambda *_: ends.append(clocks()))
     assert covered.writes >= 4  # the page, the backup, and a status for each
-    assert covered.runs == min(3 * covered.writes, runs)
+    assert covered.runs == min(4 * covered.writes, runs)  # a crash is tried twice: briefly, and until the deletion
     assert not has_clock or not (covered.unreached or covered.inconclusive)  # on the real clock, a fault may miss its request
     runs_ms, own_ms, program_ms = ([(end - start) * 1000 for start, end in pairwise(each)] for each in zip(*ends))
     cpu = {"cpu_ms": statistics.mean(own_ms) + statistics.mean(program_ms), "kubesim_cpu_ms": statistics.mean(own_ms)}

@@ -224,7 +224,7 @@ class DynamicResources(Plugin):
         for bit, name in enumerate(state.classes):
             plugin_bits_K |= (self._allocatable_N(name)[index] > 0) << bit
         scores_K = np.zeros(len(index), np.int64)
-        for bits in np.unique(plugin_bits_K):
+        for bits in set(plugin_bits_K.tolist()):  # np.unique would import numpy.ma, which takes 20 ms
             is_alike_K = plugin_bits_K == bits
             if claims := self._claims_to_allocate(state, index[is_alike_K][0]):
                 scores_K[is_alike_K] = self._inventory.scores(claims)[index[is_alike_K]]
