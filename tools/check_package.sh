@@ -17,4 +17,7 @@ cd "$work"
 venv/bin/pip install -qq --disable-pip-version-check --no-compile "$root"/dist/*.whl
 venv/bin/python "$root/tools/check_installation.py" "$root"
 venv/bin/pip install -qq --disable-pip-version-check --no-compile pytest
-venv/bin/pytest -q --noconftest -c /dev/null --rootdir "$root" -p no:cacheprovider "$root/tests/docs/test_pages.py" -k "README or tutorials"
+# The test imports tests.zygote. The checkout stays off the module path, since its kubesim would hide the wheel's.
+mkdir tests
+cp "$root"/tests/zygote*.py tests
+venv/bin/python -m pytest -q --noconftest -c /dev/null --rootdir "$root" -p no:cacheprovider "$root/tests/docs/test_pages.py" -k "README or tutorials"
