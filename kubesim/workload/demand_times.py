@@ -10,7 +10,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from kubesim.kernel.time import SECOND
 from kubesim.workload.traces import cells as trace_cells
 from kubesim.workload.traces.csv_rows import Row, decimal_mark
-from kubesim.workload.traces.tables import Grid, guesses
+from kubesim.workload.traces.tables import Grid
+from kubesim.workload.traces.tables.guesses.units import TIME_WORDS, unix_time_unit
 
 CELL = "cell"  # the only field of the rows made here
 EPOCH_MIN_NS = 10**9 * SECOND  # a later time is taken as a Unix timestamp, not as an offset from the start
@@ -58,7 +59,7 @@ def is_time_of_day(text: str) -> bool:
 
 def unit_in(title: str) -> str:
     """Return the unit of time that a header names, as in ``hour`` or ``time_ms``, or ""."""
-    return next((unit for word in _words(title) for unit, names in guesses.TIME_WORDS.items() if re.fullmatch(names, word)), "")
+    return next((unit for word in _words(title) for unit, names in TIME_WORDS.items() if re.fullmatch(names, word)), "")
 
 
 def _words(title: str) -> list[str]:
@@ -100,4 +101,4 @@ def _infer_unit(title: str, rows: Sequence[Row]) -> str:
     if not header_unit and are_serial_days and look_like_dates:
         # The numbers could be dates, days or seconds, so ask for real dates or for a unit in the header.
         raise rows[0].error(CELL, expected="a date, or the header days or seconds: this may be a spreadsheet's number for a date")
-    return guesses.unix_time_unit(float(min(numbers))) or "s"
+    return unix_time_unit(float(min(numbers))) or "s"

@@ -17,8 +17,9 @@ from kubesim.types import Object
 from kubesim.workload.nodes import from_count
 from kubesim.workload.traces import cells
 from kubesim.workload.traces.rows import POD_FIELDS, TIME_FIELDS
-from kubesim.workload.traces.tables import Column, Frame, Grid, Layout, Row, Warn, guesses, header_key, to_frame
-from kubesim.workload.traces.tables.headers import CONSTANT_PREFIX, ColumnMapping, Constant
+from kubesim.workload.traces.tables import Column, Frame, Grid, Layout, Row, Warn, header_key, to_frame
+from kubesim.workload.traces.tables.matching import CONSTANT_PREFIX, ColumnMapping, Constant
+from kubesim.workload.traces.tables.titled import REQUEST_FIELDS
 from kubesim.workload.traces.trace import memory_text
 
 MACHINE_FRACTION = "machine"  # the unit of an amount that is a fraction of a machine
@@ -69,7 +70,7 @@ def read_mapping(columns: Pairs) -> ColumnMapping:
         text = str(value)
         if name == "ignore":
             ignored.append(text)
-        elif name == "per_node" and text in guesses.REQUEST_FIELDS:
+        elif name == "per_node" and text in REQUEST_FIELDS:
             per_node.append(text)
         elif name not in POD_FIELDS and "/" not in name:  # a qualified name is that of an extended resource
             raise ValueError(f"the column mapping has the field {name!r}; expected FIELD=HEADER with ignore, {', '.join(POD_FIELDS)}")
@@ -77,7 +78,7 @@ def read_mapping(columns: Pairs) -> ColumnMapping:
             reads_dependencies = text.lower() == "true"
         elif name == "gang" and text.lower() in ("true", "false"):
             constants[name] = Constant(int(text.lower() == "true"))
-        elif text.startswith(CONSTANT_PREFIX) or (name in guesses.REQUEST_FIELDS and _AMOUNT.fullmatch(text) and not text.isdecimal()):
+        elif text.startswith(CONSTANT_PREFIX) or (name in REQUEST_FIELDS and _AMOUNT.fullmatch(text) and not text.isdecimal()):
             # A request such as memory=4Gi is a constant even without the prefix. A whole number may be a column's position.
             constants[name] = _constant(name, text.removeprefix(CONSTANT_PREFIX).strip())
         else:

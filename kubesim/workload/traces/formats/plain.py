@@ -14,7 +14,8 @@ from kubesim.workload.traces.formats.batch_logs import log_grids
 from kubesim.workload.traces.formats.common import ParsedJobs
 from kubesim.workload.traces.options import ReadContext
 from kubesim.workload.traces.rows import PODS
-from kubesim.workload.traces.tables import Cells, Content, Frame, guesses, headers_for, reject_totals_row, values
+from kubesim.workload.traces.tables import Cells, Content, Frame, headers_for, reject_totals_row, values
+from kubesim.workload.traces.tables.guesses.units import unix_origin
 
 FILES = ("pods", "openb_pod_list_default")  # the usual file names, without suffixes
 NODE_FILES = ("nodes", "openb_node_list_all_node")
@@ -62,7 +63,7 @@ def _skip_unknown(frame: Frame, field: str) -> None:
     numbers = frame.as_floats(field) if field in frame else None
     if numbers is None or not (numbers <= 0).any():
         return
-    mark = 0 if field == "nodes" or (guesses.unix_origin(numbers) and not frame.unit(field)) else -1
+    mark = 0 if field == "nodes" or (unix_origin(numbers) and not frame.unit(field)) else -1
     if (is_unknown := numbers == mark).any():
         frame.cells[field] = Cells.of(np.where(is_unknown, np.nan, numbers))
         frame.skip(is_unknown, f"jobs whose {field} is {mark}, for unknown")

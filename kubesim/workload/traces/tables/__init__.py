@@ -4,7 +4,7 @@ A table passes through four stages:
 
 1. ``Content`` opens the source. A long table passes the other stages in pieces.
 2. ``Grid`` splits it into columns, each of which is a ``Cells`` object.
-3. The module ``headers`` maps the column headers to kubesim's field names, such as "arrival" or "cpu". The result is a ``Frame``.
+3. ``to_frame`` maps the column headers to kubesim's field names, such as "arrival" or "cpu". The result is a ``Frame``.
 4. The module ``values`` converts the columns of the ``Frame`` to numpy arrays.
 
 The names below are those that the readers of the trace formats use.
@@ -15,7 +15,9 @@ from kubesim.workload.traces.tables.cells import JOINER, Cells
 from kubesim.workload.traces.tables.content import Content, header_key
 from kubesim.workload.traces.tables.frame import Frame, NeedsAllRows, RowWarning, SkippedRows, combinations
 from kubesim.workload.traces.tables.grid import WHOLE_TABLE, Grid, Piece, chunked, in_pieces, text_lines
-from kubesim.workload.traces.tables.headers import Layout, headers_for, ignored_headers, reject_totals_row, set_constants, to_frame
+from kubesim.workload.traces.tables.headers import set_constants, to_frame
+from kubesim.workload.traces.tables.matching import Layout, headers_for, ignored_headers
+from kubesim.workload.traces.tables.totals import reject_totals_row
 
 __all__ = [
     "JOINER",

@@ -21,6 +21,7 @@ from kubesim.workload.traces.tables.cells import Cells
 T = TypeVar("T")
 # The fields that determine a job's *work*, which is its core-hours and GPU-hours.
 WORK_FIELDS = ("arrival", "start", "end", "duration", "cpu", "gpu", "instances", "nodes")
+NAME_FIELDS = ("name", "after")  # their cells are never numbers, whatever they look like
 
 
 class SkippedRows(NamedTuple):

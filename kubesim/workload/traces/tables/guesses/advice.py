@@ -1,0 +1,115 @@
+"""Write the options ``--column`` with which a refused table of jobs probably loads.
+
+A *field* is kubesim's name for what a column means, such as "arrival". ``found`` has the column of each field that is known for sure, and
+``unknown`` the columns without a field. *Demand* is a request for a resource, or a number of Pods. A *bare* number has no unit.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from itertools import product
+
+from kubesim.workload.traces.tables.guesses import units
+from kubesim.workload.traces.tables.guesses.candidates import likely_columns
+from kubesim.workload.traces.tables.guesses.requests import Demands
+from kubesim.workload.traces.tables.titled import REQUEST_FIELDS, Found, TitledColumn, title_has, titles
+
+CONSTANTS = {"arrival": "0", "duration": "1h"}  # offered where no column could give the field
+_HINTS = {  # field -> a pattern for any part of a header
+    "arrival": "submi|arriv",
+    "duration": "duration|elapsed|run.?time",
+    "gpu": "gpu|[gt]res",
+    "cpu": r"(?<!%)cpu|(?<!s)core",  # neither "%cpu" nor "score"
+    "memory": "mem",
+    "nodes": "nodes|node.?(?:count|num)",
+}
+
+
+def advice(found: Found, missing: Sequence[Sequence[str]] = (), unknown: Sequence[TitledColumn] = (), demands: Demands = {}) -> str:  # noqa: B006
+    """Return the end of an error: remarks on what is guessed, and then the options.
+
+    One field of each ``missing`` group is still needed. ``demands`` gives the probable field of some unknown columns; the field "ignore"
+    marks a column whose field another column has already.
+    """
+    chosen: dict[str, TitledColumn] = {}  # the columns that the options will map, by field
+    ignored = [found[field] for field in _unusable_fields(found)]
+    for column, field in demands.items():
+        if field == "ignore" or field in chosen:  # of several columns for one field, the first is chosen
+            ignored.append(column)
+        else:
+            chosen[field] = column
+    remarks = _interpret_count(found, chosen, unknown)
+    free = [column for column in unknown if column not in demands]
+    for field, (best, *others) in likely_columns(found, missing, free).items():
+        chosen[field] = best
+        if others:
+            remarks += f"the {field} may also be {titles(others)}; "
+    if not chosen and len(missing) > 2:  # options that are all constants would load the table without reading it
+        return "no column looks like one of these; name them, as in --column arrival=HEADER"
+
+    options, unit_remarks = _mapping_options(found, chosen)
+    options += [column.option("ignore") for column in ignored if column not in chosen.values()]
+    options += [f"--column {group[0]}=const:{CONSTANTS.get(group[0], 1)}" for group in missing if chosen.keys().isdisjoint(group)]
+    return f"{remarks}{unit_remarks}check these guesses, and add them (columns= in Python): {' '.join(options)}"
+
+
+def _interpret_count(found: Found, chosen: dict[str, TitledColumn], unknown: Sequence[TitledColumn]) -> str:
+    """Change ``chosen`` if its column for "instances" counts machines or Slurm's tasks, and not Pods. Return a remark on that, or "".
+
+    A count of machines is the field "nodes", over which a job's requests are split. Tasks are packed onto nodes by "tasks_per_node".
+    """
+    if title_has(chosen, "instances", "node|host|machine|server") and _splits_totals({**found, **chosen}):
+        chosen["nodes"] = chosen.pop("instances")
+    elif title_has(chosen, "instances", "tasks"):
+        if packing := [column for column in unknown if re.search("(?i)tasks?.?per.?node", column.title)]:
+            chosen["tasks_per_node"] = packing[0]
+        elif title_has(chosen, "gpu", units.PER_NODE):  # as Pods, the tasks would each get all the GPUs of their node
+            chosen["tasks_per_node"] = chosen["instances"]
+            return "with the options below, each job runs on one node; "
+    return ""
+
+
+def _mapping_options(found: Found, chosen: Found) -> tuple[list[str], str]:
+    """Return an option for each chosen column, and for each known one that needs a unit; and remarks on the units that are guessed."""
+    option_units = {field: units.unit_in_title(column.title, field) for field, column in chosen.items()}
+    columns = {**found, **{field: column._replace(unit=option_units[field]) for field, column in chosen.items()}}
+    option_units |= units.doubtful_units(columns)
+    options = []
+    remarks = ""
+    for field, column in sorted(columns.items()):
+        unit = option_units.get(field, "")
+        if field in option_units:
+            options.append(column.option(field, unit))
+        has_bare_numbers = not column.unit and column.sample().size
+        if has_bare_numbers and (unit or field in ("arrival", "duration")):  # for a time, even the default of seconds is a guess
+            remarks += f"with the options below, {units.assumption(column, field, unit)}; "
+    if columns.keys() & ("nodes", "tasks_per_node"):
+        options += [f"--column per_node={field}" for field in REQUEST_FIELDS if units.is_per_node(columns, field)]
+    return options, remarks
+
+
+def _unusable_fields(found: Found) -> Iterator[str]:
+    """Yield the optional fields whose columns would cause the next error."""
+    if "priority" in found and re.search(r"[A-Za-z]|\.0*[1-9]", found["priority"].first_text()):  # such as High or 0.7
+        yield "priority"
+    if "name" in found and found.keys().isdisjoint(("namespace", "after")):  # a namespace may tell names apart, and "after" needs them
+        codes, distinct_names = found["name"].cells.factorized
+        if len(distinct_names) < len(codes) or max(map(len, distinct_names)) > 63:
+            yield "name"
+
+
+def _splits_totals(found: Found) -> bool:
+    """Return whether there are requests, and they are those of a whole job or of each node, unlike cpus_per_task."""
+    headers = [found[field].title.lower() for field in REQUEST_FIELDS if field in found]
+    return bool(headers) and not re.search(r"per(?!.?node)", " ".join(headers))
+
+
+def unread_options(found: Found, unknown: Sequence[TitledColumn]) -> list[str]:
+    """Return an option for each unknown column of numbers whose header hints at a request or a time that no column gives.
+
+    The hints are far looser than those of ``requests.demand_columns``, so they only go into a warning.
+    """
+    return [
+        column.option(field, units.unit_in_title(column.title, field))
+        for field, column in product(_HINTS, unknown)
+        if field not in found and re.search(_HINTS[field], column.title.lower()) and column.first_text()[:1].isdecimal()
+    ]

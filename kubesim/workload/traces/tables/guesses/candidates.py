@@ -1,0 +1,93 @@
+"""Find the *candidates* for a field that a table of jobs lacks: the columns that may give it, the likeliest first.
+
+A *field* is kubesim's name for what a column means, such as "arrival". Columns are judged by their titles or, in a table without a header,
+by their values. A title is matched as its words joined in lower case, without a unit: "Run Time (ms)" is "runtime".
+"""
+
+import re
+from collections import Counter
+from collections.abc import Sequence
+
+from kubesim.workload.traces.tables.guesses.units import LOCAL_DATE, without_unit
+from kubesim.workload.traces.tables.titled import Found, TitledColumn, words
+
+# Words that may end the header of a time, as in "created_at".
+_TIME = "(?:time|timestamp|ts|date|datetime|at|on)"
+TIME_HEADERS = {  # field -> patterns for a header without its unit, the likeliest first
+    # A word for submitting, or a short form such as "qtime". Failing that, a start, or any plain time such as "timestamp".
+    "arrival": (rf".*(?:submi|arriv|creat|queued|enqueue|release).*|(?:sub|q|c){_TIME}", rf".*(?:start|begin|launch).*|(?:job)?{_TIME}|t"),
+    "duration": (
+        # The lookahead rules out requested, estimated, CPU and waiting times. The second pattern is looser, and has no such check.
+        r"(?!.*(?:req|limit|max|est|pred|cpu|gpu|wait|queue)).*(?:duration|(?:run|running|real)time|exec|elapsed|length|servicetime|lifetime|wallclock).*",
+        r".*(?:duration|runtime|wall|burst|processing).*|dur|run|len",
+    ),
+    # The lookahead rules out words that merely contain "end", such as "suspended".
+    "end": (rf"(?!.*(?:pend|spend|depend)).*(?:end|ended|finish|stop|complet|delet|terminat)(?:ed|ion)?{_TIME}?",),
+    "start": (r".*(?:start|begin|launch).*",),
+}
+_CLOCK = r"(?:\d+-)?\d+:\d\d:\d\d"  # such as 1-02:03:04
+_MOMENT = r"\d+[-/.]\d+[-/.]\d+[ T]\d.*|1\d{9}(?:\d{3})*(?:\.\d+)?"  # a date with a time of day, or a Unix time
+VALUE_PATTERNS = {  # for a table without a header: field -> patterns for the cells of its column, the likeliest first
+    "arrival": (_MOMENT, r"[\d.]+[smh]?"),
+    "duration": (_CLOCK,),
+    "end": (_MOMENT,),
+    "start": (_MOMENT,),
+    # Typical core counts, then fractions below 1, then any whole number below 100.
+    "cpu": (r"2|4|8|12|16|20|24|28|32|36|40|48|64|96|128|256", r"0?\.\d+", r"[1-9]\d?"),
+}
+
+
+def likely_columns(found: Found, missing: Sequence[Sequence[str]], free: list[TitledColumn]) -> dict[str, list[TitledColumn]]:
+    """Return candidates for one field of each ``missing`` group, such as ("duration", "end"), if there are any.
+
+    ``free`` has the columns without a field. The best candidate for a field is removed from it, so that no other field takes it too.
+    """
+    candidates = {}
+    if "start" in found:  # without an arrival, a job arrives when it starts
+        free.append(found["start"])
+    is_headless = all(column.title.isdecimal() for column in free)
+    matching = _matching_values if is_headless else _matching_titles
+
+    def propose(field: str, columns: list[TitledColumn]) -> None:
+        if columns:
+            candidates[field] = columns
+            free.remove(columns[0])
+
+    for group in missing:
+        for field in group:
+            propose(field, matching(free, field))
+            if field in candidates:
+                break
+        if "duration" in group and candidates.keys().isdisjoint(group):  # its title may be anything, such as the model of a GPU
+            propose("duration", list(filter(_could_be_duration, free)))
+    fields = {*found, *candidates}
+    # With an end but no start, the duration would count from the arrival, and so include the wait.
+    if "end" in fields and fields.isdisjoint(("duration", "start")):
+        propose("start", matching(free, "start"))
+    return candidates
+
+
+def _matching_titles(columns: list[TitledColumn], field: str) -> list[TitledColumn]:
+    """Return the columns of numbers or dates whose title matches a pattern of the field. The first pattern with a match decides."""
+    for pattern in TIME_HEADERS.get(field, ()):
+        named = [column for column in columns if re.fullmatch(pattern, without_unit(column.title, field))]
+        if matches := [column for column in named if re.match(rf"-?[\d.]|{LOCAL_DATE}", column.first_text())]:
+            return matches
+    return []
+
+
+def _matching_values(columns: list[TitledColumn], field: str) -> list[TitledColumn]:
+    """Return the columns with cells that match a pattern of the field, most matches first. The first pattern with a match decides."""
+    for pattern in VALUE_PATTERNS.get(field, ()):
+        counts = Counter(column for column in columns for text in column.cells.head.texts() if re.fullmatch(pattern, text))
+        if field in ("start", "end"):  # a row's times are usually in order, so the end is the last and the start precedes it
+            return list(reversed(counts))
+        if counts:
+            return [column for column, _ in counts.most_common()]
+    return []
+
+
+def _could_be_duration(column: TitledColumn) -> bool:
+    """Whether a column is no identifier, and each of its cells is a number that could be a duration."""
+    numbers = column.cells.as_floats
+    return numbers is not None and (numbers >= 0).all() and "id" not in words(column.title)

@@ -1,0 +1,98 @@
+"""Find the columns of a table of jobs that look like *demand*: a request for a resource, or a number of Pods.
+
+A *field* is kubesim's name for what a column means, such as "cpu". ``supplied`` has the fields that already have a column or a constant,
+and ``unknown`` the columns that have no field yet. A title is matched as its words joined in lower case, without a unit:
+"Req Mem (MB)" is "reqmem".
+"""
+
+import re
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence, Set
+from itertools import product
+
+from kubesim.workload.traces.tables.cells import Cells
+from kubesim.workload.traces.tables.guesses.units import without_unit
+from kubesim.workload.traces.tables.titled import REQUEST_FIELDS, TitledColumn, words
+
+Demands = Mapping[TitledColumn, str]  # a column -> the field that it probably gives
+_FILLER_WORDS = (  # words that may surround the name of a resource in a header
+    "(?:n|nb|no|nr|num|number|of|count|cnt|req|requests?|requested|required|demand|plan|alloc|allocated|total|per|job|pod|task|size|vm|amount)"
+)
+REQUEST_HEADERS = {  # field -> a pattern for the words in a header that suggest this field
+    "gpu": r"v?gpus?|acc|accelerators?|cards",
+    "cpu": r"v?cpus?|cores?|cpucores|procs?|processors?|(?:hw)?threads|slots",
+    "memory": r"(?:mem|memory|ram)(?:[kmgt]i?b|bytes)?",
+    "instances": r"instances?|inst|replicas?|workers?|tasks|pods|nodes?|hosts|machines|servers|parallelism|worldsize",
+}
+_LIST_HEADER = r"(?i).*(?:[gt]res|resources?|requests?)"  # of a column whose cells may list several requests by name
+# Matches a whole cell that is such a list. The group is the amount of the resource "{}", if the list has it.
+_LISTED_AMOUNT = r"""(?x)
+    ^(?= \W*[a-z] .* [:=][ '"]*\d )     # a list begins with a name, and has a number after a colon or an equals sign
+    (?: .*? \b(?:{}) (?::[\w.-]+)?      # the resource, perhaps with a model, as in gpu:v100:2
+        ['"]?[:=][ '"]* (\d[\w.+-]*) )?  # its amount, with any unit or exponent
+    .*"""
+_NO_IDENTIFIER = "(?!(?:node|instance|worker|replica|inst)$)"  # as a whole header, these words are identifiers, not counts
+
+
+def demand_columns(header: Sequence[str], unknown: Iterable[TitledColumn], supplied: Set[str]) -> dict[TitledColumn, str]:
+    """Return the field of each unknown column that looks like demand which no other column supplies. ``header`` has all titles."""
+    patterns = _wanted_patterns(supplied)
+    prefix = _common_prefix(header)
+    demands: dict[TitledColumn, str] = {}
+    for column, field in product(unknown, patterns):
+        # The name of the resource, with any filler words around it, as in "requested_cores_per_node".
+        pattern = f"(?:{prefix})?{_FILLER_WORDS}*(?:{patterns[field]}){_FILLER_WORDS}*(?:per(?:node|instance|worker))?"
+        if re.fullmatch(_NO_IDENTIFIER + pattern, without_unit(column.title, field)) and _has_amounts(column.cells, field):
+            demands.setdefault(column, field)
+    return demands
+
+
+def _wanted_patterns(supplied: Set[str]) -> dict[str, str]:
+    """Return the entries of ``REQUEST_HEADERS`` for the fields that are still wanted."""
+    patterns = {field: pattern for field, pattern in REQUEST_HEADERS.items() if field not in supplied}
+    if supplied & {"nodes", "count"}:  # these also give a number: of a job's Pods, and in a table of nodes of equal nodes
+        patterns.pop("instances", None)
+    if supplied.isdisjoint(REQUEST_FIELDS):  # then a resource without a name, such as "res_0", is taken for processors
+        patterns["cpu"] += "|res(?:ources?)?0?"
+    return patterns
+
+
+def _common_prefix(header: Sequence[str]) -> str:
+    """Return the first word that more than half of the titles share, such as "slurm" in slurm_id and slurm_cpus, or else ""."""
+    first_words = Counter(word for title in header for word in words(title)[:1])
+    return "".join(word for word, count in first_words.items() if 2 * count > len(header))
+
+
+def demands_in_lists(unknown: Iterable[TitledColumn], supplied: Set[str]) -> dict[TitledColumn, str]:
+    """Return the amounts of each request that is not ``supplied``, but that an unknown column such as "req_tres" lists."""
+    demands = {}
+    for column, field in product(unknown, REQUEST_FIELDS):
+        # Looking for "cpu", "mem" or "gpu" is much quicker than parsing the lists.
+        if field not in supplied and re.fullmatch(_LIST_HEADER, column.title) and column.cells.has(field[:3]):
+            amounts = listed_amounts(column, field)
+            if _has_amounts(amounts.cells, field):
+                demands[amounts] = field
+    return demands
+
+
+def listed_amounts(column: TitledColumn, field: str) -> TitledColumn:
+    """Return a column in which each list of requests is replaced by the amount of one field, or by "" if the list lacks it.
+
+    A list is written as Slurm's TRES (cpu=8,gres/gpu=2), as its GRES (gpu:v100:2), or as a mapping ({'cpus': 0.5}).
+    """
+    if field not in REQUEST_FIELDS or not any(map(column.cells.has, ":=")):
+        return column
+    pattern = _LISTED_AMOUNT.format(REQUEST_HEADERS[field])
+    texts = (re.sub(r"mem=[\d.]+[KMGT]\b", r"\g<0>i", text) for text in column.cells.texts())  # Slurm's 4G is 4Gi
+    return column._replace(cells=Cells.of(re.sub(pattern, r"\1", text) for text in texts))
+
+
+def _has_amounts(cells: Cells, field: str) -> bool:
+    """Whether a column has a number that would change the demand: any but 0, and for a number of Pods any but 0 and 1.
+
+    Slurm's amounts per node or per core, such as 4Gn and 4Gc, do not count, since no option could read them.
+    """
+    harmless = r"[01](\.0)?" if field == "instances" else r"0(\.0)?"
+    _, distinct_texts = cells.factorized
+    # A cell counts if it begins with a digit or a point, is not harmless, and does not end in "n" or "c".
+    return any(re.match(rf"(?!{harmless}$|.*[nc]$)[\d.]", text) for text in distinct_texts)

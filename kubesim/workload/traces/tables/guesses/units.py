@@ -1,0 +1,248 @@
+"""Guess the unit of a column in a table of jobs, from its title or from its values.
+
+A *field* is kubesim's name for what a column means, such as "arrival", and ``found`` has the column of each field. A *bare* number has no
+unit. By default it is read as seconds, cores or bytes, and the unit "" stands for that default. The unit "machine" means a fraction of
+one machine. The *clock's unit* is that of the arrivals, which other times tend to share.
+"""
+
+import re
+from contextlib import suppress
+from datetime import datetime
+from itertools import product
+
+import numpy as np
+
+from kubesim.kernel.time import SECOND, format_duration
+from kubesim.workload.traces.cells import MEMORY_SUFFIXES, TIME_UNITS, UNITLESS_MEMORY_BYTES_MIN
+from kubesim.workload.traces.tables.cells import Cells
+from kubesim.workload.traces.tables.titled import Found, TitledColumn, title_has, words
+from kubesim.workload.traces.tables.values import SPAN_NS_MAX, TIME_NS_MAX, timestamps
+
+PER_NODE = r"per.?node|^(?!.*alloc).*gres"  # in the title of a request for each node. Slurm's GRES are such, unless they are allocated
+# A date that is not in ISO form, as in 05/01/2024, 5-Jan-2024 or Fri Jan 5. The formats that are tried on it have "{}" for the time of day.
+LOCAL_DATE = r"\d\d?[-/. ]\w+[-/. ]\d|[A-Z][a-z]{2} "
+DATE_FORMATS = (
+    "%m/%d/%Y{}",
+    "%d/%m/%Y{}",
+    "%m/%d/%y{}",
+    "%d/%m/%y{}",
+    "%d.%m.%Y{}",
+    "%d-%m-%Y{}",
+    "%d-%b-%Y{}",
+    "%d %b %Y{}",
+    "%a %b %d{} %Y",
+)
+TIME_FORMATS = (" %H:%M:%S", " %H:%M", " %H:%M:%S.%f", " %I:%M:%S %p", " %I:%M %p", "")
+_TIME_FIELDS = ("arrival", "duration", "start", "end")
+TIME_WORDS = {  # a unit -> a pattern for its names in a title
+    "ns": "ns|nanos|nanosecs?|nanoseconds?",
+    "us": "us|micros|microsecs?|microseconds?",
+    "ms": "ms|msecs?|millis|millisecs?|milliseconds?",
+    "s": "s|secs?|seconds?",
+    "min": "m|mins?|minutes?",
+    "h": "h|hrs?|hours?",
+    "d": "d|days?",
+}
+_BYTE_WORDS = {"B": "bytes"} | {unit: unit.lower() for unit in MEMORY_SUFFIXES}
+# field -> unit -> a pattern for the words in a title that name this unit
+UNIT_WORDS = {"cpu": {"m": "milli.*"}, "memory": _BYTE_WORDS} | dict.fromkeys(_TIME_FIELDS, TIME_WORDS)
+UNIX_MILLISECONDS_MIN = 1e11
+UNIX_TIME_UNITS = ((1e17, "ns"), (1e14, "us"), (UNIX_MILLISECONDS_MIN, "ms"))  # the least value of a Unix time in each
+MEMORY_UNITS = ((2**24, "B"), (2**18, "KiB"), (200, "MiB"), (0, "GiB"))  # the least plausible median in each
+WEEK_SECONDS = 604_800
+SPAN_SECONDS_MAX = SPAN_NS_MAX / SECOND
+ROWS_MIN = 100  # fewer durations say little about their unit
+
+
+def unit_in_title(title: str, field: str) -> str:
+    """Return the unit of the field that a word of the title names, or ""."""
+    for unit, pattern in UNIT_WORDS.get(field, {}).items():
+        if any(re.fullmatch(pattern, word) for word in words(title)):
+            return unit
+    return ""
+
+
+def without_unit(title: str, field: str) -> str:
+    """Return the words of a title joined together, without those that name a unit of the field."""
+    units = "|".join(UNIT_WORDS.get(field, {}).values())
+    return "".join(word for word in words(title) if not re.fullmatch(units, word))
+
+
+def doubtful_units(found: Found) -> dict[str, str]:
+    """Return the unit that the values suggest for each column without one, where that is not the default."""
+    bare_fields = {field for field, column in found.items() if not column.unit and column.factor == 1}
+    units = {**_time_units(found, bare_fields), **_request_units(found, bare_fields)}
+    return {field: unit for field, unit in units.items() if unit not in ("", "B", "s")}
+
+
+def _time_units(found: Found, bare_fields: set[str]) -> dict[str, str]:
+    """Return the unit of the arrivals and that of the durations, for those that are among ``bare_fields``."""
+    units = {}
+    clock_unit = found["arrival"].unit if "arrival" in found else ""
+    if "arrival" in bare_fields:
+        clock_unit = units["arrival"] = _arrival_unit(found["arrival"])
+    if "duration" not in bare_fields:
+        return units
+    duration_unit = _duration_unit(found["duration"], clock_unit)
+    # A clock that shows no unit and starts near 0 probably has the unit of the durations.
+    if units.get("arrival") == "" and duration_unit and (found["arrival"].sample() < SPAN_SECONDS_MAX).any():
+        clock_unit = units["arrival"] = duration_unit
+    # The time from start to end is better evidence than the size of the values.
+    units["duration"] = _unit_of_spans(found, clock_unit) or duration_unit or _unit_of_long_jobs(found)
+    return units
+
+
+def _arrival_unit(column: TitledColumn) -> str:
+    """Return the unit or the date format that a column of arrivals suggests."""
+    values = column.sample()
+    if not values.size:
+        return _date_format(column)
+    median = _median(values)
+    # Unix times are close together for their size. Large times that are not count from the trace's start, in the next finer unit.
+    if median >= UNIX_MILLISECONDS_MIN and _median(abs(values - median)) > median / 5:
+        median *= 1000
+    return unix_time_unit(median) or _unit_if_too_long(column, "arrival")
+
+
+def _duration_unit(column: TitledColumn, clock_unit: str) -> str:
+    """Return the clock's unit if that is finer than seconds, or else one in which a typical job has a plausible duration."""
+    values = column.sample()
+    if not values.size:
+        has_minutes_and_seconds = any(re.fullmatch(r"\d+:\d\d", text) for text in column.cells.head.texts())  # such as 12:34
+        return "sec" if has_minutes_and_seconds else ""
+    if clock_unit in ("ms", "us", "ns"):
+        return clock_unit
+    median = _median(values)
+    if median > 100 * WEEK_SECONDS:
+        return "us"
+    are_whole_thousands = not (values % 1000).any() and len(set(values)) > 10  # whole seconds, written as milliseconds
+    if median > WEEK_SECONDS or are_whole_thousands:
+        return "ms"
+    # Many small numbers with decimals, such as 0.25 and 1.5, are more likely hours than seconds.
+    is_mostly_fractions = len(values) >= ROWS_MIN and (values % 1 > 0).mean() > 0.5
+    return "h" if median < 5 and is_mostly_fractions else _unit_if_too_long(column, "duration")
+
+
+def _unit_if_too_long(column: TitledColumn, field: str) -> str:
+    """Return "ms" if some times would be over 10 years as seconds."""
+    return "ms" if is_impossible(column.cells.as_floats, field).any() else ""
+
+
+def _unit_of_spans(found: Found, clock_unit: str) -> str:
+    """Return the unit in which most durations are about the time from start to end, or "" if there is none."""
+    if "start" not in found or "end" not in found:
+        return ""
+    start, end = (_seconds(found[field].cells.head, found[field].unit or clock_unit) for field in ("start", "end"))
+    for unit in ("s", "ms", "us", "ns", "min", "h"):
+        if np.isclose(_seconds(found["duration"].cells.head, unit), end - start, rtol=0.2).mean() > 0.5:
+            return unit
+    return ""
+
+
+def _unit_of_long_jobs(found: Found) -> str:
+    """Return "ms" if a typical job, read in seconds, runs over an hour and 100 times as long as all jobs take to arrive."""
+    arrival = found.get("arrival")
+    span_seconds = np.ptp(_seconds(arrival.cells, arrival.unit)) if arrival else 0  # NaN if it is unknown, which no duration exceeds
+    plausible_seconds = max(100 * span_seconds, 3600) if span_seconds else 36_000  # jobs that arrive at once may well take hours
+    durations = found["duration"].sample()
+    return "ms" if len(durations) >= ROWS_MIN and _median(durations) > plausible_seconds else ""
+
+
+def _request_units(found: Found, bare_fields: set[str]) -> dict[str, str]:
+    """Return the unit of the cpu and that of the memory, for those that are among ``bare_fields`` and have numbers."""
+    units = {}
+    memory_unit = _memory_unit(found) if "memory" in bare_fields else ""
+    if "cpu" in bare_fields and (cpus := found["cpu"].sample()).size:
+        if memory_unit == "machine" and cpus.max() < 1:  # probably a fraction of a machine too
+            units["cpu"] = "machine"
+        elif _median(cpus) >= 500 and not (cpus % 50).any():
+            units["cpu"] = "m"
+    return {**units, "memory": memory_unit}
+
+
+def _memory_unit(found: Found) -> str:
+    """Return the unit in which a typical job asks for a plausible amount of memory on each of its nodes."""
+    column = found["memory"]
+    amounts = column.sample()
+    if not amounts.size:
+        return ""
+    if amounts.max() <= 1:
+        return "machine"
+    is_total = "nodes" in found and not is_per_node(found, "memory")
+    if is_total and (node_counts := found["nodes"].cells.as_floats) is not None:
+        per_node = column.cells.as_floats / np.fmax(node_counts, 1)
+        amounts = per_node[per_node > 0]
+    median = _median(amounts)
+    unit = next(unit for least, unit in MEMORY_UNITS if median >= least)
+    return "MiB" if unit == "KiB" and title_has(found, "memory", "req_mem|mem_req") else unit  # as Slurm names and counts it
+
+
+def is_per_node(found: Found, field: str) -> bool:
+    """Return whether a request seems to be that of each node. In a table of Slurm's tasks, so are the memory and the GPUs."""
+    is_slurm_default = "tasks_per_node" in found and field != "cpu" and not title_has(found, field, "per")
+    return field in found and (is_slurm_default or title_has(found, field, PER_NODE))
+
+
+def _date_format(column: TitledColumn) -> str:
+    """Return the format of a column of dates that are not in ISO form, or "".
+
+    If the day and the month could be swapped, take the order in which the dates are closer together.
+    """
+    if not re.match(LOCAL_DATE, column.first_text()):
+        return ""
+    spans = {}
+    for day, time in product(DATE_FORMATS, TIME_FORMATS):
+        candidate = day.format(time)
+        with suppress(ValueError):
+            moments = [datetime.strptime(text, candidate) for text in column.cells.texts() if text]  # noqa: DTZ007
+            spans[candidate] = max(moments) - min(moments)
+    return min(spans, key=spans.__getitem__, default="")
+
+
+def assumption(column: TitledColumn, field: str, unit: str = "") -> str:
+    """Say in which unit a column of bare numbers is read, and what a typical one then means."""
+    median = _median(column.sample())
+    unit = unit or {"cpu": "cores", "memory": "bytes"}.get(field, "seconds")
+    typical = f"{median:g} {unit}"
+    if field in _TIME_FIELDS:
+        time_ns = round(min(median * TIME_UNITS.get(unit, SECOND), TIME_NS_MAX))
+        is_date = field != "duration" and time_ns > SPAN_NS_MAX
+        typical = str(np.datetime64(time_ns // SECOND, "s")) if is_date else format_duration(time_ns)
+    return f"{column.title!r} is read as {unit} (a typical value is then {typical})"
+
+
+def is_impossible(numbers: np.ndarray, field: str) -> np.ndarray:
+    """Return which bare numbers cannot be in the field's default unit.
+
+    That is memory of less than 1 MiB, or a time of more than 10 years. Unix times of arrival count from the earliest. Any cpu is possible.
+    """
+    if field == "memory":
+        return (numbers > 0) & (numbers < UNITLESS_MEMORY_BYTES_MIN)
+    origin = unix_origin(numbers) if field == "arrival" else 0
+    return (numbers - origin > SPAN_SECONDS_MAX) & (field != "cpu")
+
+
+def unix_origin(numbers: np.ndarray) -> float:
+    """Return the earliest of a column of Unix times in seconds, or 0 for any other column.
+
+    Among Unix times since 2001, a 0 stands for an unknown time. Among smaller numbers, it shows that they count from the trace's start.
+    """
+    earliest: float = np.min(numbers, where=numbers > 0, initial=np.inf)
+    least_plausible = 1e9 if 0 in numbers else SPAN_SECONDS_MAX  # 1e9 is the Unix time of September 2001
+    return earliest if least_plausible < earliest < UNIX_MILLISECONDS_MIN else 0
+
+
+def unix_time_unit(number: float) -> str:
+    """Return the unit in which a number is a Unix time, or "" if it is too small for any unit but seconds."""
+    return next((unit for least, unit in UNIX_TIME_UNITS if number >= least), "")
+
+
+def _seconds(cells: Cells, unit: str) -> np.ndarray:
+    """Return a column of numbers or ISO timestamps as seconds. For any other column, return one NaN."""
+    times_ns = timestamps(cells) if cells.as_floats is None else cells.as_floats * TIME_UNITS.get(unit, SECOND)
+    return np.array([np.nan]) if times_ns is None else times_ns / SECOND
+
+
+def _median(numbers: np.ndarray) -> float:
+    """Return the lower median. The first call of ``np.median`` would import numpy.ma, which takes longer than reading a small table."""
+    return float(np.sort(numbers)[(len(numbers) - 1) // 2])
