@@ -17,7 +17,7 @@ from kubesim.workload.amounts import Function, StepSeries, read_amount
 from kubesim.workload.demand_columns import KNOWN_HEADERS, RESOURCES, classify, names_time, resource_of, unit_of
 from kubesim.workload.demand_exports import columns_of
 from kubesim.workload.demand_times import CELL, EPOCH_MIN_NS, cell_rows, is_time_of_day, read_times_ns, unit_in
-from kubesim.workload.traces.cells import BYTE_UNITS, UNITLESS_MEMORY_BYTES_MIN
+from kubesim.workload.traces.cells import BYTE_UNITS, EXPECTED_UNIT, UNITLESS_MEMORY_BYTES_MIN
 from kubesim.workload.traces.csv_rows import EMPTY, Row
 from kubesim.workload.traces.tables.content import Content
 from kubesim.workload.traces.tables.grid import Grid, from_memory
@@ -180,7 +180,7 @@ def _amounts(grid: Grid, column: int, metric: str) -> list[float | None]:
     is_tiny = metric == "memory" and 0 < max(filter(None, amounts), default=0) < UNITLESS_MEMORY_BYTES_MIN
     have_suffix = (row.cells[CELL][-1].isalpha() for row, amount in zip(rows, amounts) if amount)
     if is_tiny and unit is None and not any(have_suffix):
-        raise rows[0].error(CELL, "a unit, as in 512Mi or 4Gi, or the header memory_mib or memory_gib: a bare number means bytes")
+        raise rows[0].error(CELL, EXPECTED_UNIT)
     return amounts
 
 
@@ -189,20 +189,23 @@ def _amount(row: Row, metric: str, header_unit: str) -> float | None:
     text = row.cells[CELL]
     if text.lower() in EMPTY or text == "undefined":  # Grafana's word for a series without a sample at that time
         return None
-    # A custom metric may be a rate such as "5 MB/s", which is read like "5 MB".
-    is_byte_rate = metric not in RESOURCES and text.endswith("B/s")
-    parts = _NUMBER_AND_UNIT.fullmatch(text.removesuffix("/s") if is_byte_rate else text)
-    number = None if parts is None else row.number(CELL, parts[1])
-    amount: str | float = text  # any other cell goes to ``read_amount`` as it is
-    if parts is not None and number is not None:
-        # Rewrite the cell as a Kubernetes quantity: "512 MiB" becomes "512Mi", and "1.2 K" becomes "1.2k".
-        unit = header_unit if parts[1] == text else parts[2]  # if the number is the whole cell, the header gives the unit
-        suffix = _COUNT_UNITS.get(unit, unit if metric == "cpu" else BYTE_UNITS.get(unit.lower(), unit))
-        amount = f"{number:f}{suffix}" if suffix else float(number)
+    amount = _normalized(row, metric, header_unit)
     try:
         return read_amount(amount)
     except ValueError as error:
         raise row.error(CELL, str(error).removeprefix("expected ")) from None
+
+
+def _normalized(row: Row, metric: str, header_unit: str) -> str | float:
+    """Return a cell as a number or a Kubernetes quantity: "512 MiB" becomes "512Mi", and "1.2 K" becomes "1.2k". Other text stays."""
+    text = row.cells[CELL]
+    is_byte_rate = metric not in RESOURCES and text.endswith("B/s")  # a custom metric of "5 MB/s" is read like "5 MB"
+    parts = _NUMBER_AND_UNIT.fullmatch(text.removesuffix("/s") if is_byte_rate else text)
+    if parts is None or (number := row.number(CELL, parts[1])) is None:
+        return text
+    unit = header_unit if parts[1] == text else parts[2]  # if the number is the whole cell, the header gives the unit
+    suffix = _COUNT_UNITS.get(unit, unit if metric == "cpu" else BYTE_UNITS.get(unit.lower(), unit))
+    return f"{number:f}{suffix}" if suffix else float(number)
 
 
 def _step_series(grid: Grid, times_ns: Sequence[int], amounts: Sequence[float | None], rows: Iterable[int]) -> StepSeries:

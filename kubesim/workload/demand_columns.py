@@ -8,8 +8,7 @@ no column is called exactly ``time``, ``cpu`` or ``memory``, and if it is not th
 """
 
 import re
-from collections.abc import Collection, Sequence
-from itertools import chain
+from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
 from kubesim.api import quantity
@@ -53,27 +52,39 @@ def classify(grid: Grid, custom: Collection[str] = ()) -> Columns:
     # The columns that can be the time or a metric.
     candidates = [index for index, key in enumerate(keys) if index != workload and not _is_label_or_row_number(key, grid, index)]
     time_candidates = [index for index in candidates if not resource_of(grid.header[index])]
-    times = [_time_column(grid, keys, time_candidates, has_workloads=workload is not None)]
-    if "date" in keys and keys[times[0]] != "date" and is_time_of_day(grid.columns[times[0]][0]):
-        times.insert(0, keys.index("date"))  # the date and the time of day are in two columns
+    time_column = next(_time_guesses(grid, keys, time_candidates, has_workloads=workload is not None), None)
+    if time_column is None:
+        titles = ", ".join(grid.header)
+        raise ValueError(f"{where}: none of the columns {titles!r:.200} has times; expected one called time")
+    has_separate_date = "date" in keys and keys[time_column] != "date" and is_time_of_day(grid.columns[time_column][0])
+    times = [keys.index("date"), time_column] if has_separate_date else [time_column]
+
     metrics: dict[str, int] = {}
     for index in candidates:
         title = grid.header[index]
-        # A column "series" with names in it, not numbers, means that an export has several series one below the other.
-        names = set(grid.columns[index].texts()) if keys[index] == "series" else set()
-        if names and not any(map(quantity.is_quantity, names)):
-            raise ValueError(f"{where}: there are {len(names)} series; expected one, such as their sum, or a column called {WORKLOAD}")
-        resource = resource_of(title)
-        # A synonym such as ``cpu_milli`` gives the metric "cpu". It is a custom metric under its own title instead if the caller says so,
-        # or if another column is called exactly ``cpu``.
-        keeps_title = resource != keys[index] and (title in custom or resource in keys)
-        metric = title if keeps_title or not resource else resource
-        if not title or index in times:
-            continue
-        first = metrics.setdefault(metric, index)
-        if first != index:
-            raise ValueError(f"{where}: columns {grid.header[first]!r} and {title!r} both give the {metric}; expected one")
+        if keys[index] == "series":
+            _reject_named_series(set(grid.columns[index].texts()), where)
+        if title and index not in times:
+            metric = _metric_of(title, keys, custom)
+            if metric in metrics:
+                raise ValueError(f"{where}: columns {grid.header[metrics[metric]]!r} and {title!r} both give the {metric}; expected one")
+            metrics[metric] = index
     return Columns(times, workload, metrics)
+
+
+def _reject_named_series(cells: set[str], where: str) -> None:
+    """Raise ValueError if a column "series" has names and no numbers. The export then has several series, one below the other."""
+    if not any(map(quantity.is_quantity, cells)):
+        raise ValueError(f"{where}: there are {len(cells)} series; expected one, such as their sum, or a column called {WORKLOAD}")
+
+
+def _metric_of(title: str, keys: Sequence[str], custom: Collection[str]) -> str:
+    """Return "cpu" or "memory" for that header or a synonym that counts, and otherwise the title, as the name of a custom metric."""
+    resource = resource_of(title)
+    is_synonym = resource != header_key(title)
+    if is_synonym and (title in custom or resource in keys):
+        return title
+    return resource or title
 
 
 def _is_label_or_row_number(key: str, grid: Grid, index: int) -> bool:
@@ -96,30 +107,25 @@ def names_time(title: str) -> bool:
     return key in TIME_COLUMNS or trace_field in ("arrival", "start") or bool(_TIME_WITH_UNIT.fullmatch(key))
 
 
-def _time_column(grid: Grid, keys: Sequence[str], candidates: Sequence[int], has_workloads: bool) -> int:
-    """Return the index of the time column. Raises ValueError if there is none.
+def _time_guesses(grid: Grid, keys: Sequence[str], candidates: Sequence[int], has_workloads: bool) -> Iterator[int]:
+    """Yield the columns that may have the times, the likeliest first. A header alone is weak evidence: ``time_ms`` may be a metric."""
+    # 1. A column with an exact name.
+    yield from (keys.index(name) for name in TIME_COLUMNS if name in keys)
 
-    A header alone is weak evidence, since ``time_ms`` may also be a metric. So the choice is, in this order:
+    named = [each for each in candidates if names_time(grid.header[each])]
+    dated = [each for each in candidates if _is_date_or_time(grid.columns[each][0])]
+    named_as_unit = [each for each in candidates if unit_in(keys[each])]  # such as "minute"
+    leftmost = [each for each in candidates[:1] if each < len(keys) - 1]  # unless it is also the last column
+    # 2. The leftmost column, if it shows any sign of being the time.
+    yield from (each for each in leftmost if each in named + dated + named_as_unit)
+    # 3. A column whose values are sorted. With several workloads they need not be.
+    yield from (each for each in named + dated + leftmost if has_workloads or _is_in_order(list(grid.columns[each].texts())))
+    # 4. The header alone.
+    yield from named + named_as_unit
 
-    1. A column with one of the exact names in ``TIME_COLUMNS``.
-    2. The first column, if its header or its first cell looks like a time.
-    3. A column that looks like a time, or else the first column, if its values are sorted. With several workloads they need not be.
-    4. Any column whose header names a time or a unit of time.
-    """
-    exact = [keys.index(name) for name in TIME_COLUMNS if name in keys]
-    # Each of the next four lists has the indices of the candidates that show one sign of being the time.
-    first = [each for each in candidates[:1] if each < len(keys) - 1]  # the first candidate, unless it is the last column
-    named = [each for each in candidates if names_time(grid.header[each])]  # the header names a time
-    # The first cell is a date or a time of day.
-    dated = [each for each in candidates if _DATE.fullmatch(grid.columns[each][0]) or is_time_of_day(grid.columns[each][0])]
-    units = [each for each in candidates if unit_in(keys[each])]  # the whole header is a unit, such as "minute"
-    evident = [each for each in first if each in named + dated + units]  # rule 2
-    # Rule 3. This is a generator, so that the cells are parsed only if the earlier rules find nothing.
-    ordered = (each for each in named + dated + first if has_workloads or _is_in_order(list(grid.columns[each].texts())))
-    if (found := next(chain(exact, evident, ordered, named, units), None)) is not None:
-        return found
-    titles = ", ".join(grid.header)
-    raise ValueError(f"{grid.source}:{grid.header_line}: none of the columns {titles!r:.200} has times; expected one called time")
+
+def _is_date_or_time(text: str) -> bool:
+    return bool(_DATE.fullmatch(text)) or is_time_of_day(text)
 
 
 def _is_in_order(texts: Sequence[str]) -> bool:

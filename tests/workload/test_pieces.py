@@ -19,7 +19,7 @@ from kubesim.api.files import text_blocks
 from kubesim.api.streams import JSON_CUT, JsonReader
 from kubesim.workload.traces import reading
 from kubesim.workload.traces.formats import azure_packing
-from kubesim.workload.traces.tables import files, grid
+from kubesim.workload.traces.tables import delimited, files
 
 SCHEDULE, EVICT, LOST = 1, 2, 6
 # A header, and a row whose cells are filled from a drawn job.
@@ -50,7 +50,7 @@ SELECTIONS = [{}, {"window": "..15s"}, {"window": "10s..20s"}, {"window": "12s..
 
 def outcome(path, piece_rows, **options):
     warnings = []
-    with mock.patch.object(reading, "PIECE_ROWS", piece_rows), mock.patch.object(grid, "CHUNK_ROWS", 2):
+    with mock.patch.object(reading, "PIECE_ROWS", piece_rows), mock.patch.object(delimited, "CHUNK_ROWS", 2):
         try:
             trace = reading.read_trace(path, warn=warnings.append, machine="cpu=8,memory=8Gi", **options)
         except ValueError as error:
@@ -149,7 +149,7 @@ def test_an_error_in_a_later_piece_has_its_line(last_row, expected, tmp_path):
 
 def test_a_job_may_come_after_one_of_another_piece(tmp_path):
     (tmp_path / "jobs").write_text("\n".join(["name,arrival,duration,cpu,after", *ROWS, "last,13,10,1,j1"]))
-    with mock.patch.object(reading, "PIECE_ROWS", 2), mock.patch.object(grid, "CHUNK_ROWS", 2):
+    with mock.patch.object(reading, "PIECE_ROWS", 2), mock.patch.object(delimited, "CHUNK_ROWS", 2):
         assert reading.read_trace(tmp_path / "jobs").after_E2.tolist() == [[12, 0]]
 
 

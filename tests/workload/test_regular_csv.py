@@ -8,12 +8,16 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kubesim._core.tables.columns import has_repeats, parse_decimals, simple_names, split_columns
-from kubesim.workload.traces.csv_rows import EMPTY
-from kubesim.workload.traces.tables import grid
+from kubesim.workload.traces.csv_rows import EMPTY, ROWS_MAX
+from kubesim.workload.traces.tables import delimited
 from kubesim.workload.traces.tables.cells import Cells
 
 CELLS = st.sampled_from(["", "1", " 2.5", "a b ", "  ", "#", "total", "x", "é", '"p,\nq"', '"', ";"])
 ROWS = st.lists(st.one_of(*[st.lists(CELLS, min_size=3, max_size=3)] * 6, st.lists(CELLS, max_size=4)), max_size=8)
+
+
+def grids(chunks, separator):
+    return delimited.from_chunks(chunks, "f", separator, header=None, piece_rows=ROWS_MAX)
 
 
 def outcome(split):
@@ -29,13 +33,13 @@ def outcome(split):
 @given(ROWS, st.sampled_from(",;\t"), st.integers(0, 2), st.sampled_from(["", "\n"]))
 def test_a_table_is_split_as_by_the_csv_module(rows, separator, skipped, end):
     text = "title\n" * skipped + "\n".join(map(separator.join, [["x", "y", "z"], *rows])) + end
-    reader = grid.csv.reader(text.splitlines(True)[skipped:], delimiter=separator, skipinitialspace=True, strict=True)
-    size, grid.CHUNK_ROWS = grid.CHUNK_ROWS, 2
+    reader = delimited.csv.reader(text.splitlines(True)[skipped:], delimiter=separator, skipinitialspace=True, strict=True)
+    size, delimited.CHUNK_ROWS = delimited.CHUNK_ROWS, 2
     try:
-        expected = outcome(lambda: grid.from_chunks(grid._csv_chunks(reader, "f", skipped), "f", separator))
-        assert outcome(lambda: grid.from_chunks(grid.split_csv(iter([text]), "f", separator, skipped), "f", separator)) == expected
+        expected = outcome(lambda: grids(delimited._csv_chunks(reader, "f", skipped), separator))
+        assert outcome(lambda: grids(delimited.split_csv(iter([text]), "f", separator, skipped), separator)) == expected
     finally:
-        grid.CHUNK_ROWS = size
+        delimited.CHUNK_ROWS = size
 
 
 def test_plain_lines_are_regular():

@@ -149,11 +149,12 @@ class _Reader(Checker):
         entry = self.record(at, value, Record({"opcode": str, **fields, **dict.fromkeys(param_fields, str)}, required))
         if entry is None:
             return None
-        # Check each reference to a workload parameter. The tuples are (field, "$name", expected type).
-        used = [(name, entry[name], field_type) for name, field_type in param_fields.items() if name in entry]
-        used += [(f"templateParams.{name}", item, object) for name, item in entry.get("templateParams", {}).items() if is_parameter(item)]
-        for name, parameter, field_type in used:
-            self._check_parameter(f"{at}.{name}", parameter, field_type, workloads)
+        for name, field_type in param_fields.items():
+            if name in entry:
+                self._check_parameter(f"{at}.{name}", entry[name], field_type, workloads)
+        for name, item in entry.get("templateParams", {}).items():
+            if is_parameter(item):
+                self._check_parameter(f"{at}.templateParams.{name}", item, object, workloads)
         self._read_templates(at, entry)
         if opcode == "createPods":
             entry.setdefault("podTemplate", default)

@@ -10,7 +10,7 @@ cores are the job's total, and are split into 3 and 2.
 
 from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
@@ -31,12 +31,11 @@ from kubesim.workload.traces.job_columns import (
     skipped_totals,
 )
 from kubesim.workload.traces.options import ReadContext
-from kubesim.workload.traces.selection import OUTSIDE_WINDOW, Selection, Times, in_window, select
-from kubesim.workload.traces.tables import Cells, Frame, NeedsAllRows, RowWarning
+from kubesim.workload.traces.selection import OUTSIDE_WINDOW, SelectedJobs, Selection, Times, in_window, select
+from kubesim.workload.traces.tables import Cells, Frame, NeedsAllRows
 from kubesim.workload.traces.tables.values import SPAN_NS_MAX, TIME_NS_MAX
 from kubesim.workload.traces.trace import PODS_MAX, Template, Trace, compact
 
-WHOLE_TABLE = slice(None)  # an index for all rows of a table that is not read in pieces; compared by identity
 SPLIT_UNITS = {"cpu": 1000, "memory": 2**20}  # a job's total is split over its Pods in whole cores and mebibytes, if possible
 
 
@@ -50,15 +49,19 @@ class _Columns:
         self._buffers: dict[str, tuple[np.dtype[Any], Any]] = {}  # name -> (the type of its items, their bytes)
 
     def extend(self, arrays: dict[str, Any], rows: Any) -> None:
-        """Append some rows of each array. The rows ``WHOLE_TABLE`` mean that no others will follow, so nothing is copied."""
+        """Append some rows of each array. The first piece is copied only when a second one follows, since most tables have none."""
         for name, array in arrays.items():
-            if rows is WHOLE_TABLE:
-                self._buffers[name] = array.dtype, np.ascontiguousarray(array)
+            if name not in self._buffers:
+                self._buffers[name] = array.dtype, np.ascontiguousarray(array[rows])
                 continue
-            dtype, buffer = self._buffers.setdefault(name, (array.dtype, bytearray()))
+            dtype, buffer = self._buffers[name]
             if array.itemsize > dtype.itemsize:  # this piece has longer names, so widen the earlier ones
-                dtype, buffer = self._buffers[name] = array.dtype, bytearray(np.frombuffer(buffer, dtype).astype(array.dtype))
+                buffer = np.frombuffer(buffer, dtype).astype(array.dtype)
+                dtype = array.dtype
+            if not isinstance(buffer, bytearray):
+                buffer = bytearray(buffer)
             buffer += np.ascontiguousarray(array[rows], dtype).data
+            self._buffers[name] = dtype, buffer
 
     def pop_all(self, rows: Any = slice(None)) -> dict[str, Any]:
         """Return some rows of each array. The buffers are freed one at a time."""
@@ -67,6 +70,15 @@ class _Columns:
             dtype, buffer = self._buffers.pop(name)
             arrays[name] = np.frombuffer(buffer, dtype)[rows]
         return arrays
+
+
+@dataclass
+class _WarningTotal:
+    """One warning about rows, summed over the pieces."""
+
+    location: str = ""  # of the first affected row
+    affected: int = 0
+    skipped_later: int = 0  # the rows that were checked, and then removed by the format's reader
 
 
 class TraceBuilder:
@@ -89,9 +101,7 @@ class TraceBuilder:
         self._extra_columns: defaultdict[str, list[Cells]] = defaultdict(list)  # the columns that are no field, by header
         self._templates: dict[str, tuple[int, Template]] = {}  # the repr of a template -> (its number, the template)
         self._owners: dict[str, int] = {}  # an owner -> its number
-        # The warnings about rows, by their text. Each says "N of M rows". M is ``_read_count``, plus the rows that were skipped after the
-        # check that gave the warning. Only that second part is stored as ``rows``, since a piece need not have made every check.
-        self._warnings: dict[str, RowWarning] = {}
+        self._warnings = defaultdict[str, _WarningTotal](_WarningTotal)  # by their text
         self._left_out: list[WorkTotals] = []
         self._after_E2: Edges = None
         self._read_count = self._kept_count = 0  # how many jobs the frames had, and how many of those may be in the window
@@ -102,9 +112,11 @@ class TraceBuilder:
         if len(frame):
             self._add_jobs(frame, order)
         self._left_out += [skipped_totals(each, self._context) for each in frame.skipped]
-        for what, new in frame.warnings.items():
-            old = self._warnings.get(what, RowWarning("", 0, 0))
-            self._warnings[what] = RowWarning(old.location or new.location, old.affected + new.affected, old.rows + new.rows - len(frame))
+        for what, warning in frame.warnings.items():
+            total = self._warnings[what]
+            total.location = total.location or warning.location
+            total.affected += warning.affected
+            total.skipped_later += warning.rows - len(frame)
         self._read_count += len(frame)
 
     def _add_jobs(self, frame: Frame, order: Sequence[str]) -> None:
@@ -122,13 +134,7 @@ class TraceBuilder:
             self._after_E2 = _dependencies(frame, jobs)
         kept = self._rows_to_keep(frame, jobs)
         self.first_arrival_ns = jobs.first_arrival_ns
-
-        # Each piece numbers its own templates and owners. Change to the numbers of the whole table.
-        templates = [self._templates.setdefault(repr(each), (len(self._templates), each)) for each in jobs.templates]
-        has_kept_job = np.bincount(columns["owner_J"][kept], minlength=len(jobs.owners)).tolist()  # other owners would only take memory
-        owners = [self._owners.setdefault(each, len(self._owners)) if is_kept else 0 for each, is_kept in zip(jobs.owners, has_kept_job)]
-        columns["template_J"] = np.take([number for number, _ in templates], columns["template_J"])
-        columns["owner_J"] = np.take(owners, columns["owner_J"])
+        self._renumber(jobs, kept)
         self._columns.extend(columns, kept)
         self._amounts.extend(jobs.amounts, kept)
         # The keys are reversed because ``np.lexsort`` sorts by its last key first.
@@ -138,19 +144,23 @@ class TraceBuilder:
         if self._kept_count > PODS_MAX:
             raise ValueError(f"{frame.location(-1)}: there are too many jobs; expected at most {PODS_MAX:,} (use --window)")
 
-    def _rows_to_keep(self, frame: Frame, jobs: JobColumns) -> Any:
-        """Return an index for the jobs that may be selected, and account for the others.
+    def _renumber(self, jobs: JobColumns, kept: Any) -> None:
+        """Change the piece's own numbers for its templates and owners to those of the whole table."""
+        columns = jobs.by_name
+        templates = [self._templates.setdefault(repr(each), (len(self._templates), each)) for each in jobs.templates]
+        columns["template_J"] = np.take([number for number, _ in templates], columns["template_J"])
+        has_kept_job = np.bincount(columns["owner_J"][kept], minlength=len(jobs.owners)).tolist()  # other owners would only take memory
+        owners = [self._owners.setdefault(each, len(self._owners)) if is_kept else 0 for each, is_kept in zip(jobs.owners, has_kept_job)]
+        columns["owner_J"] = np.take(owners, columns["owner_J"])
 
-        The index is ``WHOLE_TABLE`` if the frame is no piece, a slice of all rows if there is no window, and otherwise an array of rows.
-        """
-        window = self._selection.window
-        if not frame.is_piece:
-            return WHOLE_TABLE
-        if window is None:
+    def _rows_to_keep(self, frame: Frame, jobs: JobColumns) -> Any:
+        """Return a slice or an array of the rows whose jobs may be selected, and account for the others."""
+        if not frame.is_piece or self._selection.window is None:
             return slice(None)
+        window_start_ns, _ = self._selection.window
         origin_ns = origin_of(jobs.first_arrival_ns)
         # ``self.first_arrival_ns`` is still that of the earlier pieces. If time 0 differs now, so does the start of the window.
-        if window[0] and self._read_count and origin_ns != origin_of(self.first_arrival_ns):
+        if window_start_ns and self._read_count and origin_ns != origin_of(self.first_arrival_ns):
             self.has_window_moved = True
         times = _times(jobs.by_name, origin_ns)
         is_kept_J = in_window(self._selection, times, origin_ns)
@@ -177,33 +187,15 @@ class TraceBuilder:
         A *share* is a fraction of one GPU, in thousandths; ``WHOLE`` is a whole GPU. If any job has a share and ``with_share_resource`` is
         set, every GPU request is also made in thousandths, as the extended resource ``SHARE_RESOURCE``.
         """
-        frame = self._frame
         if not self._kept_count:
             raise NeedsAllRows("every row is left out")
-        for what, warning in self._warnings.items():
-            if warning.affected:
-                self._context.warn(f"{warning.location}: {what} ({warning.affected:,} of {self._read_count + warning.rows:,} rows)")
-
-        sort_keys = list(self._order.pop_all().values())
-        rows = np.lexsort(sort_keys) if sort_keys else slice(None)
-        del sort_keys
+        self._give_warnings()
+        rows = self._sorted_rows()
         columns = self._columns.pop_all(rows)
         amounts = self._amounts.pop_all(rows)
         if self._extra_columns:  # they stay in the order of the file, so each job needs its row in them
             columns["row_J"] = np.arange(self._kept_count)[rows]
-        origin_ns = origin_of(self.first_arrival_ns)
-        times = _times(columns, origin_ns)
-        if frame.is_piece:
-            _check_across_pieces(columns["name_J"], columns["size_J"], times.arrival_ns_J)
-
-        work = self._work(columns, amounts)
-        selected = select(self._selection, times, columns["size_J"], self._after_E2, work, origin_ns, frame.source)
-        pod_count = int(columns["size_J"][selected.jobs].sum())
-        if pod_count > PODS_MAX:
-            raise ValueError(f"{frame.source}: there are {pod_count:,} Pods; expected at most {PODS_MAX:,} (use --window or --limit)")
-        read = add_totals(reason="", parts=[work.totals(reason=""), *self._left_out])
-        del work, times
-
+        selected, read = self._select(columns, amounts)
         # If all jobs are selected in this order, index with a slice, which avoids copying the arrays.
         jobs = slice(None) if np.array_equal(selected.jobs, np.arange(self._kept_count)) else selected.jobs
         columns |= selected.times._asdict()
@@ -211,11 +203,11 @@ class TraceBuilder:
             columns[name] = columns[name][jobs]
         columns["owner_J"] = compact(columns["owner_J"])
         requests = _requests(amounts, with_share_resource)
-        requests_RP = [_per_pod(name, amount_J[jobs], columns["size_J"], "nodes" in frame) for name, amount_J in requests.items()]
+        requests_RP = [_per_pod(name, amount_J[jobs], columns["size_J"], "nodes" in self._frame) for name, amount_J in requests.items()]
         return Trace.from_columns(
             **columns,
             nodes=[],
-            source=frame.source,
+            source=self._frame.source,
             templates=[template for _, template in self._templates.values()],
             owners=list(self._owners),
             resources=tuple(requests),
@@ -225,6 +217,31 @@ class TraceBuilder:
             read=read,
             left_out=by_reason([*self._left_out, *selected.left_out]),
         )
+
+    def _give_warnings(self) -> None:
+        for what, total in self._warnings.items():
+            if total.affected:
+                self._context.warn(f"{total.location}: {what} ({total.affected:,} of {self._read_count + total.skipped_later:,} rows)")
+
+    def _sorted_rows(self) -> Any:
+        """Return an index that sorts the kept jobs by their ``order`` fields."""
+        sort_keys = list(self._order.pop_all().values())
+        return np.lexsort(sort_keys) if sort_keys else slice(None)
+
+    def _select(self, columns: dict[str, Any], amounts: dict[str, Any]) -> tuple[SelectedJobs, WorkTotals]:
+        """Apply the window and the limit to the kept jobs. Also return the total work in the file."""
+        frame = self._frame
+        size_J = columns["size_J"]
+        origin_ns = origin_of(self.first_arrival_ns)
+        times = _times(columns, origin_ns)
+        if frame.is_piece:
+            _check_across_pieces(columns["name_J"], size_J, times.arrival_ns_J)
+        work = self._work(columns, amounts)
+        selected = select(self._selection, times, size_J, self._after_E2, work, origin_ns, frame.source)
+        pod_count = int(size_J[selected.jobs].sum())
+        if pod_count > PODS_MAX:
+            raise ValueError(f"{frame.source}: there are {pod_count:,} Pods; expected at most {PODS_MAX:,} (use --window or --limit)")
+        return selected, add_totals(reason="", parts=[work.totals(reason=""), *self._left_out])
 
     def _others(self) -> Frame | None:
         """Return the extra columns of the kept jobs."""

@@ -22,7 +22,7 @@ MEMORY_SUFFIXES = ("kB", "MB", "GB", "TB", "KiB", "MiB", "GiB", "TiB")
 # A unit in lower case -> its suffix in a Kubernetes quantity: "gb" -> "G"; "gi" and "gib" -> "Gi".
 BYTE_UNITS = {"b": "", "kb": "k", "mb": "M", "gb": "G", "tb": "T"} | {f"{x}i{b}".lower(): f"{x}i" for x in "KMGT" for b in ("", "b")}
 _NUMBER_AND_UNIT = re.compile(r"(.{0,60}?)\s?([a-zA-Z]{0,3})")
-# A duration such as "1:30:00", "2-01:30:00" or "2 days, 1:30:00". The groups are days, hours, minutes and seconds.
+# A duration such as "1:30:00", "2-01:30:00" or "2 days, 1:30:00".
 _CLOCK_DURATION = re.compile(r"(?:(\d{1,5})(?: days?,? |-))?(\d{1,6}):([0-5]\d):([0-5]\d(?:\.\d+)?)")
 
 
@@ -101,19 +101,24 @@ def time_ns(row: Row, field: str) -> int | None:
     if unit in ("s", "sec", "m", "min") and (pair := re.fullmatch(r"(\d+):([0-5]\d)", text)):
         return (60 * int(pair[1]) + int(pair[2])) * TIME_UNITS[unit]
     if clock := _CLOCK_DURATION.fullmatch(text):
-        return parse_duration(f"{24 * int(clock[1] or 0) + int(clock[2])}h{clock[3]}m{clock[4]}s")
+        days, hours, minutes, seconds = clock.groups("0")
+        return parse_duration(f"{24 * int(days) + int(hours)}h{minutes}m{seconds}s")
+    _, column_unit = row.headers[field]
     try:
-        if "%" in (date_format := row.headers[field][1]):
-            moment = datetime.strptime(text, date_format)  # noqa: DTZ007
-        elif "-" in text or "/" in text:
-            moment = datetime.fromisoformat(text.removesuffix(" UTC").replace("/", "-"))
-        else:
-            return parse_duration(text.replace(" ", ""))
-        since_1970 = moment.replace(tzinfo=moment.tzinfo or UTC) - datetime.fromtimestamp(0, UTC)
-        return since_1970 // timedelta(microseconds=1) * 1000
+        if "%" in column_unit:
+            return _since_1970_ns(datetime.strptime(text, column_unit))  # noqa: DTZ007
+        if "-" in text or "/" in text:
+            return _since_1970_ns(datetime.fromisoformat(text.removesuffix(" UTC").replace("/", "-")))
+        return parse_duration(text.replace(" ", ""))
     except ValueError:
         timestamp = "" if field in ("duration", "time_limit") else ", or a timestamp such as 2024-05-01 09:30:00"
         raise row.error(field, f"a number of seconds, a duration such as 1h30m or 1:30:00{timestamp}") from None
+
+
+def _since_1970_ns(moment: datetime) -> int:
+    """Convert a timestamp. One without a time zone is in UTC."""
+    since_1970 = moment.replace(tzinfo=moment.tzinfo or UTC) - datetime.fromtimestamp(0, UTC)
+    return since_1970 // timedelta(microseconds=1) * 1000
 
 
 def label_value(row: Row, field: str, text: str) -> str:

@@ -29,7 +29,7 @@ Pairs = Mapping[str, Any] | Iterable[str] | str  # a dict, or KEY=VALUE texts
 # the default size. None means that the user has given no nodes.
 Target = Callable[[], Sequence[Object]] | int | None
 # An optional factor and an optional unit, as in "0.01", "ms" or "100ms".
-_UNIT = re.compile(r"([\d.]+(?:e-?\d+)?)?\s*([a-zA-Zµ%]*)")
+_UNIT = re.compile(r"((?:\d+(?:\.\d*)?|\.\d+)(?:e-?\d+)?)?\s*([a-zA-Zµ%]*)")
 # The colon between a header and its unit. That is the last colon, unless the unit is a date format such as "%d/%m/%Y %H:%M".
 _BEFORE_UNIT = re.compile(r":(?=%\w|[^:]*$)")
 _AMOUNT = re.compile(r"(\d*\.?\d+) ?([a-zA-Z]*)")  # a number and an optional unit, as in "4Gi"
@@ -78,8 +78,7 @@ def read_mapping(columns: Pairs) -> ColumnMapping:
             reads_dependencies = text.lower() == "true"
         elif name == "gang" and text.lower() in ("true", "false"):
             constants[name] = Constant(int(text.lower() == "true"))
-        elif text.startswith(CONSTANT_PREFIX) or (name in REQUEST_FIELDS and _AMOUNT.fullmatch(text) and not text.isdecimal()):
-            # A request such as memory=4Gi is a constant even without the prefix. A whole number may be a column's position.
+        elif _is_constant(name, text):
             constants[name] = _constant(name, text.removeprefix(CONSTANT_PREFIX).strip())
         else:
             header, unit, *_ = *_BEFORE_UNIT.split(text, maxsplit=1), ""  # without a colon, the unit is ""
@@ -87,15 +86,26 @@ def read_mapping(columns: Pairs) -> ColumnMapping:
     return ColumnMapping(mapping, ignored, constants, reads_dependencies, per_node)
 
 
+def _is_constant(name: str, text: str) -> bool:
+    """Whether ``text`` is a value rather than a header. A request such as memory=4Gi needs no prefix."""
+    is_amount = bool(_AMOUNT.fullmatch(text)) and not text.isdecimal()  # a whole number may be a column's position
+    return text.startswith(CONSTANT_PREFIX) or (name in REQUEST_FIELDS and is_amount)
+
+
+def _accepts_unit(name: str, unit: str) -> bool:
+    return not unit or unit.lower() in map(str.lower, _UNITS.get(name, ()))
+
+
 def _constant(name: str, text: str) -> Constant:
     """Parse a constant. A number is split from its unit, since the readers of some formats compute with their columns."""
     if not text or name in ("name", "after"):
         raise ValueError(f"the constant for {name} is {text!r}; expected a value, for a field other than name and after")
-    parts = _AMOUNT.fullmatch(text)
-    # The constant stays text unless it is a number, its field is numeric, and its unit (if any) is one that the field accepts.
-    if parts is None or (name not in _UNITS and name != "instances") or parts[2].lower() not in ("", *map(str.lower, _UNITS.get(name, ()))):
-        return Constant(text)
-    return Constant(float(parts[1]), _column_with_unit(name, parts[2]).unit)
+    is_numeric_field = name in _UNITS or name == "instances"
+    if is_numeric_field and (parts := _AMOUNT.fullmatch(text)):
+        number, unit = parts.groups()
+        if _accepts_unit(name, unit):
+            return Constant(float(number), _column_with_unit(name, unit).unit)
+    return Constant(text)
 
 
 def _column_with_unit(name: str, text: str) -> Column:
@@ -103,14 +113,12 @@ def _column_with_unit(name: str, text: str) -> Column:
     if name in TIME_FIELDS and "%" in text:  # a date format
         return Column(name, text)
     units = _UNITS.get(name, ())
-    parts = _UNIT.fullmatch(text)
-    factor_text, unit = parts.groups(default="1") if parts else ("", "")  # a missing factor is 1
-    # The pattern also matches factors such as "1.2.3" and ".", which are no numbers.
-    if parts and factor_text.count(".") <= 1 and factor_text != ".":
+    if parts := _UNIT.fullmatch(text):
+        factor_text, unit = parts.groups(default="1")  # a missing factor is 1
         factor = float(factor_text)
         if unit == "%" and MACHINE_FRACTION in units:
             return Column(name, MACHINE_FRACTION, factor / 100)
-        if factor > 0 and unit.lower() in ("", *map(str.lower, units)):
+        if factor > 0 and _accepts_unit(name, unit):
             return Column(name, "" if unit.lower() == "cores" else unit.lower(), factor)
     raise ValueError(f"the unit of {name} is {text!r}; expected a factor such as 0.01{''.join(f', {unit}' for unit in units)}")
 
@@ -206,7 +214,8 @@ class ReadContext:
         else:  # with a number of nodes or with ``size=fit``, one node of the default size stands for all
             nodes = from_count(1)
         statuses = {id(node["status"]): node["status"] for node in nodes}.values()  # a status that nodes share is parsed only once
-        return sorted({amounts_of(status.get("allocatable")).get(GPU if resource == "gpu" else resource, 0) for status in statuses} - {0})
+        key = GPU if resource == "gpu" else resource
+        return sorted({amounts_of(status.get("allocatable")).get(key, 0) for status in statuses} - {0})
 
     def size(self, resource: str, where: str, what: str) -> int:
         """Return the single amount that a machine has. Raises ValueError if it is unknown, or if the target nodes differ.

@@ -5,13 +5,12 @@
 docs/reference/trace-formats.md describes the formats.
 """
 
-import heapq
 import re
 import warnings
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -101,10 +100,10 @@ def read_trace(
         raise ValueError(f"warm_start is {warm_start!r}; expected False, or True with a window")
     selection = Selection(None if window is None else read_window(window), limit, warm_start)
     given_nodes = None if nodes is None else read_node_csv(nodes, warn)
-    if isinstance(pods, Trace):  # ``refreshed`` below takes in any edits that the caller has made to the trace's list of Pods
+    if isinstance(pods, Trace):
         if trace_format or columns or machine:
             raise ValueError("trace_format, columns and machine apply to reading a table, and this Trace has been read")
-        trace = _select_jobs(pods.refreshed(), selection, warn)
+        trace = _select_jobs(pods.refreshed(), selection, warn)  # with any edits that the caller has made to its list of Pods
     else:
         mapping = read_mapping(columns or ())
         sizes = read_machine(machine or ())
@@ -134,7 +133,7 @@ def _select_jobs(trace: Trace, selection: Selection, warn: Warn) -> Trace:
 
 def _read(source: Source, name: str | None, context: ReadContext, selection: Selection, status: Warn | None) -> Trace:
     """Read a file, folder or table in the format ``name``."""
-    folder = Path(source).expanduser() if isinstance(source, str | Path) and Path(source).expanduser().is_dir() else None
+    folder = _as_folder(source)
     content = Content(trace_folder.pod_file(folder) if folder else source, status)
     module = _format_module(content, name)
     folder_nodes = _folder_nodes(folder, module, context) if folder and context.needs_nodes else []
@@ -143,15 +142,8 @@ def _read(source: Source, name: str | None, context: ReadContext, selection: Sel
         context.target = lambda: folder_nodes
     if module in NON_TABLE_FORMATS and (context.mapping.columns or context.mapping.ignored):
         context.warn(f"{content.name}: this format has no columns to map, so only constants such as cpu=const:2 apply")
-    content.piece_rows = PIECE_ROWS
     try:
-        trace = _build(module, content, context, selection)
-    except NeedsAllRows as reason:  # read it again as one piece
-        content.piece_rows = ROWS_MAX
-        try:
-            trace = _build(module, content, context, selection)
-        except InputError as error:  # it is too large to be held whole
-            raise ValueError(f"{error}, since {reason}") from None
+        trace = _build_in_pieces_or_whole(module, content, context, selection)
     except ValueError as error:
         # No guess from the headers would find Alibaba's units: hundredths of a core, and fractions of a machine's memory.
         # So if a required column is missing and the user has chosen neither a format nor columns, check whether the rows are Alibaba's.
@@ -166,6 +158,26 @@ def _read(source: Source, name: str | None, context: ReadContext, selection: Sel
     if "size" in context.machine and not trace.nodes:  # the user has asked for ``size=fit``
         trace.nodes = common.fitting_nodes(trace, context.warn)
     return trace
+
+
+def _as_folder(source: Source) -> Path | None:
+    """Return the folder that ``source`` names, or None if it is anything else."""
+    if isinstance(source, str | Path) and (path := Path(source).expanduser()).is_dir():
+        return path
+    return None
+
+
+def _build_in_pieces_or_whole(module: Any, content: Content, context: ReadContext, selection: Selection) -> Trace:
+    """Read a table in pieces, which takes less memory. If a row's meaning depends on distant rows, read it again as one piece."""
+    content.piece_rows = PIECE_ROWS
+    try:
+        return _build(module, content, context, selection)
+    except NeedsAllRows as reason:
+        content.piece_rows = ROWS_MAX
+        try:
+            return _build(module, content, context, selection)
+        except InputError as error:  # it is too large to be held whole
+            raise ValueError(f"{error}, since {reason}") from None
 
 
 def _build(module: Any, content: Content, context: ReadContext, selection: Selection, first_arrival_ns: int = values.TIME_NS_MAX) -> Trace:
@@ -250,7 +262,7 @@ def read_openb(nodes: str | Path, pods: str | Path, limit: int | None = None) ->
 
 def read_node_csv(source: Source, warn: Warn = warnings.warn) -> list[Object]:
     """Return the Nodes of a table, or of the table of nodes in a trace's folder. Raises ValueError with the location of a bad cell."""
-    if isinstance(source, str | Path) and (folder := Path(source).expanduser()).is_dir():
+    if folder := _as_folder(source):
         if (found := trace_folder.find(folder, trace_folder.NODE_FILES)) is None:
             raise ValueError(f"{source}: there is no nodes.csv in this folder; expected one, or the path of a file")
         source = found
@@ -264,36 +276,38 @@ def read_node_csv(source: Source, warn: Warn = warnings.warn) -> list[Object]:
     return trace_rows.nodes_from_frame(frame)
 
 
+class _PodEvent(NamedTuple):
+    """The creation or deletion of a Pod. Of the events of one time, the creations sort first."""
+
+    time_ns: int
+    is_deletion: bool
+    pod_index: int
+
+
 def replay(kernel: Kernel, send: Callable[[Request], Any], stays: Sequence[TracePod]) -> None:
     """Schedule the creation and deletion of each Pod of a trace at its recorded time, counted from now.
 
     ``stays`` lists the Pods in order of arrival, each with its creation time ``come_ns`` and its deletion time ``gone_ns``. ``send`` gets
     each API request. The caller must then run the event loop, ``kernel``. Only one timer is pending at a time.
     """
-    start_ns = kernel.now_ns
-    departures: list[tuple[int, int]] = []  # a heap of (deletion time, index in ``stays``)
-    arrivals = iter(enumerate(stays))
-    pending = next(arrivals, None)  # the next Pod to create, as (index in ``stays``, TracePod)
+    events = []
+    for index, stay in enumerate(stays):
+        events.append(_PodEvent(kernel.now_ns + stay.come_ns, False, index))
+        if stay.gone_ns is not None:
+            # Every Pod exists for at least a second, even if its recorded deletion is earlier.
+            events.append(_PodEvent(kernel.now_ns + max(stay.gone_ns, stay.come_ns + SECOND), True, index))
+    events.sort(reverse=True)  # the next one is the last
 
     def send_due() -> None:
-        nonlocal pending
-        now_ns = kernel.now_ns - start_ns
-        while pending is not None and pending[1].come_ns <= now_ns:
-            number, trace_pod = pending
-            send(create("pods", trace_pod.pod["metadata"]["namespace"], trace_pod.pod))
-            if trace_pod.gone_ns is not None:
-                # Every Pod exists for at least a second, even if its recorded deletion is earlier.
-                heapq.heappush(departures, (max(trace_pod.gone_ns, trace_pod.come_ns + SECOND), number))
-            pending = next(arrivals, None)
-        while departures and departures[0][0] <= now_ns:
-            metadata = stays[heapq.heappop(departures)[1]].pod["metadata"]
-            send(delete("pods", metadata["namespace"], metadata["name"]))
+        while events and events[-1].time_ns <= kernel.now_ns:
+            event = events.pop()
+            pod = stays[event.pod_index].pod
+            namespace = pod["metadata"]["namespace"]
+            send(delete("pods", namespace, pod["metadata"]["name"]) if event.is_deletion else create("pods", namespace, pod))
         schedule_next()
 
     def schedule_next() -> None:
-        times = [pending[1].come_ns] if pending is not None else []
-        times += [departures[0][0]] if departures else []
-        if times:
-            kernel.at(start_ns + min(times), send_due)
+        if events:
+            kernel.at(events[-1].time_ns, send_due)
 
     schedule_next()

@@ -79,7 +79,8 @@ def select(selection: Selection, times: Times, size_J: Ints, after_E2: Edges, wo
         if done_ns_K.any():
             done = Work(work.millicores_J[jobs], work.gpu_milli_J[jobs], done_ns_K)
             left_out.append(done.totals("work done before the window")._replace(rows=0))  # only work is left out here, not whole jobs
-    return SelectedJobs(jobs, selected_times._replace(arrival_ns_J=np.maximum(selected_times.arrival_ns_J - from_ns, 0)), left_out)
+    arrival_ns_K = np.maximum(selected_times.arrival_ns_J - from_ns, 0)
+    return SelectedJobs(jobs, selected_times._replace(arrival_ns_J=arrival_ns_K), left_out)
 
 
 def in_window(selection: Selection, times: Times, origin_ns: int) -> NDArray[np.bool_]:

@@ -171,7 +171,8 @@ class Trace:
         trace = self._copy_with(size_J=size_J, gang_J=np.ones(self.job_count, bool), inelastic=self)
         trace.requests_PR = np.repeat(self.requests_PR[self.first_pod_J], size_J, axis=0)
         # Put the original Pods back at the start of each job, since their requests may differ from that of its first Pod.
-        trace.requests_PR[np.arange(self.pod_count) + (trace.first_pod_J - self.first_pod_J)[self.job_P]] = self.requests_PR
+        moved_J = trace.first_pod_J - self.first_pod_J
+        trace.requests_PR[np.arange(self.pod_count) + moved_J[self.job_P]] = self.requests_PR
         return trace
 
     def _per_pod(self, values_J: Any) -> Any:
@@ -277,30 +278,40 @@ class Trace:
 
         With new durations, the trace has no recorded deletions and no dependencies. With new arrivals, no job has run before time 0.
         """
-        jobs = np.asarray(jobs, np.int64)
-        changes = {field.name: getattr(self, field.name)[jobs] for field in fields(self) if field.name.endswith("_J")}
-        size_J = changes["size_J"]
-        # The old index of each selected Pod is its new index plus the distance by which the first Pod of its job has moved.
-        pods = np.repeat(self.first_pod_J[jobs] - (size_J.cumsum() - size_J), size_J) + np.arange(size_J.sum())
-        changes["requests_PR"] = self.requests_PR[pods]
-        changes["deletion_ns_P"] = None if self.deletion_ns_P is None or duration_ns is not None else self.deletion_ns_P[pods]
-        changes["after_E2"] = edges_among(self.after_E2, jobs, self.job_count) if duration_ns is None else None
+        trace = self._subset(np.asarray(jobs, np.int64))
         if arrival_ns is not None:
-            changes["arrival_ns_J"] = np.asarray(arrival_ns, np.int64)
-            changes["done_ns_J"] = np.zeros(len(jobs), np.int64)
+            trace.arrival_ns_J = np.asarray(arrival_ns, np.int64)
+            trace.done_ns_J = np.zeros(trace.job_count, np.int64)
         if names is not None:
-            changes["name_J"] = np.array(names, object)
-        if duration_ns is not None:
-            changes["duration_ns_J"] = np.full(len(jobs), duration_ns, np.int64)
-            # Template i becomes two: 2 * i with restartPolicy Never for jobs that finish, and 2 * i + 1 with Always for the others.
-            changes["template_J"] = 2 * changes["template_J"] + (changes["duration_ns_J"] == NEVER)
-            changes["templates"] = [each.restarting(policy) for each in self.templates for policy in ("Never", "Always")]
-        trace = self._copy_with(**changes)
+            trace.name_J = np.array(names, object)
+        has_new_duration = duration_ns is not None
+        if has_new_duration:
+            trace._set_durations(duration_ns)
+        if trace.objects and (names is not None or has_new_duration):  # in a trace with ``objects``, each Pod is a job of its own
+            trace.objects = [trace._updated_pod(job, pod, has_new_duration) for job, pod in enumerate(trace.objects)]
+        return trace
+
+    def _subset(self, jobs: Any) -> Self:
+        """Return the jobs with these indices, unchanged."""
+        trace = self._copy_with(**{field.name: getattr(self, field.name)[jobs] for field in fields(self) if field.name.endswith("_J")})
+        size_J = trace.size_J
+        # The old index of each selected Pod is its new index plus the distance by which the first Pod of its job has moved.
+        moved_J = self.first_pod_J[jobs] - (size_J.cumsum() - size_J)
+        pods = np.repeat(moved_J, size_J) + np.arange(size_J.sum())
+        trace.requests_PR = self.requests_PR[pods]
+        trace.after_E2 = edges_among(self.after_E2, jobs, self.job_count)
+        if self.deletion_ns_P is not None:
+            trace.deletion_ns_P = self.deletion_ns_P[pods]
         if self.objects is not None:
             trace.objects = [self.objects[pod] for pod in pods.tolist()]
-            if names is not None or duration_ns is not None:  # in a trace with ``objects``, each Pod is a job of its own
-                trace.objects = [trace._updated_pod(job, pod, duration_ns is not None) for job, pod in enumerate(trace.objects)]
         return trace
+
+    def _set_durations(self, duration_ns: Any) -> None:
+        self.duration_ns_J = np.full(self.job_count, duration_ns, np.int64)
+        self.deletion_ns_P = self.after_E2 = None
+        # Template i becomes two: 2 * i with restartPolicy Never for jobs that finish, and 2 * i + 1 with Always for the others.
+        self.template_J = 2 * self.template_J + (self.duration_ns_J == NEVER)
+        self.templates = [each.restarting(policy) for each in self.templates for policy in ("Never", "Always")]
 
     def _updated_pod(self, job: int, pod: Object, has_new_duration: bool) -> Object:
         """Return a Pod object with the name of ``job``, and optionally with its duration."""

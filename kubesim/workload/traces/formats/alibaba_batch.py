@@ -9,6 +9,7 @@ have kubesim's standard field names, such as "arrival" and "cpu".
 import re
 from collections.abc import Iterator, Sequence
 from itertools import chain
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -16,7 +17,7 @@ from numpy.typing import NDArray
 from kubesim.types import Object
 from kubesim.workload.traces.formats.common import ParsedJobs, deduplicate_names, nodes_from_machines, set_dependencies
 from kubesim.workload.traces.options import MACHINE_FRACTION, ReadContext
-from kubesim.workload.traces.tables import Column, Content, Frame, Grid, Layout, headers_for, ignored_headers, to_frame
+from kubesim.workload.traces.tables import Column, Content, Frame, Grid, Layout, Row, headers_for, ignored_headers, to_frame
 
 FILES, NODE_FILES = ("batch_task",), ("machine_meta", "server_event")  # the usual file names, without suffixes
 HEADER_2017 = ("create_timestamp", "modify_timestamp", "job_id", "task_id", "instance_num", "status", "plan_cpu", "plan_mem")
@@ -44,6 +45,13 @@ COLUMNS = {
 }
 # A file must have at least one field of each tuple.
 REQUIRED = (("job",), ("task",), ("arrival",), ("duration", "end"), ("cpu",), ("memory",))
+
+
+class _Task(NamedTuple):
+    """A task's place in the graph of its job. Its name encodes that: "M3_1_2" is task 3, after tasks 1 and 2."""
+
+    number: int | None  # unique only within the job; None if the name has another form
+    after: list[int]
 
 
 def _header_of(cells: Sequence[str]) -> tuple[str, ...] | None:
@@ -86,9 +94,11 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
         if "name" not in frame:
             frame.set("name", list(map(_job_name, frame.texts("job"), frame.cells["task"].texts())))
         deduplicate_names(frame)
-        has_dependencies = frame.convert(["task"], lambda row: bool(_parse_task(row.cells.get("task", ""))[1]), bool)
+        has_dependencies = frame.convert(["task"], lambda row: bool(_parse_task(row).after), bool)
         if reads_dependencies and has_dependencies.any():
-            _read_task_graphs(frame, has_dependencies, context)
+            set_dependencies(frame, _earlier_rows(frame), context.warn)
+            if "end" in frame:  # then the table has no submit times, and its "arrival" is the task's start
+                _move_arrivals_to_job_start(frame, has_dependencies)
         else:
             frame.warn_about_rows(has_dependencies, "the task's dependencies are not modelled without --column after=true")
         yield ParsedJobs(frame)
@@ -100,35 +110,33 @@ def _job_name(job: str, task: str) -> str:
     return re.sub(r"[^a-z0-9]+", "-", name)[:63].strip("-")
 
 
-def _parse_task(task: str) -> tuple[int | None, list[int]]:
-    """Return a task's number in the graph of its job, and the numbers that it depends on: "M3_1_2" is task 3, after tasks 1 and 2."""
-    parts = re.match(r"[A-Z](\d{1,9})((?:_\d{1,9})*)(?:_|$)", task)
+def _parse_task(row: Row) -> _Task:
+    parts = re.match(r"[A-Z](\d{1,9}(?:_\d{1,9})*)(?:_|$)", row.cells.get("task", ""))
     if parts is None:
-        return None, []
-    number, *earlier = map(int, (parts[1] + parts[2]).split("_"))
-    return number, [each for each in earlier if each != number]  # a task cannot wait for itself
+        return _Task(None, [])
+    number, *earlier = map(int, parts[1].split("_"))
+    return _Task(number, [each for each in earlier if each != number])  # a task cannot wait for itself
 
 
-def _read_task_graphs(frame: Frame, has_dependencies: NDArray[np.bool_], context: ReadContext) -> None:
-    """Fill "after". A task that depends on others arrives with the first task of its job, since its recorded start includes that wait."""
-    job_codes = frame.factorized("job")[0]  # an integer per row, equal for the tasks of one job
-    # ``tasks`` has (number, numbers that it depends on) for each distinct task name, and ``task_codes`` gives each row's index in it.
-    task_codes, tasks = frame.distinct(["task"], lambda row: _parse_task(row.cells.get("task", "")))
-    # A task's number is unique only within its job, so ``row_by_task`` is keyed by (job code, task number).
-    rows = list(zip(job_codes.tolist(), task_codes.tolist()))
-    row_by_task = {(job, tasks[task][0]): row for row, (job, task) in enumerate(rows)}
-    earlier_rows = {
-        row: [row_by_task.get((job, each)) for each in tasks[task][1]] for row, (job, task) in enumerate(rows) if tasks[task][1]
-    }
-    set_dependencies(frame, earlier_rows, context.warn)
-    if "end" in frame:  # then the table has no submit times, and its "arrival" is the task's start
-        start = frame.numbers("arrival")
-        unit = frame.unit("arrival")
-        first_start = np.full(job_codes.max() + 1, np.inf)
-        np.minimum.at(first_start, job_codes, start)
-        if "start" not in frame:
-            frame.set("start", start, unit)
-        frame.set("arrival", np.where(has_dependencies, first_start[job_codes], start), unit)
+def _earlier_rows(frame: Frame) -> dict[int, list[int | None]]:
+    """Return the rows that each dependent task waits for. None is a task that is not in the table."""
+    task_codes, distinct_tasks = frame.distinct(["task"], _parse_task)
+    tasks = [distinct_tasks[code] for code in task_codes.tolist()]
+    jobs = frame.texts("job").tolist()
+    row_by_number = {(jobs[row], task.number): row for row, task in enumerate(tasks)}
+    return {row: [row_by_number.get((jobs[row], number)) for number in task.after] for row, task in enumerate(tasks) if task.after}
+
+
+def _move_arrivals_to_job_start(frame: Frame, has_dependencies: NDArray[np.bool_]) -> None:
+    """Let each task that depends on others arrive with the first task of its job, since its recorded start includes that wait."""
+    job_codes, job_names = frame.factorized("job")
+    start = frame.numbers("arrival")
+    unit = frame.unit("arrival")
+    first_start = np.full(len(job_names), np.inf)
+    np.minimum.at(first_start, job_codes, start)
+    if "start" not in frame:
+        frame.set("start", start, unit)
+    frame.set("arrival", np.where(has_dependencies, first_start[job_codes], start), unit)
 
 
 def _drop_incomplete(frame: Frame) -> None:

@@ -32,31 +32,37 @@ def matches(content: Content) -> bool:
 
 
 def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
-    """Read the VMs that one kind of machine can host: the one given by ``--machine id=N``, or else the one that can host the most."""
-    types = np.hstack([columns for _, columns in _pieces(content, VM_TYPE_COLUMNS)])  # a row of this array is a column of the table
-    type_ids, machine_ids, _, _ = types
-    hosted_counts = dict.fromkeys(np.unique(machine_ids).astype(int).tolist(), 0)  # how many VMs each kind of machine can host
-    for _, (_, _, vm_type, *_) in _pieces(content, VM_COLUMNS):
-        for each in hosted_counts:
-            hosted_counts[each] += np.isin(vm_type, type_ids[machine_ids == each]).sum()
-    machine = context.machine.get("id", max(hosted_counts, key=hosted_counts.__getitem__))
-    if machine not in hosted_counts:
-        raise ValueError(f"{content.name}: there is no machineId {machine}; expected one of {', '.join(map(str, hosted_counts))}")
-    hosted_types = types[:, machine_ids == machine]
-    hosted_ids, _, cores, memory = hosted_types[:, np.argsort(hosted_types[0])]  # sorted by vmTypeId
+    """Read the VMs that one kind of machine can host."""
+    type_ids, machine_ids, cores, memory = np.hstack([columns for _, columns in _pieces(content, VM_TYPE_COLUMNS)])
+    machine = _chosen_machine(content, context, type_ids, machine_ids)
+    hosted_rows = np.flatnonzero(machine_ids == machine)  # of the table of types
+    hosted_rows = hosted_rows[np.argsort(type_ids[hosted_rows])]
     context.warn(f"{content.name}: amounts are those on machineId {machine} (set another with --machine id=N)")
     context.warn(f"{content.name}: disk and network requests are not modelled")
     for piece, (name, tenant, vm_type, priority, start, end) in _pieces(content, VM_COLUMNS):
-        type_index = np.minimum(np.searchsorted(hosted_ids, vm_type), len(hosted_ids) - 1)  # meaningless if the type is not hosted
+        # Look up each VM's row in the table of types. A type that is not hosted gets another type's row, and is skipped below.
+        type_row = hosted_rows.take(np.searchsorted(type_ids[hosted_rows], vm_type), mode="clip")
         arrival = np.maximum(start, 0)  # a negative start is before the trace began
         pod_priority = (priority == 0).astype(int)  # Azure's priority 0 is the high one
-        columns = {"name": name, "owner": tenant, "priority": pod_priority, "cpu": cores[type_index], "memory": memory[type_index]}
+        columns = {"name": name, "owner": tenant, "priority": pod_priority, "cpu": cores[type_row], "memory": memory[type_row]}
         row_numbers = piece.rows_before + np.arange(1, len(name) + 1)
         # A VM without an end has NaN there, and so gets an empty duration: it never finishes.
         frame = new_frame(content.name, row_numbers, piece, **columns, arrival=arrival, duration=np.maximum(end - arrival, 0))
         frame.headers |= HEADERS
-        frame.skip(hosted_ids[type_index] != vm_type, f"requests of types that machineId {machine} does not host")
+        frame.skip(type_ids[type_row] != vm_type, f"requests of types that machineId {machine} does not host")
         yield ParsedJobs(frame)
+
+
+def _chosen_machine(content: Content, context: ReadContext, type_ids: Any, machine_ids: Any) -> int:
+    """Return the machineId from ``--machine id=N``, or else the one that can host the most VMs. The arrays are columns of the types."""
+    vm_counts = dict.fromkeys(np.unique(machine_ids).astype(int).tolist(), 0)
+    for _, (_, _, vm_type, *_) in _pieces(content, VM_COLUMNS):
+        for machine in vm_counts:
+            vm_counts[machine] += np.isin(vm_type, type_ids[machine_ids == machine]).sum()
+    chosen: int = context.machine.get("id", max(vm_counts, key=vm_counts.__getitem__))
+    if chosen not in vm_counts:
+        raise ValueError(f"{content.name}: there is no machineId {chosen}; expected one of {', '.join(map(str, vm_counts))}")
+    return chosen
 
 
 def _pieces(content: Content, columns: Sequence[str]) -> Iterator[tuple[Piece, Any]]:

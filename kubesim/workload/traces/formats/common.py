@@ -111,13 +111,17 @@ def set_labels(frame: Frame, fields: Iterable[str]) -> None:
     """Replace each of these fields by a Pod label, with the field's name as its key and the cell as its value."""
 
     def label_text(row: Row) -> str:
-        """Return the row's labels as ``key=value`` words. Each cell is reduced to a valid label value."""
-        pairs = ((field, re.sub(r"[^\w.-]+", "-", text, flags=re.ASCII)[:63].strip("-_.")) for field, text in row.cells.items())
-        return " ".join(f"{field}={text}" for field, text in pairs if field != "labels") + " " + row.cells.get("labels", "")
+        """Return the row's labels as ``key=value`` words, followed by those that it has already."""
+        words = [f"{field}={_label_value(text)}" for field, text in row.cells.items() if field != "labels"]
+        return " ".join(words) + " " + row.cells.get("labels", "")
 
     if found := [field for field in fields if field in frame]:
         frame.set("labels", frame.convert([*found, "labels"], label_text, dtype=object))
         frame.drop(*found)
+
+
+def _label_value(text: str) -> str:
+    return re.sub(r"[^\w.-]+", "-", text, flags=re.ASCII)[:63].strip("-_.")
 
 
 def deduplicate_names(frame: Frame) -> None:

@@ -146,14 +146,19 @@ def _merge_partial_runs(frame: Frame) -> None:
     if not is_partial.any():
         return
     frame.require_all_rows("preempted jobs have several rows")
-    job = frame.factorized("name")[0]  # for each row, an integer that identifies its job
+    job, _ = frame.factorized("name")  # for each row, an integer that identifies its job
     has_summary_line = np.isin(job, job[~is_partial])
     frame.skip(is_partial & has_summary_line, "partial runs of jobs that have a line of their own", is_counted_elsewhere=True)
-    # The remaining partial runs belong to jobs without a summary line. ``first_runs`` are indexes into ``partial_rows``.
+    _join_partial_runs(frame)
+
+
+def _join_partial_runs(frame: Frame) -> None:
+    """Keep the first partial run of each job, with the run time of them all."""
     partial_rows = np.flatnonzero(np.isin(frame.numbers("status"), PARTIAL_RUN_STATUSES))
-    _, first_runs, job_of_run = np.unique(frame.factorized("name")[0][partial_rows], return_index=True, return_inverse=True)
+    job, _ = frame.factorized("name")
+    _, first_runs, job_of_run = np.unique(job[partial_rows], return_index=True, return_inverse=True)
     duration = frame.numbers("duration").copy()
-    duration[partial_rows[first_runs]] = np.bincount(job_of_run, np.nan_to_num(duration[partial_rows]))  # the sum for each job
+    duration[partial_rows[first_runs]] = np.bincount(job_of_run, weights=np.nan_to_num(duration[partial_rows]))  # the sum for each job
     frame.set("duration", duration, frame.unit("duration"))
     is_later_run = np.isin(np.arange(len(frame)), np.delete(partial_rows, first_runs))
     frame.skip(is_later_run, "further parts of preempted jobs, whose run time is added to the first part", is_counted_elsewhere=True)

@@ -13,8 +13,9 @@ The names below are those that the readers of the trace formats use.
 from kubesim.workload.traces.csv_rows import Column, Row, Warn
 from kubesim.workload.traces.tables.cells import JOINER, Cells
 from kubesim.workload.traces.tables.content import Content, header_key
-from kubesim.workload.traces.tables.frame import Frame, NeedsAllRows, RowWarning, SkippedRows, combinations
-from kubesim.workload.traces.tables.grid import WHOLE_TABLE, Grid, Piece, chunked, in_pieces, text_lines
+from kubesim.workload.traces.tables.delimited import chunked, text_lines
+from kubesim.workload.traces.tables.frame import Frame, NeedsAllRows, SkippedRows, combinations
+from kubesim.workload.traces.tables.grid import WHOLE_TABLE, Grid, Piece, in_pieces
 from kubesim.workload.traces.tables.headers import set_constants, to_frame
 from kubesim.workload.traces.tables.matching import Layout, headers_for, ignored_headers
 from kubesim.workload.traces.tables.totals import reject_totals_row
@@ -31,7 +32,6 @@ __all__ = [
     "NeedsAllRows",
     "Piece",
     "Row",
-    "RowWarning",
     "SkippedRows",
     "Warn",
     "chunked",

@@ -18,8 +18,9 @@ from kubesim.api.files import source_name, text_blocks
 from kubesim.api.streams import JSON_CUT, JsonReader
 from kubesim.workload.traces.csv_rows import ROWS_MAX, Source, Warn
 from kubesim.workload.traces.tables.database import SQLITE, Database
+from kubesim.workload.traces.tables.delimited import Chunk, from_chunks, split_csv, text_lines
 from kubesim.workload.traces.tables.files import TableFiles
-from kubesim.workload.traces.tables.grid import Chunk, Grid, Piece, from_chunks, from_memory, in_pieces, split_csv, text_lines
+from kubesim.workload.traces.tables.grid import Grid, Piece, from_memory, in_pieces
 from kubesim.workload.traces.tables.parquet import PARQUET, ParquetTable, parquet_files
 
 SEPARATORS = ",;\t|"
