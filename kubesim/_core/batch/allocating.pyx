@@ -136,8 +136,8 @@ cdef class AllocatingStrategy(Strategy):
         self.member_count = kept_count
         self.has_choice = shown_count > 0
         if self.has_choice:
-            shown = PyBytes_FromStringAndSize(<char *> &self.shown[0], shown_count * sizeof(int64_t))  # so that the array is read-only
-            self.ask(frombuffer(shown, INT64), now_ns)
+            buffer = PyBytes_FromStringAndSize(<char *> &self.shown[0], shown_count * sizeof(int64_t))  # so that the array is read-only
+            self.ask(frombuffer(buffer, INT64), now_ns)
         return 0
 
     cdef Action next_action(self) except *:
@@ -182,19 +182,18 @@ cdef class AllocatingStrategy(Strategy):
 
     cdef list lend(self, Py_ssize_t job, Py_ssize_t unit, Py_ssize_t size):
         """Return the spare Pods that a job needs in order to have ``size`` Pods. Each becomes a copy of the job's first Pod."""
-        cdef Py_ssize_t pod, index = self.progress.nominal_size_J[job]
-        if size <= index:  # ``index`` is the position within the job of the next Pod to borrow
+        cdef Py_ssize_t pod, index, nominal_size = self.progress.nominal_size_J[job]
+        if size <= nominal_size:
             return []
-        cdef Py_ssize_t kept_count = len(self.free_pods) - (size - index)
+        cdef Py_ssize_t kept_count = len(self.free_pods) - (size - nominal_size)
         if kept_count < 0:
             raise self.refusal(job, "cannot grow, because too many Pods of other jobs have not ended")
         cdef list pods = self.free_pods[kept_count:]
         del self.free_pods[kept_count:]
-        for pod in pods:
+        for index, pod in enumerate(pods, nominal_size):  # ``index`` is the Pod's position in the job
             self.number_P[pod] = self.nominal_pod_count + len(self.lent_jobs)
             self.lent_jobs.append(job)
             self.lent_indexes.append(index)
-            index += 1
             self.job_P[pod] = job
             memcpy(&self.requests_PR[pod, 0], &self.requests_PR[unit, 0], self.requests_PR.strides[0])
             self.resources.copy_request(unit, pod)
@@ -253,8 +252,8 @@ cdef class AllocatingStrategy(Strategy):
             The end of each new hold, by job.
         """
         cdef list victims = [], rejections = []
-        cdef list placed = []   # (job, its rows)
-        cdef list counted = []  # (job, its number of Pods)
+        cdef list newcomers = []  # (job, what it wants) for the jobs that are to start, or to start again
+        cdef object wanted
         cdef dict holds = {}
         cdef Py_ssize_t position, job
         cdef tuple present  # the rows that the job has now
@@ -263,25 +262,20 @@ cdef class AllocatingStrategy(Strategy):
             present = self.rows_J[job]
             if is_unchanged(entry, present):
                 continue
+            wanted = 0  # a number of Pods, or a tuple of rows
             if type(entry) is hold_type:
                 holds[job] = hold_end_ns(job, entry)
-                entry = 0
             elif isinstance(entry, str) and entry == "reject":
                 rejections.append(job)
-                entry = 0
-            entry = self.checked(job, entry)
-            # Test again, since the entry is now a plain number or a tuple of rows.
-            if is_unchanged(entry, present) or has_same_rows(entry, present):
+            else:
+                wanted = self.checked(job, entry)
+            if is_unchanged(wanted, present) or has_same_rows(wanted, present):
                 continue
             if present:
                 victims.append(self.jobs.first_pod_J[job])
-            if not entry:
-                continue
-            if type(entry) is tuple:
-                placed.append((job, entry))
-            else:
-                counted.append((job, entry))
-        self.starts = self.find_room(victims, placed, counted)[::-1]
+            if wanted:
+                newcomers.append((job, wanted))
+        self.starts = self.find_room(victims, newcomers)[::-1]
         self.victims = victims
         self.rejections += rejections
         for job in rejections:
@@ -318,20 +312,21 @@ cdef class AllocatingStrategy(Strategy):
     cdef refusal(self, Py_ssize_t job, str problem):
         return ValueError(f"job {self.trace.job_name(job)} {problem}")
 
-    cdef list find_room(self, list victims, list placed, list counted):
+    cdef list find_room(self, list victims, list newcomers):
         """Return (job, its rows) for the jobs that were given rows, and then for those that were given a number of Pods.
 
         ``claim`` and ``pack`` subtract each job from ``scratch_NC``, so a job sees only the room that those before it have left.
         """
         cdef Py_ssize_t misfit
-        if placed or counted:
+        cdef list placed = [(job, wanted) for job, wanted in newcomers if type(wanted) is tuple]
+        if newcomers:
             self.free_room_of(victims)
         for job, rows in placed:
             misfit = self.claim(job, rows)
             if misfit >= 0:
                 problem = "has no room for it" if self.allowed_N(job)[rows[misfit]] else "does not take it"
                 raise self.refusal(job, f"gets {self.names[rows[misfit]]} for its Pod {misfit}, but that node {problem}")
-        return placed + [(job, self.pack(job, count)) for job, count in counted]
+        return placed + [(job, self.pack(job, wanted)) for job, wanted in newcomers if type(wanted) is int]
 
     cdef int free_room_of(self, list victims) except -1:
         """Set ``scratch_NC`` to what is free once these units are suspended."""
@@ -408,7 +403,7 @@ cdef class AllocatingStrategy(Strategy):
     cdef inline void subtract(self, Py_ssize_t row, UnitRequest *request) noexcept:
         """Subtract one requested Pod, which starts now, from a node of ``scratch_NC``."""
         cdef int64_t *free_C = &self.resources.scratch_NC[row, 0]
-        self.resources.subtract_pod(free_C, request, free_C, False)
+        self.resources.subtract_pod(free_C, request, free_C, starts_later=False)
 
 
 cdef inline bint is_unchanged(entry, tuple present) except -1:

@@ -98,26 +98,30 @@ cdef class Reservations:
 
 
 cdef int reserve(Reservations self, Py_ssize_t unit) except -1:
-    """Book a reservation for a blocked unit, unless it will never fit. Only the first blocked unit may use a trial for this."""
-    # ``need`` is 0 if amounts are conclusive, TRIAL_IF_TIGHT for a gang of unequal Pods, or TRIAL_ALWAYS if more than amounts can matter.
-    cdef int need = self.fit.needs_trial_J[self.jobs.job_P[unit]]
+    """Book a reservation for a blocked unit, unless it will never fit."""
     cdef int64_t length_ns = self.jobs.estimate_ns_P[unit]
     cdef UnitRequest upper = self.resources.upper_request(unit)
-    cdef UnitRequest lower = self.resources.minimum_request(unit)
-    cdef bint may_use_trial = need and not self.booked_count  # a trial knows the running Pods, but not the earlier reservations
-    # By amounts, the unit can start no earlier than its ``lower`` request fits, and it fits once its ``upper`` request does. The search for
-    # ``upper`` must come last, because ``timeline.reserve`` uses the nodes that the last search has found.
-    cdef int64_t lower_bound_ns = self.timeline.earliest(&lower, length_ns) if may_use_trial else 0
+    # A trial knows the running Pods, but not the earlier reservations. So only the first blocked unit may use one.
+    if self.fit.needs_trial_J[self.jobs.job_P[unit]] and not self.booked_count:
+        return reserve_uncertain(self, unit, &upper, length_ns)
     cdef int64_t start_ns = self.timeline.earliest(&upper, length_ns)
-    # For a gang of unequal Pods, a trial adds nothing if the upper and the lower bound of its request give the same start. The
-    # ``amounts`` are pointers. They are equal if ``upper_request`` has fallen back to the lower bound, whose start then proves nothing.
-    cdef bint only_sizes_differ = need != TRIAL_ALWAYS and upper.amounts != lower.amounts
-    cdef bint bounds_agree = only_sizes_differ and start_ns == lower_bound_ns
-    if may_use_trial and lower_bound_ns != ENDLESS and not bounds_agree:
-        start_ns = reserve_by_trial(self, unit, lower_bound_ns, length_ns)
-        self.trial_start_ns = start_ns if need == TRIAL_ALWAYS else ENDLESS
-    elif start_ns != ENDLESS:
-        self.timeline.reserve(&upper, start_ns, length_ns)
+    return 0 if start_ns == ENDLESS else self.timeline.reserve(&upper, start_ns, length_ns)
+
+
+cdef int reserve_uncertain(Reservations self, Py_ssize_t unit, const UnitRequest *upper, int64_t length_ns) except -1:
+    """Book a unit for which amounts may not be conclusive: a gang of unequal Pods, or a job for which more than amounts can matter."""
+    cdef UnitRequest lower = self.resources.minimum_request(unit)
+    cdef int64_t lower_bound_ns = self.timeline.earliest(&lower, length_ns)  # the unit cannot start before this
+    if lower_bound_ns == ENDLESS:
+        return 0
+    if self.fit.needs_trial_J[self.jobs.job_P[unit]] == TRIAL_ALWAYS:
+        self.trial_start_ns = reserve_by_trial(self, unit, lower_bound_ns, length_ns)
+        return 0
+    # A gang of unequal Pods needs no trial if its upper request fits just as early. That proves nothing if ``upper_request`` has fallen
+    # back to the lower request, in which case both point to the same amounts.
+    if upper.amounts != lower.amounts and self.timeline.earliest(upper, length_ns) == lower_bound_ns:
+        return self.timeline.reserve(upper, lower_bound_ns, length_ns)
+    reserve_by_trial(self, unit, lower_bound_ns, length_ns)
     return 0
 
 

@@ -51,11 +51,12 @@ cdef class Demand:
         self.reset(headroom_KR)
         self.order.list_all()
         while self.jobs.queued_count and (job := self.order.take()) >= 0:
-            if self.quota is not None and (self.quota.owner_J[job] in held_owners or not self.admit(job)):
-                if self.blocking:
-                    held_owners.add(self.quota.owner_J[job])
-            elif not self.add_job(job, units) and self.blocking:
-                break
+            if self.quota is None or (self.quota.owner_J[job] not in held_owners and self.admit(job)):
+                has_room = self.add_job(job, units)
+                if self.blocking and not has_room:
+                    break
+            elif self.blocking:
+                held_owners.add(self.quota.owner_J[job])
         for unit in parked:
             if self.quota is None or self.admit(self.jobs.job_P[unit]):
                 self.add_unit(unit, units)

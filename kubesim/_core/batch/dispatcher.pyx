@@ -27,6 +27,7 @@ from kubesim._core.batch.strategy cimport FINISH, REJECT, REPEAT, START_WITHIN_L
 from kubesim._core.kernel.event_queue cimport EventQueue
 from kubesim._core.replay.feed cimport COMPLETED, SUSPENDED, TIMED_OUT, TraceFeed
 from kubesim._core.replay.progress cimport Progress
+from kubesim._core.replay.steps cimport Fifo, is_empty, pop, push
 
 import numpy as np
 
@@ -37,6 +38,9 @@ cdef enum:
     BACKGROUND_PRIORITY = 1000
     NORMAL_PRIORITY = 0
     NO_PROGRESS_MAX = 10_000  # the limit on consecutive suspensions of units that have made no progress
+
+cdef enum:  # the kinds of entry in ``Dispatcher.ends``
+    POD_ENDED, UNIT_INTERRUPTED
 
 PRIORITY_LAST = LAST
 
@@ -62,7 +66,7 @@ cdef class Dispatcher:
 
     cdef TraceFeed player
     cdef object nodes, timing
-    cdef object step_call, alarm_call  # the bound methods ``_step`` and ``_alarm``, created once
+    cdef object step_call, request_call, continue_call  # the bound methods that timers call, created once
     cdef EventQueue kernel             # the simulation's event loop and clock
     cdef int64_t origin_ns             # the kernel's time at which the trace begins; ``now_ns`` counts from here
     cdef int64_t latency_ns            # the delay until the scheduler sees a write
@@ -72,13 +76,15 @@ cdef class Dispatcher:
     cdef readonly Jobs jobs
     cdef NodeResources resources       # the queue's own record of what is free on each node
     cdef Quota quota
-    cdef list ended_pods               # the Pods that ``process_ends`` has yet to handle; a negative entry, ~unit, is a unit to requeue
-    cdef list deferred_jobs            # in a warm start, the jobs that wait for the first decision to end; otherwise None
+    cdef Fifo ends                     # what ``process_ends`` has yet to handle: each entry is a kind, followed by a Pod or a unit
+    cdef bint is_warm_start            # the first decision of a warm start has not ended
+    cdef list deferred_jobs            # the jobs that wait for that end
     cdef bint needs_decision           # something has happened since the last decision began
     cdef bint is_deciding              # a decision has begun and not finished
     cdef bint is_step_scheduled        # a call of ``_step`` is pending
     cdef bint has_one_row              # ``resources`` has a single, fixed row, so a Pod's node need not be looked up
-    cdef dict rows                     # by node name, until the nodes change; None if a Pod may be bound to a node that is new to the queue
+    cdef bint expects_new_nodes        # a Pod may be bound to a node that ``resources`` does not have yet
+    cdef dict row_by_name              # a cache, until the nodes change
     cdef int64_t alarm_ns              # the time of the last timer that ``wake`` has set
     cdef Py_ssize_t released_unit      # the unit that the scheduler is placing, or -1
     cdef Py_ssize_t no_progress_count  # consecutive suspensions of units that had made no progress
@@ -97,17 +103,20 @@ cdef class Dispatcher:
         self.cycle_ns = timing.cycle_ns
         self.interval_ns = timing.interval_ns
         self.has_one_row = strategy.resources.row_count == 1 and not nodes.may_change
-        self.rows = {} if strategy.allocates or not nodes.may_change else None
+        self.expects_new_nodes = nodes.may_change and not strategy.allocates
+        self.row_by_name = {}
         self.strategy = strategy
         self.quota = quota
         self.jobs = strategy.jobs
         self.resources = strategy.resources
-        self.ended_pods = []
-        is_warm_start = player.trace.done_ns_J.any()  # ``done_ns_J`` is how long each job had run before the trace began
-        self.deferred_jobs = [] if is_warm_start and not strategy.allocates else None
+        self.ends = Fifo()
+        # ``done_ns_J`` is how long each job had run before the trace began.
+        self.is_warm_start = player.trace.done_ns_J.any() and not strategy.allocates
+        self.deferred_jobs = []
         self.alarm_ns = self.released_unit = -1
         self.step_call = self._step
-        self.alarm_call = self._alarm
+        self.request_call = self._request_decision
+        self.continue_call = self._continue_decision
         player.gate = self._on_job_arrival
         player.requeue = self._on_requeue
         player.on_bind.append(self._on_pod_bound)
@@ -126,7 +135,7 @@ cdef class Dispatcher:
     def _on_job_arrival(self, Py_ssize_t job):
         """Queue the units of a job that has arrived and waits for no other job, and request a decision."""
         cdef Py_ssize_t unit, first_pod = self.jobs.first_pod_J[job]
-        if self.deferred_jobs is not None and not self.jobs.done_ns_J[job]:  # a warm start, and this job was not running at its beginning
+        if self.is_warm_start and not self.jobs.done_ns_J[job]:  # this job was not running when the trace began
             self.deferred_jobs.append(job)
             self.wake(0)
             return
@@ -143,7 +152,7 @@ cdef class Dispatcher:
         cdef Py_ssize_t unit = self.jobs.unit_of(pod)
         if self.resources.row_P[pod] >= 0:  # it is already recorded on a node
             return
-        cdef Py_ssize_t row = 0 if self.has_one_row else self.row_of(node_name)
+        cdef Py_ssize_t row = self.row_of(node_name)
         cdef bint tracks_single_gpus = self.resources.width > self.resources.resource_count  # each GPU then has an extra column
         gpus = self.nodes.devices_of(pod, row) if tracks_single_gpus else ()
         self.resources.add_pod(pod, row, gpus)
@@ -158,17 +167,20 @@ cdef class Dispatcher:
                 self.wake(0)
 
     cdef Py_ssize_t row_of(self, node_name) except -2:
-        """Return the index of a node in ``resources``. Without the cache ``rows``, ``nodes`` also adds a node that is new to the queue."""
-        if self.rows is None:
-            return self.nodes.row_of(node_name)
-        row = self.rows.get(node_name)
+        """Return the index of a node in ``resources``."""
+        if self.has_one_row:
+            return 0
+        if self.expects_new_nodes:
+            return self.nodes.row_of(node_name)  # which also adds a new node
+        row = self.row_by_name.get(node_name)
         if row is None:
-            row = self.rows[node_name] = self.nodes.row_of(node_name)
+            row = self.row_by_name[node_name] = self.nodes.row_of(node_name)
         return row
 
     def _on_pod_end(self, Py_ssize_t pod, int state):
         """Note that a Pod has ended. ``process_ends`` frees its resources later."""
-        self.ended_pods.append(pod)
+        push(self.ends, POD_ENDED)
+        push(self.ends, pod)
         if state == COMPLETED or state == TIMED_OUT:
             self.no_progress_count = 0
         # A suspension is part of a decision, whose next step calls ``process_ends``. Any other end needs a new decision, once the scheduler
@@ -180,33 +192,34 @@ cdef class Dispatcher:
         self.jobs.end(job, self.now_ns())
 
     def _on_requeue(self, Py_ssize_t unit):
-        """Note that an interrupted unit must be queued again. ``~unit`` is negative, which distinguishes it from a Pod."""
-        self.ended_pods.append(~unit)
+        """Note that an interrupted unit must be queued again, once the ends of its Pods have been processed."""
+        push(self.ends, UNIT_INTERRUPTED)
+        push(self.ends, unit)
 
     def on_nodes_change(self):
         """Note that ``resources`` has other nodes. A decision that is under way begins again."""
-        if self.rows:
-            self.rows.clear()
+        self.row_by_name.clear()
         if self.is_deciding:
-            self.is_deciding = False
-            self.needs_decision = True
+            self.abandon_decision()
         self.wake(0)
 
     cdef int process_ends(self) except -1:
-        """Process ``self.ended_pods``: free the resources of the Pods that ended, and queue interrupted units again."""
-        cdef Py_ssize_t pod, unit
-        for pod in self.ended_pods:
-            if pod < 0:  # ~unit
-                self.set_state(~pod, WAITING)
-                continue
-            unit = self.jobs.unit_of(pod)
-            if self.resources.row_P[pod] >= 0:
-                self.strategy.pod_leaving(pod)
-                self.resources.remove_pod(pod)
-                self.jobs.bound_P[unit] -= 1
-            if not self.jobs.bound_P[unit]:
-                self.set_state(unit, ABSENT)  # the unit has ended
-        self.ended_pods.clear()
+        """Free the resources of the Pods that have ended, and queue interrupted units again."""
+        while not is_empty(self.ends):
+            if pop(self.ends) == POD_ENDED:
+                self.free_pod(pop(self.ends))
+            else:
+                self.set_state(pop(self.ends), WAITING)
+        return 0
+
+    cdef inline int free_pod(self, Py_ssize_t pod) except -1:
+        cdef Py_ssize_t unit = self.jobs.unit_of(pod)
+        if self.resources.row_P[pod] >= 0:  # it had a node
+            self.strategy.pod_leaving(pod)
+            self.resources.remove_pod(pod)
+            self.jobs.bound_P[unit] -= 1
+        if not self.jobs.bound_P[unit]:
+            self.set_state(unit, ABSENT)  # the unit has ended
         return 0
 
     # ---- timers --------------------------------------------------------------------------------------------------------------
@@ -224,15 +237,15 @@ cdef class Dispatcher:
             return self.schedule_step()
         if time_ns != self.alarm_ns:
             self.alarm_ns = time_ns
-            self.kernel.insert(self.origin_ns + time_ns, NORMAL_PRIORITY, self.alarm_call, (True,))  # is_new_decision=True
+            self.kernel.insert(self.origin_ns + time_ns, NORMAL_PRIORITY, self.request_call, ())
         return 0
 
-    def _alarm(self, bint is_new_decision):
-        """The timer callback, which either requests a new decision or continues the current one."""
-        if is_new_decision:
-            self.needs_decision = True
-        else:
-            self.is_step_scheduled = False
+    def _request_decision(self):
+        self.needs_decision = True
+        self.schedule_step()
+
+    def _continue_decision(self):
+        self.is_step_scheduled = False
         self.schedule_step()
 
     cdef int schedule_step(self) except -1:
@@ -247,26 +260,33 @@ cdef class Dispatcher:
         if not delay_ns:
             return self.schedule_step()
         self.is_step_scheduled = True
-        self.kernel.insert(self.kernel.now_ns + delay_ns, NORMAL_PRIORITY, self.alarm_call, (False,))  # is_new_decision=False
+        self.kernel.insert(self.kernel.now_ns + delay_ns, NORMAL_PRIORITY, self.continue_call, ())
         return 0
 
     # ---- deciding ------------------------------------------------------------------------------------------------------------
 
     def _step(self):
-        """Begin or continue a decision, and carry out its next action: release one unit, suspend units, or finish."""
+        """Begin or continue a decision, and carry out its next action."""
         self.is_step_scheduled = False
         if self.released_unit >= 0 and self.jobs.state_P[self.released_unit] == SUBMITTED:
-            # The scheduler did not place the previous unit, so abandon this decision and begin a new one. The unit stays SUBMITTED, and is
-            # not released again.
-            self.is_deciding = False
-            self.needs_decision = True
+            # The scheduler did not place the previous unit. It stays SUBMITTED, and is not released again.
+            self.abandon_decision()
         self.released_unit = -1
-        if self.is_deciding and self.strategy.suspends:  # free the resources of the units that this decision has suspended
-            self.process_ends()
-        if not self.is_deciding:
-            if not self.needs_decision or not self.begin_decision():
-                return
-        cdef Action action = self.strategy.next_action()
+        if self.is_deciding:
+            if self.strategy.suspends:
+                self.process_ends()  # of the units that this decision has suspended
+        elif self.needs_decision:
+            self.begin_decision()
+        if self.is_deciding:
+            self.carry_out(self.strategy.next_action())
+
+    cdef inline void abandon_decision(self) noexcept:
+        """Drop the current decision, so that the next step begins a new one."""
+        self.is_deciding = False
+        self.needs_decision = True
+
+    cdef inline int carry_out(self, Action action) except -1:
+        """Finish the decision, suspend the victims, or reject or release one unit."""
         if action.verb == FINISH or action.verb == REPEAT:
             self.finish_decision(action)
         elif action.verb == SUSPEND:
@@ -280,27 +300,28 @@ cdef class Dispatcher:
             self.released_unit = action.unit
             # Allow for two writes (creation and binding) to be seen, and for one scheduling cycle per Pod.
             self.step_after(2 * self.latency_ns + self.cycle_ns * self.jobs.size_of(action.unit))
+        return 0
 
-    cdef bint begin_decision(self) except -1:
-        """Begin a decision. Return False if there is nothing to decide, or if the simulation was paused for the user to choose."""
+    cdef int begin_decision(self) except -1:
+        """Set ``is_deciding``, unless there is nothing to decide, or the simulation is paused for the user to choose."""
         self.needs_decision = False
         self.process_ends()
         if not self.jobs.queued_count and not self.strategy.allocates:
-            self.admit_deferred()
-            self.show_demand()
-            return False
+            self.end_warm_start()
+            return self.show_demand()
         self.strategy.begin(self.now_ns())
-        if self.pauses and self.deferred_jobs is None and self.has_choice():
+        if self.pauses and not self.is_warm_start and self.has_choice():
             self.is_paused = self.kernel.stop_requested = True
-            return False
-        self.is_deciding = True
-        return True
+        else:
+            self.is_deciding = True
+        return 0
 
-    cdef int admit_deferred(self) except -1:
-        """End a warm start by queueing the jobs that it has deferred."""
-        deferred_jobs, self.deferred_jobs = self.deferred_jobs, None
-        for job in deferred_jobs or ():
+    cdef int end_warm_start(self) except -1:
+        """Queue the jobs that a warm start has deferred, if any."""
+        self.is_warm_start = False
+        for job in self.deferred_jobs:
             self._on_job_arrival(job)
+        self.deferred_jobs.clear()
         return 0
 
     cdef int release(self, Py_ssize_t unit, limit_N) except -1:
@@ -332,25 +353,29 @@ cdef class Dispatcher:
     cdef int finish_decision(self, Action action) except -1:
         """End the current decision, and request the next one if it is needed."""
         self.is_deciding = False
-        if self.deferred_jobs is not None or action.verb == REPEAT:
-            self.admit_deferred()
+        if self.is_warm_start or action.verb == REPEAT:
+            self.end_warm_start()
             self.needs_decision = True
         if self.needs_decision:
             return self.schedule_step()
+        return self.wait(first_blocked=action.unit)
+
+    cdef inline int wait(self, Py_ssize_t first_blocked) except -1:
+        """Wait for an arrival, an end or the next interval. ``first_blocked`` is the first unit that could not start, or -1."""
         # If the order changes as time passes, a queue with an interval must decide again although no job arrives or ends.
         cdef bint order_changes = self.interval_ns and self.timing.reorders_each_pass and self.jobs.queued_count
-        # If such a queue also suspends jobs, they take turns on the nodes (time slices).
-        cdef bint slices_time = order_changes and self.strategy.suspends and self.resources.placed_count
+        # If such a queue also suspends jobs, they take turns on the nodes.
+        cdef bint jobs_take_turns = order_changes and self.strategy.suspends and self.resources.placed_count
         # Waiting is of use only if some running unit will end, or if the jobs take turns in a run of fixed length.
-        cdef bint has_end = self.jobs.ending_count or (slices_time and not self.player.stops_when_done)
-        if action.unit >= 0 and not has_end:
-            self.stalls.on_blocked(action.unit, self.jobs.state_P[action.unit] == SUBMITTED)
+        cdef bint is_worth_waiting = self.jobs.ending_count or (jobs_take_turns and not self.player.stops_when_done)
+        if first_blocked >= 0 and not is_worth_waiting:
+            self.stalls.on_blocked(first_blocked, self.jobs.state_P[first_blocked] == SUBMITTED)
         self.show_demand()
-        if order_changes and has_end:
+        if order_changes and is_worth_waiting:
             self.wake(1)  # 1 ns is rounded up to the next interval
-        elif slices_time:  # the slices go on for as long as the run does, but do not keep it going
+        elif jobs_take_turns:  # the turns go on for as long as the run does, but do not keep it going
             next_ns = (self.now_ns() // self.interval_ns + 1) * self.interval_ns
-            self.kernel.insert(self.origin_ns + next_ns, BACKGROUND_PRIORITY, self.alarm_call, (True,))
+            self.kernel.insert(self.origin_ns + next_ns, BACKGROUND_PRIORITY, self.request_call, ())
         return 0
 
     cdef int show_demand(self) except -1:

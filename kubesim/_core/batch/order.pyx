@@ -50,24 +50,21 @@ cdef class ParetoFront:
         """Add the free resources of one node, and drop the points that lie within them."""
         cdef int64_t *new = &self.points_FR[FRONT_MAX, 0]  # the extra last row is scratch space
         cdef int64_t free
-        cdef Py_ssize_t column, position, kept_count = 0
+        cdef Py_ssize_t column
         for column in range(self.width):
             free = max(free_R[column], 0)
             new[column] = min(free, self.largest_R[column])
             self.total_R[column] += min(free, INT64_MAX - self.total_R[column])  # a sum that saturates instead of overflowing
         if self.fits(new, has_totals=False):  # an existing point covers the new one
             return
-        for position in range(self.count):
-            if not is_within(&self.points_FR[position, 0], new, self.width):
-                memmove(&self.points_FR[kept_count, 0], &self.points_FR[position, 0], self.width * sizeof(int64_t))
-                kept_count += 1
-        if kept_count < FRONT_MAX:  # append the new point
-            self.count = kept_count + 1
+        drop_points_within(self, new)
+        if self.count < FRONT_MAX:  # append the new point
             for column in range(self.width):
-                self.points_FR[kept_count, column] = new[column]
+                self.points_FR[self.count, column] = new[column]
+            self.count += 1
         else:  # the front is full, so enlarge its last point to cover the new one
             for column in range(self.width):
-                self.points_FR[kept_count - 1, column] = max(new[column], self.points_FR[kept_count - 1, column])
+                self.points_FR[FRONT_MAX - 1, column] = max(new[column], self.points_FR[FRONT_MAX - 1, column])
 
     cdef bint fits(self, const int64_t *size, bint has_totals) noexcept:
         """Return whether the Pod requests at the start of ``size`` fit within some point of the front.
@@ -81,6 +78,15 @@ cdef class ParetoFront:
             if is_within(size, &self.points_FR[position, 0], self.width):
                 return True
         return False
+
+
+cdef inline void drop_points_within(ParetoFront front, const int64_t *bounds) noexcept:
+    cdef Py_ssize_t position, kept_count = 0
+    for position in range(front.count):
+        if not is_within(&front.points_FR[position, 0], bounds, front.width):
+            memmove(&front.points_FR[kept_count, 0], &front.points_FR[position, 0], front.width * sizeof(int64_t))
+            kept_count += 1
+    front.count = kept_count
 
 
 @cython.final

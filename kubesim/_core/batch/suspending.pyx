@@ -289,8 +289,8 @@ cdef class Plan:
                 continue
             while len(rows) < request.count and resources.count_on_node(&self.free_NC[row, 0], request):
                 # Subtract the Pod from both arrays, on the same GPUs. Each call picks the GPUs from its third argument, so ``free_NC`` must
-                # change last. False means that the Pod starts now, so the choice is that of the scheduler.
-                resources.subtract_pod(&self.unclaimed_NC[row, 0], request, &self.free_NC[row, 0], False)
-                resources.subtract_pod(&self.free_NC[row, 0], request, &self.free_NC[row, 0], False)
+                # change last.
+                resources.subtract_pod(&self.unclaimed_NC[row, 0], request, &self.free_NC[row, 0], starts_later=False)
+                resources.subtract_pod(&self.free_NC[row, 0], request, &self.free_NC[row, 0], starts_later=False)
                 rows.append(row)
         return rows

@@ -214,7 +214,7 @@ cdef class Timeline:
             # Assign GPUs to the Pods one by one. The reserved amounts are what was free before, minus what is left in ``min_free_C``.
             memcpy(amounts, min_free_during(self, row, start_ns, end_ns), self.width * sizeof(int64_t))
             for _ in range(pod_count):
-                self.resources.subtract_pod(&self.min_free_C[0], request, &self.resources.free_NC[row, 0], True)  # True: it starts later
+                self.resources.subtract_pod(&self.min_free_C[0], request, &self.resources.free_NC[row, 0], starts_later=True)
             add_scaled(amounts, &self.min_free_C[0], -1, self.width)
         else:
             memset(amounts, 0, self.width * sizeof(int64_t))
@@ -250,6 +250,17 @@ cdef const int64_t *min_free_during(Timeline timeline, Py_ssize_t row, int64_t s
     return min_free_C
 
 
+cdef inline const int64_t *advance_search(Timeline timeline, Py_ssize_t row, int64_t start_ns) noexcept:
+    """Add a node's changes up to ``start_ns`` to its row of ``search_free_NC``, and return that row: what is free at that time."""
+    cdef Track *track = &timeline.tracks[row]
+    cdef int64_t *free_C = &timeline.search_free_NC[row, 0]
+    cdef Py_ssize_t width = timeline.width
+    while track.cursor < track.count and change_time(track, track.cursor, width) <= start_ns:
+        add_scaled(free_C, change_amounts(track, track.cursor, width), 1, width)
+        track.cursor += 1
+    return free_C
+
+
 cdef int64_t update_pod_count(Timeline timeline, Py_ssize_t row, const UnitRequest *request, int64_t start_ns, int64_t length_ns) noexcept:
     """Set the ``pod_count`` of a node's track to the number of Pods that fit there from ``start_ns`` for ``length_ns``.
 
@@ -261,10 +272,7 @@ cdef int64_t update_pod_count(Timeline timeline, Py_ssize_t row, const UnitReque
     cdef int64_t *min_free_C = &timeline.min_free_C[0]
 
     # Count the Pods that fit at the start time.
-    while track.cursor < track.count and change_time(track, track.cursor, width) <= start_ns:
-        add_scaled(&timeline.search_free_NC[row, 0], change_amounts(track, track.cursor, width), 1, width)
-        track.cursor += 1
-    memcpy(free_C, &timeline.search_free_NC[row, 0], width * sizeof(int64_t))
+    memcpy(free_C, advance_search(timeline, row, start_ns), width * sizeof(int64_t))
     memcpy(min_free_C, free_C, width * sizeof(int64_t))
     track.pod_count = timeline.resources.count_on_node(min_free_C, request)
     track.checked_ns = start_ns
@@ -320,9 +328,8 @@ cdef int64_t count_starting_now(Timeline timeline, Py_ssize_t row, const UnitReq
     memcpy(free_now_C, &resources.free_NC[row, 0], resources.width * sizeof(int64_t))
     # Assign GPUs Pod by Pod, as the scheduler will. Stop at the first Pod that overdraws a GPU that a reservation needs.
     for placed_count in range(count_max):
-        # Subtract the Pod from both vectors. False is ``starts_later``: its GPUs are chosen by what is free now.
-        resources.subtract_pod(min_free_C, request, free_now_C, False)
-        resources.subtract_pod(free_now_C, request, free_now_C, False)
+        resources.subtract_pod(min_free_C, request, free_now_C, starts_later=False)
+        resources.subtract_pod(free_now_C, request, free_now_C, starts_later=False)
         for column in range(resources.resource_count, resources.width):
             if min_free_C[column] < 0 and free_now_C[column] < resources.free_NC[row, column]:
                 return placed_count
@@ -357,7 +364,7 @@ cdef int add_change(Track *track, int64_t time_ns, const int64_t *vector, int64_
         return 0
     while low < high:  # binary search for the first change at or after time_ns
         middle = (low + high) // 2
-        if track.changes[middle * stride] < time_ns:
+        if change_time(track, middle, width) < time_ns:
             low = middle + 1
         else:
             high = middle

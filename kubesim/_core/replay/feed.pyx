@@ -89,7 +89,7 @@ cdef class TraceFeed(Actor):
 
     cdef int act(self, int action) except -1:
         """Submit the next interrupted unit again (RESUBMIT), or admit the jobs whose arrival time has come (ARRIVE)."""
-        cdef Py_ssize_t unit
+        cdef Py_ssize_t unit, job
         cdef int64_t now_ns = self.kernel.now_ns - self.origin_ns
         if action == RESUBMIT:
             unit = pop(self.interrupted_units)
@@ -97,9 +97,10 @@ cdef class TraceFeed(Actor):
                 return self.create_job(self.job_P[unit])
             return self.create_pod(unit)
         while self.arrived_count < self.size_J.shape[0] and self.arrival_ns_J[self.arrived_count] <= now_ns:
+            job = self.arrived_count
             self.arrived_count += 1
-            if not (self.has_dependencies and self.awaited_J[self.arrived_count - 1]):
-                self.admit(self.arrived_count - 1)
+            if not (self.has_dependencies and self.awaited_J[job]):
+                self.admit(job)
         return self.schedule_next_arrival()
 
     # ---- creating Pods -------------------------------------------------------------------------------------------------------
@@ -170,13 +171,7 @@ cdef class TraceFeed(Actor):
         return self.end_pod(pod, state)
 
     cdef int end_pod(self, Py_ssize_t pod, int state) except -1:
-        """Implement ``handle_end``: update the progress record, and then restart or end the Pod's unit.
-
-        A gang restarts in two phases. The first of its Pods to end sets ``is_restarting_J`` and interrupts the others, each of which comes
-        back to this method. ``unfinished_J`` counts them down, and the last one schedules the resubmission. In any other job, an
-        interrupted Pod is submitted again alone, and stays counted in ``unfinished_J``. A job in ``abandoned`` is not submitted again.
-        """
-        cdef Py_ssize_t index, other
+        """Implement ``handle_end``: update the progress record, and then restart or end the Pod's unit."""
         cdef Py_ssize_t job = self.job_P[pod]
         cdef Py_ssize_t unit = self.progress.pod_P[pod].unit
         cdef bint has_finished = state == COMPLETED or state == TIMED_OUT
@@ -188,28 +183,21 @@ cdef class TraceFeed(Actor):
             self.progress.crash(pod)  # the work since the last checkpoint is lost
         for callback in self.on_end:
             callback(pod, state)
-        if not is_final and not self.is_restarting_J[job]:
+        if self.gang_J[job]:
+            if not is_final and not self.is_restarting_J[job]:
+                begin_restart(self, job, unit, state)
+            return count_down_gang(self, job, unit)
+        if not is_final:
             self.count_setback(unit, state)
-            if self.gang_J[job]:  # this is the first Pod of the gang to be interrupted, so end the others too
-                self.is_restarting_J[job] = True
-                for index in range(self.size_J[job]):
-                    other = self.progress.pod_at(unit, index)
-                    self.store.interrupt(other, state if state == PREEMPTED or state == SUSPENDED else EVICTED)
-            elif job not in self.abandoned:
-                return self.resubmit_later(unit)
-
+            if job not in self.abandoned:
+                return self.resubmit_later(unit)  # the Pod stays counted in ``unfinished_J``
         self.unfinished_J[job] -= 1
-        if self.gang_J[job] and self.unfinished_J[job]:  # wait for the gang's last Pod
-            return 0
-        if self.is_restarting_J[job] and job not in self.abandoned:
-            return self.resubmit_later(unit)
         self.progress.end(unit)
         return 0 if self.unfinished_J[job] else self.end_job(job)
 
     cdef int count_setback(self, Py_ssize_t unit, int state) except -1:
         """Count an eviction or a failure of a unit. After too many without any saved work, give the job up so that the replay can end."""
-        # Preemptions and suspensions are deliberate, and a unit that runs forever is not expected to finish.
-        if state == PREEMPTED or state == SUSPENDED or self.progress.remaining_ns(unit) == ENDLESS:
+        if is_deliberate(state) or self.progress.remaining_ns(unit) == ENDLESS:  # a unit that runs forever is not expected to finish
             return 0
         saved_ns = self.progress.done_ns(unit)
         previous_saved_ns, count = self.setbacks.get(unit, (saved_ns, 0))
@@ -243,6 +231,31 @@ cdef class TraceFeed(Actor):
         if self.stops_when_done and self.ended_count == self.size_J.shape[0]:
             self.kernel.stop_requested = True
         return 0
+
+
+cdef int begin_restart(TraceFeed feed, Py_ssize_t job, Py_ssize_t unit, int state) except -1:
+    """Interrupt the other Pods of a gang, one of which was interrupted in ``state``. Each of them comes back to ``end_pod``."""
+    cdef Py_ssize_t index
+    feed.count_setback(unit, state)
+    feed.is_restarting_J[job] = True
+    for index in range(feed.size_J[job]):
+        feed.store.interrupt(feed.progress.pod_at(unit, index), state if is_deliberate(state) else EVICTED)
+    return 0
+
+
+cdef inline int count_down_gang(TraceFeed feed, Py_ssize_t job, Py_ssize_t unit) except -1:
+    """Count the end of one Pod of a gang. After the last one, submit a restarting gang again, and end any other."""
+    feed.unfinished_J[job] -= 1
+    if feed.unfinished_J[job]:
+        return 0
+    if feed.is_restarting_J[job] and job not in feed.abandoned:
+        return feed.resubmit_later(unit)
+    feed.progress.end(unit)
+    return feed.end_job(job)
+
+
+cdef inline bint is_deliberate(int state) noexcept:
+    return state == PREEMPTED or state == SUSPENDED
 
 
 cdef tuple index_dependencies(after_E2, Py_ssize_t job_count):

@@ -14,6 +14,7 @@ cdef class PodInfoFactory:
     cdef const uint8_t[::1] gang_J             # whether the Pods of a job must be placed together
     cdef const int64_t[::1] trace_index_R      # each resource's index in the trace
     cdef const int64_t[::1] column_R           # each resource's column in the node table
+    cdef bint shares_between_jobs              # whether Pods of different jobs may share a parsed spec
     cdef list recent_facts                     # a cache of parsed specs; the hash of a Pod's template and requests selects the slot
 
     cpdef PodInfo info(self, Py_ssize_t pod, uid)

@@ -39,8 +39,8 @@ cdef class PodInfoFactory:
         # Two jobs with equal templates and requests can share a parsed spec, with two exceptions. Time limits are part of the spec. And
         # where jobs can grow (``trace.inelastic`` is set), the same *spare* Pod index serves one job after another. In these cases the
         # cache has one slot, which only the Pods of one job share.
-        shares_between_jobs = trace.inelastic is None and trace.time_limit_ns_J.max(initial=-1) < 0
-        self.recent_facts = [None] * (RECENT_FACTS if shares_between_jobs else 1)
+        self.shares_between_jobs = trace.inelastic is None and trace.time_limit_ns_J.max(initial=-1) < 0
+        self.recent_facts = [None] * (RECENT_FACTS if self.shares_between_jobs else 1)
         self.requests_PR = int64_array(trace.requests_PR)
         self.job_P = int64_array(trace.job_P)
         self.template_J = int64_array(trace.template_J)
@@ -68,7 +68,7 @@ cdef class PodInfoFactory:
         cdef Py_ssize_t job = self.job_P[pod], other_job = self.job_P[other]
         if memcmp(&self.requests_PR[pod, 0], &self.requests_PR[other, 0], self.requests_PR.shape[1] * sizeof(int64_t)):
             return False
-        if len(self.recent_facts) == 1 or self.gang_J[job] or self.gang_J[other_job]:
+        if not self.shares_between_jobs or self.gang_J[job] or self.gang_J[other_job]:
             # Share only within the job. If ``other`` is the higher index, it may be a spare Pod that has changed its job since then.
             return job == other_job and other <= pod
         return self.template_J[job] == self.template_J[other_job]

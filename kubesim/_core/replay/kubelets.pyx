@@ -74,10 +74,12 @@ cdef class DirectKubelets(PodHandler):
         cdef Attempt attempt
         self.powered_off.remove(self.store.log.node_numbers[name])
         for attempt in self.store.log.on_node(name):
-            if not attempt.is_seen_bound or (attempt.has_started and attempt.state_to_report != RUNNING):
-                continue  # the watch has not delivered the binding yet, or the Pod's exit is about to be reported
-            if attempt.has_started and self.progress.unit_P[self.progress.pod_P[attempt.pod].unit].work_ns != ENDLESS:
-                self.report(attempt, FAILED)  # a Pod with a duration is not restarted
+            is_exiting = attempt.has_started and attempt.state_to_report != RUNNING
+            if is_exiting or not attempt.is_seen_bound:  # its exit is about to be reported, or the watch has yet to deliver its binding
+                continue
+            has_duration = self.progress.unit_P[self.progress.pod_P[attempt.pod].unit].work_ns != ENDLESS
+            if attempt.has_started and has_duration:
+                self.report(attempt, FAILED)
             else:
                 self.start(attempt)
 

@@ -108,7 +108,8 @@ cdef class Progress(Actor):
         """Return the work left at speed 1 and the cost that is owed, but at most what is left of the time limit; or ENDLESS."""
         cdef Unit *entry = &self.unit_P[unit]
         cdef Position now = self.position(entry)
-        return within_limit(entry, &now, ENDLESS if entry.work_ns == ENDLESS else entry.work_ns - now.done_ns + now.owed_ns)
+        cdef int64_t left_ns = ENDLESS if entry.work_ns == ENDLESS else entry.work_ns - now.done_ns + now.owed_ns
+        return within_limit(entry, &now, left_ns)
 
     cpdef int64_t done_ns(self, Py_ssize_t unit) noexcept:
         """Return the work that is done and not lost."""
@@ -124,7 +125,8 @@ cdef class Progress(Actor):
         cdef Unit entry = self.unit_P[unit]
         self.catch_up(&entry)
         # If no work was done since the saved position, what is owed is a restart cost, which has been charged but not yet spent.
-        return max(entry.resume_ns - (entry.now.owed_ns if entry.now.done_ns == entry.saved.done_ns else 0), 0)
+        cdef int64_t unspent_ns = entry.now.owed_ns if entry.now.done_ns == entry.saved.done_ns else 0
+        return max(entry.resume_ns - unspent_ns, 0)
 
     cpdef int64_t time_left_ns(self, Py_ssize_t unit) noexcept:
         """Return how long a unit must still run at its present speed, or at speed 1 if it does not work; or ENDLESS."""
@@ -181,7 +183,8 @@ cdef class Progress(Actor):
         cdef Course course = Course(entry.work_ns, self.checkpoint_ns, self.checkpoint_cost_ns, 1)
         if entry.is_stalled:
             return ENDLESS, ENDLESS
-        return time_to_end(&entry.saved, &course), ENDLESS if entry.limit_ns == ENDLESS else entry.limit_ns - entry.saved.clock_ns
+        limit_left_ns = ENDLESS if entry.limit_ns == ENDLESS else entry.limit_ns - entry.saved.clock_ns
+        return time_to_end(&entry.saved, &course), limit_left_ns
 
     def time_to_save_ns(self, Py_ssize_t unit):
         """Return how long a unit must run from its saved position, at its present speed, until it ends or has written a checkpoint."""
@@ -189,8 +192,10 @@ cdef class Progress(Actor):
         cdef Course course = self.course(entry)
         self.catch_up(entry)
         cdef int64_t end_ns = within_limit(entry, &entry.saved, time_to_end(&entry.saved, &course))
+        if end_ns == ENDLESS:
+            return ENDLESS
         cdef int64_t work_ns = next_checkpoint_ns(&entry.saved, &course) - entry.saved.done_ns
-        return end_ns if end_ns == ENDLESS else min(end_ns, entry.saved.owed_ns + time_for(work_ns, course.speed) + course.cost_ns)
+        return min(end_ns, entry.saved.owed_ns + time_for(work_ns, course.speed) + course.cost_ns)
 
     def totals(self, int64_t ago_ns=0):
         """Return three arrays with an entry per Pod: how long its unit has run, how much of that went into costs, and how much was lost.
@@ -310,15 +315,11 @@ cdef class Progress(Actor):
         for pod in spare_pods:
             self.pod_P[pod].unit = unit
             self.pod_P[pod].attempt_count = self.pod_P[unit].attempt_count
-        # ``weighted_ns`` will weight the time so far by the new size. Correct it to the former size.
-        cdef double change = <double> (entry.size - size) / self.nominal_size_J[job]
-        self.correction_ns_JT[job, RUNNING_TOTAL] += change * (entry.now.clock_ns + entry.lost_ns)
-        self.correction_ns_JT[job, COST_TOTAL] += change * entry.now.paid_ns
-        self.correction_ns_JT[job, LOST_TOTAL] += change * entry.lost_ns
+        correct_totals(self, entry, size)
         cdef int64_t charged_ns = self.restart_cost_ns(unit)
         entry.size = self.size_view_J[job] = size
         if has_run(entry):  # it was charged for a restart at its former size
-            charge(entry, max(self.restart_cost_ns(unit) - charged_ns, -entry.now.owed_ns))
+            charge(entry, max(self.restart_cost_ns(unit) - charged_ns, -entry.now.owed_ns))  # a refund cannot exceed what it owes
         return 0
 
     def set_speed(self, Py_ssize_t unit, double speed):
@@ -365,9 +366,11 @@ cdef class Progress(Actor):
         ``working_ns_J`` sums the time in which at least one of them works. The clock is subtracted when such a period begins, and added
         when it ends: a period from 10 to 25 adds -10 + 25. During a period, a reader must add the present time.
         """
-        if self.working_count_J[job] == (change < 0):  # the count goes from 0 to 1, or from 1 to 0
-            self.working_ns_J[job] -= change * self.kernel.now_ns
+        if not self.working_count_J[job]:  # a period begins
+            self.working_ns_J[job] -= self.kernel.now_ns
         self.working_count_J[job] += change
+        if not self.working_count_J[job]:  # a period ends
+            self.working_ns_J[job] += self.kernel.now_ns
 
     cdef int pause(self, Py_ssize_t unit) except -1:
         """Record that a unit no longer works, and cancel its timer."""
@@ -405,6 +408,15 @@ cdef class Progress(Actor):
                 self.stop(pod)
                 self.containers.finish(pod, is_timed_out)
         return 0
+
+
+cdef void correct_totals(Progress progress, const Unit *unit, int64_t new_size) noexcept:
+    """Before a resize, make up for ``weighted_ns``, which will weight all of a unit's time so far by its new size."""
+    cdef double change = <double> (unit.size - new_size) / progress.nominal_size_J[unit.job]
+    cdef double *correction_ns_T = &progress.correction_ns_JT[unit.job, 0]
+    correction_ns_T[<int> RUNNING_TOTAL] += change * (unit.now.clock_ns + unit.lost_ns)
+    correction_ns_T[<int> COST_TOTAL] += change * unit.now.paid_ns
+    correction_ns_T[<int> LOST_TOTAL] += change * unit.lost_ns
 
 
 cdef inline bint has_run(const Unit *unit) noexcept:

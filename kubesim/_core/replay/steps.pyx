@@ -118,9 +118,10 @@ cdef class Steps:
             return self.again(step)
         cdef EventQueue kernel = self.kernel
         cdef int64_t time_ns = kernel.now_ns + delay_ns
-        # Take the shortcut if no other step is waiting, the run lasts until ``time_ns``, and the kernel has no event until then.
-        cdef bint is_last = self.is_running and is_empty(self.next_steps) and self.late_step is None and not kernel.stop_requested
-        if is_last and time_ns <= self.horizon_ns and (not kernel.heap_count or time_ns < kernel.heap[0].time_ns):
+        cdef bint is_last_step = self.is_running and is_empty(self.next_steps) and self.late_step is None
+        cdef bint run_goes_on = time_ns <= self.horizon_ns and not kernel.stop_requested
+        cdef bint precedes_all_events = not kernel.heap_count or time_ns < kernel.heap[0].time_ns
+        if is_last_step and run_goes_on and precedes_all_events:
             self.ahead_step = step
             self.ahead_ns = time_ns
         else:

@@ -16,7 +16,7 @@ from kubesim.api.gpus import GPU, MODEL_LABEL, SHARE_RESOURCE
 from kubesim.types import Object
 from kubesim.workload.nodes import CAPACITY, NODES_MAX, from_count
 from kubesim.workload.traces.tables import WHOLE_TABLE, Frame, Piece, Row, Warn, values
-from kubesim.workload.traces.trace import Trace, memory_text
+from kubesim.workload.traces.trace import Template, Trace, memory_text
 
 
 class ParsedJobs(NamedTuple):
@@ -54,20 +54,8 @@ def fitting_nodes(trace: Trace, warn: Warn) -> list[Object]:
     They are default nodes, enlarged to the largest request of each resource. There are 100, or one for each Pod of the largest gang.
     Each GPU model and each node selector that jobs ask for gets its own set of such nodes.
     """
-    capacity: dict[str, str] = {}
-    for resource, amount in zip(trace.resources, trace.requests_PR.max(axis=0).tolist()):
-        if resource == SHARE_RESOURCE:  # a node's shares are derived from its GPUs, so it needs at least one
-            capacity.setdefault(GPU, "1")
-        else:
-            text = quantity.from_milli(amount) if resource == "cpu" else str(amount)
-            capacity[resource] = max(CAPACITY.get(resource, "0"), text, key=quantity.value)
-    label_sets = {}
-    for template in trace.templates:
-        labels = dict(template.spec.get("nodeSelector", {}))
-        if affinity := template.spec.get("affinity"):  # as ``rows.pod_template`` writes it
-            (term,) = affinity["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]["nodeSelectorTerms"]
-            labels[MODEL_LABEL] = term["matchExpressions"][0]["values"][0]
-        label_sets[repr(labels)] = labels
+    capacity = _fitting_capacity(trace)
+    label_sets = {repr(labels): labels for labels in map(_required_labels, trace.templates)}  # without repeats
     # The initial value makes 100 the least number of nodes in a set.
     largest_gang = int(trace.size_J.max(where=trace.gang_J, initial=100))
     count = min(largest_gang, NODES_MAX // len(label_sets))
@@ -76,6 +64,26 @@ def fitting_nodes(trace: Trace, warn: Warn) -> list[Object]:
         nodes += from_count(count, {"metadata": {"labels": labels}, "status": {"capacity": capacity}}, first=len(nodes) + 1)
     warn(f"{trace.source}: size=fit makes {len(nodes):,} nodes with {capacity}; waits on the real nodes will differ")
     return nodes
+
+
+def _fitting_capacity(trace: Trace) -> dict[str, str]:
+    capacity: dict[str, str] = {}
+    for resource, amount in zip(trace.resources, trace.requests_PR.max(axis=0).tolist()):
+        if resource == SHARE_RESOURCE:  # a node's shares are derived from its GPUs, so it needs at least one
+            capacity.setdefault(GPU, "1")
+        else:
+            text = quantity.from_milli(amount) if resource == "cpu" else str(amount)
+            capacity[resource] = max(CAPACITY.get(resource, "0"), text, key=quantity.value)
+    return capacity
+
+
+def _required_labels(template: Template) -> dict[str, str]:
+    """Return labels with which a node matches the template's node selector and GPU model."""
+    labels = dict(template.spec.get("nodeSelector", {}))
+    if affinity := template.spec.get("affinity"):  # as ``rows.pod_template`` writes it
+        (term,) = affinity["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]["nodeSelectorTerms"]
+        labels[MODEL_LABEL] = term["matchExpressions"][0]["values"][0]
+    return labels
 
 
 def nodes_from_machines(frame: Frame, millicores: Any, memory_bytes: Any) -> list[Object]:

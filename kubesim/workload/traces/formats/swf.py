@@ -7,7 +7,6 @@ have kubesim's standard field names, such as "arrival" and "cpu".
 """
 
 import re
-from collections import Counter
 from collections.abc import Iterator
 
 import numpy as np
@@ -166,9 +165,8 @@ def _join_partial_runs(frame: Frame) -> None:
 
 def _nodes(content: Content, bytes_per_core: int, context: ReadContext) -> list[Object]:
     """Return nodes that together have the header's ``MaxProcs`` processors, or [] if the header gives no size."""
-    found = (re.search(rf";\s*{key}:\s*(\d{{1,9}})", content.start) for key in ("MaxProcs", "MaxNodes"))
-    cores, node_count = (int(match[1]) if match else 0 for match in found)
-    cores = cores or node_count
+    node_count = _header_number(content, "MaxNodes")
+    cores = _header_number(content, "MaxProcs") or node_count
     if not cores:
         return []
     # A job can use any processors, so how they are grouped into nodes does not affect its waiting time.
@@ -178,7 +176,15 @@ def _nodes(content: Content, bytes_per_core: int, context: ReadContext) -> list[
     if bytes_per_core and "memory" not in context.machine:
         context.warn(f"{content.name}: the log does not tell the nodes' memory, so it is no limit (set it with --machine memory=SIZE)")
     cores_per_node, remainder = divmod(cores, node_count)
-    sizes = Counter({cores_per_node + 1: remainder, cores_per_node: node_count - remainder})  # cores -> number of nodes
-    sizes = +sizes  # drops the zero counts
-    # A ``NodeSize`` is (cpu in millicores, memory in bytes).
-    return make_nodes({NodeSize(1000 * n, context.machine.get("memory", n * bytes_per_core)): sizes[n] for n in sizes}, content.name)
+    counts_by_cores = {cores_per_node + 1: remainder, cores_per_node: node_count - remainder}
+    sizes = {}
+    for node_cores, count in counts_by_cores.items():
+        memory_bytes = context.machine.get("memory", node_cores * bytes_per_core)
+        sizes[NodeSize(1000 * node_cores, memory_bytes)] = count
+    return make_nodes(sizes, content.name)
+
+
+def _header_number(content: Content, key: str) -> int:
+    """Return the number in a comment such as "; MaxProcs: 128", or 0 if there is none."""
+    match = re.search(rf";\s*{key}:\s*(\d{{1,9}})", content.start)
+    return int(match[1]) if match else 0

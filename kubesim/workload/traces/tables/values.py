@@ -130,15 +130,18 @@ def names(frame: Frame, field: str) -> list[str]:
     """Return the cells as object names."""
     found: list[str] = []
     for chunk in frame.cells[field].joined():
-        # Surround each name with dashes. An empty name, or a leading, trailing or double dash, then shows up as "--".
-        text = f"\0{chunk}\0".lower().replace("_", "-").replace(JOINER, "-\0-")
-        chunk_names = text[3:-3].split("-\0-")  # without the two outer separators
-        # ``translate`` deletes the valid characters, so anything that is left is invalid.
-        has_valid_characters = text.isascii() and not text.encode().translate(None, _NAME_BYTES)
-        if not (has_valid_characters and "--" not in text and max(map(len, chunk_names)) <= 63):
-            chunk_names = [
-                trace_cells.name(frame.row(row, {field: cell.strip()}), field, default=f"pod-{frame.rows_before + row + 1}")
-                for row, cell in enumerate(chunk.split(JOINER), len(found))
-            ]
-        found += chunk_names
+        found += _simple_names(chunk) or [
+            trace_cells.name(frame.row(row, {field: cell.strip()}), field, default=f"pod-{frame.rows_before + row + 1}")
+            for row, cell in enumerate(chunk.split(JOINER), len(found))
+        ]
     return found
+
+
+def _simple_names(chunk: str) -> list[str] | None:
+    """Return a chunk's cells in lower case and with dashes for underscores, if that makes each a valid name. Otherwise return None."""
+    # Surround each name with dashes. An empty name, or a leading, trailing or double dash, then shows up as "--".
+    text = f"\0{chunk}\0".lower().replace("_", "-").replace(JOINER, "-\0-")
+    chunk_names = text[3:-3].split("-\0-")  # without the two outer separators
+    # ``translate`` deletes the valid characters, so anything that is left is invalid.
+    has_valid_characters = text.isascii() and not text.encode().translate(None, _NAME_BYTES)
+    return chunk_names if has_valid_characters and "--" not in text and max(map(len, chunk_names)) <= 63 else None
