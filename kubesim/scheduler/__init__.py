@@ -55,8 +55,7 @@ from kubesim.scheduler.plugins.gang_scheduling import GangScheduling
 from kubesim.scheduler.plugins.gpu_devices import GpuDevices
 from kubesim.scheduler.runtime.explanation import Explanation
 from kubesim.scheduler.scheduler import WATCHED, Scheduler, watched_resources
-from kubesim.scheduler.state.node_table import NodeTable
-from kubesim.scheduler.state.pod_facts import PodInfo, without_node
+from kubesim.scheduler.state import NodeTable, PodInfo, without_node
 from kubesim.scheduler.trial import Trial, as_pending
 
 Decision = ScheduleResult  # its name up to 0.3.0

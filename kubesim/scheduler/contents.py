@@ -5,7 +5,9 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
+from kubesim._core.scheduler.cache import Cache
 from kubesim._core.scheduler.core import EngineCore
+from kubesim._core.scheduler.nominator import Nominator
 from kubesim._core.scheduler.reading import PodCopier
 from kubesim.api.plain import Interner
 from kubesim.api.release import Release
@@ -13,13 +15,7 @@ from kubesim.api.resizes import effective_pod_spec
 from kubesim.scheduler.placement.sampling import Sampler
 from kubesim.scheduler.runtime.framework import Framework
 from kubesim.scheduler.runtime.undo import UndoRecorder, reserve_again
-from kubesim.scheduler.state.cache import Cache
-from kubesim.scheduler.state.gangs import Gangs
-from kubesim.scheduler.state.node_table import NodeTable
-from kubesim.scheduler.state.nominator import Nominator
-from kubesim.scheduler.state.objects import RESOURCES, Objects
-from kubesim.scheduler.state.pod_facts import DEVICES, PodFacts, PodFactsCache, PodInfo
-from kubesim.scheduler.state.waiting_pods import WaitingPod, WaitingPods
+from kubesim.scheduler.state import DEVICES, RESOURCES, Gangs, NodeTable, Objects, PodFacts, PodFactsCache, PodInfo, WaitingPod, WaitingPods
 from kubesim.types import Object
 
 if TYPE_CHECKING:

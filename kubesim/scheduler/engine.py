@@ -50,9 +50,7 @@ from kubesim.scheduler.runtime.decision import (
 )
 from kubesim.scheduler.runtime.explanation import Explanation
 from kubesim.scheduler.runtime.framework import Framework
-from kubesim.scheduler.state.arrays import Bools
-from kubesim.scheduler.state.pod_facts import HOST_PORTS, STORAGE, PodInfo, without_node
-from kubesim.scheduler.state.waiting_pods import WaitingPod
+from kubesim.scheduler.state import HOST_PORTS, STORAGE, Bools, PodInfo, WaitingPod, without_node
 from kubesim.scheduler.trial import Trial
 from kubesim.types import Object
 

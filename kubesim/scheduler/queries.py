@@ -9,10 +9,15 @@ from kubesim.scheduler.runtime.cycle import SignatureStateCache
 from kubesim.scheduler.runtime.framework import Framework
 from kubesim.scheduler.runtime.node_verdicts import NodeVerdicts
 from kubesim.scheduler.runtime.profile_filters import passes
-from kubesim.scheduler.state.affinity_terms import REQUIRED_ANTI_AFFINITY, IncomingTerm, as_incoming_term, required_incoming_terms
-from kubesim.scheduler.state.arrays import Bools
-from kubesim.scheduler.state.pod_facts import PodInfo
-from kubesim.scheduler.state.pod_index import AffinityTerm
+from kubesim.scheduler.state import (
+    REQUIRED_ANTI_AFFINITY,
+    AffinityTerm,
+    Bools,
+    IncomingTerm,
+    PodInfo,
+    as_incoming_term,
+    required_incoming_terms,
+)
 from kubesim.types import ReadOnlyObject
 
 # If a plugin of a profile has one of these arguments, comparing all resource requests may not give the filters' result.

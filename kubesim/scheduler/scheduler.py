@@ -24,8 +24,7 @@ from kubesim.scheduler.framework.extender import Transport, no_transport
 from kubesim.scheduler.loop.changes import assigned_pod_changes, pending_pod_changes
 from kubesim.scheduler.loop.publisher import ApiPublisher
 from kubesim.scheduler.loop.scheduling_loop import SchedulingLoop
-from kubesim.scheduler.state.objects import SIGNATURE_RESOURCES, key_of
-from kubesim.scheduler.state.pod_facts import PodInfo, is_terminal
+from kubesim.scheduler.state import SIGNATURE_RESOURCES, PodInfo, is_terminal, key_of
 from kubesim.types import Object
 
 # The resources other than nodes and Pods that plugins read: the apiserver's name -> the short name that the engine uses.

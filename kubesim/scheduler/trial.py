@@ -11,7 +11,7 @@ from kubesim.api.gpus import DEVICES_ANNOTATION
 from kubesim.api.meta import annotations_of, with_annotations, with_field
 from kubesim.scheduler.framework.contract import Rejection
 from kubesim.scheduler.runtime.decision import IGNORED, UNSCHEDULABLE, ScheduleResult
-from kubesim.scheduler.state.pod_facts import PodInfo, without_node
+from kubesim.scheduler.state import PodInfo, without_node
 from kubesim.types import Object
 
 if TYPE_CHECKING:

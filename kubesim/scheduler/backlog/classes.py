@@ -19,11 +19,7 @@ from kubesim.api.selector_index import SelectorIndex
 from kubesim.scheduler.backlog.topology import TopologyFilter
 from kubesim.scheduler.framework.contract import Plugin, Scope
 from kubesim.scheduler.runtime.profile_filters import ProfileFilters, passes
-from kubesim.scheduler.state.arrays import Bools, Ints, grown
-from kubesim.scheduler.state.node_table import NodeTable
-from kubesim.scheduler.state.objects import claims_key
-from kubesim.scheduler.state.pod_facts import PodInfo
-from kubesim.scheduler.state.pod_index import AffinityTerm
+from kubesim.scheduler.state import AffinityTerm, Bools, Ints, NodeTable, PodInfo, claims_key, grown
 from kubesim.types import Object
 
 IDLE_CLASSES_MAX = 16  # a class without Pods is kept for reuse only while there are at most this many classes

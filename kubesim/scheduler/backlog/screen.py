@@ -25,9 +25,7 @@ from kubesim.scheduler.framework.contract import ASSIGNED_POD_DELETE, ASSIGNED_P
 from kubesim.scheduler.plugins.gpu_devices import GpuDevices
 from kubesim.scheduler.preemption.candidates import awaits_victims
 from kubesim.scheduler.runtime.profile_filters import ProfileFilters
-from kubesim.scheduler.state.arrays import Ints
-from kubesim.scheduler.state.objects import DEVICE_RESOURCES, key_of
-from kubesim.scheduler.state.pod_facts import DEVICES, POD_TERMS, SPREAD, PodInfo
+from kubesim.scheduler.state import DEVICE_RESOURCES, DEVICES, POD_TERMS, SPREAD, Ints, PodInfo, key_of
 from kubesim.types import Object
 
 # While at most this many Pods wait, all are retried after a node changes. This keeps their "0/N nodes are available" messages correct.

@@ -19,11 +19,18 @@ from kubesim._core.scheduler.changes import RowChanges
 from kubesim.api.selectors import Selector
 from kubesim.scheduler.framework.contract import Handle, Plugin
 from kubesim.scheduler.runtime.profile_filters import POD_AFFINITY, SPREAD, ProfileFilters, passes
-from kubesim.scheduler.state.affinity_terms import REQUIRED_ANTI_AFFINITY, required_incoming_terms
-from kubesim.scheduler.state.arrays import Bools, Ints, grown
-from kubesim.scheduler.state.pod_facts import PodInfo
-from kubesim.scheduler.state.pod_index import AffinityTerm
-from kubesim.scheduler.state.spread_constraints import HARD, Constraint, compile_constraints
+from kubesim.scheduler.state import (
+    HARD,
+    REQUIRED_ANTI_AFFINITY,
+    AffinityTerm,
+    Bools,
+    Constraint,
+    Ints,
+    PodInfo,
+    compile_constraints,
+    grown,
+    required_incoming_terms,
+)
 
 
 def _hard_spread_constraints(pod: PodInfo) -> tuple[Constraint, ...]:

@@ -19,7 +19,7 @@ from kubesim.scheduler.config.profile import DEFAULT_PLUGINS, SEEDED, PluginConf
 from kubesim.scheduler.framework.contract import Plugin
 from kubesim.scheduler.framework.extender import TIMEOUT_NS, Extender
 from kubesim.scheduler.plugins import registry
-from kubesim.scheduler.state.pod_facts import DEFAULT_SCHEDULER_NAME
+from kubesim.scheduler.state import DEFAULT_SCHEDULER_NAME
 from kubesim.types import ReadOnlyObject
 
 API_VERSION, KIND = "kubescheduler.config.k8s.io/v1", "KubeSchedulerConfiguration"

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from kubesim.api.release import DEFAULT_RELEASE, Release
 from kubesim.kernel.time import MINUTE, SECOND
-from kubesim.scheduler.state.pod_facts import DEFAULT_SCHEDULER_NAME
+from kubesim.scheduler.state import DEFAULT_SCHEDULER_NAME
 
 if TYPE_CHECKING:
     from kubesim.scheduler.framework.contract import Plugin

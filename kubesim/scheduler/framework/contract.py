@@ -23,16 +23,11 @@ from kubesim._core.scheduler.placement import FitKernel
 from kubesim._core.scheduler.scan import Step
 from kubesim.api.release import DEFAULT_RELEASE, Release
 from kubesim.apiserver.requests import Request
-from kubesim.scheduler.state.arrays import Ints, RowsOrAll
-from kubesim.scheduler.state.gangs import Gangs
-from kubesim.scheduler.state.objects import Objects
-from kubesim.scheduler.state.waiting_pods import WaitingPods
+from kubesim.scheduler.state import Gangs, Ints, Objects, RowsOrAll, WaitingPods
 
 if TYPE_CHECKING:
-    from kubesim.scheduler.state.domains import DomainCache
-    from kubesim.scheduler.state.node_table import NodeTable
-    from kubesim.scheduler.state.nominator import Nominator
-    from kubesim.scheduler.state.pod_facts import PodInfo
+    from kubesim._core.scheduler.nominator import Nominator
+    from kubesim.scheduler.state import DomainCache, NodeTable, PodInfo
 
 SCORE_MAX = 100
 UNSCHEDULABLE = "Unschedulable"

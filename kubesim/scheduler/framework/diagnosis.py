@@ -13,10 +13,10 @@ import numpy as np
 
 from kubesim._core.scheduler.verdicts import record_rejections
 from kubesim.scheduler.framework.contract import ERROR, UNRESOLVABLE, CycleError, Plugin, Rejection
-from kubesim.scheduler.state.arrays import Ints
+from kubesim.scheduler.state import Ints
 
 if TYPE_CHECKING:
-    from kubesim.scheduler.state.node_table import NodeTable
+    from kubesim.scheduler.state import NodeTable
 
 # Values of ``Diagnosis.filter_N`` other than a filter's index.
 FITS = -1  # the node passed all filters

@@ -29,8 +29,7 @@ from kubesim.scheduler.framework.contract import (
     Scope,
     Skip,
 )
-from kubesim.scheduler.state.arrays import Ints, RowsOrAll
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import Ints, PodInfo, RowsOrAll
 from kubesim.types import Object
 
 Transport = Callable[[str, Object, int], Any]  # (url, body, timeout_ns) -> the decoded response; raises OSError

@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 
 from kubesim.scheduler.framework.contract import ERROR, CycleError, Plugin, Rejection, Scope
-from kubesim.scheduler.state.arrays import Ints, RowsOrAll
+from kubesim.scheduler.state import Ints, RowsOrAll
 
 FILTER_ERRORS = {
     "DynamicResources": "not found",

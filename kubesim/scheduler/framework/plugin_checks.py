@@ -22,7 +22,7 @@ from kubesim.apiserver.requests import Request
 from kubesim.errors import PluginError
 from kubesim.scheduler.framework.contract import SCORE_MAX, Normalization, Plugin, PostFilterResult, Prepared, Rejection, Skip, Wait
 from kubesim.scheduler.framework.scalar_plugin import ScalarPlugin
-from kubesim.scheduler.state.arrays import Ints, RowsOrAll
+from kubesim.scheduler.state import Ints, RowsOrAll
 
 # Method name -> (the types that it may return, their description for the error message).
 RETURN_TYPES: dict[str, tuple[tuple[type, ...], str]] = {

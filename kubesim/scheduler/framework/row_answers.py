@@ -15,9 +15,7 @@ import numpy as np
 
 from kubesim.api.memo import evict_if_full
 from kubesim.scheduler.framework.contract import UNSIGNABLE, Plugin, Scope
-from kubesim.scheduler.state.arrays import Ints, RowsOrAll
-from kubesim.scheduler.state.node_table import NodeTable
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import Ints, NodeTable, PodInfo, RowsOrAll
 
 CACHED_ARRAYS_MAX = 256
 FULL_REFRESH_DIVISOR = 8  # if more than 1/8 of the rows changed, compute all rows again

@@ -30,9 +30,7 @@ from kubesim.scheduler.framework.contract import (
     always,
 )
 from kubesim.scheduler.framework.pod_reads import Reads, View
-from kubesim.scheduler.state.arrays import Ints, RowsOrAll
-from kubesim.scheduler.state.node_table import NodeTable
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import Ints, NodeTable, PodInfo, RowsOrAll
 from kubesim.types import Object
 
 EXTENSION_POINTS_OF = {  # a method name -> the extension points that a subclass enables by defining it

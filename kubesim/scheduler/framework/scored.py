@@ -11,8 +11,7 @@ import numpy as np
 
 from kubesim.scheduler.framework.contract import SCORE_MAX, Normalization, Plugin, Skip
 from kubesim.scheduler.framework.row_answers import RowResultCache
-from kubesim.scheduler.state.arrays import Ints
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import Ints, PodInfo
 
 
 def scores_of(plugin: Plugin, pod: PodInfo, feasible_rows: Ints, cache: RowResultCache | None = None) -> Ints | None:

@@ -14,16 +14,16 @@ from functools import partial
 from typing import Any, Protocol
 
 from kubesim._core.scheduler.failure import Failure
+from kubesim._core.scheduler.waiting import QueuedPod
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request, patch
 from kubesim.kernel.loop import PRIORITY_BACKGROUND, Kernel
 from kubesim.kernel.time import format_duration
 from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.framework.contract import ERROR, UNSCHEDULABLE, Rejection, Until
-from kubesim.scheduler.queue.queued_pod import QueuedPod
 from kubesim.scheduler.runtime.decision import refusal_message
 from kubesim.scheduler.runtime.framework import Framework
-from kubesim.scheduler.state.waiting_pods import WaitingPod
+from kubesim.scheduler.state import WaitingPod
 from kubesim.types import Object
 
 OnBound = Callable[[QueuedPod, str], object]  # (Pod, node name)

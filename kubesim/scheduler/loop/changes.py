@@ -17,7 +17,7 @@ from kubesim.scheduler.framework.contract import (
     POD_TOLERATION,
     ClusterEvent,
 )
-from kubesim.scheduler.state.requests import requests_of
+from kubesim.scheduler.state import requests_of
 from kubesim.types import Object
 
 

@@ -5,7 +5,7 @@ Upstream: pkg/scheduler/framework/preemption/executor.go (prepareCandidate, Pree
 
 from kubesim.apiserver.requests import Request, delete, patch
 from kubesim.kernel.time import format_time
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import PodInfo
 from kubesim.types import Object
 
 REASON = "PreemptionByScheduler"

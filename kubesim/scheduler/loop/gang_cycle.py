@@ -6,14 +6,14 @@ The Pods are placed tentatively inside a ``Trial``, which undoes its changes on 
 Upstream: pkg/scheduler/schedule_one_podgroup.go.
 """
 
+from kubesim._core.scheduler.waiting import QueuedPod
 from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.loop.gang_preemption import Nodes, preempt_for_group
 from kubesim.scheduler.plugins.default_preemption import DefaultPreemption
 from kubesim.scheduler.plugins.gang_scheduling import GangScheduling
 from kubesim.scheduler.preemption.candidates import Candidate
-from kubesim.scheduler.queue.queued_pod import QueuedPod
 from kubesim.scheduler.runtime.decision import FAILED, ScheduleResult, refusal_result
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import PodInfo
 from kubesim.scheduler.trial import Trial
 
 

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.preemption.candidates import awaits_victims
 from kubesim.scheduler.preemption.groups import GroupVictims
-from kubesim.scheduler.state.pod_facts import POD_TERMS, SPREAD, PodInfo
+from kubesim.scheduler.state import POD_TERMS, SPREAD, PodInfo
 from kubesim.scheduler.trial import Trial
 
 Nodes = dict[PodInfo, str]  # the node of each member that has one

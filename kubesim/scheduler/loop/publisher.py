@@ -16,7 +16,7 @@ from kubesim.client.events import SeriesRecorder
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import format_time
 from kubesim.scheduler.loop.eviction import clear_nomination_request, eviction_requests, preempted_message
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import PodInfo
 from kubesim.types import Object
 
 EVENT_MESSAGE_BYTES_MAX = 1024

@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterable, Sequence
 from kubesim._core.scheduler.batches import BatchRunner
 from kubesim._core.scheduler.failure import Failure
 from kubesim._core.scheduler.outcomes import Outcomes, Publisher
+from kubesim._core.scheduler.waiting import GONE, QueuedPod
 from kubesim.kernel.loop import Kernel
 from kubesim.scheduler.backlog import BacklogScreen
 from kubesim.scheduler.config.profile import SCREENED, SchedulerConfig
@@ -29,9 +30,8 @@ from kubesim.scheduler.loop.changes import node_changes
 from kubesim.scheduler.loop.gang_cycle import GangTrial, missing_member_count, priority_conflict
 from kubesim.scheduler.plugins.priority_sort import PrioritySort
 from kubesim.scheduler.queue.hints import Hints
-from kubesim.scheduler.queue.queued_pod import GONE, QueuedPod
 from kubesim.scheduler.queue.scheduling_queue import SchedulingQueue
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import PodInfo
 from kubesim.types import Object
 
 

@@ -32,8 +32,7 @@ from kubesim.scheduler.preemption.dry_runs import Preemption
 from kubesim.scheduler.runtime.decision import UNSCHEDULABLE, ScheduleResult
 from kubesim.scheduler.runtime.framework import Framework
 from kubesim.scheduler.runtime.node_verdicts import NODE_RULE_PLUGINS, FrozenVerdicts, NodeVerdicts
-from kubesim.scheduler.state.node_table import NodeTable
-from kubesim.scheduler.state.pod_facts import POD_TERMS, SPREAD, PodInfo
+from kubesim.scheduler.state import POD_TERMS, SPREAD, NodeTable, PodInfo
 
 # The reasons that a FailedScheduling message may list for GPUs and for preemption.
 REASONS = (NO_FREE_GPU.reasons[0], NO_VICTIMS.reasons[0], NOT_HELPFUL.reasons[0])

@@ -32,8 +32,7 @@ from kubesim.scheduler.preemption.nominations import Nominations
 from kubesim.scheduler.runtime.cycle import SignatureState, SignatureStateCache
 from kubesim.scheduler.runtime.decision import ScheduleResult
 from kubesim.scheduler.runtime.framework import Framework
-from kubesim.scheduler.state.arrays import Bools, Ints
-from kubesim.scheduler.state.pod_facts import DEVICES, HOST_PORTS, STORAGE, PodInfo
+from kubesim.scheduler.state import DEVICES, HOST_PORTS, STORAGE, Bools, Ints, PodInfo
 
 
 class Placer:

@@ -26,9 +26,7 @@ from kubesim.scheduler.plugins.node_resources_balanced_allocation import NodeRes
 from kubesim.scheduler.plugins.node_resources_fit import NodeResourcesFit
 from kubesim.scheduler.runtime.framework import Framework
 from kubesim.scheduler.runtime.node_verdicts import NODE_RULE_PLUGINS
-from kubesim.scheduler.state.arrays import grown
-from kubesim.scheduler.state.domains import DomainCache
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import DomainCache, PodInfo, grown
 
 # These are compared as exact types, because a subclass may override any method.
 FUSED_PLUGINS = (NodeResourcesFit, NodeResourcesBalancedAllocation)

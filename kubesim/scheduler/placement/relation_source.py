@@ -15,11 +15,18 @@ from kubesim.scheduler.plugins.image_locality import ImageLocality
 from kubesim.scheduler.plugins.inter_pod_affinity import InterPodAffinity
 from kubesim.scheduler.plugins.pod_topology_spread import HOSTNAME, PodTopologySpread
 from kubesim.scheduler.runtime.framework import Framework
-from kubesim.scheduler.state.affinity_terms import as_incoming_term
-from kubesim.scheduler.state.domains import DomainCache, eligible_N
-from kubesim.scheduler.state.pod_facts import PodInfo
-from kubesim.scheduler.state.pod_index import AffinityTerm, PodSelector, Requirements, namespace_set
-from kubesim.scheduler.state.spread_constraints import constraint_requirements, default_selector
+from kubesim.scheduler.state import (
+    AffinityTerm,
+    DomainCache,
+    PodInfo,
+    PodSelector,
+    Requirements,
+    as_incoming_term,
+    constraint_requirements,
+    default_selector,
+    eligible_N,
+    namespace_set,
+)
 
 RELATION_PLUGINS = (PodTopologySpread, InterPodAffinity, ImageLocality)  # exact types: a subclass may override any method
 P = TypeVar("P", bound=Plugin)

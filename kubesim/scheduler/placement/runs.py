@@ -7,7 +7,7 @@ plugin's *signature* of a Pod is the part of the Pod that the plugin reads, or `
 from collections.abc import Container, Sequence
 
 from kubesim.scheduler.framework.contract import UNSIGNABLE, Plugin
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import PodInfo
 
 
 def is_alike(custom: Sequence[Plugin], nominated: Container[str], first: PodInfo, other: PodInfo) -> bool:

@@ -13,8 +13,7 @@ from collections.abc import Mapping
 import numpy as np
 
 from kubesim._core.scheduler.steps import Sample
-from kubesim.scheduler.state.arrays import Ints
-from kubesim.scheduler.state.node_table import NodeTable
+from kubesim.scheduler.state import Ints, NodeTable
 
 ALL = 100  # the percentage that disables sampling
 FEASIBLE_NODES_MIN = 100  # a search looks for at least this many feasible nodes, so smaller clusters are not sampled

@@ -5,7 +5,7 @@ Upstream: plugins/defaultbinder/default_binder.go.
 
 from kubesim.apiserver.requests import Request, bind
 from kubesim.scheduler.framework.contract import Plugin
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import PodInfo
 
 
 class DefaultBinder(Plugin):

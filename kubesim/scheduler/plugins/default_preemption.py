@@ -13,6 +13,7 @@ from typing import Any
 import numpy as np
 
 from kubesim._core.scheduler.availability import AvailabilityCache
+from kubesim._core.scheduler.nominator import Nominator
 from kubesim._core.scheduler.reprieve import EvictablePodsCache
 from kubesim.scheduler.framework.contract import (
     ASSIGNED_POD_DELETE,
@@ -31,9 +32,7 @@ from kubesim.scheduler.preemption.candidates import NO_VICTIMS, DisruptionBudget
 from kubesim.scheduler.preemption.dry_runs import DryRuns, Preemption
 from kubesim.scheduler.preemption.extenders import ExtenderFailed, call_extenders, preempting_extenders
 from kubesim.scheduler.preemption.groups import GroupVictims
-from kubesim.scheduler.state.arrays import Ints
-from kubesim.scheduler.state.nominator import Nominator
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import Ints, PodInfo
 
 NOT_HELPFUL = Rejection(UNRESOLVABLE, ("Preemption is not helpful for scheduling",))
 PERCENTAGE_DEFAULT, ABSOLUTE_DEFAULT = 10, 100

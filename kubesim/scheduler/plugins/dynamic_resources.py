@@ -48,11 +48,19 @@ from kubesim.scheduler.framework.contract import (
     UntilPodUpdate,
     always,
 )
-from kubesim.scheduler.state.arrays import Bools, Ints, RowsOrAll
-from kubesim.scheduler.state.extended_resources import new_claim, requests_and_mappings
-from kubesim.scheduler.state.node_selector import compile_terms, term_matches, term_matches_rows
-from kubesim.scheduler.state.objects import claims_key
-from kubesim.scheduler.state.pod_facts import DEVICES, PodInfo
+from kubesim.scheduler.state import (
+    DEVICES,
+    Bools,
+    Ints,
+    PodInfo,
+    RowsOrAll,
+    claims_key,
+    compile_terms,
+    new_claim,
+    requests_and_mappings,
+    term_matches,
+    term_matches_rows,
+)
 from kubesim.types import Object
 
 if TYPE_CHECKING:

@@ -15,7 +15,7 @@ from typing import Any
 
 from kubesim.kernel.time import MINUTE
 from kubesim.scheduler.framework.contract import ASSIGNED_POD_ADD, ERROR, POD_ADD, ClusterEvent, Hint, Plugin, Rejection, Wait
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import PodInfo
 
 PERMIT_TIMEOUT_NS = 5 * MINUTE
 GROUPS = "podgroups"

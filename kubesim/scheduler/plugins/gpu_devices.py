@@ -20,9 +20,7 @@ from kubesim.api.gpus import GPU, WHOLE, devices_annotation, devices_of, share_o
 from kubesim.apiserver.requests import Request, bind
 from kubesim.scheduler.framework import contract
 from kubesim.scheduler.framework.contract import SKIP, ClusterEvent, Hint, Plugin, Prepared, Rejection, Scope, Skip
-from kubesim.scheduler.state.arrays import Ints, RowsOrAll
-from kubesim.scheduler.state.domains import DomainCache
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import DomainCache, Ints, PodInfo, RowsOrAll
 
 NO_FREE_GPU = Rejection(contract.UNSCHEDULABLE, ("node(s) had no GPU with enough free",))
 

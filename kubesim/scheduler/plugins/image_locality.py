@@ -16,9 +16,7 @@ import numpy as np
 from kubesim._core.scheduler.scan import Step
 from kubesim._core.scheduler.steps import ImageLocalityScore
 from kubesim.scheduler.framework.contract import SCORE_MAX, Handle, Plugin, Scope
-from kubesim.scheduler.state.arrays import Ints, RowsOrAll
-from kubesim.scheduler.state.domains import DomainCache
-from kubesim.scheduler.state.pod_facts import IMAGES, PodInfo
+from kubesim.scheduler.state import IMAGES, DomainCache, Ints, PodInfo, RowsOrAll
 
 MEBIBYTE = 1024 * 1024
 SUM_MIN = 23 * MEBIBYTE  # a sum of scaled image sizes up to this scores 0

@@ -41,17 +41,23 @@ from kubesim.scheduler.framework.contract import (
     Skip,
     always,
 )
-from kubesim.scheduler.state.affinity_terms import (
+from kubesim.scheduler.state import (
+    NO_LABELS,
+    POD_TERMS,
     PREFERRED_TERM,
     REQUIRED_AFFINITY,
     REQUIRED_ANTI_AFFINITY,
+    AffinityTerm,
+    Bools,
+    Ids,
     IncomingTerm,
+    Ints,
+    PodInfo,
+    PodQuery,
+    RowsOrAll,
     affinity_terms_of,
     as_incoming_term,
 )
-from kubesim.scheduler.state.arrays import Bools, Ids, Ints, RowsOrAll
-from kubesim.scheduler.state.pod_facts import NO_LABELS, POD_TERMS, PodInfo
-from kubesim.scheduler.state.pod_index import AffinityTerm, PodQuery
 from kubesim.types import ReadOnlyObject
 
 AFFINITY_UNMET, ANTI_AFFINITY_VIOLATED, EXISTING_ANTI_AFFINITY_VIOLATED = 1, 2, 3  # the filter's reason codes

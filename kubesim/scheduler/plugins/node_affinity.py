@@ -25,16 +25,20 @@ from kubesim.scheduler.framework.contract import (
     Rejection,
     Skip,
 )
-from kubesim.scheduler.state.arrays import Ints, RowsOrAll
-from kubesim.scheduler.state.node_rules import REQUIRED, Preferred, Required, preferred_of
-from kubesim.scheduler.state.node_selector import (
+from kubesim.scheduler.state import (
     NAME_FIELD,
+    REQUIRED,
+    Ints,
+    PodInfo,
+    Preferred,
+    Required,
+    RowsOrAll,
     Term,
     compile_terms,
+    preferred_of,
     term_matches,
     term_matches_rows,
 )
-from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.types import Object
 
 POD_MISMATCH, ADDED_MISMATCH = 1, 2  # the filter's reason codes

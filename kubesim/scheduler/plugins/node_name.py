@@ -11,8 +11,7 @@ from typing import Any
 import numpy as np
 
 from kubesim.scheduler.framework.contract import NODE_ADD, SKIP, UNRESOLVABLE, ClusterEvent, Hint, Plugin, Prepared, Rejection, Skip
-from kubesim.scheduler.state.arrays import Ints, RowsOrAll
-from kubesim.scheduler.state.pod_facts import NODE_NAME, PodInfo
+from kubesim.scheduler.state import NODE_NAME, Ints, PodInfo, RowsOrAll
 
 REJECTION = Rejection(UNRESOLVABLE, ("node(s) didn't match the requested node name",))
 

@@ -27,10 +27,7 @@ from kubesim.scheduler.framework.contract import (
     Skip,
     always,
 )
-from kubesim.scheduler.state.arrays import Ints, RowsOrAll
-from kubesim.scheduler.state.domains import DomainCache
-from kubesim.scheduler.state.node_columns import addresses_overlap
-from kubesim.scheduler.state.pod_facts import HOST_PORTS, PodInfo, PortKey, host_ports
+from kubesim.scheduler.state import HOST_PORTS, DomainCache, Ints, PodInfo, PortKey, RowsOrAll, addresses_overlap, host_ports
 from kubesim.types import Object
 
 REJECTION = Rejection(UNSCHEDULABLE, ("node(s) didn't have free ports for the requested pod ports",))

@@ -13,9 +13,7 @@ from typing import Any
 import numpy as np
 
 from kubesim.scheduler.framework.contract import SCORE_MAX, SKIP, Handle, Plugin, Scope, Skip
-from kubesim.scheduler.state.arrays import Ints, RowsOrAll
-from kubesim.scheduler.state.pod_facts import PodInfo
-from kubesim.scheduler.state.resource_columns import ResourceColumns, columns_for, usage_of_row, usage_of_rows, weighted_resources
+from kubesim.scheduler.state import Ints, PodInfo, ResourceColumns, RowsOrAll, columns_for, usage_of_row, usage_of_rows, weighted_resources
 
 
 class NodeResourcesBalancedAllocation(Plugin):

@@ -37,10 +37,19 @@ from kubesim.scheduler.framework.contract import (
     Skip,
     always,
 )
-from kubesim.scheduler.state.arrays import Ints, RowsOrAll
-from kubesim.scheduler.state.pod_facts import PodInfo
-from kubesim.scheduler.state.requests import PODS, amounts_of, requests_of
-from kubesim.scheduler.state.resource_columns import ResourceColumns, columns_for, usage_of_row, usage_of_rows, weighted_resources
+from kubesim.scheduler.state import (
+    PODS,
+    Ints,
+    PodInfo,
+    ResourceColumns,
+    RowsOrAll,
+    amounts_of,
+    columns_for,
+    requests_of,
+    usage_of_row,
+    usage_of_rows,
+    weighted_resources,
+)
 from kubesim.types import Object
 
 STRATEGIES = {"LeastAllocated": LEAST, "MostAllocated": MOST, "RequestedToCapacityRatio": RATIO}

@@ -25,9 +25,7 @@ from kubesim.scheduler.framework.contract import (
     Rejection,
     Skip,
 )
-from kubesim.scheduler.state.arrays import Ints, RowsOrAll
-from kubesim.scheduler.state.pod_facts import SPEC_CACHE_ENTRIES_MAX, PodInfo
-from kubesim.scheduler.state.toleration import UNSCHEDULABLE_TAINT, tolerated
+from kubesim.scheduler.state import SPEC_CACHE_ENTRIES_MAX, UNSCHEDULABLE_TAINT, Ints, PodInfo, RowsOrAll, tolerated
 from kubesim.types import Object
 
 REJECTION = Rejection(UNRESOLVABLE, ("node(s) were unschedulable",))

@@ -42,10 +42,7 @@ from kubesim.scheduler.plugins.volumes.claims import (
     not_found,
     uses_claim,
 )
-from kubesim.scheduler.state.arrays import Bools, Ints, RowsOrAll
-from kubesim.scheduler.state.domains import DomainCache
-from kubesim.scheduler.state.objects import NO_OBJECTS
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import NO_OBJECTS, Bools, DomainCache, Ints, PodInfo, RowsOrAll
 
 ATTACHMENT_DELETE = ClusterEvent("volumeattachments", "Delete")
 NO_LIMIT = 2**62

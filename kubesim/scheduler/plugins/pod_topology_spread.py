@@ -46,20 +46,26 @@ from kubesim.scheduler.framework.contract import (
     Skip,
 )
 from kubesim.scheduler.plugins.taint_toleration import REJECTING_EFFECTS, taints_of
-from kubesim.scheduler.state.arrays import Bools, Ids, Ints, RowsOrAll
-from kubesim.scheduler.state.domains import eligible_N, with_keys_N
-from kubesim.scheduler.state.pod_facts import SPREAD, PodInfo
-from kubesim.scheduler.state.pod_index import PodQuery, PodSelector
-from kubesim.scheduler.state.spread_constraints import (
+from kubesim.scheduler.state import (
     HARD,
     OWNERS,
     SOFT,
+    SPREAD,
     SYSTEM_DEFAULTS,
+    Bools,
     Constraint,
+    Ids,
+    Ints,
+    PodInfo,
+    PodQuery,
+    PodSelector,
+    RowsOrAll,
     compile_constraints,
     default_constraints,
+    eligible_N,
+    first_untolerated,
+    with_keys_N,
 )
-from kubesim.scheduler.state.toleration import first_untolerated
 
 SKEWED, UNLABELLED = 1, 2  # the filter's reason codes
 REJECTIONS = {

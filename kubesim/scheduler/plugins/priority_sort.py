@@ -6,7 +6,7 @@ Upstream: plugins/queuesort/priority_sort.go.
 from typing import Any
 
 from kubesim.scheduler.framework.contract import Plugin
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import PodInfo
 
 
 class PrioritySort(Plugin):

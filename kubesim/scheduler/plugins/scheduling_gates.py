@@ -6,7 +6,7 @@ Upstream: plugins/schedulinggates/scheduling_gates.go.
 from collections.abc import Mapping
 
 from kubesim.scheduler.framework.contract import POD_GATES_ELIMINATED, ClusterEvent, Hint, Plugin, always
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import PodInfo
 
 
 class SchedulingGates(Plugin):

@@ -26,12 +26,14 @@ from kubesim.scheduler.framework.contract import (
     Skip,
     always,
 )
-from kubesim.scheduler.state.arrays import Ints, RowsOrAll
-from kubesim.scheduler.state.pod_facts import SPEC_CACHE_ENTRIES_MAX, PodInfo
-from kubesim.scheduler.state.toleration import (
+from kubesim.scheduler.state import (
     NO_EXECUTE,
     NO_SCHEDULE,
     PREFER_NO_SCHEDULE,
+    SPEC_CACHE_ENTRIES_MAX,
+    Ints,
+    PodInfo,
+    RowsOrAll,
     Taint,
     Toleration,
     first_untolerated,

@@ -67,10 +67,7 @@ from kubesim.scheduler.plugins.volumes.claims import (
 )
 from kubesim.scheduler.plugins.volumes.scores import volume_scores
 from kubesim.scheduler.plugins.volumes.writes import VolumeWrites
-from kubesim.scheduler.state.arrays import Bools, Ints, RowsOrAll
-from kubesim.scheduler.state.domains import DomainCache
-from kubesim.scheduler.state.node_selector import requirements_match_rows
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import Bools, DomainCache, Ints, PodInfo, RowsOrAll, requirements_match_rows
 from kubesim.types import Object
 
 AFFINITY_CONFLICT, NO_VOLUME, NO_SPACE, VOLUME_MISSING = 1, 2, 4, 8  # the bits of the filter's reason code

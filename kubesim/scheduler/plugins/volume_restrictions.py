@@ -29,8 +29,7 @@ from kubesim.scheduler.framework.contract import (
     always,
 )
 from kubesim.scheduler.plugins.volumes.claims import READ_WRITE_ONCE_POD, StoragePlugin, claim_of, claim_uses, names_claim, not_found
-from kubesim.scheduler.state.arrays import Ints, RowsOrAll
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import Ints, PodInfo, RowsOrAll
 
 DISK_CONFLICT, CLAIM_IN_USE = 1, 2  # the filter's reason codes
 IN_USE_MESSAGE = "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod"

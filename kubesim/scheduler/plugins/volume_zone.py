@@ -40,10 +40,7 @@ from kubesim.scheduler.plugins.volumes.claims import (
     not_found,
     waits_for_consumer,
 )
-from kubesim.scheduler.state.arrays import Ints, RowsOrAll
-from kubesim.scheduler.state.domains import DomainCache
-from kubesim.scheduler.state.node_selector import Requirement, requirements_match_rows
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import DomainCache, Ints, PodInfo, Requirement, RowsOrAll, requirements_match_rows
 from kubesim.types import Object
 
 ZONE_REJECTION = Rejection(UNRESOLVABLE, ("node(s) had no available volume zone",))

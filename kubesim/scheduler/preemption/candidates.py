@@ -9,8 +9,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from kubesim.scheduler.framework.contract import Rejection
-from kubesim.scheduler.state.objects import Objects
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import Objects, PodInfo
 
 BUDGETS = "poddisruptionbudgets"
 PRIORITY_OFFSET = 2**31  # added to each priority, so that a victim with a negative priority cannot lower the sum

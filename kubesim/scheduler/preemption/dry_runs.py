@@ -20,6 +20,7 @@ from typing import Any
 import numpy as np
 
 from kubesim._core.scheduler.availability import AFTER_PREEMPTION
+from kubesim._core.scheduler.nominator import Nominator
 from kubesim._core.scheduler.placement import Demand
 from kubesim._core.scheduler.reprieve import EvictablePods, EvictablePodsCache, VictimSelector
 from kubesim.scheduler.framework.contract import ERROR, Rejection, Scope
@@ -27,10 +28,7 @@ from kubesim.scheduler.preemption.candidates import NO_VICTIMS, Candidate, Victi
 from kubesim.scheduler.preemption.groups import GroupVictims
 from kubesim.scheduler.preemption.node_check import NodeCheck, interfering_rows
 from kubesim.scheduler.runtime.cycle import SignatureState
-from kubesim.scheduler.state.affinity_terms import REQUIRED_AFFINITY
-from kubesim.scheduler.state.arrays import Bools, Ints
-from kubesim.scheduler.state.nominator import Nominator
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import REQUIRED_AFFINITY, Bools, Ints, PodInfo
 
 VIOLATIONS, VICTIM_COUNT, CRITERIA_COUNT = 0, 3, 5  # two indexes into ``Candidate.ranking_key``, and its length
 

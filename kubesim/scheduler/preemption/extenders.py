@@ -7,8 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from kubesim.scheduler.framework.extender import ExtenderPlugin
 from kubesim.scheduler.preemption.candidates import Candidate, importance
-from kubesim.scheduler.state.node_table import NodeTable
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import NodeTable, PodInfo
 from kubesim.types import Object
 
 

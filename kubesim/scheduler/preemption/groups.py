@@ -8,9 +8,7 @@ Upstream: pkg/scheduler/framework/preemption/{types,util}.go.
 from collections.abc import Callable, Iterable, Iterator
 
 from kubesim.scheduler.preemption.candidates import DisruptionBudgets, Victim
-from kubesim.scheduler.state.gangs import Gangs
-from kubesim.scheduler.state.objects import Objects
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import Gangs, Objects, PodInfo
 
 
 class GroupVictims:

@@ -13,13 +13,11 @@ from typing import Any
 
 import numpy as np
 
+from kubesim._core.scheduler.nominator import Nominator
 from kubesim.api.selectors import selector_of
 from kubesim.scheduler.framework.contract import Scope
 from kubesim.scheduler.runtime.cycle import SignatureState
-from kubesim.scheduler.state.affinity_terms import PREFERRED_TERM, REQUIRED_ANTI_AFFINITY
-from kubesim.scheduler.state.nominator import Nominator
-from kubesim.scheduler.state.pod_facts import PodInfo
-from kubesim.scheduler.state.spread_constraints import HARD, compile_constraints
+from kubesim.scheduler.state import HARD, PREFERRED_TERM, REQUIRED_ANTI_AFFINITY, PodInfo, compile_constraints
 
 VOLUME_FILTERS = ("VolumeRestrictions", "NodeVolumeLimits", "VolumeBinding", "VolumeZone")
 

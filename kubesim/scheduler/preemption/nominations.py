@@ -16,15 +16,13 @@ from typing import NamedTuple
 
 import numpy as np
 
+from kubesim._core.scheduler.nominator import Nominator
 from kubesim._core.scheduler.placement import Rows
 from kubesim.api.memo import evict_if_full
 from kubesim.scheduler.framework.diagnosis import EXCLUDED, Diagnosis
 from kubesim.scheduler.preemption.node_check import NodeCheck, interfering_rows
 from kubesim.scheduler.runtime.cycle import SignatureState
-from kubesim.scheduler.state.arrays import Floats, Ints
-from kubesim.scheduler.state.node_table import NodeTable
-from kubesim.scheduler.state.nominator import Nominator
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import Floats, Ints, NodeTable, PodInfo
 
 CACHED_PRIORITIES_MAX = 16
 

@@ -12,9 +12,7 @@ from functools import partial
 from kubesim._core.scheduler.hints import HintGroups
 from kubesim.scheduler.framework.contract import ClusterEvent, Hint
 from kubesim.scheduler.plugins.volumes.claims import OWN_CLAIM_HINTS, claim_keys
-from kubesim.scheduler.state.objects import key_of
-from kubesim.scheduler.state.pod_facts import DEVICES, PodFacts
-from kubesim.scheduler.state.pod_index import GroupKey
+from kubesim.scheduler.state import DEVICES, GroupKey, PodFacts, key_of
 
 Hints = Mapping[str, Mapping[ClusterEvent, list[tuple[str, Hint]]]]  # scheduler name -> event -> (plugin, hint)
 # The key of a group of similar Pods: (parsed Pod spec, the plugins that rejected them, (namespace, labels, is terminating), uid).

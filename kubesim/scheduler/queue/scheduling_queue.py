@@ -24,10 +24,10 @@ from typing import Any
 
 from kubesim._core.scheduler.backlog import Backlog
 from kubesim._core.scheduler.queue import Queue
+from kubesim._core.scheduler.waiting import ACTIVE, BACKOFF, ERROR_BACKOFF, GATED, IN_FLIGHT, WAITING, Cohort
 from kubesim.scheduler.config.profile import SchedulerConfig
 from kubesim.scheduler.queue.hints import Hints, hint_groups
-from kubesim.scheduler.queue.queued_pod import ACTIVE, BACKOFF, ERROR_BACKOFF, GATED, IN_FLIGHT, WAITING, Cohort
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import PodInfo
 
 Gate = Callable[[PodInfo], tuple[str, str] | None]  # runs PreEnqueue: (plugin name, message) if the Pod is gated
 SortKey = Callable[[PodInfo, int], Any]  # (Pod, when it was queued) -> its sort key; the smallest is popped first

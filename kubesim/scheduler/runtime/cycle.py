@@ -23,8 +23,7 @@ from kubesim.scheduler.framework.contract import UNRESOLVABLE, UNSIGNABLE, Cycle
 from kubesim.scheduler.framework.diagnosis import FITS, Diagnosis
 from kubesim.scheduler.framework.scored import scores_of
 from kubesim.scheduler.runtime.framework import Framework
-from kubesim.scheduler.state.arrays import Ints
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import Ints, PodInfo
 
 STATES_MAX = 128
 CHANGED_ROWS_SHARE = 64  # if more than 1/64 of the rows changed, diagnose all rows again

@@ -9,7 +9,7 @@ from typing import Any
 from kubesim.scheduler.framework.contract import ERROR, PostFilterResult, Rejection
 from kubesim.scheduler.framework.diagnosis import Diagnosis, fit_message, histogram_of
 from kubesim.scheduler.runtime.cycle import SignatureState
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import PodInfo
 
 SCHEDULED, UNSCHEDULABLE, GATED, IGNORED, WAITING = "scheduled", "unschedulable", "gated", "ignored", "waiting"
 FAILED = "error"  # the cycle failed without deciding whether the Pod fits; it is retried after back-off

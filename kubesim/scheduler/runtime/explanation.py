@@ -13,7 +13,7 @@ import numpy as np
 
 from kubesim.scheduler.framework.contract import Rejection
 from kubesim.scheduler.runtime.cycle import SignatureState
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import PodInfo
 
 if TYPE_CHECKING:
     from kubesim.report import Report, Section

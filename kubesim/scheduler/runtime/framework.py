@@ -38,7 +38,7 @@ from kubesim.scheduler.plugins import registry
 from kubesim.scheduler.plugins.default_binder import DefaultBinder
 from kubesim.scheduler.plugins.gpu_devices import GpuDevices
 from kubesim.scheduler.runtime.node_verdicts import NodeVerdictCache
-from kubesim.scheduler.state.pod_facts import DEVICES, IMAGES, NODE_NAME, POD_TERMS, SPREAD, PodInfo
+from kubesim.scheduler.state import DEVICES, IMAGES, NODE_NAME, POD_TERMS, SPREAD, PodInfo
 
 SCORE_WEIGHT_MAX = 2**31 - 1
 PERMIT_TIMEOUT_NS_MAX = 15 * MINUTE

@@ -23,9 +23,7 @@ from kubesim.scheduler.framework.contract import Normalization, Plugin, Prepared
 from kubesim.scheduler.plugins.node_affinity import NodeAffinity
 from kubesim.scheduler.plugins.node_unschedulable import NodeUnschedulable
 from kubesim.scheduler.plugins.taint_toleration import TaintToleration
-from kubesim.scheduler.state.arrays import Bools, Ints
-from kubesim.scheduler.state.node_table import NodeTable
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import Bools, Ints, NodeTable, PodInfo
 
 NODE_RULE_PLUGINS = (NodeUnschedulable, TaintToleration, NodeAffinity)  # exact types: a subclass may override any method
 CACHED_RULE_SETS_MAX = 256

@@ -14,8 +14,7 @@ from kubesim.scheduler.plugins import registry
 from kubesim.scheduler.plugins.dynamic_resources import DynamicResources
 from kubesim.scheduler.plugins.node_resources_fit import NodeResourcesFit
 from kubesim.scheduler.runtime.framework import Framework
-from kubesim.scheduler.state.arrays import Bools, Ints
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import Bools, Ints, PodInfo
 
 FIT, PREEMPTION = "NodeResourcesFit", "DefaultPreemption"
 GPU_DEVICES = "GpuDevices"  # kubesim's plugin that assigns individual GPUs to Pods

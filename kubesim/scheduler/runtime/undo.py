@@ -7,12 +7,10 @@ rollback makes those calls in reverse order. A ``PodInfo`` is the scheduler's re
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from kubesim._core.scheduler.cache import Cache
+from kubesim._core.scheduler.nominator import Nominator
 from kubesim.scheduler.runtime.framework import Framework
-from kubesim.scheduler.state.cache import Cache
-from kubesim.scheduler.state.gangs import Gangs
-from kubesim.scheduler.state.nominator import Nominator
-from kubesim.scheduler.state.objects import Objects, key_of
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import Gangs, Objects, PodInfo, key_of
 from kubesim.types import Object
 
 

@@ -26,8 +26,7 @@ from kubesim.scheduler.preemption.candidates import Candidate
 from kubesim.scheduler.queue.scheduling_queue import SchedulingQueue
 from kubesim.scheduler.scenarios.checks import POD_LISTS, pod_problems, problems
 from kubesim.scheduler.scenarios.volumes import ScenarioVolumes
-from kubesim.scheduler.state.objects import NAMESPACE_LABEL
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import NAMESPACE_LABEL, PodInfo
 from kubesim.types import Object
 
 # A scenario's ``preemption`` mode: only report the victims; also nominate the Pod; or also remove the victims and retry the Pod.

@@ -8,8 +8,7 @@ provisioner. A ``row`` is a node's index in the scheduler's node table.
 from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.plugins.volume_binding import VolumeBinding
 from kubesim.scheduler.plugins.volumes.claims import BIND_COMPLETED, class_name_of, class_of
-from kubesim.scheduler.state.objects import Objects
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state import Objects, PodInfo
 from kubesim.types import Object
 
 INITIAL_RESOURCE_VERSION = 1000

@@ -18,6 +18,7 @@ from contextlib import contextmanager
 import numpy as np
 from numpy.typing import NDArray
 
+from kubesim._core.scheduler.changes import ChangeLog
 from kubesim._core.scheduler.counts import Counts
 from kubesim._core.scheduler.gpus import GpuColumns
 from kubesim._core.scheduler.placement import Demand, Rows
@@ -30,7 +31,6 @@ from kubesim.api.memo import evict_if_full
 from kubesim.api.resources import node_amounts
 from kubesim.scheduler.state.affinity_terms import NO_TERMS
 from kubesim.scheduler.state.arrays import Bools, Ints, RowsOrAll, Scalar, grown
-from kubesim.scheduler.state.change_log import ChangeLog
 from kubesim.scheduler.state.intern import Interner
 from kubesim.scheduler.state.node_columns import ClaimTable, ImageTable, LabelColumn, LabelColumns, PortTable
 from kubesim.scheduler.state.pod_facts import PodFacts, PodInfo

@@ -13,13 +13,11 @@ from typing import Any
 
 import numpy as np
 
+from kubesim._core.scheduler.changes import ChangeLog
 from kubesim.api.memo import evict_if_full
 from kubesim.scheduler.plugins.devices.allocation import Allocator, devices_in_use
 from kubesim.scheduler.plugins.devices.slices import DeviceError, Pool, allocation_results, pools_of
-from kubesim.scheduler.state.arrays import Ints
-from kubesim.scheduler.state.change_log import ChangeLog
-from kubesim.scheduler.state.node_table import NodeTable
-from kubesim.scheduler.state.objects import DEVICE_RESOURCES, Objects, claims_key, key_of
+from kubesim.scheduler.state import DEVICE_RESOURCES, Ints, NodeTable, Objects, claims_key, key_of
 from kubesim.types import Object
 
 SUB_REQUESTS_MAX = 8

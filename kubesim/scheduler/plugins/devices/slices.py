@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from kubesim.api import cel
 from kubesim.api.cel.values import Quantity
-from kubesim.scheduler.state.node_selector import compile_terms, term_matches
+from kubesim.scheduler.state import compile_terms, term_matches
 from kubesim.types import Object, ReadOnlyObject
 
 NO_LABELS: Mapping[str, str] = {}

@@ -12,9 +12,18 @@ from typing import Any, NamedTuple
 from kubesim.api import quantity, selectors
 from kubesim.api.meta import annotations_of, is_terminating, labels_of, owner_references_of, phase_of
 from kubesim.scheduler.framework.contract import UNSIGNABLE, Plugin, Scope
-from kubesim.scheduler.state.node_selector import Requirement, Term, compile_labels, compile_term, compile_terms, requirements_match
-from kubesim.scheduler.state.objects import Objects, key_of
-from kubesim.scheduler.state.pod_facts import STORAGE, PodInfo
+from kubesim.scheduler.state import (
+    STORAGE,
+    Objects,
+    PodInfo,
+    Requirement,
+    Term,
+    compile_labels,
+    compile_term,
+    compile_terms,
+    key_of,
+    requirements_match,
+)
 from kubesim.types import Object
 
 Reach = tuple[Term, ...]  # the nodes that match any of these terms

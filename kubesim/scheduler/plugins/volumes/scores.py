@@ -12,8 +12,7 @@ import numpy as np
 
 from kubesim.api import quantity
 from kubesim.scheduler.plugins.volumes import claims
-from kubesim.scheduler.state.arrays import Bools, Ints
-from kubesim.scheduler.state.objects import Objects
+from kubesim.scheduler.state import Bools, Ints, Objects
 from kubesim.types import Object
 
 REQUESTED, CAPACITY = 0, 1

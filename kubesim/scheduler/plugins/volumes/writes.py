@@ -14,7 +14,7 @@ from kubesim.apiserver.requests import update
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.framework.contract import ERROR, Rejection, Steps, Until
 from kubesim.scheduler.plugins.volumes.claims import SELECTED_NODE, is_bound, node_matches
-from kubesim.scheduler.state.objects import Objects
+from kubesim.scheduler.state import Objects
 from kubesim.types import Object
 
 BOUND_BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"
