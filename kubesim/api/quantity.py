@@ -178,3 +178,11 @@ def from_milli(amount: int, format_: str = DECIMAL) -> str:
 def from_value(amount: int, format_: str = DECIMAL) -> str:
     """Format a whole number as a quantity: 1073741824 becomes "1Gi" in the format BINARY."""
     return format_quantity(amount * NANO, format_)
+
+
+def scaled_value(amount: int | str | None, total: int, round_up: bool = True) -> int:
+    """Resolve an integer, or a percentage of ``total`` such as ``"25%"``. None is 0. Upstream: GetScaledValueFromIntOrPercent."""
+    if isinstance(amount, str):
+        hundredths = int(amount.removesuffix("%")) * total
+        return -(-hundredths // 100) if round_up else hundredths // 100
+    return int(amount or 0)

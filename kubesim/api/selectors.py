@@ -434,3 +434,24 @@ def compile_fields(terms: tuple[FieldRequirement, ...], getters: Mapping[str, Ca
         ((getter, value, equal),) = checks
         return (lambda obj: getter(obj) == value) if equal else (lambda obj: getter(obj) != value)
     return lambda obj: all((getter(obj) == value) is equal for getter, value, equal in checks)
+
+
+class NodeSelector:
+    """The ``nodeSelectorTerms`` of a required node affinity. A node matches if one term does; an empty term matches no node."""
+
+    def __init__(self, terms: Iterable[Mapping[str, Any]]) -> None:
+        self._terms = [
+            (Selector(tuple(map(node_requirement, term.get("matchExpressions") or ()))), term.get("matchFields") or ())
+            for term in terms
+            if term.get("matchExpressions") or term.get("matchFields")
+        ]
+
+    def matches(self, labels: Labels, name: str) -> bool:
+        """Whether the node with these labels and this name is selected."""
+        return any(selector.matches(labels) and all(_matches_field(each, name) for each in fields) for selector, fields in self._terms)
+
+
+def _matches_field(requirement: Mapping[str, Any], name: str) -> bool:
+    """Whether a node's name satisfies an entry of ``matchFields``, whose operator is In or NotIn."""
+    is_listed = requirement.get("key") == "metadata.name" and name in (requirement.get("values") or ())
+    return is_listed if requirement["operator"] == "In" else not is_listed

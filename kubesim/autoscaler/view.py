@@ -95,8 +95,7 @@ class View(ViewBase):
 
     def phase(self, node: Node) -> int:
         """Return a node's phase, such as READY or UPCOMING."""
-        phase: int = self.columns.phase_N.item(node.row)
-        return phase
+        return self.columns.phase_N.item(node.row)
 
     # ---- nodes ---------------------------------------------------------------------------------------------------------------
 

@@ -95,8 +95,7 @@ class HAClient:
 
     def get(self, resource: str, namespace: str, name: str) -> Object:
         """Read one object. Raises ApiError 404."""
-        obj: Object = self.call(Request("get", resource, namespace, name))
-        return obj
+        return self.call(Request("get", resource, namespace, name))
 
     def peek(self, resource: str, namespace: str, name: str) -> Object | None:
         """Return an object as it is stored in etcd, or None."""

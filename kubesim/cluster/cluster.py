@@ -307,8 +307,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         if self._can_read_store(resource.name):
             return copy(stored_objects(self.apiserver, resource, *self._intern([namespace, label_selector])))
         options = {"labelSelector": label_selector} if label_selector else {}
-        items: list[Object] = self._call("list", kind, namespace, options=options)["items"]
-        return items
+        return self._call("list", kind, namespace, options=options)["items"]
 
     def _can_read_store(self, resource: str) -> bool:
         """Return whether a read may bypass the apiserver and go directly to the store.

@@ -25,8 +25,4 @@ def all_controllers(for_clients: bool = False, for_cloud: bool = False) -> list[
 
     ``for_clients`` adds those whose output only external clients read; ``for_cloud`` adds the cloud provider's controllers.
     """
-    controllers: list[Controller] = [factory() for factory in _factories(for_clients, for_cloud)]
-    names = [controller.name for controller in controllers]
-    if len(set(names)) < len(names):
-        raise ValueError(f"two controllers have one name: {names}")
-    return controllers
+    return [factory() for factory in _factories(for_clients, for_cloud)]

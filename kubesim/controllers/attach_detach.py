@@ -19,11 +19,12 @@ from kubesim.api.errors import ApiError
 from kubesim.api.meta import is_terminating, key_of, phase_of
 from kubesim.api.storage_driver import DRIVERS
 from kubesim.apiserver.requests import Request, create, delete, patch
-from kubesim.client.informer import IndexFunction, only_while_any, reads_fields, requires_spec_field
+from kubesim.client.informer import only_while_any, reads_fields, requires_spec_field
 from kubesim.controllers.contract import (
     DONE,
     Action,
     ControllerBase,
+    Indexes,
     Mapper,
     RecordEvent,
     RequestBatch,
@@ -142,7 +143,7 @@ class AttachDetachController(ControllerBase):
         DRIVERS: enqueue_nothing,
         "nodes": node_to_attachments,
     }
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {
+    indexes: Mapping[str, Indexes] = {
         "pods": {"claim": claims_of_pod, "volumes-on-node": node_needing_volumes},
         ATTACHMENTS: {"node": node_of_attachment, "volume": volume_of_attachment},
     }

@@ -7,9 +7,16 @@ Upstream: pkg/controller/certificates/approver/sarapprove.go.
 """
 
 from kubesim.apiserver.requests import update
-from kubesim.controllers.certificate_requests import KUBELET_CLIENT, REQUESTS, CertificateController, has_condition, kubelet_csr_error
+from kubesim.controllers.certificate_requests import (
+    KUBELET_CLIENT,
+    REQUESTS,
+    CertificateController,
+    has_condition,
+    kubelet_csr_error,
+    status_with,
+)
 from kubesim.controllers.contract import DONE, Result, View
-from kubesim.kernel.time import format_time, parse_time
+from kubesim.kernel.time import parse_time
 
 
 class CertificateApprover(CertificateController):
@@ -38,10 +45,7 @@ class CertificateApprover(CertificateController):
         for subresource, description in candidates:
             if self.authority.allows(spec, subresource):
                 message = f"Auto approving {description} after SubjectAccessReview."
-                now = format_time(now_ns)
-                condition = {"type": "Approved", "status": "True", "reason": "AutoApproved", "message": message}
-                condition |= {"lastUpdateTime": now, "lastTransitionTime": now}
-                approved = {**request, "status": {**status, "conditions": [*(status.get("conditions") or ()), condition]}}
+                approved = {**request, "status": status_with(request, "Approved", "AutoApproved", message, now_ns)}
                 return Result([update(REQUESTS, approved, "approval")])
         # The user may get the permission later. Waiting for as long as the CSR is old doubles the delay, without keeping the cluster busy.
         shortest_ns, longest_ns = self.back_off_ns

@@ -9,8 +9,9 @@ Upstream: pkg/apis/certificates/helpers.go, pkg/controller/certificates/certific
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 
+from kubesim.api.conditions import conditions_of
 from kubesim.controllers.contract import ControllerBase, Mapper, enqueue_own_key
-from kubesim.kernel.time import MILLISECOND, SECOND
+from kubesim.kernel.time import MILLISECOND, SECOND, format_time
 from kubesim.types import Object
 
 REQUESTS = "certificatesigningrequests.certificates.k8s.io"
@@ -65,8 +66,15 @@ def set_authority(controllers: Iterable[Any], authority: CertificateAuthority) -
 
 def has_condition(request: Object, type_: str) -> bool:
     """Whether a CSR has the given condition: Approved, Denied or Failed."""
-    conditions = (request.get("status") or {}).get("conditions") or ()
+    conditions = conditions_of(request)
     return any(each["type"] == type_ and each.get("status", "True") != "False" for each in conditions)
+
+
+def status_with(request: Object, type_: str, reason: str, message: str, now_ns: int) -> Object:
+    """Return the status of a request with one more true condition."""
+    now = format_time(now_ns)
+    condition = {"type": type_, "status": "True", "reason": reason, "message": message, "lastUpdateTime": now, "lastTransitionTime": now}
+    return {**(request.get("status") or {}), "conditions": [*conditions_of(request), condition]}
 
 
 def kubelet_csr_error(subject: CsrSubject, usages: Collection[str], purpose: str) -> str:

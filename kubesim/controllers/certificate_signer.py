@@ -18,9 +18,10 @@ from kubesim.controllers.certificate_requests import (
     CsrSubject,
     has_condition,
     kubelet_csr_error,
+    status_with,
 )
 from kubesim.controllers.contract import DONE, Result, View
-from kubesim.kernel.time import DAY, MINUTE, SECOND, format_time
+from kubesim.kernel.time import DAY, MINUTE, SECOND
 from kubesim.types import Object
 
 DURATION_NS_MAX = 365 * DAY
@@ -47,10 +48,7 @@ class CertificateSigner(CertificateController):
         except ValueError:
             return DONE  # the CSR cannot be parsed; upstream would retry it forever
         if problem:
-            now = format_time(now_ns)
-            failed_condition = {"type": "Failed", "status": "True", "reason": "SignerValidationFailure", "message": problem}
-            failed_condition |= {"lastUpdateTime": now, "lastTransitionTime": now}
-            new_status = {**status, "conditions": [*status["conditions"], failed_condition]}
+            new_status = status_with(request, "Failed", "SignerValidationFailure", problem, now_ns)
         else:
             seconds = spec.get("expirationSeconds")
             duration_ns = DURATION_NS_MAX if seconds is None else min(max(seconds * SECOND, DURATION_NS_MIN), DURATION_NS_MAX)

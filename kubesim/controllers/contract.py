@@ -21,6 +21,7 @@ from kubesim.types import Object
 Derived = TypeVar("Derived")
 
 Mapper = Callable[["View", Object | None, Object | None], Iterable[str]]  # (view, old, new) -> keys to reconcile
+Indexes = Mapping[str, IndexFunction]  # the indexes of one resource, by name
 
 
 class RecordEvent(NamedTuple):
@@ -120,7 +121,7 @@ class Controller(Protocol):
     component: str  # the source of its Events; if empty, ``name`` is used
     resource: str  # the resource whose keys it reconciles: "replicasets.apps"
     watches: Mapping[str, Mapper]  # watched resource -> the mapper for its events
-    indexes: Mapping[str, Mapping[str, IndexFunction]]  # resource -> name -> function, for view.indexed
+    indexes: Mapping[str, Indexes]  # resource -> name -> function, for view.indexed
     derived_views: Sequence[Callable[[Any], Any]]  # derived views (see ``View.derived``) that must see an event before the mappers do
     delete_only_watches: frozenset[str]  # watched resources whose mapper gets delete events only
     batched_watches: Mapping[str, Mapper]  # like ``watches``, but keys are batched and enqueued ``batch_period_ns`` later
@@ -145,7 +146,7 @@ class ControllerBase:
     is_for_cloud = False  # runs only with a cloud provider, as in cloud-controller-manager
     component = ""  # the source of its Events, where upstream's differs from the controller name
 
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {}
+    indexes: Mapping[str, Indexes] = {}
     derived_views: Sequence[Callable[[Any], Any]] = ()
     delete_only_watches: frozenset[str] = frozenset()
     batched_watches: Mapping[str, Mapper] = {}

@@ -8,9 +8,8 @@ from collections.abc import Iterable, Mapping
 from kubesim.api.csi import ATTACHMENTS
 from kubesim.api.storage_driver import DRIVERS, storage_driver
 from kubesim.apiserver.requests import update
-from kubesim.client.informer import IndexFunction
 from kubesim.controllers.attach_detach import volume_of_attachment
-from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View
+from kubesim.controllers.contract import DONE, ControllerBase, Indexes, Mapper, Result, View
 from kubesim.controllers.volume import VOLUMES
 from kubesim.controllers.volume.drivers import PendingOperations
 from kubesim.kernel.time import format_time
@@ -41,7 +40,7 @@ class CsiAttacher(ControllerBase):
     resource = ATTACHMENTS
     activated_by = (resource,)  # the controller gets no events until a VolumeAttachment exists
     watches: Mapping[str, Mapper] = {ATTACHMENTS: enqueue_if_unattached, DRIVERS: driver_to_attachments, VOLUMES: volume_to_attachments}
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {ATTACHMENTS: {"volume": volume_of_attachment}}
+    indexes: Mapping[str, Indexes] = {ATTACHMENTS: {"volume": volume_of_attachment}}
 
     def __init__(self) -> None:
         self._operations = PendingOperations()  # times the attach operations that are in progress

@@ -21,7 +21,7 @@ from kubesim.apiserver.requests import create, delete, update
 from kubesim.client.informer import reads_fields
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RequestBatch, Result, View, enqueue_nothing
 from kubesim.controllers.volume import CLASSES, PROVISIONED_BY, VOLUMES
-from kubesim.controllers.volume.drivers import ProvisionedStorage, TopologySegments
+from kubesim.controllers.volume.drivers import ProvisionedStorage, TopologySegments, tracks_capacity
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
 
@@ -32,7 +32,7 @@ UNLIMITED_BYTES = 2**62
 
 def driver_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a CSIDriver that has or had ``storageCapacity`` enabled."""
-    tracked = [each for each in (old, new) if each is not None and (each.get("spec") or {}).get("storageCapacity")]
+    tracked = [each for each in (old, new) if each is not None and tracks_capacity(each)]
     return (tracked[0]["metadata"]["name"],) if tracked else ()
 
 
@@ -42,7 +42,7 @@ def volume_to_driver(view: View, old: Object | None, new: Object | None) -> Iter
     volume = new or old
     name = annotations_of(volume or {"metadata": {}}).get(PROVISIONED_BY, "")
     driver = view.get(DRIVERS, name)
-    return (name,) if driver is not None and (driver.get("spec") or {}).get("storageCapacity") else ()
+    return (name,) if tracks_capacity(driver) else ()
 
 
 def class_to_driver(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
@@ -54,7 +54,7 @@ def class_to_driver(view: View, old: Object | None, new: Object | None) -> Itera
 @reads_fields("metadata.labels")
 def node_to_drivers(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the capacity-tracking drivers that have a topology key."""
-    tracked = [each for each in view.list(DRIVERS) if (each.get("spec") or {}).get("storageCapacity")]
+    tracked = [each for each in view.list(DRIVERS) if tracks_capacity(each)]
     return [each["metadata"]["name"] for each in tracked if storage_driver(each).topology_key]
 
 
@@ -104,7 +104,7 @@ def _with_capacity(capacity: Object, free_bytes: int) -> Object:
 def _desired_capacities(name: str, view: View) -> Sequence[Object]:
     """Return the CSIStorageCapacity objects that the named driver should have."""
     csi_driver = view.get(DRIVERS, name)
-    if csi_driver is None or not (csi_driver.get("spec") or {}).get("storageCapacity"):
+    if not tracks_capacity(csi_driver):
         return ()
     driver, provisioned = storage_driver(csi_driver), view.derived(ProvisionedStorage)
     capacities = []

@@ -16,7 +16,7 @@ from zlib import crc32
 
 from kubesim.api import quantity
 from kubesim.api.errors import ApiError
-from kubesim.api.meta import annotations_of, is_terminating, key_of, labels_of, phase_of
+from kubesim.api.meta import annotations_of, is_terminating, key_of, labels_of, phase_of, with_metadata
 from kubesim.api.storage_driver import (
     CAPACITIES,
     CSI_NODES,
@@ -28,8 +28,19 @@ from kubesim.api.storage_driver import (
     storage_driver,
 )
 from kubesim.apiserver.requests import create, delete, update
-from kubesim.client.informer import IndexFunction, reads_fields
-from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_nothing
+from kubesim.client.informer import reads_fields
+from kubesim.controllers.contract import (
+    DONE,
+    Action,
+    ControllerBase,
+    Indexes,
+    Mapper,
+    RecordEvent,
+    RequestBatch,
+    Result,
+    View,
+    enqueue_nothing,
+)
 from kubesim.controllers.volume import (
     CLAIMS,
     CLASSES,
@@ -42,7 +53,7 @@ from kubesim.controllers.volume import (
     size_of,
     waits_for_consumer,
 )
-from kubesim.controllers.volume.drivers import PendingOperations, ProvisionedStorage, TopologySegments, segments_of
+from kubesim.controllers.volume.drivers import PendingOperations, ProvisionedStorage, TopologySegments, segments_of, tracks_capacity
 from kubesim.controllers.volume.snapshots import SNAPSHOTS, snapshot_of
 from kubesim.types import Object
 
@@ -77,6 +88,11 @@ def class_segments_of(capacity: Object) -> list[str]:
     return [f"{capacity['storageClassName']} {segment}" for segment in segments] if TOTAL in annotations_of(capacity) else []
 
 
+def _claim_keys(view: View, index: str, value: str) -> list[str]:
+    """Return the work queue keys of the PVCs that an index files under ``value``."""
+    return [f"{CLAIM_KEY_PREFIX}{key}" for key in view.indexed(CLAIMS, index, value)]
+
+
 def claim_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a PVC that awaits provisioning, or else the pending clones of that PVC."""
     if new is None:
@@ -84,14 +100,14 @@ def claim_to_keys(view: View, old: Object | None, new: Object | None) -> Iterabl
     key = key_of(new)
     if provisioner_of(new):
         return (f"{CLAIM_KEY_PREFIX}{key}",)
-    return [f"{CLAIM_KEY_PREFIX}{clone_key}" for clone_key in view.indexed(CLAIMS, "source", f"PersistentVolumeClaim {key}")]
+    return _claim_keys(view, "source", f"PersistentVolumeClaim {key}")
 
 
 def volume_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a released volume. When a volume is deleted, enqueue its driver's pending PVCs, which may now fit."""
     if new is None:
         driver = annotations_of(old or {"metadata": {}}).get(PROVISIONED_BY, "")
-        return [f"{CLAIM_KEY_PREFIX}{key}" for key in view.indexed(CLAIMS, "provisioner", driver)]
+        return _claim_keys(view, "provisioner", driver)
     if phase_of(new) != "Released" or PROVISIONED_BY not in annotations_of(new):
         return ()
     return (f"{VOLUME_KEY_PREFIX}{new['metadata']['name']}",)
@@ -99,14 +115,14 @@ def volume_to_key(view: View, old: Object | None, new: Object | None) -> Iterabl
 
 def driver_to_claims(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a driver's pending PVCs when its CSIDriver changes."""
-    return [f"{CLAIM_KEY_PREFIX}{key}" for key in view.indexed(CLAIMS, "provisioner", new["metadata"]["name"])] if new is not None else ()
+    return _claim_keys(view, "provisioner", new["metadata"]["name"]) if new is not None else ()
 
 
 def snapshot_to_claims(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the pending PVCs whose data source is this snapshot."""
     if new is None:
         return ()
-    return [f"{CLAIM_KEY_PREFIX}{key}" for key in view.indexed(CLAIMS, "source", f"VolumeSnapshot {key_of(new)}")]
+    return _claim_keys(view, "source", f"VolumeSnapshot {key_of(new)}")
 
 
 class CsiProvisioner(ControllerBase):
@@ -124,7 +140,7 @@ class CsiProvisioner(ControllerBase):
         CSI_NODES: enqueue_nothing,
         CAPACITIES: enqueue_nothing,
     }
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {
+    indexes: Mapping[str, Indexes] = {
         CLAIMS: {"provisioner": provisioner_of, "source": source_of},
         CAPACITIES: {"class-and-segment": class_segments_of},
     }
@@ -220,11 +236,11 @@ def _on_provisioning_failure(claim: Object, storage_class: Object, failure: Cann
     """Record ProvisioningFailed. If a capacity-tracking driver is full, also clear the selected node so that the Pod is rescheduled."""
     text = f'failed to provision volume with StorageClass "{storage_class["metadata"]["name"]}": {failure}'
     event = RecordEvent(claim, "Warning", "ProvisioningFailed", text)
-    driver = view.get(DRIVERS, storage_class["provisioner"]) or {}
-    if not (failure.is_full and SELECTED_NODE in annotations_of(claim) and (driver.get("spec") or {}).get("storageCapacity")):
+    driver = view.get(DRIVERS, storage_class["provisioner"])
+    if not (failure.is_full and SELECTED_NODE in annotations_of(claim) and tracks_capacity(driver)):
         return [event]
     annotations = {key: text for key, text in annotations_of(claim).items() if key != SELECTED_NODE}
-    return [event, update(CLAIMS, {**claim, "metadata": {**claim["metadata"], "annotations": annotations}})]
+    return [event, update(CLAIMS, with_metadata(claim, annotations=annotations))]
 
 
 def _choose_segment(claim: Object, storage_class: Object, driver: StorageDriver, view: View) -> str:

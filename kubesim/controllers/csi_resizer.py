@@ -13,13 +13,14 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from kubesim.api import quantity
 from kubesim.api.csi import csi_volume
-from kubesim.api.meta import key_of, phase_of
+from kubesim.api.meta import with_field
 from kubesim.api.storage_driver import DRIVERS, StorageDriver, storage_driver
 from kubesim.apiserver.requests import update
 from kubesim.client.informer import reads_fields
+from kubesim.controllers import persistentvolume_expander
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_nothing
 from kubesim.controllers.persistentvolume_expander import capacity_bytes_of
-from kubesim.controllers.volume import CLAIMS, VOLUMES, is_bound_to, size_of
+from kubesim.controllers.volume import CLAIMS, VOLUMES, is_bound_to, size_of, volume_of
 from kubesim.controllers.volume.drivers import PendingOperations, ProvisionedStorage, topology_segment_of
 from kubesim.kernel.time import format_time
 from kubesim.types import Object
@@ -32,9 +33,7 @@ NODE_RESIZE_STATUSES = ("NodeResizePending", "NodeResizeInProgress")
 @reads_fields("spec.resources", "status.allocatedResourceStatuses")
 def enqueue_if_expanding(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a bound PVC that requests more than its capacity."""
-    if new is None or phase_of(new) != "Bound" or size_of(new) <= capacity_bytes_of(new):
-        return ()
-    return (key_of(new),)
+    return persistentvolume_expander.enqueue_if_expanding(view, old, new)
 
 
 def driver_to_claims(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
@@ -58,7 +57,7 @@ class CsiResizer(ControllerBase):
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Take the next step of an expansion: mark the PVC as resizing, wait for the driver's resize time, then grow the volume or fail."""
         claim = view.get(CLAIMS, key)
-        volume = None if claim is None else view.get(VOLUMES, claim["spec"].get("volumeName") or "")
+        volume = volume_of(claim, view)
         csi_source = None if volume is None else csi_volume(volume["spec"])
         if (
             claim is None
@@ -119,7 +118,7 @@ def _expand_volume(claim: Object, volume: Object, requested_size: str, now_ns: i
 
     if quantity.compare(volume["spec"]["capacity"]["storage"], requested_size) >= 0:
         return update_claim_status(volume)
-    grown_volume = {**volume, "spec": {**volume["spec"], "capacity": {**volume["spec"]["capacity"], "storage": requested_size}}}
+    grown_volume = with_field(volume, ("spec", "capacity", "storage"), requested_size)
     return [RequestBatch([update(VOLUMES, grown_volume)], on_success=update_claim_status)]
 
 

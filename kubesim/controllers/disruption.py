@@ -9,18 +9,19 @@ for each such Pod, with the uid of the Pod's controller.
 Upstream: pkg/controller/disruption/disruption.go. Not modelled: the clean-up of stale DisruptionTarget conditions.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any
+from collections.abc import Iterable, Mapping, Sequence
 
 from kubesim.api.conditions import set_condition
 from kubesim.api.crd import paths
 from kubesim.api.meta import controller_of, generation_of, is_terminating, key_of
+from kubesim.api.quantity import scaled_value
 from kubesim.api.selectors import as_go_prints
 from kubesim.apiserver.requests import update
 from kubesim.client.informer import triggered_by
 from kubesim.controllers.budget_members import BUDGETS, BudgetMembers, Members
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, Result, View, enqueue_nothing, enqueue_own_key
 from kubesim.controllers.discovery import SCALABLE_RESOURCES, Discovery
+from kubesim.controllers.ownership import cached_pods
 from kubesim.controllers.view import BUDGET_MEMBERS
 from kubesim.kernel.time import MINUTE, format_time, parse_time
 from kubesim.types import Object
@@ -51,7 +52,7 @@ class DisruptionController(ControllerBase):
         "pods": pod_to_budget,
         **dict.fromkeys(SCALABLE_RESOURCES.values(), enqueue_nothing),  # only cached: as upstream, a change of scale alone triggers no sync
     }
-    derived_views: Sequence[Callable[[Any], Any]] = (BudgetMembers, Discovery)  # indexes that see each event before ``watches``
+    derived_views = (BudgetMembers, Discovery)  # indexes that see each event before ``watches``
     rate_limited_resources = frozenset((BUDGETS,))  # the controller's updates of these are rate-limited
 
     def __init__(self, dumped_counts: Mapping[str, int] | None = None) -> None:
@@ -81,7 +82,7 @@ class DisruptionController(ControllerBase):
         namespace = budget["metadata"]["namespace"]
         eviction_times = (budget.get("status") or {}).get("disruptedPods") or {}  # Pod name -> eviction time
         evicted_keys = [pod_key for name in eviction_times if (pod_key := f"{namespace}/{name}") in members.owners]
-        disrupted, overdue_pods, recheck_ns = _prune_disrupted_pods(eviction_times, _cached_pods(evicted_keys, view), now_ns)
+        disrupted, overdue_pods, recheck_ns = _prune_disrupted_pods(eviction_times, cached_pods(view, evicted_keys), now_ns)
         budget_name = f"{namespace}/{namespace}"  # upstream names the namespace twice
         for pod in overdue_pods:
             events.append(RecordEvent(pod, "Warning", "NotDeleted", f"Pod was expected by PDB {budget_name} to be deleted but it wasn't"))
@@ -102,10 +103,6 @@ def _warn_multiple_budgets(pod_key: str, view: View) -> Result:
     return Result([RecordEvent(pod, "Warning", "MultiplePodDisruptionBudgets", text)])
 
 
-def _cached_pods(keys: Iterable[str], view: View) -> list[Object]:
-    return [pod for key in keys if (pod := view.get("pods", key)) is not None]
-
-
 def expected_pod_counts(budget: Object, members: Members, view: View, fallback: int = 0) -> tuple[int, int, list[str], str]:
     """Return (expected Pods, desired healthy Pods, names of unmanaged Pods, error or "").
 
@@ -117,21 +114,14 @@ def expected_pod_counts(budget: Object, members: Members, view: View, fallback: 
         return len(members.owners), min_available, [], ""
     if max_unavailable is None and min_available is None:
         return 0, 0, [], ""
-    one_pod_per_owner = _cached_pods((next(iter(keys)) for keys in members.by_owner.values()), view)
+    one_pod_per_owner = cached_pods(view, (next(iter(keys)) for keys in members.by_owner.values()))
     expected, unmanaged, error = expected_scale(one_pod_per_owner, view)
     if error and not fallback:
         return 0, 0, [], error
     expected = fallback if error else expected
     if max_unavailable is not None:
-        return expected, max(expected - _resolve_int_or_percent(max_unavailable, expected), 0), unmanaged, ""
-    return expected, _resolve_int_or_percent(min_available, expected), unmanaged, ""
-
-
-def _resolve_int_or_percent(value: Any, total: int) -> int:
-    """Resolve an IntOrString: return an int unchanged, or a percentage of ``total`` rounded up."""
-    if isinstance(value, int):
-        return value
-    return -(-int(value.rstrip("%")) * total // 100)
+        return expected, max(expected - scaled_value(max_unavailable, expected), 0), unmanaged, ""
+    return expected, scaled_value(min_available, expected), unmanaged, ""
 
 
 def expected_scale(pods: Sequence[Object], view: View) -> tuple[int, list[str], str]:

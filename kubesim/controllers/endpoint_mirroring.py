@@ -9,12 +9,12 @@ Upstream: pkg/controller/endpointslicemirroring (endpointslicemirroring_controll
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from kubesim.api.meta import controller_reference, is_terminating, key_of, labels_of
+from kubesim.api.meta import annotations_of, controller_reference, is_terminating, key_of, labels_of
 from kubesim.apiserver.requests import Request, create, delete, update
-from kubesim.client.informer import IndexFunction, reads_fields
-from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RequestBatch, Result, View, enqueue_own_key
-from kubesim.controllers.endpoint_slice import TRIGGER_TIME
-from kubesim.controllers.endpoints import Port, port_hash
+from kubesim.client.informer import reads_fields
+from kubesim.controllers.contract import DONE, ControllerBase, Indexes, Mapper, RequestBatch, Result, View, enqueue_own_key
+from kubesim.controllers.endpoint_slice import TRIGGER_TIME, ports_value
+from kubesim.controllers.endpoints import Port, address_key, port_hash
 from kubesim.controllers.service_endpoints import MANAGED_BY, SERVICE_LABEL, SLICES
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
@@ -55,7 +55,7 @@ class MirroringController(ControllerBase):
     name = "endpointslice-mirroring-controller"
     resource = RESOURCE
     watches: Mapping[str, Mapper] = {RESOURCE: endpoints_to_key, "services": enqueue_own_key, SLICES: slice_to_endpoints}
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {SLICES: {"mirrored": mirrored_endpoints_key}}
+    indexes: Mapping[str, Indexes] = {SLICES: {"mirrored": mirrored_endpoints_key}}
     rate_limited_resources = frozenset((SLICES,))  # this controller's updates of these resources are rate-limited
     back_off_ns = (SECOND, 100 * SECOND)
 
@@ -92,10 +92,7 @@ class MirroringController(ControllerBase):
 
 def is_to_be_mirrored(endpoints: Object) -> bool:
     """Whether to mirror these Endpoints: not a leader election lock, and not labelled skip-mirror."""
-    metadata = endpoints["metadata"]
-    if LEADER_ANNOTATION in (metadata.get("annotations") or ()):
-        return False
-    return (metadata.get("labels") or {}).get(SKIP_LABEL) != "true"
+    return LEADER_ANNOTATION not in annotations_of(endpoints) and labels_of(endpoints).get(SKIP_LABEL) != "true"
 
 
 def desired_endpoints(endpoints: Object) -> dict[SliceGroup, list[Object]]:
@@ -118,7 +115,7 @@ def _repack_subsets(subsets: Iterable[Object]) -> Iterable[tuple[tuple[Port, ...
             states = by_port.setdefault(port_key, {})
             for field, ready in (("addresses", True), ("notReadyAddresses", False)):
                 for address in subset.get(field) or ():
-                    key = (address["ip"], (address.get("targetRef") or {}).get("uid", ""))
+                    key = address_key(address)
                     addresses.setdefault(key, address)
                     states[key] = ready and states.get(key, True)
     ports_by_addresses: dict[tuple[tuple[tuple[str, str], bool], ...], list[Port]] = {}
@@ -147,27 +144,20 @@ def _group_of(slice_: Object) -> SliceGroup:
 def _build_slice(endpoints: Object, metadata: Object, group: SliceGroup, slice_endpoints: Sequence[Object]) -> Object:
     """Build a mirrored slice. ``metadata`` is that of an existing slice, or the generateName and namespace of a new one."""
     address_type, port_keys = group
-    source_metadata = endpoints["metadata"]
-    labels = {key: value for key, value in (source_metadata.get("labels") or {}).items() if key not in (MANAGED_BY, SERVICE_LABEL)}
-    annotations = {
-        key: value for key, value in (source_metadata.get("annotations") or {}).items() if key not in (TRIGGER_TIME, LAST_APPLIED)
-    }
-    new_metadata = {**metadata, "labels": {**labels, MANAGED_BY: MANAGER, SERVICE_LABEL: source_metadata["name"]}}
+    labels = {key: value for key, value in labels_of(endpoints).items() if key not in (MANAGED_BY, SERVICE_LABEL)}
+    annotations = {key: value for key, value in annotations_of(endpoints).items() if key not in (TRIGGER_TIME, LAST_APPLIED)}
+    new_metadata = {**metadata, "labels": {**labels, MANAGED_BY: MANAGER, SERVICE_LABEL: endpoints["metadata"]["name"]}}
     new_metadata.pop("annotations", None)
     if annotations:
         new_metadata["annotations"] = annotations
     new_metadata["ownerReferences"] = [controller_reference(endpoints)]
-    ports = [
-        {"name": name, "protocol": protocol, "port": number, **({"appProtocol": app_protocol} if app_protocol else {})}
-        for name, protocol, number, app_protocol in port_keys
-    ]
     return {
         "kind": "EndpointSlice",
         "apiVersion": "discovery.k8s.io/v1",
         "metadata": new_metadata,
         "addressType": address_type,
         "endpoints": list(slice_endpoints),
-        "ports": ports or None,
+        "ports": ports_value(port_keys),
     }
 
 

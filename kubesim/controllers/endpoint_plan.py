@@ -22,11 +22,13 @@ from kubesim.types import Object
 
 ENDPOINTS_MAX = 100
 
+NewSlice = tuple[PortsKey, list[Object]]  # the ports and the endpoints of a slice to create
+
 
 class Plan(NamedTuple):
     """The slices to create, as (ports, endpoints); to update, as (slice key, ports, endpoints); and to delete, by key."""
 
-    create: list[tuple[PortsKey, list[Object]]]
+    create: list[NewSlice]
     update: list[tuple[str, PortsKey, list[Object]]]
     delete: list[str]
 
@@ -44,7 +46,7 @@ def plan(family: FamilyEndpoints, orphaned_slices: frozenset[str] = frozenset())
         if desired_endpoint is not None and not _can_update_in_place(family, pod_key, orphaned_slices):
             added.setdefault(desired_endpoint.ports, []).append(desired_endpoint.value)
     changed_slices = {key: slice_endpoints for key, slice_endpoints in contents.items() if key not in delete}
-    create: list[tuple[PortsKey, list[Object]]] = []
+    create: list[NewSlice] = []
     for ports, endpoints in added.items():
         create += _distribute_endpoints(family, ports, endpoints, changed_slices, delete)
     update = [(key, family.slice_ports[key], slice_endpoints) for key, slice_endpoints in changed_slices.items()]
@@ -98,7 +100,7 @@ def _is_obsolete(family: FamilyEndpoints, slice_key: str, content: list[Object] 
 
 def _distribute_endpoints(
     family: FamilyEndpoints, ports: PortsKey, endpoints: list[Object], changed_slices: dict[str, list[Object]], delete: list[str]
-) -> list[tuple[PortsKey, list[Object]]]:
+) -> list[NewSlice]:
     """Distribute new endpoints over slices, and return the slices to create.
 
     Endpoints go first into ``changed_slices``, which are updated anyway, then into one other slice that can take the whole remainder.
@@ -109,7 +111,7 @@ def _distribute_endpoints(
             count = min(ENDPOINTS_MAX - len(content), len(endpoints) - position)
             content += endpoints[position : position + max(count, 0)]
             position += max(count, 0)
-    created: list[tuple[PortsKey, list[Object]]] = []
+    created: list[NewSlice] = []
     while position < len(endpoints):
         batch = endpoints[position : position + ENDPOINTS_MAX]
         slice_with_space = _slice_to_fill(family, ports, len(batch), changed_slices, delete) if len(batch) < ENDPOINTS_MAX else None

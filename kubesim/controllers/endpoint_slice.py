@@ -7,10 +7,9 @@ Not modelled: topology hints based on each zone's CPU (the topology-mode annotat
 Upstream: pkg/controller/endpointslice/endpointslice_controller.go, endpointslice/reconciler.go, trigger_time_tracker.go.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from operator import itemgetter
-from typing import Any
 
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.meta import controller_reference, is_terminating, labels_of, owner_references_of
@@ -40,7 +39,7 @@ _uid_of = itemgetter("uid")
 
 
 @triggered_by(SERVICE_ENDPOINTS)
-def to_services(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+def enqueue_affected_services(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the Services that the event affected, as recorded by the ``ServiceEndpoints`` index."""
     # The index handles each event first. The decorator skips this function for events that affect no Service.
     return view.derived(ServiceEndpoints).affected_keys
@@ -51,8 +50,8 @@ class EndpointSliceController(ControllerBase):
 
     name = "endpointslice-controller"
     resource = "services"
-    watches: Mapping[str, Mapper] = {"services": to_services, "pods": to_services, SLICES: to_services, "nodes": to_services}
-    derived_views: Sequence[Callable[[Any], Any]] = (ServiceEndpoints,)
+    watches: Mapping[str, Mapper] = dict.fromkeys(("services", "pods", SLICES, "nodes"), enqueue_affected_services)
+    derived_views = (ServiceEndpoints,)
     rate_limited_resources = frozenset((SLICES,))
     back_off_ns = (SECOND, 1000 * SECOND)
 

@@ -10,21 +10,18 @@ Upstream: pkg/controller/endpoint/endpoints_controller.go, pkg/api/v1/endpoints/
 """
 
 from bisect import bisect_left, insort
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from hashlib import md5
 from itertools import chain
-from typing import Any
 
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.meta import is_terminating, key_of
 from kubesim.apiserver.requests import create, delete, update
-from kubesim.client.informer import triggered_by
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View
-from kubesim.controllers.endpoint_slice import HEADLESS_LABEL, TRIGGER_TIME
+from kubesim.controllers.endpoint_slice import HEADLESS_LABEL, TRIGGER_TIME, enqueue_affected_services
 from kubesim.controllers.owned_pods import ready_condition
 from kubesim.controllers.service_endpoints import Endpoint, PortsKey, ServiceEndpoints, ServiceState
-from kubesim.controllers.view import SERVICE_ENDPOINTS
 from kubesim.types import Object
 
 RESOURCE = "endpoints"
@@ -34,12 +31,6 @@ MANAGED_BY, MANAGER = "endpoints.kubernetes.io/managed-by", "endpoint-controller
 Port = tuple[str, str, int, str]  # name, protocol, port, appProtocol
 AddressesByPorts = dict[PortsKey, tuple[list[Object], list[Object]]]  # ports -> (ready addresses, not-ready addresses)
 READY, NOT_READY = 0, 1  # the indexes in that pair; the bool ``is_not_ready`` is used as such an index too
-
-
-@triggered_by(SERVICE_ENDPOINTS)  # called only for the events that the ``ServiceEndpoints`` index has flagged
-def enqueue_affected_services(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """Enqueue the Services that the event affected, as recorded by the ``ServiceEndpoints`` index."""
-    return view.derived(ServiceEndpoints).affected_keys
 
 
 def endpoints_to_service(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
@@ -62,7 +53,7 @@ class EndpointsController(ControllerBase):
         "nodes": enqueue_affected_services,
         RESOURCE: endpoints_to_service,
     }
-    derived_views: Sequence[Callable[[Any], Any]] = (ServiceEndpoints,)
+    derived_views = (ServiceEndpoints,)
     rate_limited_resources = frozenset((RESOURCE,))
 
     def __init__(self) -> None:
@@ -155,13 +146,13 @@ class AddressIndex:
             address = _address(endpoint.value)
             self._entries[key] = (endpoint.ports, is_not_ready, address)
             address_lists = self.by_ports.setdefault(endpoint.ports, ([], []))
-            insort(address_lists[is_not_ready], address, key=_by_ip)
+            insort(address_lists[is_not_ready], address, key=address_key)
 
     def _remove(self, key: str) -> None:
         if key in self._entries:
             ports, is_not_ready, address = self._entries.pop(key)
             addresses = self.by_ports[ports][is_not_ready]
-            del addresses[bisect_left(addresses, _by_ip(address), key=_by_ip)]
+            del addresses[bisect_left(addresses, address_key(address), key=address_key)]
             if not any(self.by_ports[ports]):
                 del self.by_ports[ports]
 
@@ -207,7 +198,7 @@ def _repack_subsets(by_ports: AddressesByPorts) -> list[Object]:
 
 def _merged(lists: list[list[Object]]) -> list[Object]:
     """Merge sorted address lists into one new sorted list."""
-    return lists[0].copy() if len(lists) == 1 else sorted(chain(*lists), key=_by_ip)
+    return lists[0].copy() if len(lists) == 1 else sorted(chain(*lists), key=address_key)
 
 
 def _hash(subset: Object) -> bytes:
@@ -237,7 +228,8 @@ def _sorted_ports(ports: PortsKey) -> list[Object]:
     return [_port(port) for port in sorted(ports, key=port_hash)]
 
 
-def _by_ip(address: Object) -> tuple[str, str]:
+def address_key(address: Object) -> tuple[str, str]:
+    """Return what identifies and orders an address: its IP, and the uid of its target."""
     """Sort key that compares IPs as strings: 10.0.0.10 comes before 10.0.0.2."""
     return address["ip"], (address.get("targetRef") or {}).get("uid", "")
 

@@ -9,8 +9,8 @@ from functools import partial
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import controller_reference, is_controlled_by, is_terminating, key_of
 from kubesim.apiserver.requests import Request, create
-from kubesim.client.informer import IndexFunction, reads_fields, requires_spec_field
-from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View
+from kubesim.client.informer import reads_fields, requires_spec_field
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Indexes, Mapper, RecordEvent, RequestBatch, Result, View
 from kubesim.controllers.volume import CLAIMS, claims_of_pod
 from kubesim.types import Object
 
@@ -36,7 +36,7 @@ class EphemeralVolumeController(ControllerBase):
     component = "ephemeral_volume"  # the source of its Events
     resource = "pods"
     watches: Mapping[str, Mapper] = {"pods": pod_to_key, CLAIMS: deleted_claim_to_pods}
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {"pods": {"claim": claims_of_pod}}
+    indexes: Mapping[str, Indexes] = {"pods": {"claim": claims_of_pod}}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Create the claims that are missing."""

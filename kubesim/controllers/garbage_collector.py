@@ -9,7 +9,7 @@ The informer cache may be stale, so an owner's absence is confirmed with an unca
 Upstream: pkg/controller/garbagecollector/garbagecollector.go (attemptToDeleteItem, processDeletingDependentsItem, attemptToOrphanWorker).
 """
 
-from collections.abc import Callable, Container, Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -49,7 +49,7 @@ class GarbageCollector(ControllerBase):
     name = "garbage-collector-controller"
     resource = ""  # it has no single resource; each key names its own
     watches: Mapping[str, Mapper] = {}
-    derived_views: Sequence[Callable[[Any], Any]] = (OwnerGraph,)
+    derived_views = (OwnerGraph,)
 
     def __init__(self, presumed: Container[str] = ()) -> None:
         self._presumed_owner_uids = presumed  # owners that are presumed to exist although a cluster dump left them out

@@ -8,8 +8,9 @@ Upstream: pkg/controller/namespace (namespace_controller.go, deletion/namespaced
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
+from kubesim.api.conditions import conditions_of
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
@@ -56,7 +57,7 @@ class NamespaceController(ControllerBase):
     name = "namespace-controller"
     resource = "namespaces"
     watches: Mapping[str, Mapper] = {"namespaces": enqueue_own_key}
-    derived_views: Sequence[Callable[[Any], Any]] = (Discovery,)  # the served custom kinds, read with ``view.derived(Discovery)``
+    derived_views = (Discovery,)  # the served custom kinds, read with ``view.derived(Discovery)``
     back_off_ns = (5 * MILLISECOND, MINUTE)
 
     def __init__(self) -> None:
@@ -213,7 +214,7 @@ def deletion_conditions(namespace: Object, remaining: Remaining, now_ns: int) ->
         parts = sorted(f"{finalizer} in {count} resource instances" for finalizer, count in remaining.finalizers.items())
         text = f"Some content in the namespace has finalizers remaining: {', '.join(parts)}"
         problems["NamespaceFinalizersRemaining"] = ("SomeFinalizersRemain", text)
-    conditions = [*((namespace.get("status") or {}).get("conditions") or ())]
+    conditions = [*(conditions_of(namespace))]
     index_by_type = {condition["type"]: index for index, condition in enumerate(conditions)}
     for type_, ok_reason, ok_message in OK_CONDITIONS:
         status = "True" if type_ in problems else "False"

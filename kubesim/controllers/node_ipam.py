@@ -10,8 +10,19 @@ from itertools import cycle, islice
 
 from kubesim.api.names import network_of
 from kubesim.apiserver.requests import patch
-from kubesim.client.informer import IndexFunction, reads_fields
-from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RecordEvent, RequestBatch, Requeue, Result, View, enqueue_own_key
+from kubesim.client.informer import reads_fields
+from kubesim.controllers.contract import (
+    DONE,
+    ControllerBase,
+    Indexes,
+    Mapper,
+    RecordEvent,
+    RequestBatch,
+    Requeue,
+    Result,
+    View,
+    enqueue_own_key,
+)
 from kubesim.types import Object
 
 CLUSTER_CIDR, NODE_PREFIX = "10.128.0.0/9", 24  # disjoint from the CIDRs of simulated kubelets
@@ -37,7 +48,7 @@ class NodeIpamController(ControllerBase):
     component = "cidrAllocator"
     resource = "nodes"
     watches: Mapping[str, Mapper] = {"nodes": enqueue_without_cidr}
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {"nodes": {"range": cidr_of}}  # the index "range" finds nodes by Pod CIDR
+    indexes: Mapping[str, Indexes] = {"nodes": {"range": cidr_of}}  # the index "range" finds nodes by Pod CIDR
 
     def __init__(self, cluster_cidr: str = CLUSTER_CIDR, node_prefix: int = NODE_PREFIX) -> None:
         cluster = network_of(cluster_cidr)

@@ -10,8 +10,8 @@ In that last case the existing ones are removed too. The controller also syncs t
 Upstream: pkg/controller/nodelifecycle/node_lifecycle_controller.go.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, NamedTuple
+from collections.abc import Iterable, Mapping, Sequence
+from typing import NamedTuple
 
 from kubesim.api.conditions import conditions_of
 from kubesim.api.errors import ApiError
@@ -128,7 +128,7 @@ class NodeLifecycleController(ControllerBase):
     name = "node-lifecycle-controller"
     component = "node-controller"  # the source of its Events
     resource = "nodes"
-    derived_views: Sequence[Callable[[Any], Any]] = (PodsByNode,)  # the indexes that it reads through ``view.derived``
+    derived_views = (PodsByNode,)  # the indexes that it reads through ``view.derived``
     back_off_ns = (RETRY_NS_MIN, MONITOR_PERIOD_NS)  # upstream looks at every node in every period
 
     def __init__(self) -> None:

@@ -5,6 +5,7 @@ Upstream: pkg/controller/controller_ref_manager.go.
 
 from collections.abc import Iterable, Sequence
 
+from kubesim.api.meta import controller_reference
 from kubesim.apiserver.requests import Request, delete, get
 from kubesim.controllers.contract import Action, Attempt, RequestBatch, View
 from kubesim.types import Object
@@ -34,3 +35,13 @@ def delete_pod_request(pod: Object) -> Request:
 def cached_pods(view: View, keys: Iterable[str]) -> list[Object]:
     """Return the Pods with these keys that are in the informer cache."""
     return [pod for key in keys if (pod := view.get("pods", key)) is not None]
+
+
+def pod_metadata(owner: Object, template_metadata: Object, *fields: str) -> Object:
+    """Return the metadata of a new Pod of ``owner``, with those of ``fields`` that its template sets."""
+    return {
+        "generateName": f"{owner['metadata']['name']}-",
+        "namespace": owner["metadata"]["namespace"],
+        **{field: template_metadata[field] for field in fields if template_metadata.get(field)},
+        "ownerReferences": [controller_reference(owner)],
+    }

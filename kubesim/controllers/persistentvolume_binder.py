@@ -18,10 +18,9 @@ from kubesim.api.errors import ApiError
 from kubesim.api.kinds.storageclass import default_storage_class, is_default
 from kubesim.api.meta import annotations_of, key_of, phase_of
 from kubesim.apiserver.requests import Request, delete, update
-from kubesim.client.informer import IndexFunction
 from kubesim.client.workqueue import RETRY_NS_MIN
 from kubesim.controllers.confirm import if_gone
-from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Indexes, Mapper, RecordEvent, RequestBatch, Result, View
 from kubesim.controllers.volume import (
     BETA_CLASS,
     BETA_PROVISIONER,
@@ -107,7 +106,7 @@ class PersistentVolumeBinder(ControllerBase):
     back_off_ns = (RETRY_NS_MIN, 15 * SECOND)  # upstream syncs everything again after --pvclaimbinder-sync-period
     activated_by = ("persistentvolumeclaims", "persistentvolumes")  # it gets no watch events until an object of one of these exists
     watches: Mapping[str, Mapper] = {CLAIMS: claim_to_keys, VOLUMES: volume_to_keys, CLASSES: class_to_claims}
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {
+    indexes: Mapping[str, Indexes] = {
         CLAIMS: {"unbound": class_of_unbound_claim},
         VOLUMES: {"class": class_of_unclaimed_volume, "claim": claim_of_volume},
         "pods": {"claim": claims_of_pod},

@@ -10,7 +10,7 @@ from kubesim.api.csi import MIGRATED
 from kubesim.api.meta import key_of, phase_of
 from kubesim.client.informer import reads_fields
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RecordEvent, Result, View, enqueue_nothing
-from kubesim.controllers.volume import CLAIMS, VOLUMES, size_of
+from kubesim.controllers.volume import CLAIMS, VOLUMES, size_of, volume_of
 from kubesim.types import Object
 
 
@@ -39,7 +39,7 @@ class PersistentVolumeExpander(ControllerBase):
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Record the ExternalExpanding Event."""
         claim = view.get(CLAIMS, key)
-        volume = None if claim is None else view.get(VOLUMES, claim["spec"].get("volumeName") or "")
+        volume = volume_of(claim, view)
         if claim is None or volume is None or size_of(claim) <= capacity_bytes_of(claim):
             return DONE
         in_tree_source = next((source for source in MIGRATED if source in volume["spec"]), "")

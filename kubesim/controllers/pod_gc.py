@@ -9,8 +9,7 @@ work runs at the same 20 s ticks, but only if an event has enqueued it.
 Upstream: pkg/controller/podgc/gc_controller.go.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any
+from collections.abc import Iterable, Mapping, Sequence
 
 from kubesim.api.conditions import is_true
 from kubesim.api.errors import ApiError
@@ -82,7 +81,7 @@ class PodGarbageCollector(ControllerBase):
     name = "pod-garbage-collector-controller"
     resource = ""
     watches: Mapping[str, Mapper] = {"pods": pod_to_key, "nodes": node_to_key}
-    derived_views: Sequence[Callable[[Any], Any]] = (PodsByNode,)
+    derived_views = (PodsByNode,)
 
     def __init__(self) -> None:
         self._missing_since_ns: dict[str, int] = {}  # node -> the tick at which it was first missing

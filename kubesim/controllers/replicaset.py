@@ -13,7 +13,6 @@ Upstream: pkg/controller/replicaset (replica_set.go, replica_set_utils.go).
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any
 
 from kubesim._core.controllers.owned_pods import state_of
 from kubesim.api.errors import ApiError
@@ -21,9 +20,20 @@ from kubesim.api.memo import evict_if_full
 from kubesim.api.meta import controller_reference, generation_of, is_terminating, key_of, labels_of
 from kubesim.api.selectors import Selector, from_object
 from kubesim.apiserver.requests import Request, create, delete, update
-from kubesim.client.informer import IndexFunction, reads_fields, triggered_by
+from kubesim.client.informer import reads_fields, triggered_by
 from kubesim.client.owners import adopt_request, controller_uid_of, release_request
-from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_own_key
+from kubesim.controllers.contract import (
+    DONE,
+    Action,
+    ControllerBase,
+    Indexes,
+    Mapper,
+    RecordEvent,
+    RequestBatch,
+    Result,
+    View,
+    enqueue_own_key,
+)
 from kubesim.controllers.deletion_order import pods_to_delete
 from kubesim.controllers.owned_pods import ACTIVE, OwnedPods, PodGroup
 from kubesim.controllers.ownership import ownership_actions
@@ -82,8 +92,8 @@ class ReplicaSetController(ControllerBase):
     selector_of: SelectorOf = staticmethod(selector_of)
     reports_terminating_replicas = True
     watches: Mapping[str, Mapper] = {RESOURCE: enqueue_own_key, "pods": pod_mapper("ReplicaSet", RESOURCE, selector_of)}
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {RESOURCE: {"controller": by_controller}}
-    derived_views: Sequence[Callable[[Any], Any]] = (OwnedPods,)
+    indexes: Mapping[str, Indexes] = {RESOURCE: {"controller": by_controller}}
+    derived_views = (OwnedPods,)
     rate_limited_resources = frozenset((RESOURCE,))
     defers_status = True  # a status update over the rate limit is dropped, and the ReplicaSet is requeued for later
 

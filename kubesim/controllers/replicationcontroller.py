@@ -6,8 +6,7 @@ Upstream: pkg/controller/replication (replication_controller.go, conversion.go),
 from collections.abc import Mapping
 
 from kubesim.api.selectors import Selector, from_labels
-from kubesim.client.informer import IndexFunction
-from kubesim.controllers.contract import Mapper, enqueue_own_key
+from kubesim.controllers.contract import Indexes, Mapper, enqueue_own_key
 from kubesim.controllers.replicaset import RESOURCE as REPLICA_SETS
 from kubesim.controllers.replicaset import ReplicaSetController, SelectorOf, by_controller, pod_mapper
 from kubesim.types import Object
@@ -31,7 +30,7 @@ class ReplicationControllerController(ReplicaSetController):
     reports_terminating_replicas = False  # the status has no ``terminatingReplicas``
     watches: Mapping[str, Mapper] = {RESOURCE: enqueue_own_key, "pods": pod_mapper("ReplicationController", RESOURCE, selector_of)}
     # The inherited code looks up ReplicaSets by their controller, so it needs this index here too.
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {REPLICA_SETS: {"controller": by_controller}}
+    indexes: Mapping[str, Indexes] = {REPLICA_SETS: {"controller": by_controller}}
     rate_limited_resources = frozenset((RESOURCE,))  # this controller's updates of these resources go through its rate limiter
 
 

@@ -12,8 +12,8 @@ from functools import partial
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import annotations_of, controller_reference, is_controlled_by, is_terminating, key_of, owner_references_of, phase_of
 from kubesim.apiserver.requests import Request, create, update
-from kubesim.client.informer import IndexFunction, reads_fields, requires_spec_field
-from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View
+from kubesim.client.informer import reads_fields, requires_spec_field
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Indexes, Mapper, RecordEvent, RequestBatch, Result, View
 from kubesim.types import Object
 
 CLAIMS, TEMPLATES = "resourceclaims.resource.k8s.io", "resourceclaimtemplates.resource.k8s.io"
@@ -68,7 +68,7 @@ class ResourceClaimController(ControllerBase):
     component = "resource_claim"  # the source of its Events
     resource = "pods"
     watches: Mapping[str, Mapper] = {"pods": pod_to_key, CLAIMS: claim_to_pods, TEMPLATES: template_to_pods}
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {"pods": {"template": templates_of_pod}, CLAIMS: {"pod": pod_of_claim}}
+    indexes: Mapping[str, Indexes] = {"pods": {"template": templates_of_pod}, CLAIMS: {"pod": pod_of_claim}}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Create the Pod's missing claims, and record existing ones in ``status.resourceClaimStatuses``."""

@@ -14,9 +14,9 @@ from functools import partial
 from kubesim.api.memo import evict_if_full
 from kubesim.api.meta import is_terminating, key_of, phase_of
 from kubesim.apiserver.requests import delete, update
-from kubesim.client.informer import IndexFunction, reads_fields
+from kubesim.client.informer import reads_fields
 from kubesim.controllers.confirm import if_gone
-from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RequestBatch, Requeue, Result, View, enqueue_own_key
+from kubesim.controllers.contract import DONE, Action, ControllerBase, Indexes, Mapper, RequestBatch, Requeue, Result, View, enqueue_own_key
 from kubesim.controllers.resource_claim import CLAIMS, TERMINAL_PHASES, pod_of_claim
 from kubesim.types import Object
 
@@ -57,7 +57,7 @@ class ResourceClaimReservations(ControllerBase):
     resource = CLAIMS
     activated_by = (resource,)  # the controller starts only once a ResourceClaim exists
     watches: Mapping[str, Mapper] = {CLAIMS: enqueue_own_key, "pods": ended_pod_to_claims}
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {CLAIMS: {"reserved": reserved_for, "pod": pod_of_claim}}
+    indexes: Mapping[str, Indexes] = {CLAIMS: {"reserved": reserved_for, "pod": pod_of_claim}}
 
     def __init__(self) -> None:
         self._gone_pod_uids: dict[str, None] = {}  # as an uncached GET has confirmed

@@ -14,9 +14,8 @@ Upstream: pkg/controller/resourcequota (resource_quota_controller.go, resource_q
 
 from __future__ import annotations  # avoids evaluating and storing annotations for every closure
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
-from typing import Any
 
 from kubesim.api import quantity
 from kubesim.api.kinds import kinds_of
@@ -95,7 +94,7 @@ class ResourceQuotaController(ControllerBase):
     activated_by = (resource,)  # the controller gets no events until a quota exists
     rate_limited_resources = frozenset((RESOURCE,))  # its updates of quotas are rate-limited
     # A derived view is data computed from the caches, and read with ``view.derived``. These see each event before the handlers do.
-    derived_views: Sequence[Callable[[Any], Any]] = (Discovery,)
+    derived_views = (Discovery,)
     built_in_resources: Sequence[str] = ()
     watches: Mapping[str, Mapper] = {}
 

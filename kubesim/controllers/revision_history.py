@@ -6,7 +6,8 @@ renumbers its revision instead of copying it.
 Upstream: pkg/controller/history/controller_history.go, getPatch of both controllers.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
+from operator import is_
 from typing import Any
 
 import orjson
@@ -15,11 +16,12 @@ from kubesim._core.kernel.fingerprint import fnv32a
 from kubesim.api import equality
 from kubesim.api.always import complete
 from kubesim.api.errors import ApiError
-from kubesim.api.meta import controller_reference, is_terminating
-from kubesim.apiserver.requests import create, get, update
+from kubesim.api.meta import controller_reference, is_terminating, labels_of
+from kubesim.api.selectors import Selector
+from kubesim.apiserver.requests import Request, create, get, update
 from kubesim.client.informer import reads_fields
-from kubesim.client.owners import controller_uid_of
-from kubesim.controllers.contract import Action, RequestBatch, Requeue
+from kubesim.client.owners import adopt_request, controller_uid_of
+from kubesim.controllers.contract import Action, RequestBatch, Requeue, View
 from kubesim.controllers.template_hash import safe_encode
 from kubesim.types import Object
 
@@ -45,8 +47,7 @@ def patch_of(owner: Object) -> Object:
 def data_of(owner: Object) -> Object:
     """Return ``patch_of`` as upstream writes it, with Go's zero values and sorted keys. kubectl compares revisions byte by byte."""
     template = complete(owner["spec"]["template"], "io.k8s.api.core.v1.PodTemplateSpec")
-    data: Object = orjson.loads(orjson.dumps(patch_of({"spec": {"template": template}}), option=orjson.OPT_SORT_KEYS))
-    return data
+    return orjson.loads(orjson.dumps(patch_of({"spec": {"template": template}}), option=orjson.OPT_SORT_KEYS))
 
 
 def template_of(revision: Object) -> Object:
@@ -115,34 +116,32 @@ class CurrentRevisionCache:
     __slots__ = ("_cache",)
 
     def __init__(self) -> None:
-        # Owner uid -> (its template, its revisions, the result of ``find``).
+        # Owner uid -> (its template, its revisions, its current revision).
         self._cache: dict[str, tuple[Object, Sequence[Object], Object | None]] = {}
 
-    def current(self, owner: Object, revisions: Sequence[Object], find: Callable[[], Object | None]) -> Object | None:
-        """Return ``find()``, cached for as long as the template and the revisions are the same objects."""
+    def current(self, owner: Object, revisions: Sequence[Object]) -> Object | None:
+        """Return ``newest_matching_revision``, cached for as long as the template and the revisions are the same objects."""
         uid = owner["metadata"]["uid"]
         entry = self._cache.get(uid)
         template = owner["spec"]["template"]
         if entry is not None:
             cached_template, cached_revisions, cached_result = entry
-            if (
-                cached_template is template
-                and len(cached_revisions) == len(revisions)
-                and all(map(_is_same_object, cached_revisions, revisions))
-            ):
+            if cached_template is template and len(cached_revisions) == len(revisions) and all(map(is_, cached_revisions, revisions)):
                 return cached_result
-        revision = find()
+        revision = newest_matching_revision(owner, revisions)
         if len(self._cache) > CACHED_OWNERS_MAX:
             del self._cache[next(iter(self._cache))]
         self._cache[uid] = (template, tuple(revisions), revision)
         return revision
 
 
-def _is_same_object(one: Object, other: Object) -> bool:
-    return one is other
-
-
 def newest_matching_revision(owner: Object, revisions: Sequence[Object]) -> Object | None:
     """Return the newest of the sorted revisions that has the owner's current template, or None."""
     matching = with_equal_data(revisions, patch_of(owner))
     return matching[-1] if matching else None
+
+
+def revision_adoptions(owner: Object, selector: Selector, view: View) -> list[Request]:
+    """Return the requests with which ``owner`` adopts the revisions that match its selector and have no controller."""
+    orphans = view.indexed(RESOURCE, "orphan", owner["metadata"]["namespace"]).values()
+    return [adopt_request(owner, RESOURCE, each) for each in orphans if selector.matches(labels_of(each)) and not is_terminating(each)]

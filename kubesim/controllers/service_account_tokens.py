@@ -14,9 +14,8 @@ import orjson
 
 from kubesim.api.meta import annotations_of, is_terminating, key_of
 from kubesim.apiserver.requests import delete, update
-from kubesim.client.informer import IndexFunction
 from kubesim.controllers.confirm import if_gone
-from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, enqueue_own_key
+from kubesim.controllers.contract import DONE, ControllerBase, Indexes, Mapper, Result, View, enqueue_own_key
 from kubesim.controllers.root_ca_publisher import ROOT_CA
 from kubesim.types import Object
 
@@ -48,7 +47,7 @@ class TokensController(ControllerBase):
     resource = "secrets"
     activated_by = (resource,)  # the controller gets no events until the first Secret exists
     watches: Mapping[str, Mapper] = {"secrets": enqueue_own_key, "serviceaccounts": account_to_secrets}
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {"secrets": {"account": account_of}}
+    indexes: Mapping[str, Indexes] = {"secrets": {"account": account_of}}
 
     def __init__(self) -> None:
         self.root_ca = ROOT_CA

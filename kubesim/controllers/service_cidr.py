@@ -21,14 +21,15 @@ BLOCKED_MESSAGE = "There are still IPAddresses referencing the ServiceCIDR, plea
 
 def service_cidr_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the ServiceCIDR and all terminating ones, whose addresses it may now cover."""
-    terminating = [each["metadata"]["name"] for each in view.list(SERVICE_CIDRS) if each["metadata"].get("deletionTimestamp")]
-    return [*terminating, *([new["metadata"]["name"]] if new is not None else [])]
+    return [*_terminating_names(view), *([new["metadata"]["name"]] if new is not None else [])]
 
 
 def address_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the terminating ServiceCIDRs when an IPAddress is deleted."""
-    if new is not None:
-        return ()
+    return _terminating_names(view) if new is None else ()
+
+
+def _terminating_names(view: View) -> list[str]:
     return [each["metadata"]["name"] for each in view.list(SERVICE_CIDRS) if each["metadata"].get("deletionTimestamp")]
 
 

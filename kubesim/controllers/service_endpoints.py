@@ -462,5 +462,4 @@ def _hints(service: Object, node: str, zone: str) -> Object:
 
 
 def _zone_of(node: Object) -> str:
-    zone: str = labels_of(node).get(ZONE_LABEL, "")
-    return zone
+    return labels_of(node).get(ZONE_LABEL, "")

@@ -6,8 +6,7 @@ can skip. ``view`` gives access to the informer caches.
 Upstream: pkg/controller/tainteviction/taint_eviction.go, component-helpers/scheduling/corev1 (GetMatchingTolerations).
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any
+from collections.abc import Iterable, Mapping, Sequence
 
 from kubesim.client.informer import only_while_any, reads_fields, triggered_by
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, Result, View
@@ -88,7 +87,7 @@ class TaintEvictionController(ControllerBase):
     name = "taint-eviction-controller"
     resource = "pods"
     watches: Mapping[str, Mapper] = {"pods": pod_to_key, "nodes": node_to_pods}
-    derived_views: Sequence[Callable[[Any], Any]] = (PodsByNode,)
+    derived_views = (PodsByNode,)
 
     def __init__(self) -> None:
         self._scheduled_evictions: dict[str, tuple[str, int]] = {}  # Pod key -> (uid, scheduled eviction time)

@@ -9,8 +9,8 @@ from collections.abc import Iterable, Mapping
 
 from kubesim.api.meta import finalizers_of, is_controlled_by, is_terminating
 from kubesim.apiserver.requests import update
-from kubesim.client.informer import IndexFunction, reads_fields, requires_spec_field
-from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, enqueue_own_key
+from kubesim.client.informer import reads_fields, requires_spec_field
+from kubesim.controllers.contract import DONE, ControllerBase, Indexes, Mapper, Result, View, enqueue_own_key
 from kubesim.controllers.volume import CLAIMS, claims_of_pod
 from kubesim.types import Object
 
@@ -58,7 +58,7 @@ class ClaimProtectionController(ControllerBase):
     resource = CLAIMS
     activated_by = (resource,)  # the controller gets no events until a PVC exists
     watches: Mapping[str, Mapper] = {CLAIMS: enqueue_own_key, "pods": pod_to_claims}
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {"pods": {"claim": claims_of_pod}}
+    indexes: Mapping[str, Indexes] = {"pods": {"claim": claims_of_pod}}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Add the finalizer, or remove it from a terminating PVC that no scheduled Pod uses."""

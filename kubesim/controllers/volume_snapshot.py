@@ -20,7 +20,7 @@ from kubesim.apiserver.requests import create, delete, update
 from kubesim.client.informer import reads_fields
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_nothing
 from kubesim.controllers.discovery import Discovery
-from kubesim.controllers.volume import CLAIMS, VOLUMES
+from kubesim.controllers.volume import CLAIMS, VOLUMES, volume_of
 from kubesim.controllers.volume.drivers import PendingOperations
 from kubesim.controllers.volume.snapshots import CLASSES, CONTENTS, GROUP, SNAPSHOTS
 from kubesim.kernel.time import format_time
@@ -159,7 +159,7 @@ def _create_content(snapshot: Object, name: str, view: View, now_ns: int) -> Seq
     if "volumeSnapshotContentName" in source:
         return _report_error(snapshot, "SnapshotContentMissing", "VolumeSnapshotContent is missing", now_ns)
     claim = view.get(CLAIMS, f"{metadata['namespace']}/{source['persistentVolumeClaimName']}")
-    volume = None if claim is None else view.get(VOLUMES, claim["spec"].get("volumeName") or "")
+    volume = volume_of(claim, view)
     csi_source = None if volume is None else csi_volume(volume["spec"])
     if csi_source is None:
         cause = f"the PVC {source['persistentVolumeClaimName']} is not bound to a volume of a CSI driver"

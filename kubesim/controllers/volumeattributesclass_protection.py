@@ -6,8 +6,8 @@ Upstream: pkg/controller/volume/vacprotection.
 from collections.abc import Iterable, Mapping
 
 from kubesim.apiserver.requests import update
-from kubesim.client.informer import IndexFunction, reads_fields
-from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, enqueue_own_key
+from kubesim.client.informer import reads_fields
+from kubesim.controllers.contract import DONE, ControllerBase, Indexes, Mapper, Result, View, enqueue_own_key
 from kubesim.controllers.volume import CLAIMS, VOLUMES
 from kubesim.controllers.volume_protection import with_finalizer
 from kubesim.types import Object
@@ -38,7 +38,7 @@ class AttributesClassProtection(ControllerBase):
     resource = CLASSES
     activated_by = (resource,)  # the controller starts only once a VolumeAttributesClass exists
     watches: Mapping[str, Mapper] = {CLASSES: enqueue_own_key, CLAIMS: claim_or_volume_to_classes, VOLUMES: claim_or_volume_to_classes}
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {CLAIMS: {"attributes": classes_of}, VOLUMES: {"attributes": classes_of}}
+    indexes: Mapping[str, Indexes] = {CLAIMS: {"attributes": classes_of}, VOLUMES: {"attributes": classes_of}}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Add the finalizer, or remove it from a terminating class that is unused."""

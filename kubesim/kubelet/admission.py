@@ -10,7 +10,7 @@ from typing import Any
 
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.resources import node_amounts, resources_from_devices
-from kubesim.api.selectors import Selector, node_requirement
+from kubesim.api.selectors import NodeSelector
 from kubesim.kubelet.facts import ParsedPodSpec
 from kubesim.types import Object
 
@@ -128,28 +128,11 @@ def matches_node(spec: Object, labels: dict[str, str], name: str) -> bool:
     required = affinity.get("requiredDuringSchedulingIgnoredDuringExecution")
     if required is None:
         return True
-    return any(
-        selector.matches(labels) and all(_matches_field(field, name) for field in fields)
-        for selector, fields in _compiled_terms(required.get("nodeSelectorTerms") or ())
-    )
+    return _compiled_terms(required.get("nodeSelectorTerms") or ()).matches(labels, name)
 
 
-def _compile_terms(terms: Any) -> list[tuple[Selector, Any]]:
-    return [
-        (Selector(tuple(node_requirement(each) for each in term.get("matchExpressions") or ())), term.get("matchFields") or ())
-        for term in terms
-        if term.get("matchExpressions") or term.get("matchFields")
-    ]
-
-
-# ``_compile_terms`` with a cache by the identity of its argument, which the Pods of one template share.
-_compiled_terms: IdentityMemo[list[tuple[Selector, Any]]] = IdentityMemo(_compile_terms)
-
-
-def _matches_field(field: Object, name: str) -> bool:
-    """Evaluate a ``matchFields`` entry. Only ``metadata.name`` with In or NotIn is valid."""
-    is_listed = field.get("key") == "metadata.name" and name in (field.get("values") or ())
-    return is_listed if field["operator"] == "In" else not is_listed
+# Cached by the identity of the terms, which the Pods of one template share.
+_compiled_terms = IdentityMemo(NodeSelector)
 
 
 def _conflicts(port: tuple[str, str, int], used: dict[tuple[str, str, int], int]) -> bool:

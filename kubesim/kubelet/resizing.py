@@ -125,8 +125,7 @@ def _condition(worker: PodContext, type_: str, reason: str, message: str) -> Obj
 
 
 def _resources(parsed: ParsedContainerSpec) -> Object:
-    resources: Object = parsed.spec.get("resources") or {}
-    return resources
+    return parsed.spec.get("resources") or {}
 
 
 def _with_old_resources_in_status(wanted: ParsedPodSpec, current: ParsedPodSpec, are_allocated: bool = False) -> ParsedPodSpec:

@@ -166,8 +166,7 @@ def _cached_conditions(state: PodState, stored: Sequence[Object], stage: str, no
         state.conditions = _kubelet_conditions(state, {}, now)  # the Pod is read only for readiness gates, which are never cached
         entry = cache[key] = (before, stored, state.conditions, _merge_conditions(state, stored, now))
     state.conditions = entry[_KUBELET_RESULT]
-    conditions: list[Object] = entry[_MERGED_RESULT]
-    return conditions
+    return entry[_MERGED_RESULT]
 
 
 def _split_conditions(conditions: Sequence[Object]) -> tuple[Sequence[Object], Object | None]:
@@ -323,6 +322,5 @@ def _container_state(container: Container) -> Object:
         return {"terminated": terminated_state(container)}
     assert container.status == WAITING
     if history is None or not history.reason:
-        waiting: Object = container.parsed.initial_status["state"]
-        return waiting
+        return container.parsed.initial_status["state"]
     return {"waiting": {"message": history.message, "reason": history.reason} if history.message else {"reason": history.reason}}

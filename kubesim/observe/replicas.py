@@ -22,6 +22,7 @@ from kubesim.types import Object
 __all__ = ["SERVICE", "WORKLOADS", "WORKLOAD_KINDS", "Group", "Key", "Replicas", "Row", "workload_of"]
 
 Key = tuple[str, str, str]  # namespace, kind, name
+PodsByValue = dict[object, dict[str, TrackedPod]]  # an index: a node name or a label -> Pod uid -> Pod
 
 
 class Row(NamedTuple):
@@ -160,10 +161,10 @@ class Replicas(ServingPods[Group]):
         _, by_label = self.ensure_indexes()
         # Only the Pods with the selector's rarest required label can match.
         candidates = min((by_label.get(pair, {}) for pair in selector.pairs), key=len, default=self.tracked_pods)
-        pods = ((tracked, tracked.pod["metadata"]) for tracked in candidates.values())
-        return [tracked for tracked, metadata in pods if metadata["namespace"] == namespace and selector.matches(labels_of(tracked.pod))]
+        in_namespace = (tracked for tracked in candidates.values() if tracked.pod["metadata"]["namespace"] == namespace)
+        return [tracked for tracked in in_namespace if selector.matches(labels_of(tracked.pod))]
 
-    def ensure_indexes(self) -> tuple[dict[object, dict[str, TrackedPod]], ...]:
+    def ensure_indexes(self) -> tuple[PodsByValue, ...]:
         """Return the Pod indexes (by node name, by label pair). They are built on first use, since most runs never need them."""
         if not self.indexes:
             self.indexes = {}, {}
@@ -183,7 +184,7 @@ class Replicas(ServingPods[Group]):
             if not index[value]:
                 del index[value]
 
-    def _index_entries(self, tracked: TrackedPod) -> Iterator[tuple[dict[object, dict[str, TrackedPod]], object]]:
+    def _index_entries(self, tracked: TrackedPod) -> Iterator[tuple[PodsByValue, object]]:
         """Yield each (index, key) under which a Pod is listed."""
         by_node, by_label = self.indexes
         yield by_node, tracked.pod["spec"]["nodeName"]

@@ -66,6 +66,9 @@ def ports_of(service: Mapping[str, Any]) -> Iterator[ServicePort]:
         client = (spec.get("sessionAffinityConfig") or {}).get("clientIP") or {}
         affinity_seconds = client.get("timeoutSeconds") or AFFINITY_SECONDS_DEFAULT
     ingress = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
+    load_balancer_ips = _ipv4(each.get("ip") or "" for each in ingress if each.get("ipMode", "VIP") == "VIP")
+    external_ips = _ipv4(spec.get("externalIPs") or ())
+    source_ranges = tuple(map(str.strip, spec.get("loadBalancerSourceRanges") or ()))
     for port in spec.get("ports") or ():
         yield ServicePort(
             namespace=metadata["namespace"],
@@ -75,9 +78,9 @@ def ports_of(service: Mapping[str, Any]) -> Iterator[ServicePort]:
             port=port["port"],
             cluster_ip=cluster_ip,
             node_port=port.get("nodePort") or 0,
-            external_ips=_ipv4(spec.get("externalIPs") or ()),
-            load_balancer_ips=_ipv4(each.get("ip") or "" for each in ingress if each.get("ipMode", "VIP") == "VIP"),
-            source_ranges=tuple(each.strip() for each in spec.get("loadBalancerSourceRanges") or ()),
+            external_ips=external_ips,
+            load_balancer_ips=load_balancer_ips,
+            source_ranges=source_ranges,
             affinity_seconds=affinity_seconds,
             internal_local=spec.get("internalTrafficPolicy") == "Local",
             external_local=spec.get("externalTrafficPolicy") == "Local",

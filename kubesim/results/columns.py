@@ -56,8 +56,7 @@ def as_list(column: Column) -> list[Any]:
         return column
     if column.dtype.kind == "f" and (is_missing := np.isnan(column)).any():
         column = np.where(is_missing, np.array(None), column)
-    values: list[Any] = column.tolist()
-    return values
+    return column.tolist()
 
 
 def as_array(column: Column) -> Any:

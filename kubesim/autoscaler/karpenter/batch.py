@@ -155,8 +155,7 @@ class Batch:
 
     def _allowed_N(self, attempt: Attempt) -> Flags:
         """Return which rows allow the Pod, from the attempt's mask or else by running all of the scheduler's filters."""
-        allowed_N: Flags = self.trial.feasible_N(attempt.filtered) if attempt.mask is None else attempt.mask.open_N
-        return allowed_N
+        return self.trial.feasible_N(attempt.filtered) if attempt.mask is None else attempt.mask.open_N
 
     # ---- claims --------------------------------------------------------------------------------------------------------------
 

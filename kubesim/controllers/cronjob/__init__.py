@@ -15,15 +15,16 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds.parts.cron import Schedule, parse
-from kubesim.api.meta import controller_of, controller_reference, is_terminating
+from kubesim.api.meta import controller_of, controller_reference, is_controlled_by, is_terminating
 from kubesim.api.zones import Zone, rfc1123, rfc3339, zone
 from kubesim.apiserver.requests import Request, create, delete, get, update
-from kubesim.client.informer import IndexFunction, reads_fields
+from kubesim.client.informer import reads_fields
 from kubesim.controllers.contract import (
     DONE,
     Action,
     Attempt,
     ControllerBase,
+    Indexes,
     Mapper,
     RecordEvent,
     RequestBatch,
@@ -62,7 +63,7 @@ class CronJobController(ControllerBase):
     resource = RESOURCE
     activated_by = (resource,)  # the controller gets no events until a CronJob exists
     watches: Mapping[str, Mapper] = {RESOURCE: enqueue_own_key, JOBS: job_to_cronjobs}
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {JOBS: {"controller": by_controller}}
+    indexes: Mapping[str, Indexes] = {JOBS: {"controller": by_controller}}
 
     def __init__(self) -> None:
         self._schedules: dict[str, tuple[str, ...]] = {}  # key -> uid, schedule and zone as last seen
@@ -214,8 +215,7 @@ class _Sync:
 
     def last_schedule_time(self) -> str:
         """Return ``lastScheduleTime``, or the creation time before the first run."""
-        text: str = self.status.get("lastScheduleTime") or self.cronjob["metadata"]["creationTimestamp"]
-        return text
+        return self.status.get("lastScheduleTime") or self.cronjob["metadata"]["creationTimestamp"]
 
     def earliest(self, with_deadline: bool) -> int:
         """Return the time after which scheduled runs are considered, in seconds."""
@@ -281,10 +281,7 @@ class _Sync:
             ]
 
         def on_existing_job(stored: Object) -> Sequence[Action]:
-            owner = controller_of(stored)
-            if owner is None or owner["uid"] != self.cronjob["metadata"]["uid"]:
-                return ()
-            return mark_active(stored)
+            return mark_active(stored) if is_controlled_by(stored, self.cronjob) else ()
 
         def on_error(error: ApiError) -> Sequence[Action]:
             if error.reason == "AlreadyExists":

@@ -18,20 +18,22 @@ is marked *dirty* because it or one of its Pods has changed. Steps 3 to 5 read t
 Upstream: pkg/controller/daemon (daemon_controller.go, update.go).
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import islice
-from typing import Any, cast
+from typing import cast
 
 from kubesim.api.errors import ApiError
-from kubesim.api.meta import generation_of, is_terminating, key_of, labels_of, phase_of
+from kubesim.api.meta import controller_reference, generation_of, is_terminating, key_of, labels_of, phase_of
+from kubesim.api.quantity import scaled_value
 from kubesim.apiserver.requests import Request, create, delete, update
-from kubesim.client.informer import DELETED, IndexFunction, only_while_any, triggered_by
+from kubesim.client.informer import DELETED, only_while_any, triggered_by
 from kubesim.client.owners import adopt_request, claim, release_request
 from kubesim.controllers.contract import (
     DONE,
     Action,
     Attempt,
     ControllerBase,
+    Indexes,
     Mapper,
     RecordEvent,
     RequestBatch,
@@ -68,9 +70,9 @@ from kubesim.controllers.revision_history import (
     by_revision,
     create_revision,
     data_of,
-    newest_matching_revision,
     next_number,
     orphans_by_namespace,
+    revision_adoptions,
 )
 from kubesim.controllers.template_hash import template_hash
 from kubesim.controllers.view import DAEMON_NODES
@@ -111,8 +113,8 @@ class DaemonSetController(ControllerBase):
         "nodes": node_to_sets,
         REVISIONS: revision_to_set,
     }
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {REVISIONS: {"controller": by_controller, "orphan": orphans_by_namespace}}
-    derived_views: Sequence[Callable[[Any], Any]] = (OwnedPods, DaemonPods)
+    indexes: Mapping[str, Indexes] = {REVISIONS: {"controller": by_controller, "orphan": orphans_by_namespace}}
+    derived_views = (OwnedPods, DaemonPods)
     rate_limited_resources = frozenset((RESOURCE,))
 
     def __init__(self) -> None:
@@ -138,7 +140,7 @@ class DaemonSetController(ControllerBase):
         if ownership_changes:
             return Result(ownership_changes)
         revisions = by_revision(view.indexed(REVISIONS, "controller", metadata["uid"]).values())
-        current = self._revision_cache.current(daemon_set, revisions, lambda: newest_matching_revision(daemon_set, revisions))
+        current = self._revision_cache.current(daemon_set, revisions)
         if current is None or current is not revisions[-1]:
             return Result(_revision_actions(daemon_set, revisions, current))
         return _Sync(self, daemon_set, revisions, view, now_ns).result()
@@ -179,8 +181,7 @@ def _revision_actions(daemon_set: Object, revisions: Sequence[Object], equal_rev
     revision_metadata: Object = {"name": f"{metadata['name']}-{hash_}", "namespace": metadata["namespace"], "labels": labels}
     if metadata.get("annotations"):
         revision_metadata["annotations"] = metadata["annotations"]
-    reference = {"apiVersion": daemon_set["apiVersion"], "kind": daemon_set["kind"], "name": metadata["name"], "uid": metadata["uid"]}
-    revision_metadata["ownerReferences"] = [{**reference, "controller": True, "blockOwnerDeletion": True}]
+    revision_metadata["ownerReferences"] = [controller_reference(daemon_set)]
     revision = {
         "kind": "ControllerRevision",
         "apiVersion": "apps/v1",
@@ -207,9 +208,7 @@ def _adopt_and_release(daemon_set: Object, view: View) -> list[Action]:
         claim_result = claim(daemon_set, candidates, selector.matches)
         releases += [release_request(daemon_set, "pods", pod) for pod in claim_result.release]
         adoptions += [adopt_request(daemon_set, "pods", pod) for pod in claim_result.adopt]
-    for revision in view.indexed(REVISIONS, "orphan", namespace).values():
-        if selector.matches(labels_of(revision)) and not is_terminating(revision):
-            adoptions.append(adopt_request(daemon_set, REVISIONS, revision))
+    adoptions += revision_adoptions(daemon_set, selector, view)
     return ownership_actions(RESOURCE, daemon_set, releases, adoptions)
 
 
@@ -224,7 +223,7 @@ class _Sync:
         self.now_ns = now_ns
         self.uid: str = daemon_set["metadata"]["uid"]
         self.namespace: str = daemon_set["metadata"]["namespace"]
-        self.hash: str = (revisions[-1]["metadata"].get("labels") or {}).get(REVISION_HASH_LABEL) or revisions[-1]["metadata"]["name"]
+        self.hash: str = labels_of(revisions[-1]).get(REVISION_HASH_LABEL) or revisions[-1]["metadata"]["name"]
         self.template = controller.template(daemon_set, self.hash)
         self.min_ready_seconds = daemon_set["spec"].get("minReadySeconds", 0)
         self.events: list[Action] = []
@@ -235,7 +234,7 @@ class _Sync:
         self.has_surge = False  # whether maxSurge is above zero, so that a new Pod starts before the old one is deleted
         if is_rolling:
             parameters = self.rolling = strategy.get("rollingUpdate") or {}
-            self.has_surge = _resolve_int_or_percent(parameters.get("maxSurge", 0), total=100) > 0
+            self.has_surge = scaled_value(parameters.get("maxSurge", 0), total=100) > 0
 
     def result(self) -> Result:
         """Refresh the per-node states and return the actions that they require."""
@@ -274,11 +273,11 @@ class _Sync:
         for key in self.state.pods_on.get(name, ()):
             pod = self.view.get("pods", key)
             # Ignore the Pods that have finished and are already being deleted.
-            if pod is not None and not (pod["metadata"].get("deletionTimestamp") and phase_of(pod) in ("Succeeded", "Failed")):
+            if pod is not None and not (is_terminating(pod) and phase_of(pod) in ("Succeeded", "Failed")):
                 pods.append(pod)
         if node is None:  # Pods that wait for a node that does not exist can never be scheduled
             unscheduled_keys = tuple(
-                key_of(pod) for pod in pods if not pod["spec"].get("nodeName") and not pod["metadata"].get("deletionTimestamp")
+                key_of(pod) for pod in pods if not pod["spec"].get("nodeName") and not is_terminating(pod)
             )
             return NodeState(delete=unscheduled_keys) if unscheduled_keys else NO_POD_NEEDED
         should_run, should_keep_running = self.template.fits(node)
@@ -314,12 +313,12 @@ class _Sync:
 
     def is_decided_by_readiness(self, pod: Object) -> bool:
         """Whether a node's only Pod is up to date and its readiness alone decides the node's state. This is the common case."""
-        is_simple_case = not self.min_ready_seconds and not self.has_surge and not pod["metadata"].get("deletionTimestamp")
+        is_simple_case = not self.min_ready_seconds and not self.has_surge and not is_terminating(pod)
         return is_simple_case and self.is_updated(pod) and phase_of(pod) not in ("Succeeded", "Failed")
 
     def pods_to_delete(self, node: str, pods: Sequence[Object], should_keep_running: bool) -> tuple[tuple[str, ...], int]:
         """Return the keys of the node's Pods to delete, and when to recheck the node (0 for never)."""
-        alive = [pod for pod in pods if not pod["metadata"].get("deletionTimestamp")]
+        alive = [pod for pod in pods if not is_terminating(pod)]
         if not should_keep_running:
             return tuple(key_of(pod) for pod in alive), 0
         keys_to_delete: list[str] = []
@@ -368,7 +367,7 @@ class _Sync:
         - REPLACED: the old Pod of a surge can be deleted now.
         - MISPLACED: the node should run no Pod, but during a surge its old Pod is kept until enough others are available.
         """
-        alive = [pod for pod in pods if not pod["metadata"].get("deletionTimestamp")]
+        alive = [pod for pod in pods if not is_terminating(pod)]
         new = [pod for pod in alive if self.is_updated(pod)]
         old = [pod for pod in alive if not self.is_updated(pod)]
         if len(new) > 1 or len(old) > 1:  # the duplicates must be deleted first
@@ -397,8 +396,8 @@ class _Sync:
         assert self.rolling is not None
         state = self.state
         desired, _, _, _, available, _ = state.counts
-        max_surge = _resolve_int_or_percent(self.rolling.get("maxSurge", 0), desired)
-        max_unavailable = _resolve_int_or_percent(self.rolling.get("maxUnavailable", 1), desired)
+        max_surge = scaled_value(self.rolling.get("maxSurge", 0), desired)
+        max_unavailable = scaled_value(self.rolling.get("maxUnavailable", 1), desired)
         if not max_surge and not max_unavailable:
             max_unavailable = 1
         forced, candidates = list(state.nodes_by_update_state[FORCED]), state.nodes_by_update_state[CANDIDATE]
@@ -455,19 +454,11 @@ class _Sync:
 
         return RequestBatch(
             list(node_by_request),
-            on_failure=self.failure_callback(verb, gerund),
-            event=self.success_event(verb, past_tense),
+            on_failure=lambda error: [RecordEvent(self.daemon_set, "Warning", f"Failed{verb}", f"Error {gerund}: {error.message}")],
+            event=RecordEvent(self.daemon_set, "Normal", f"Successful{verb}", f"{past_tense} pod: "),
             slow_start=verb == "Create",
             on_response=on_response,
         )
-
-    def success_event(self, verb: str, past_tense: str) -> RecordEvent:
-        """Return the Event for a successful request. The Pod's name is appended later."""
-        return RecordEvent(self.daemon_set, "Normal", f"Successful{verb}", f"{past_tense} pod: ")
-
-    def failure_callback(self, verb: str, gerund: str) -> Callable[[ApiError], Sequence[Action]]:
-        """Return the callback that records the Event for a failed request."""
-        return lambda error: [RecordEvent(self.daemon_set, "Warning", f"Failed{verb}", f"Error {gerund}: {error.message}")]
 
     def status_update(self) -> list[Action]:
         """Return the status update, if the status changed. Field order and omitted zeros are as upstream."""
@@ -503,14 +494,6 @@ def _oldest_bound_first(pod: Object) -> tuple[bool, int, str]:
     """Sort key: bound Pods first, then the oldest."""
     created = pod["metadata"].get("creationTimestamp")
     return not pod["spec"].get("nodeName"), parse_time(created) if created else 0, pod["metadata"]["name"]
-
-
-def _resolve_int_or_percent(value: Any, total: int) -> int:
-    """Resolve an IntOrString: return an int unchanged, or a percentage of ``total`` rounded up."""
-    if isinstance(value, int):
-        return value
-    percent = int(value.rstrip("%"))
-    return (percent * total + 99) // 100
 
 
 CONTROLLER = DaemonSetController

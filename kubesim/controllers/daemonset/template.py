@@ -5,13 +5,12 @@ A Pod is pinned to its node by node affinity, so the scheduler still checks reso
 Upstream: pkg/controller/daemon/daemon_controller.go (NodeShouldRunDaemonPod), daemon/util/daemonset_util.go.
 """
 
-from collections.abc import Sequence
 from functools import lru_cache
-from typing import Any
 
 from kubesim.api.kinds.parts.per_pod_fields import shared_part, with_per_pod_fields
-from kubesim.api.meta import annotations_of, controller_reference, labels_of
-from kubesim.api.selectors import Selector, node_requirement
+from kubesim.api.meta import annotations_of, labels_of
+from kubesim.api.selectors import NodeSelector
+from kubesim.controllers.ownership import pod_metadata
 from kubesim.controllers.revision_history import REVISION_HASH_LABEL
 from kubesim.controllers.taint_eviction import tolerates
 from kubesim.types import Object
@@ -31,7 +30,6 @@ ALWAYS_TOLERATED_TAINTS = (
 AFFINITY_CACHE_SIZE = 16_384
 NETWORK_UNAVAILABLE = "node.kubernetes.io/network-unavailable"
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
-Terms = Sequence[tuple[Selector, Sequence[Object]]] | None  # (matchExpressions, matchFields) of each node selector term
 
 
 class Template:
@@ -49,19 +47,14 @@ class Template:
         self._node_name = spec.get("nodeName", "")
         self._selector = spec.get("nodeSelector") or {}
         self._affinity = spec.get("affinity") or {}
-        self._node_terms = _parse_node_terms((self._affinity.get("nodeAffinity") or {}).get(REQUIRED))
+        required = (self._affinity.get("nodeAffinity") or {}).get(REQUIRED)
+        self._node_terms = None if required is None else NodeSelector(required.get("nodeSelectorTerms") or ())
         generation = self.generation = annotations_of(daemon_set).get(TEMPLATE_GENERATION)
         template_metadata = template.get("metadata") or {}
         labels = {**(template_metadata.get("labels") or {}), REVISION_HASH_LABEL: hash_}  # controller-revision-hash
         if generation:
             labels[TEMPLATE_GENERATION_LABEL] = generation
-        metadata: Object = {"generateName": f"{daemon_set['metadata']['name']}-", "namespace": daemon_set["metadata"]["namespace"]}
-        metadata["labels"] = labels
-        for field in ("annotations", "finalizers"):
-            if template_metadata.get(field):
-                metadata[field] = template_metadata[field]
-        metadata["ownerReferences"] = [controller_reference(daemon_set)]
-        self._metadata = metadata
+        self._metadata = pod_metadata(daemon_set, {**template_metadata, "labels": labels}, "labels", "annotations", "finalizers")
         self._spec = {**spec, "tolerations": self.tolerations}
         self._shared_spec = shared_part(self._spec)  # the spec fields that are the same in all Pods
 
@@ -81,9 +74,7 @@ class Template:
             return False, False
         if self._selector and any(labels.get(key) != value for key, value in self._selector.items()):
             return False, False
-        if self._node_terms is not None and not any(
-            selector.matches(labels) and all(_matches_field(field, name) for field in fields) for selector, fields in self._node_terms
-        ):
+        if self._node_terms is not None and not self._node_terms.matches(labels, name):
             return False, False
         taints = (node.get("spec") or {}).get("taints") or ()
         if not taints or all(self._tolerates(taint) for taint in taints if taint["effect"] in (NO_SCHEDULE, NO_EXECUTE)):
@@ -116,33 +107,14 @@ def _is_same_toleration(one: Object, other: Object) -> bool:
     return all(one.get(field) == other.get(field) for field in ("key", "effect", "operator", "value"))
 
 
-def _parse_node_terms(required: Any) -> Terms:
-    """Parse the terms of a required node affinity, skipping empty ones. Return None if there is no such affinity."""
-    if required is None:
-        return None
-    return [
-        (Selector(tuple(node_requirement(each) for each in term.get("matchExpressions") or ())), term.get("matchFields") or ())
-        for term in required.get("nodeSelectorTerms") or ()
-        if term.get("matchExpressions") or term.get("matchFields")
-    ]
-
-
-def _matches_field(field: Object, name: str) -> bool:
-    """Whether a node with this name satisfies a ``matchFields`` requirement."""
-    is_listed = field.get("key") == NODE_NAME_FIELD and name in (field.get("values") or ())
-    return is_listed if field["operator"] == "In" else not is_listed
-
-
 def target_node(pod: Object) -> str:
     """The node that a daemon Pod runs on, or is pinned to."""
     spec = pod["spec"]
     if spec.get("nodeName"):
-        name: str = spec["nodeName"]
-        return name
+        return spec["nodeName"]
     required = ((spec.get("affinity") or {}).get("nodeAffinity") or {}).get(REQUIRED) or {}
     for term in required.get("nodeSelectorTerms") or ():
         for field in term.get("matchFields") or ():
             if field["key"] == NODE_NAME_FIELD and field["operator"] == "In" and len(field["values"]) == 1:
-                pinned: str = field["values"][0]
-                return pinned
+                return field["values"][0]
     return ""

@@ -10,18 +10,27 @@ previous one's writes in the cache.
 Upstream: pkg/controller/deployment (deployment_controller.go, sync.go, recreate.go).
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any
+from collections.abc import Iterable, Mapping, Sequence
 
 from kubesim._core.api.revised import equal_except
 from kubesim.api.conditions import get_condition
 from kubesim.api.errors import ApiError
-from kubesim.api.meta import annotations_of, controller_of, generation_of, is_terminating, key_of, labels_of
+from kubesim.api.meta import annotations_of, controller_of, generation_of, is_controlled_by, is_terminating, key_of, labels_of
 from kubesim.api.selectors import from_object
 from kubesim.apiserver.requests import create, update
-from kubesim.client.informer import IndexFunction
 from kubesim.client.owners import adopt_request, claim, release_request
-from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_own_key
+from kubesim.controllers.contract import (
+    DONE,
+    Action,
+    ControllerBase,
+    Indexes,
+    Mapper,
+    RecordEvent,
+    RequestBatch,
+    Result,
+    View,
+    enqueue_own_key,
+)
 from kubesim.controllers.deployment import rollback, rolling
 from kubesim.controllers.deployment.revisions import (
     REVISION,
@@ -107,8 +116,8 @@ class DeploymentController(ControllerBase):
         REPLICA_SETS: replica_set_to_deployments,
         "pods": deleted_pod_to_deployment,
     }
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {REPLICA_SETS: {"controller": by_controller, "orphan": orphans_by_namespace}}
-    derived_views: Sequence[Callable[[Any], Any]] = (OwnedPods,)  # an index of the Pods by their controller
+    indexes: Mapping[str, Indexes] = {REPLICA_SETS: {"controller": by_controller, "orphan": orphans_by_namespace}}
+    derived_views = (OwnedPods,)  # an index of the Pods by their controller
     delete_only_watches = frozenset(("pods",))
     rate_limited_resources = frozenset((DEPLOYMENTS,))
     defers_status = True  # a status update over the rate limit is dropped, and the Deployment is requeued for later
@@ -268,9 +277,7 @@ def _handle_name_collision(deployment: Object, existing: Object | None) -> Seque
     """Count a hash collision, unless the existing ReplicaSet is the intended one and the cache was stale."""
     if existing is None:
         return ()
-    owner = controller_of(existing)
-    is_owned = owner is not None and owner["uid"] == deployment["metadata"]["uid"]
-    if is_owned and equal_ignoring_hash(existing["spec"]["template"], deployment["spec"]["template"]):
+    if is_controlled_by(existing, deployment) and equal_ignoring_hash(existing["spec"]["template"], deployment["spec"]["template"]):
         return ()
     status = deployment.get("status") or {}
     status = {**status, "collisionCount": (status.get("collisionCount") or 0) + 1}

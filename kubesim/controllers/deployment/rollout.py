@@ -5,10 +5,11 @@ Upstream: pkg/controller/deployment/util/deployment_util.go.
 
 from collections.abc import Iterable
 from functools import lru_cache
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from kubesim.api.equality import POD_SPEC, equal
 from kubesim.api.memo import evict_if_full, module_cache
+from kubesim.api.quantity import scaled_value
 from kubesim.types import Object
 
 DEPLOYMENTS, REPLICA_SETS = "deployments.apps", "replicasets.apps"
@@ -60,14 +61,6 @@ def by_age(replica_set: Object) -> tuple[str, str]:
 def is_rolling(deployment: Object) -> bool:
     """Whether the strategy is RollingUpdate."""
     return (deployment["spec"].get("strategy") or {}).get("type", "RollingUpdate") == "RollingUpdate"
-
-
-def scaled_value(value: Any, total: int, round_up: bool) -> int:
-    """Resolve an IntOrString: return an int unchanged, or a percentage of ``total`` rounded up or down."""
-    if isinstance(value, str):
-        hundredths = int(value.removesuffix("%")) * total
-        return -(-hundredths // 100) if round_up else hundredths // 100
-    return int(value or 0)
 
 
 def resolve_fenceposts(deployment: Object) -> tuple[int, int]:

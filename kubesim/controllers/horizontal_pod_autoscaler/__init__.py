@@ -13,14 +13,14 @@ resource that must have objects for the function to matter. A ``View`` is the co
 Upstream: pkg/controller/podautoscaler (horizontal.go, replica_calculator.go).
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any
+from collections.abc import Callable, Iterable, Mapping
 
+from kubesim.api.conditions import conditions_of
 from kubesim.api.meta import key_of, labels_of
 from kubesim.api.release import Release
 from kubesim.api.selector_index import SelectorIndex
-from kubesim.client.informer import IndexFunction, only_while_any, reads_fields
-from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, enqueue_own_key
+from kubesim.client.informer import only_while_any, reads_fields
+from kubesim.controllers.contract import DONE, ControllerBase, Indexes, Mapper, Result, View, enqueue_own_key
 from kubesim.controllers.discovery import SCALABLE_RESOURCES, Discovery
 from kubesim.controllers.horizontal_pod_autoscaler.behaviour import PERIOD_NS, History
 from kubesim.controllers.horizontal_pod_autoscaler.evaluation import AMBIGUOUS, RESOURCE, Evaluation
@@ -40,7 +40,7 @@ def by_target(autoscaler: Object) -> tuple[str, ...]:
 @reads_fields("status.conditions")
 def namespace_if_ambiguous(autoscaler: Object) -> tuple[str, ...]:
     """Index function: the namespace of an HPA whose status reports AmbiguousSelector."""
-    conditions = (autoscaler.get("status") or {}).get("conditions") or ()
+    conditions = conditions_of(autoscaler)
     return (autoscaler["metadata"]["namespace"],) if any(condition.get("reason") == AMBIGUOUS for condition in conditions) else ()
 
 
@@ -69,10 +69,10 @@ class HorizontalController(ControllerBase):
     resource = RESOURCE
     activated_by = (resource,)  # the controller gets no events until an HPA exists
     watches: Mapping[str, Mapper] = {}  # all are in ``batched_watches``, whose keys are enqueued ``batch_period_ns`` after the event
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {
+    indexes: Mapping[str, Indexes] = {
         RESOURCE: {"target": by_target, "ambiguous": namespace_if_ambiguous, "object-metric": namespace_if_object_metric}
     }
-    derived_views: Sequence[Callable[[Any], Any]] = (Discovery,)
+    derived_views = (Discovery,)
     batch_period_ns = PERIOD_NS
     back_off_ns = (PERIOD_NS, PERIOD_NS)
     scales_to_zero = False

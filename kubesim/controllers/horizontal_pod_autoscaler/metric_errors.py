@@ -20,8 +20,7 @@ def field_of(metric: Object) -> str:
 
 def source_of(metric: Object) -> Object:
     """Return a MetricSpec's source: the value of the field that its type names."""
-    source: Object = metric[field_of(metric)]
-    return source
+    return metric[field_of(metric)]
 
 
 def measure_of(target: Object) -> str:

@@ -10,7 +10,7 @@ Pods by their controller. A Pod ``is_tracked`` while it has the tracking finaliz
 Upstream: pkg/controller/job/job_controller.go; the sync itself is in ``sync.py``.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from kubesim._core.controllers.owned_pods import state_of
@@ -121,7 +121,7 @@ class JobController(ControllerBase):
     batched_watches: Mapping[str, Mapper] = {RESOURCE: status_change_to_keys, "pods": pod_to_jobs}
     batch_period_ns = SECOND  # upstream's SyncJobBatchPeriod
     back_off_ns = (SECOND, MINUTE)  # upstream's DefaultJobApiBackOff and MaxJobApiBackOff
-    derived_views: Sequence[Callable[[Any], Any]] = (OwnedPods,)
+    derived_views = (OwnedPods,)
 
     def __init__(self) -> None:
         self._backoff_states: dict[str, tuple[str, BackoffState]] = {}  # Job key -> (uid, back-off state)

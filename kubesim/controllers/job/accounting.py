@@ -9,6 +9,7 @@ Upstream: pkg/controller/job/job_controller.go (trackJobStatusAndRemoveFinalizer
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 
+from kubesim.api.conditions import conditions_of
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request, patch, update
 from kubesim.controllers.contract import Action, RecordEvent, RequestBatch
@@ -47,10 +48,9 @@ def find_true_condition(conditions: Iterable[Object] | None, type_: str) -> Obje
 
 def finished_type(job: Object) -> str:
     """Return "Complete" or "Failed" for a finished Job, or "" for an unfinished one."""
-    for condition in (job.get("status") or {}).get("conditions") or ():
+    for condition in conditions_of(job):
         if condition["type"] in ("Complete", "Failed") and condition["status"] == "True":
-            name: str = condition["type"]
-            return name
+            return condition["type"]
     return ""
 
 

@@ -5,9 +5,10 @@ Upstream: pkg/controller/job (job_controller.go, backoff_utils.go, indexed_job_u
 
 from collections.abc import Sequence
 
-from kubesim.api.meta import annotations_of, controller_reference, finalizers_of, phase_of
+from kubesim.api.meta import annotations_of, finalizers_of, phase_of
 from kubesim.controllers.job.indexes import INDEX
 from kubesim.controllers.owned_pods import ready_condition
+from kubesim.controllers.ownership import pod_metadata
 from kubesim.kernel.time import MINUTE, SECOND, parse_time
 from kubesim.types import Object
 
@@ -107,13 +108,8 @@ class PodBuilder:
         self._job = job
         self._indexed = job["spec"].get("completionMode") == "Indexed"
         finalizers = template_metadata.get("finalizers") or []
-        metadata: Object = {"generateName": f"{job['metadata']['name']}-", "namespace": job["metadata"]["namespace"]}
-        for field in ("labels", "annotations"):
-            if template_metadata.get(field):
-                metadata[field] = template_metadata[field]
-        metadata["ownerReferences"] = [controller_reference(job)]
-        metadata["finalizers"] = finalizers if FINALIZER in finalizers else [*finalizers, FINALIZER]
-        self._metadata = metadata
+        self._metadata = pod_metadata(job, template_metadata, "labels", "annotations")
+        self._metadata["finalizers"] = finalizers if FINALIZER in finalizers else [*finalizers, FINALIZER]
         self._spec = _with_index_variable(template["spec"]) if self._indexed else template["spec"]
 
     def build(self, index: int, failures: int | None = None, ignored: int = 0) -> Object:

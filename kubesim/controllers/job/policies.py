@@ -6,6 +6,7 @@ Upstream: pkg/controller/job/pod_failure_policy.go, success_policy.go.
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
+from kubesim.api.conditions import conditions_of
 from kubesim.controllers.job.indexes import parse
 from kubesim.types import Object
 
@@ -56,17 +57,15 @@ def _matching_container(requirement: Object, pod: Object) -> Object | None:
         if code == 0:
             continue
         if (code in requirement["values"]) == (requirement["operator"] == "In"):
-            found: Object = container
-            return found
+            return container
     return None
 
 
 def _matching_condition(patterns: Sequence[Object], pod: Object) -> str:
-    for condition in (pod.get("status") or {}).get("conditions") or ():
+    for condition in conditions_of(pod):
         for pattern in patterns:
             if pattern["type"] == condition["type"] and pattern.get("status", "True") == condition["status"]:
-                name: str = condition["type"]
-                return name
+                return condition["type"]
     return ""
 
 

@@ -95,7 +95,7 @@ class Sync(Accounting):
             self.sync_indexes()
             succeeded_count = len(self.succeeded_indexes)
         if self.interim_condition is not None:
-            self.delete_active_pods()
+            self.delete_pods(list(self.pod_index.active.values()), remove_finalizers=False)
         else:
             self.manage_pods(succeeded_count)
         if not self.pod_actions:
@@ -110,7 +110,7 @@ class Sync(Accounting):
         if error is not None:
             self.active_count += len(self.undeleted) - self.pending_creations
             self.terminating_count -= len(self.undeleted)
-            self.ready_count += sum(1 for pod in self.undeleted.values() if is_ready(pod))
+            self.ready_count += sum(map(is_ready, self.undeleted.values()))
             if self.undeleted:
                 self.interim_condition = None  # as upstream, the Job cannot end while it has an active Pod
         self.update_pod_counts()
@@ -151,7 +151,7 @@ class Sync(Accounting):
             return
         failure_times_ns = [finished_ns(pod) for pod in failed]
         if succeeded:
-            last_success_ns = max(finished_ns(pod) for pod in succeeded)
+            last_success_ns = max(map(finished_ns, succeeded))
             failure_times_ns = [time_ns for time_ns in failure_times_ns if time_ns > last_success_ns]
         if failure_times_ns:
             earlier_failures, _ = self.backoff
@@ -160,35 +160,30 @@ class Sync(Accounting):
     def check_outcome(self, failed: int) -> None:
         """Set ``interim_condition`` if the outcome was decided earlier, or if the Job fails now. ``failed`` counts its failed Pods."""
         conditions = self.status.get("conditions")
-        success_condition = find_true_condition(conditions, "SuccessCriteriaMet")
-        failure_condition = find_true_condition(conditions, "FailureTarget")
-        if success_condition is not None:
-            self.interim_condition = success_condition
-            return
-        if failure_condition is not None:
-            self.interim_condition = failure_condition
+        self.interim_condition = find_true_condition(conditions, "SuccessCriteriaMet") or find_true_condition(conditions, "FailureTarget")
+        if self.interim_condition is not None:
             return
         policy = self.spec.get("podFailurePolicy")
         if policy:
             for pod in self.terminating_or_uncounted:
                 message = match_failure_policy(policy, pod).message if is_failed(pod, self.job) else ""
                 if message:
-                    self.interim_condition = self.new_condition("FailureTarget", "PodFailurePolicy", message)
+                    self.conclude("FailureTarget", "PodFailurePolicy", message)
                     return
         limit = self.spec.get("backoffLimit", 6)
         deadline_seconds = self.spec.get("activeDeadlineSeconds")
         if failed > limit or self.has_too_many_restarts(limit):
-            self.interim_condition = self.new_condition(
-                "FailureTarget", "BackoffLimitExceeded", "Job has reached the specified backoff limit"
-            )
+            self.conclude("FailureTarget", "BackoffLimitExceeded", "Job has reached the specified backoff limit")
         elif deadline_seconds is not None and not self.suspended and self.status.get("startTime"):
             left_ns = parse_time(self.status["startTime"]) + deadline_seconds * SECOND - self.now_ns
             if left_ns <= 0:
-                self.interim_condition = self.new_condition(
-                    "FailureTarget", "DeadlineExceeded", "Job was active longer than specified deadline"
-                )
+                self.conclude("FailureTarget", "DeadlineExceeded", "Job was active longer than specified deadline")
             else:
                 self.requeue_after(left_ns)
+
+    def conclude(self, type_: str, reason: str, message: str) -> None:
+        """Decide how the Job ends, by setting its interim condition."""
+        self.interim_condition = self.new_condition(type_, reason, message)
 
     def has_too_many_restarts(self, limit: int) -> bool:
         """Whether container restarts under ``restartPolicy: OnFailure`` have reached the backoff limit."""
@@ -212,14 +207,14 @@ class Sync(Accounting):
                 limit = self.spec.get("maxFailedIndexes")
                 if limit is not None and failed_count > limit:
                     text = "Job has exceeded the specified maximal number of failed indexes"
-                    self.interim_condition = self.new_condition("FailureTarget", "MaxFailedIndexesExceeded", text)
+                    self.conclude("FailureTarget", "MaxFailedIndexesExceeded", text)
                 elif failed_count and failed_count + len(self.succeeded_indexes) >= completions:
-                    self.interim_condition = self.new_condition("FailureTarget", "FailedIndexes", "Job has failed indexes")
+                    self.conclude("FailureTarget", "FailedIndexes", "Job has failed indexes")
             self.last_failed_pods = self.failed_pods_awaiting_retry(tracked)
         if self.interim_condition is None:
             message = success_message(self.spec.get("successPolicy"), completions, self.succeeded_indexes)
             if message:
-                self.interim_condition = self.new_condition("SuccessCriteriaMet", "SuccessPolicy", message)
+                self.conclude("SuccessCriteriaMet", "SuccessPolicy", message)
 
     def is_index_failed(self, pod: Object) -> bool:
         """Whether this Pod's failure fails its index, by a FailIndex rule or ``backoffLimitPerIndex``."""
@@ -240,10 +235,6 @@ class Sync(Accounting):
                 kept[index] = pod
         return kept
 
-    def delete_active_pods(self) -> None:
-        """Delete the active Pods of a Job whose outcome is decided."""
-        self.delete_pods(list(self.pod_index.active.values()), remove_finalizers=False)
-
     def manage_pods(self, succeeded: int) -> None:
         """Create or delete Pods. Then check whether the Job is complete, or has been suspended or resumed."""
         is_live = not self.job["metadata"].get("deletionTimestamp")
@@ -251,9 +242,7 @@ class Sync(Accounting):
             self.scale(succeeded)
         has_enough_successes = succeeded > 0 if self.completions is None else succeeded >= self.completions
         if has_enough_successes and self.active_count == 0:
-            self.interim_condition = self.new_condition(
-                "SuccessCriteriaMet", "CompletionsReached", "Reached expected number of succeeded pods"
-            )
+            self.conclude("SuccessCriteriaMet", "CompletionsReached", "Reached expected number of succeeded pods")
         elif is_live:
             self.suspend_or_resume()
 
@@ -382,7 +371,7 @@ class Sync(Accounting):
         deletes = {name: delete("pods", self.namespace, name) for name in self.undeleted}
         self.active_count -= len(pods)
         self.terminating_count += len(pods)
-        self.ready_count -= sum(1 for pod in pods if is_ready(pod))
+        self.ready_count -= sum(map(is_ready, pods))
 
         def on_released(request: Request, outcome: Object | ApiError) -> Sequence[Action]:
             if request_failed(outcome):

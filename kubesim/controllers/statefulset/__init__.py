@@ -15,16 +15,14 @@ for the controller manager to perform.
 Upstream: pkg/controller/statefulset (stateful_set.go, stateful_set_control.go, stateful_set_status_updater.go).
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from itertools import groupby
-from typing import Any
 
 from kubesim.api.errors import ApiError
-from kubesim.api.meta import generation_of, is_terminating, labels_of
+from kubesim.api.meta import generation_of, is_terminating
 from kubesim.api.release import Release
 from kubesim.apiserver.requests import Request, create, delete, patch, update
-from kubesim.client.informer import IndexFunction
 from kubesim.client.owners import adopt_request, release_request
 from kubesim.client.owners import claim as plan_ownership
 from kubesim.controllers.contract import (
@@ -32,6 +30,7 @@ from kubesim.controllers.contract import (
     Action,
     Attempt,
     ControllerBase,
+    Indexes,
     Mapper,
     RecordEvent,
     RequestBatch,
@@ -50,9 +49,9 @@ from kubesim.controllers.revision_history import (
     by_revision,
     create_revision,
     new_revision,
-    newest_matching_revision,
     next_number,
     orphans_by_namespace,
+    revision_adoptions,
     template_of,
 )
 from kubesim.controllers.statefulset.claims import (
@@ -97,8 +96,8 @@ class StatefulSetController(ControllerBase):
         CLAIMS: enqueue_nothing,
         REVISIONS: enqueue_nothing,
     }
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {REVISIONS: {"controller": by_controller, "orphan": orphans_by_namespace}}
-    derived_views: Sequence[Callable[[Any], Any]] = (OwnedPods, ClaimChanges)  # these see each event before ``watches``
+    indexes: Mapping[str, Indexes] = {REVISIONS: {"controller": by_controller, "orphan": orphans_by_namespace}}
+    derived_views = (OwnedPods, ClaimChanges)  # these see each event before ``watches``
     rate_limited_resources = frozenset((RESOURCE,))  # the controller's updates of these are rate-limited
 
     def __init__(self) -> None:
@@ -120,7 +119,7 @@ class StatefulSetController(ControllerBase):
             return Result(ownership_changes)
         # The update revision must exist and be the last in this sorted list. ``_revision_cache.current`` caches the search for it.
         revisions = by_revision(view.indexed(REVISIONS, "controller", stateful_set["metadata"]["uid"]).values())
-        update_revision = self._revision_cache.current(stateful_set, revisions, lambda: newest_matching_revision(stateful_set, revisions))
+        update_revision = self._revision_cache.current(stateful_set, revisions)
         if update_revision is None or update_revision is not revisions[-1]:
             return Result(_revision_actions(stateful_set, revisions, update_revision))
         return _Sync(stateful_set, revisions, pod_index, view, now_ns).result(self._has_max_unavailable)
@@ -160,13 +159,9 @@ def _adopt_and_release(stateful_set: Object, pod_index: PodIndex, view: View) ->
     ownership = plan_ownership(stateful_set, candidates, selector.matches) if candidates else None
     releases = [release_request(stateful_set, "pods", pod) for pod in ownership.release] if ownership is not None else []
     adoptions = [adopt_request(stateful_set, "pods", pod) for pod in ownership.adopt] if ownership is not None else []
-    follow_up = []
-    if not metadata.get("deletionTimestamp"):
-        for revision in view.indexed(REVISIONS, "orphan", namespace).values():
-            if selector.matches(labels_of(revision)) and not is_terminating(revision):
-                adoptions.append(adopt_request(stateful_set, REVISIONS, revision))
-                follow_up = [Requeue()]  # no watch event of a revision starts the rest of the sync
-    return [*ownership_actions(RESOURCE, stateful_set, releases, adoptions), *follow_up]
+    revisions = [] if metadata.get("deletionTimestamp") else revision_adoptions(stateful_set, selector, view)
+    follow_up = [Requeue()] if revisions else []  # no watch event of a revision starts the rest of the sync
+    return [*ownership_actions(RESOURCE, stateful_set, releases, adoptions + revisions), *follow_up]
 
 
 class _Sync:

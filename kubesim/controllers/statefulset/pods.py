@@ -6,8 +6,9 @@ Upstream: pkg/controller/statefulset/stateful_set_utils.go.
 from collections.abc import Mapping
 
 from kubesim.api.memo import IdentityMemo
-from kubesim.api.meta import controller_reference, phase_of
+from kubesim.api.meta import phase_of
 from kubesim.controllers.owned_pods import is_ready, ready_since_ns
+from kubesim.controllers.ownership import pod_metadata
 from kubesim.controllers.revision_history import REVISION_HASH_LABEL
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
@@ -79,14 +80,10 @@ def claim_name(stateful_set: Object, template: Object, ordinal: int) -> str:
 
 def new_pod(stateful_set: Object, template: Object, revision: str, ordinal: int) -> Object:
     """Build the Pod for an ordinal from ``template``, the Pod template of the ControllerRevision named ``revision``."""
-    name, namespace = name_of(stateful_set, ordinal), stateful_set["metadata"]["namespace"]
+    name = name_of(stateful_set, ordinal)
     template_metadata = template.get("metadata") or {}
     labels = {**(template_metadata.get("labels") or {}), NAME_LABEL: name, INDEX_LABEL: str(ordinal), REVISION_HASH_LABEL: revision}
-    metadata: Object = {"name": name, "generateName": f"{stateful_set['metadata']['name']}-", "namespace": namespace, "labels": labels}
-    for field in ("annotations", "finalizers"):
-        if template_metadata.get(field):
-            metadata[field] = template_metadata[field]
-    metadata["ownerReferences"] = [controller_reference(stateful_set)]
+    metadata = {"name": name, **pod_metadata(stateful_set, {**template_metadata, "labels": labels}, "labels", "annotations", "finalizers")}
     spec = {**template["spec"], "hostname": name}
     if stateful_set["spec"].get("serviceName"):
         spec["subdomain"] = stateful_set["spec"]["serviceName"]
@@ -119,5 +116,4 @@ def available_in_ns(pod: Object, min_ready_seconds: int, now_ns: int) -> int | N
 
 def selector_labels(stateful_set: Object) -> Mapping[str, str]:
     """Return the ``matchLabels`` of the selector, which the set's PVCs get as labels."""
-    labels: Mapping[str, str] = stateful_set["spec"]["selector"].get("matchLabels") or {}
-    return labels
+    return stateful_set["spec"]["selector"].get("matchLabels") or {}

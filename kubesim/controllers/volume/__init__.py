@@ -11,6 +11,7 @@ from kubesim.api import quantity
 from kubesim.api.meta import annotations_of, is_terminating, labels_of, namespace_of, phase_of
 from kubesim.api.selectors import from_object
 from kubesim.client.informer import reads_fields, requires_spec_field
+from kubesim.controllers.contract import View
 from kubesim.types import Object
 
 VOLUMES, CLAIMS, CLASSES = "persistentvolumes", "persistentvolumeclaims", "storageclasses.storage.k8s.io"
@@ -25,8 +26,7 @@ NO_PROVISIONER = "kubernetes.io/no-provisioner"
 
 def class_of(obj: Object) -> str:
     """The name of the storage class of a claim or volume, empty for none."""
-    name: str = annotations_of(obj).get(BETA_CLASS) or obj["spec"].get("storageClassName") or ""
-    return name
+    return annotations_of(obj).get(BETA_CLASS) or obj["spec"].get("storageClassName") or ""
 
 
 def waits_for_consumer(claim: Object, storage_class: Object | None) -> bool:
@@ -120,3 +120,8 @@ def claims_of_pod(pod: Object) -> tuple[str, ...]:
         elif "ephemeral" in volume:
             keys.append(f"{namespace}/{pod['metadata'].get('name', '')}-{volume['name']}")
     return tuple(keys)
+
+
+def volume_of(claim: Object | None, view: View) -> Object | None:
+    """Return the PersistentVolume that a claim names, or None if there is no such claim or volume."""
+    return None if claim is None else view.get(VOLUMES, claim["spec"].get("volumeName") or "")

@@ -132,3 +132,8 @@ class PendingOperations:
     def drop(self, key: str) -> None:
         """Cancel an operation."""
         self._due_ns.pop(key, None)
+
+
+def tracks_capacity(driver: Object | None) -> bool:
+    """Whether a CSIDriver exists and has the scheduler consider its storage capacity."""
+    return driver is not None and bool((driver.get("spec") or {}).get("storageCapacity"))

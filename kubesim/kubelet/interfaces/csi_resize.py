@@ -97,5 +97,4 @@ class VolumeExpander:
 
 
 def _resize_status(claim: Object) -> str:
-    resize_status: str = ((claim.get("status") or {}).get("allocatedResourceStatuses") or {}).get("storage", "")
-    return resize_status
+    return ((claim.get("status") or {}).get("allocatedResourceStatuses") or {}).get("storage", "")

@@ -211,8 +211,7 @@ class Stages:
 
     def _render(self, template: Any, obj: Object) -> str:
         self._rendered_object = obj
-        text: str = template.render(obj)
-        return text
+        return template.render(obj)
 
     def _patch_body(self, patch: Patch, obj: Object) -> Any:
         """Render a patch for an object, nested under the patch's ``root``."""
@@ -235,8 +234,7 @@ class Stages:
             if responses and responses[0].reason != "NotFound":
                 self._recorder.event(obj, "Warning", "StageFailed", responses[0].message)
             return obj
-        patched: Object = responses[0]
-        return patched
+        return responses[0]
 
     # -- nodes --
 

@@ -2,13 +2,13 @@
 
 import re
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from kubesim.api.conditions import is_true
-from kubesim.api.meta import controller_of, uid_of
-from kubesim.observe.waits.wait import Lister, Wait, name_of
+from kubesim.api.conditions import get_condition, is_true
+from kubesim.api.meta import controller_of, key_of, uid_of
+from kubesim.observe.waits.wait import Lister, Wait, last_event_messages, name_of
 from kubesim.types import Object
 
 if TYPE_CHECKING:
@@ -69,7 +69,7 @@ class _ClaimExplainer:
         if "cannot allocate all claims" in reason or "invalid resource pools" in reason:
             return f"{reason} {self._devices.of(pod)}"
         awaits_claim = reason.startswith(CLAIM_WAIT_PREFIX) and not pod["status"].get("resourceClaimStatuses")
-        error = self._creation_errors.get(uid_of(pod)) if awaits_claim else None
+        error = _API_ERROR_PREFIX.sub("", self._creation_errors.get(uid_of(pod), "")) if awaits_claim else ""  # without the claim's name
         return f"{reason}; creating it fails: {error}" if error else reason
 
     @cached_property
@@ -80,10 +80,8 @@ class _ClaimExplainer:
 
     @cached_property
     def _creation_errors(self) -> dict[str, str]:
-        """The latest claim creation error by Pod uid, with the claim's name stripped. O(Events)."""
-        events = [event for event in self._objects("events") if event.get("reason") == "FailedResourceClaimCreation"]
-        events.sort(key=lambda event: event.get("lastTimestamp") or "")
-        return {event["involvedObject"].get("uid", ""): _API_ERROR_PREFIX.sub("", event.get("message", "")) for event in events}
+        """The latest claim creation error by Pod uid. O(Events)."""
+        return last_event_messages(self._objects, "FailedResourceClaimCreation")
 
 
 class _OwnerFinder:
@@ -91,7 +89,6 @@ class _OwnerFinder:
 
     def __init__(self, objects: Lister) -> None:
         self._objects = objects
-        self._deployment_names: dict[tuple[str, str], str] | None = None  # (namespace, name) of a ReplicaSet -> its Deployment
 
     def of(self, pod: Object) -> str:
         """Return the Pod's workload as "Kind namespace/name"."""
@@ -100,19 +97,13 @@ class _OwnerFinder:
             return name_of("Pod", pod)
         namespace = pod["metadata"]["namespace"]
         if reference["kind"] == "ReplicaSet":
-            if self._deployment_names is None:
-                self._deployment_names = dict(self._deployments())
-            found = self._deployment_names.get((namespace, reference["name"]))
-            if found:
-                return found
+            reference = self._replica_set_owners.get(f"{namespace}/{reference['name']}") or reference
         return f"{reference['kind']} {namespace}/{reference['name']}"
 
-    def _deployments(self) -> Iterable[tuple[tuple[str, str], str]]:
-        for replica_set in self._objects("replicasets.apps"):
-            reference = controller_of(replica_set)
-            if reference is not None:
-                namespace = replica_set["metadata"]["namespace"]
-                yield (namespace, replica_set["metadata"]["name"]), f"{reference['kind']} {namespace}/{reference['name']}"
+    @cached_property
+    def _replica_set_owners(self) -> dict[str, Object | None]:
+        """The reference to each ReplicaSet's controller, by the ReplicaSet's key."""
+        return {key_of(each): controller_of(each) for each in self._objects("replicasets.apps")}
 
 
 def pod_reason(pod: Object, drivers: Collection[str] = ()) -> str:
@@ -129,7 +120,7 @@ def pod_reason(pod: Object, drivers: Collection[str] = ()) -> str:
             if source and source not in LOCAL_VOLUMES and source not in drivers:
                 claim = f' "{volume[source].get("claimName")}"' if source == "persistentVolumeClaim" else ""
                 return f'its volume "{volume["name"]}": no node has a driver for {source}{claim}'
-    ready = _ready_condition(status)
+    ready = get_condition(pod, "Ready")
     if phase == "Running" and ready is not None and ready["status"] == "True":
         return ""  # the common case
     return _container_reason(status, phase, ready)
@@ -155,13 +146,6 @@ def _unscheduled_reason(pod: Object, status: Object) -> str:
 def _claim_source(claim: Object) -> str:
     template = claim.get("resourceClaimTemplateName")
     return f'a claim from ResourceClaimTemplate "{template}"' if template else f'ResourceClaim "{claim.get("resourceClaimName")}"'
-
-
-def _ready_condition(status: Object) -> Object | None:
-    for condition in status.get("conditions") or ():
-        if condition["type"] == "Ready":
-            return condition
-    return None
 
 
 def _container_reason(status: Object, phase: str, ready: Object | None) -> str:

@@ -1,8 +1,9 @@
 """``Wait``, one entry of ``Cluster.waits()``: an object that is not running or ready, and what it waits for."""
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 
+from kubesim.api.meta import key_of
 from kubesim.types import Object
 
 Lister = Callable[[str], Iterable[Object]]  # resource -> its objects, in all namespaces
@@ -29,11 +30,16 @@ class Wait:
 
     def as_dict(self) -> Object:
         """Return the entry as a JSON-serialisable dict."""
-        return {"object": self.object, "waits_for": self.waits_for, "count": self.count}
+        return asdict(self)
 
 
 def name_of(kind: str, obj: Object) -> str:
     """Return an object's display name, such as ``Pod default/web``."""
-    metadata = obj["metadata"]
-    namespace = metadata.get("namespace")
-    return f"{kind} {namespace}/{metadata['name']}" if namespace else f"{kind} {metadata['name']}"
+    return f"{kind} {key_of(obj)}"
+
+
+def last_event_messages(objects: Lister, reason: str) -> dict[str, str]:
+    """Return the message of each object's latest Event with this reason, by the object's uid."""
+    events = [event for event in objects("events") if event.get("reason") == reason]
+    events.sort(key=lambda event: event.get("lastTimestamp") or "")
+    return {event["involvedObject"].get("uid", ""): event.get("message", "") for event in events}

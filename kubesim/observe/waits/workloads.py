@@ -9,7 +9,7 @@ from functools import cached_property
 
 from kubesim.api.conditions import get_condition, is_true
 from kubesim.api.meta import controller_of
-from kubesim.observe.waits.wait import Lister, Wait, name_of
+from kubesim.observe.waits.wait import Lister, Wait, last_event_messages, name_of
 from kubesim.types import Object
 
 REFUSED_POD, FAILED_POD, NEXT_RUN = "creating a Pod fails", "a Pod has failed", "its next run"
@@ -102,9 +102,7 @@ class Workloads:
     @cached_property
     def _failed_creates(self) -> dict[str, str]:
         """The message of the latest FailedCreate Event by the uid of its object. O(Events), so read only when needed."""
-        events = [event for event in self._objects("events") if event.get("reason") == "FailedCreate"]
-        events.sort(key=lambda event: event.get("lastTimestamp") or "")
-        return {event["involvedObject"].get("uid", ""): event.get("message", "") for event in events}
+        return last_event_messages(self._objects, "FailedCreate")
 
 
 def _condition_message(obj: Object, type_: str, status: str = "True") -> str:

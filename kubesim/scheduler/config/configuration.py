@@ -170,17 +170,20 @@ def _errors(document: Any, plugin_classes: PluginClasses) -> list[str]:
 
 
 def _extender(entry: ReadOnlyObject) -> Extender:
+    fields = {name: value for name, value in entry.items() if value}  # null and zero mean the default
+    timeout_ns = parse_duration(fields["httpTimeout"]) if "httpTimeout" in fields else TIMEOUT_NS
+    resources = tuple(resource["name"] for resource in fields.get("managedResources", ()))
     return Extender(
-        url=entry.get("urlPrefix") or "",
-        filter_verb=entry.get("filterVerb") or "",
-        prioritize_verb=entry.get("prioritizeVerb") or "",
-        bind_verb=entry.get("bindVerb") or "",
-        preempt_verb=entry.get("preemptVerb") or "",
-        weight=entry.get("weight") or 1,
-        timeout_ns=parse_duration(entry["httpTimeout"]) if entry.get("httpTimeout") else TIMEOUT_NS,
-        is_node_cache_capable=bool(entry.get("nodeCacheCapable")),
-        is_ignorable=bool(entry.get("ignorable")),
-        resources=tuple(resource["name"] for resource in entry.get("managedResources") or ()),
+        url=fields.get("urlPrefix", ""),
+        filter_verb=fields.get("filterVerb", ""),
+        prioritize_verb=fields.get("prioritizeVerb", ""),
+        bind_verb=fields.get("bindVerb", ""),
+        preempt_verb=fields.get("preemptVerb", ""),
+        weight=fields.get("weight", 1),
+        timeout_ns=timeout_ns,
+        is_node_cache_capable="nodeCacheCapable" in fields,
+        is_ignorable="ignorable" in fields,
+        resources=resources,
     )
 
 

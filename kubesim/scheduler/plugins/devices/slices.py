@@ -130,8 +130,7 @@ def attribute(device: Device, name: str) -> Mapping[str, Any] | None:
     """Return a device's attribute by its fully qualified name, or None. An attribute without a domain is in the driver's domain."""
     attributes = device.obj.get("attributes") or {}
     if name in attributes:
-        found: Mapping[str, Any] = attributes[name]
-        return found
+        return attributes[name]
     domain, _, short_name = name.partition("/")
     return attributes.get(short_name) if short_name and domain == device.driver else None
 
