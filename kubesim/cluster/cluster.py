@@ -16,22 +16,19 @@ from dataclasses import replace
 from datetime import datetime
 from functools import cache, cached_property, partial
 from operator import attrgetter
-from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Literal, Self, Unpack
+from typing import TYPE_CHECKING, Any, Literal, Self
 
 from kubesim._core.kernel.long_call import LongCall
 from kubesim.api.errors import ApiError
-from kubesim.api.plain import Interner, copy
+from kubesim.api.plain import Interner
 from kubesim.api.release import FeatureGates
-from kubesim.api.selectors import SelectorSource, as_text
 from kubesim.apiserver.outbound import FunctionWebhooks
-from kubesim.apiserver.requests import Request
 from kubesim.apiserver.routes import WriteRoutes
 from kubesim.apiserver.server import Audit
 from kubesim.client.leader_election import ElectionSettings
 from kubesim.cluster import polling
-from kubesim.cluster.apply import Applier
+from kubesim.cluster.apply import USER, Applier
 from kubesim.cluster.assemble import LocalControlPlane, assemble
 from kubesim.cluster.autoscaling import autoscaler_summary, keep_reason_of, start_autoscaler, why_no_node
 from kubesim.cluster.callbacks import Callbacks
@@ -47,10 +44,10 @@ from kubesim.cluster.inspection import digest_of, find_waits
 from kubesim.cluster.journal import Journal, recorded
 from kubesim.cluster.load import ENDPOINT_SLICE_CONTROLLER, DemandMixin
 from kubesim.cluster.names import resource_of, stored_name
+from kubesim.cluster.objects import Source
 from kubesim.cluster.operations import OperationsMixin
-from kubesim.cluster.options import DeleteOptions
-from kubesim.cluster.selecting import select_nodes, stored_object, stored_objects
-from kubesim.collector import long_call, long_creation
+from kubesim.cluster.selecting import select_nodes
+from kubesim.collector import long_creation
 from kubesim.drive import virtual
 from kubesim.drive.progress import progress_display
 from kubesim.drive.session import check_intact
@@ -71,26 +68,19 @@ from kubesim.observe.waits import Wait
 from kubesim.scheduler import Explanation, Plugin, Routes, SchedulerSource, Transport
 from kubesim.snapshot.model import Snapshot
 from kubesim.types import Object
-from kubesim.workload.manifests import Manifest, Problem
+from kubesim.workload.manifests import Problem
 from kubesim.workload.pools import PoolSource
-from kubesim.workload.render import render
-from kubesim.workload.sources import load
 
 if TYPE_CHECKING:
     from kubesim.cluster.networking import Connection, Networking
     from kubesim.results import Results
 
-USER = "kubectl"
 BOOT_NS_MAX = MINUTE  # far more than the nodes need to register and lose their not-ready taint
 RESTORE_NS_MAX = 100 * MILLISECOND  # time for the components to read a dump; none passes when a saved cluster is loaded
-DELETE_OPTIONS = tuple(DeleteOptions.__annotations__)
 REJECTIONS_MAX = 1_000  # Pods of one controller that kubelets may reject before convergence is given up
 REJECTIONS_MAX_FOR_CONDITION = 30_000  # the limit in run_until, whose condition may become true despite such a rejection loop
-Source = str | Path | Mapping[str, Any] | Manifest | Iterable[Any]
 Predicate = Callable[["Cluster"], bool]
 OnProgress = Callable[[], object] | bool | None
-Waits = list[Wait]
-Entries = list[Entry]
 
 
 class NotConverged(PicklableError, TimeoutError):
@@ -262,90 +252,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         self.supervisor.close()
         self.supervisor.raise_failure()
 
-    # -- objects --
-
-    @long_call
-    def apply(self, *sources: Source, recursive: bool = False) -> list[Object]:
-        """Create or update objects as ``kubectl apply`` does, and return copies of them as stored.
-
-        All sources are checked before anything is written. Definitions, namespaces, classes and policies are applied before the
-        objects that need them. A new Node gets a kubelet. Whatever is skipped or has no effect is added to ``warnings``.
-
-        Args:
-            sources: Files, folders, kustomizations, charts, YAML or JSON strings, dicts, client models, or iterables of these.
-            recursive: Also read the subfolders of a folder.
-
-        Raises:
-            ManifestError: With every problem found.
-        """
-        manifest = load(*sources, render=render, recursive=recursive, intern=self._intern)
-        return copy(self._apply(manifest))
-
-    @recorded
-    def _apply(self, manifest: Manifest) -> list[Object]:
-        with virtual.session(self.kernel):  # on several hosts, requests take virtual time
-            return self._applier.apply(manifest, self.warnings)
-
-    def apply_manifest(self, manifest: Manifest) -> list[Object]:
-        """Apply a manifest that was parsed before; see ``apply``."""
-        return self.apply(manifest)
-
-    def get(self, kind: str, name: str, namespace: str = "default") -> Object:
-        """Return a copy of an object. Raises ApiError 404."""
-        resource = resource_of(self.apiserver, kind)
-        if self._can_read_store(resource.name):
-            return copy(stored_object(self.apiserver, resource, *self._intern([namespace, name])))
-        return self._call("get", kind, namespace, name)
-
-    def list(self, kind: str, namespace: str = "", label_selector: SelectorSource = "", *, selector: SelectorSource = "") -> list[Object]:
-        """Copies of the objects of a kind, in all namespaces when ``namespace`` is empty, in the order of their names.
-
-        ``selector`` is a label selector such as ``"app=web"``, or a dict of labels. ``label_selector`` is its former name.
-        """
-        label_selector = as_text(selector, label_selector)
-        resource = resource_of(self.apiserver, kind)
-        if self._can_read_store(resource.name):
-            return copy(stored_objects(self.apiserver, resource, *self._intern([namespace, label_selector])))
-        options = {"labelSelector": label_selector} if label_selector else {}
-        return self._call("list", kind, namespace, options=options)["items"]
-
-    def _can_read_store(self, resource: str) -> bool:
-        """Return whether a read may bypass the apiserver and go directly to the store.
-
-        A real request is needed for an aggregated API, during an outage, and in a function started with ``spawn``.
-        """
-        is_spawned = spawned.calling_process(self.supervisor) is not None
-        return resource in self.apiserver.registry.by_name and self.parts.is_serving and not is_spawned
-
-    def delete(self, kind: str, name: str, namespace: str = "default", **options: Unpack[DeleteOptions]) -> None:
-        """Delete an object as kubectl does: in the background, with its own grace period. Raises ApiError 404.
-
-        ``options`` are fields of DeleteOptions, such as ``gracePeriodSeconds=0`` or ``propagationPolicy="Foreground"``.
-        """
-        for option in sorted(options.keys() - DELETE_OPTIONS):
-            self.warnings.append(Problem("delete", f"{option} has no effect; the options are {', '.join(DELETE_OPTIONS)}"))
-        self._call("delete", kind, namespace, name, options={"propagationPolicy": "Background", **options})
-
-    def scale(self, kind: str, name: str, replicas: int, namespace: str = "default") -> Object:
-        """Set the number of replicas through the scale subresource; returns the Scale. Raises ApiError 404 or 422."""
-        return self._call(
-            "patch", kind, namespace, name, obj={"spec": {"replicas": replicas}}, subresource="scale", options={"patchType": "merge"}
-        )
-
-    def patch(self, kind: str, name: str, body: Any, namespace: str = "default", patch_type: str = "strategic") -> Object:
-        """Patch an object: ``strategic`` as kubectl does, ``merge`` or ``json``; returns it as stored. Raises ApiError 404, 409 or 422."""
-        return self._call("patch", kind, namespace, name, obj=body, options={"patchType": patch_type})
-
-    @recorded
-    def _call(self, verb: str, kind: str, namespace: str, name: str = "", **request_fields: Any) -> Any:
-        resource = resource_of(self.apiserver, kind)
-        namespace, name, request_fields = self._intern([namespace if resource.namespaced else "", name, request_fields])
-        request = Request(verb, resource.name, namespace, name, user=USER, **request_fields)
-        if verb == "patch":
-            request.options = {**request.options, "warnings": [], "warnsOfGates": True}
-        result = spawned.send(self.supervisor, request)  # as the calling spawned function if there is one, else as the administrator
-        self.warnings += (Problem(f"{kind} {name}", text) for text in request.options.get("warnings", ()))
-        return copy(result)
+    # -- webhooks --
 
     @property
     def webhooks(self) -> FunctionWebhooks:
@@ -587,11 +494,11 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         """
         return self.apiserver.peek_all(stored_name(self.apiserver, resource))
 
-    def waits(self) -> Waits:
+    def waits(self) -> list[Wait]:
         """Return the Pods, workloads, claims and Services that do not run, each with its cause."""
         return find_waits(self.parts, self.config, self.objects, self._running_controllers())
 
-    def timeline(self, kind: str = "", name: str = "", namespace: str = "") -> Entries:
+    def timeline(self, kind: str = "", name: str = "", namespace: str = "") -> list[Entry]:
         """The last writes (to the objects selected), oldest first: time, component, operation, revision."""
         resource = resource_of(self.apiserver, kind).name if kind else ""
         return self._timeline.entries(resource, namespace, name)
@@ -632,4 +539,4 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         }
 
 
-__all__ = ["ApiError", "Cluster", "NotConverged"]
+__all__ = ["USER", "ApiError", "Cluster", "NotConverged", "Source"]

@@ -21,26 +21,22 @@ from kubesim.apiserver.requests import patch
 from kubesim.apiserver.selection import compile_selection
 from kubesim.cluster.callbacks import Callbacks, Change, Handle
 from kubesim.cluster.config import Duration, Nodes, duration_ns, make_nodes, time_ns
-from kubesim.cluster.control_plane import ControlPlane
 from kubesim.cluster.draining import Drained, empty_nodes
 from kubesim.cluster.journal import recorded
 from kubesim.cluster.names import resource_of
+from kubesim.cluster.objects import ObjectsMixin
 from kubesim.cluster.selecting import select_nodes
 from kubesim.kernel.time import format_time
 from kubesim.types import Object
 from kubesim.workload.nodes import HOSTNAME
 
 
-class OperationsMixin:
+class OperationsMixin(ObjectsMixin):
     """Adds the node operations, callbacks, ``events`` and ``logs`` to ``Cluster``."""
 
     # ``Cluster`` provides these attributes.
-    parts: ControlPlane  # the components: apiserver, kubelets and so on
     callbacks: Callbacks
-    warnings: list[Problem]
-    apply: Callable[..., list[Object]]
     run_for: Callable[..., Any]
-    _call: Callable[..., Any]  # sends an API request: (verb, resource, namespace, name)
 
     def add_nodes(self, nodes: Nodes = 1) -> list[str]:
         """Add nodes with kubelets, and return their names. They take Pods once the cluster runs.

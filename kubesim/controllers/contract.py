@@ -122,7 +122,6 @@ class Controller(Protocol):
     resource: str  # the resource whose keys it reconciles: "replicasets.apps"
     watches: Mapping[str, Mapper]  # watched resource -> the mapper for its events
     indexes: Mapping[str, Indexes]  # resource -> name -> function, for view.indexed
-    derived_views: Sequence[Callable[[Any], Any]]  # derived views (see ``View.derived``) that must see an event before the mappers do
     delete_only_watches: frozenset[str]  # watched resources whose mapper gets delete events only
     batched_watches: Mapping[str, Mapper]  # like ``watches``, but keys are batched and enqueued ``batch_period_ns`` later
     batch_period_ns: int
@@ -131,6 +130,10 @@ class Controller(Protocol):
     back_off_ns: tuple[int, int]  # the delay before the first retry of a failed key, and the longest; it doubles in between
     runs_only_when_served: bool
     is_for_cloud: bool
+
+    @property
+    def derived_views(self) -> Sequence[Callable[[Any], Any]]:
+        """The derived views (see ``View.derived``) that must see an event before the mappers do."""
 
     def custom_resource_mapper(self, resource: str) -> Mapper | None:
         """Return the mapper for a newly established custom resource, or None to not watch it."""

@@ -1,0 +1,123 @@
+"""The methods of ``Cluster`` that create, read, change and delete objects, as kubectl does.
+
+Arguments and results are copies. ``@recorded`` marks a method that changes the simulation, so that ``Cluster.fork`` can repeat the call.
+"""
+
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Any, Unpack
+
+from kubesim.api.plain import Interner, copy
+from kubesim.api.selectors import SelectorSource, as_text
+from kubesim.apiserver.requests import Request
+from kubesim.cluster.apply import USER, Applier
+from kubesim.cluster.control_plane import ControlPlane
+from kubesim.cluster.journal import recorded
+from kubesim.cluster.names import resource_of
+from kubesim.cluster.options import DeleteOptions
+from kubesim.cluster.selecting import stored_object, stored_objects
+from kubesim.collector import long_call
+from kubesim.drive import virtual
+from kubesim.hosting.cluster import spawned
+from kubesim.hosting.cluster.supervisor import Supervisor
+from kubesim.types import Object
+from kubesim.workload.manifests import Manifest, Problem
+from kubesim.workload.render import render
+from kubesim.workload.sources import load
+
+DELETE_OPTIONS = tuple(DeleteOptions.__annotations__)
+Source = str | Path | Mapping[str, Any] | Manifest | Iterable[Any]
+
+
+class ObjectsMixin:
+    """Adds ``apply``, ``get``, ``list``, ``delete``, ``scale`` and ``patch`` to ``Cluster``."""
+
+    # ``Cluster`` provides these attributes.
+    parts: ControlPlane  # the components: apiserver, kubelets and so on
+    supervisor: Supervisor  # runs the user's controllers and spawned functions
+    warnings: list[Problem]
+    _applier: Applier
+    _intern: Interner  # copies the user's values before they are stored
+
+    @long_call
+    def apply(self, *sources: Source, recursive: bool = False) -> list[Object]:
+        """Create or update objects as ``kubectl apply`` does, and return copies of them as stored.
+
+        All sources are checked before anything is written. Definitions, namespaces, classes and policies are applied before the
+        objects that need them. A new Node gets a kubelet. Whatever is skipped or has no effect is added to ``warnings``.
+
+        Args:
+            sources: Files, folders, kustomizations, charts, YAML or JSON strings, dicts, client models, or iterables of these.
+            recursive: Also read the subfolders of a folder.
+
+        Raises:
+            ManifestError: With every problem found.
+        """
+        manifest = load(*sources, render=render, recursive=recursive, intern=self._intern)
+        return copy(self._apply(manifest))
+
+    @recorded
+    def _apply(self, manifest: Manifest) -> list[Object]:
+        with virtual.session(self.parts.kernel):  # on several hosts, requests take virtual time
+            return self._applier.apply(manifest, self.warnings)
+
+    def apply_manifest(self, manifest: Manifest) -> list[Object]:
+        """Apply a manifest that was parsed before; see ``apply``."""
+        return self.apply(manifest)
+
+    def get(self, kind: str, name: str, namespace: str = "default") -> Object:
+        """Return a copy of an object. Raises ApiError 404."""
+        resource = resource_of(self.parts.apiserver, kind)
+        if self._can_read_store(resource.name):
+            return copy(stored_object(self.parts.apiserver, resource, *self._intern([namespace, name])))
+        return self._call("get", kind, namespace, name)
+
+    def list(self, kind: str, namespace: str = "", label_selector: SelectorSource = "", *, selector: SelectorSource = "") -> list[Object]:
+        """Copies of the objects of a kind, in all namespaces when ``namespace`` is empty, in the order of their names.
+
+        ``selector`` is a label selector such as ``"app=web"``, or a dict of labels. ``label_selector`` is its former name.
+        """
+        label_selector = as_text(selector, label_selector)
+        resource = resource_of(self.parts.apiserver, kind)
+        if self._can_read_store(resource.name):
+            return copy(stored_objects(self.parts.apiserver, resource, *self._intern([namespace, label_selector])))
+        options = {"labelSelector": label_selector} if label_selector else {}
+        return self._call("list", kind, namespace, options=options)["items"]
+
+    def _can_read_store(self, resource: str) -> bool:
+        """Return whether a read may bypass the apiserver and go directly to the store.
+
+        A real request is needed for an aggregated API, during an outage, and in a function started with ``spawn``.
+        """
+        is_spawned = spawned.calling_process(self.supervisor) is not None
+        return resource in self.parts.apiserver.registry.by_name and self.parts.is_serving and not is_spawned
+
+    def delete(self, kind: str, name: str, namespace: str = "default", **options: Unpack[DeleteOptions]) -> None:
+        """Delete an object as kubectl does: in the background, with its own grace period. Raises ApiError 404.
+
+        ``options`` are fields of DeleteOptions, such as ``gracePeriodSeconds=0`` or ``propagationPolicy="Foreground"``.
+        """
+        for option in sorted(options.keys() - DELETE_OPTIONS):
+            self.warnings.append(Problem("delete", f"{option} has no effect; the options are {', '.join(DELETE_OPTIONS)}"))
+        self._call("delete", kind, namespace, name, options={"propagationPolicy": "Background", **options})
+
+    def scale(self, kind: str, name: str, replicas: int, namespace: str = "default") -> Object:
+        """Set the number of replicas through the scale subresource; returns the Scale. Raises ApiError 404 or 422."""
+        return self._call(
+            "patch", kind, namespace, name, obj={"spec": {"replicas": replicas}}, subresource="scale", options={"patchType": "merge"}
+        )
+
+    def patch(self, kind: str, name: str, body: Any, namespace: str = "default", patch_type: str = "strategic") -> Object:
+        """Patch an object: ``strategic`` as kubectl does, ``merge`` or ``json``; returns it as stored. Raises ApiError 404, 409 or 422."""
+        return self._call("patch", kind, namespace, name, obj=body, options={"patchType": patch_type})
+
+    @recorded
+    def _call(self, verb: str, kind: str, namespace: str, name: str = "", **request_fields: Any) -> Any:
+        resource = resource_of(self.parts.apiserver, kind)
+        namespace, name, request_fields = self._intern([namespace if resource.namespaced else "", name, request_fields])
+        request = Request(verb, resource.name, namespace, name, user=USER, **request_fields)
+        if verb == "patch":
+            request.options = {**request.options, "warnings": [], "warnsOfGates": True}
+        result = spawned.send(self.supervisor, request)  # as the calling spawned function if there is one, else as the administrator
+        self.warnings += (Problem(f"{kind} {name}", text) for text in request.options.get("warnings", ()))
+        return copy(result)
