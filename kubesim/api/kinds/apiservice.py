@@ -12,9 +12,15 @@ from kubesim.api import field, names
 from kubesim.api.conditions import conditions_of, get_condition
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
-from kubesim.api.kinds.parts.checks import syntax_errors
+from kubesim.api.kinds.parts.checks import missing_fields_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, keep_status, map_field, map_spec, with_defaults
+from kubesim.api.kinds.parts.copy_on_write import (
+    get_in,
+    keep_all_but_status,
+    keep_status,
+    map_spec,
+    with_field_defaults,
+)
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.types import Object
 
@@ -24,7 +30,7 @@ LOCAL_AVAILABLE_CONDITION = {"type": "Available", "status": "True", "reason": "L
 
 
 def _default(service: Object) -> Object:
-    return map_spec(service, lambda spec: map_field(spec, "service", lambda reference: with_defaults(reference, {"port": 443})))
+    return map_spec(service, lambda spec: with_field_defaults(spec, "service", {"port": 443}))
 
 
 def _prepare_create(service: Object) -> Object:
@@ -65,7 +71,7 @@ def _service_reference_errors(spec: Object) -> list[FieldError]:
     if reference is None:
         errs = [field.invalid("spec.caBundle", f"{len(bundle)} bytes", "local APIServices may not have a caBundle")] if bundle else []
         return errs + ([field.invalid(at, True, "local APIServices may not have insecureSkipTLSVerify")] if skips_tls_verify else [])
-    errs = [field.required(f"spec.service.{name}") for name in ("namespace", "name") if not reference.get(name)]
+    errs = missing_fields_errors(reference, "spec.service", "namespace", "name")
     port = reference.get("port", 0)
     if problems := names.check_port_number(port):
         errs.append(field.invalid("spec.service.port", port, f"port is not valid: {','.join(problems)}"))

@@ -14,7 +14,7 @@ from kubesim.api.conditions import conditions_of
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.cells import field_cell
-from kubesim.api.kinds.parts.checks import enum_errors
+from kubesim.api.kinds.parts.checks import duplicate_errors, enum_errors, items_with_paths
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, text_at, without_status
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
@@ -62,8 +62,7 @@ def _decode_base64(text: str | None) -> bytes:
 def _condition_errors(request: Object) -> list[FieldError]:
     errs: list[FieldError] = []
     seen: set[str] = set()
-    for index, condition in enumerate(conditions_of(request)):
-        path = f"status.conditions[{index}]"
+    for condition, path in items_with_paths(conditions_of(request), "status.conditions"):
         name = condition.get("type", "")
         if not name:
             errs.append(field.required(f"{path}.type"))
@@ -71,9 +70,7 @@ def _condition_errors(request: Object) -> list[FieldError]:
         errs += enum_errors(condition.get("status", ""), f"{path}.status", allowed, is_required=True)
         if name in DECISION_CONDITIONS and seen & ({*DECISION_CONDITIONS} - {name}):  # the opposite decision came earlier
             errs.append(field.invalid("status.conditions", name, "Approved and Denied conditions are mutually exclusive"))
-        if name in seen:
-            errs.append(field.duplicate(f"{path}.type", name))
-        seen.add(name)
+        errs += duplicate_errors(name, f"{path}.type", seen)
     return errs
 
 

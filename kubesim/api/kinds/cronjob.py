@@ -11,9 +11,17 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts import cron
 from kubesim.api.kinds.parts.cells import field_cell, length_cell, selector_cell, time_since_cell
-from kubesim.api.kinds.parts.checks import enum_errors, negative_fields_errors
+from kubesim.api.kinds.parts.checks import enum_field_errors, negative_fields_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.copy_on_write import empty_status, get_in, keep_all_but_status, keep_status, map_field, map_spec, with_defaults
+from kubesim.api.kinds.parts.copy_on_write import (
+    empty_status,
+    get_in,
+    keep_all_but_status,
+    keep_status,
+    map_field,
+    on_spec,
+    with_defaults,
+)
 from kubesim.api.kinds.parts.job_spec import default_job_nested_fields, job_spec_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.table import NONE
@@ -32,10 +40,6 @@ def _default_job_template(template: Object) -> Object:
 
 def _default_spec(spec: Object) -> Object:
     return map_field(with_defaults(spec, _SPEC_DEFAULTS), "jobTemplate", _default_job_template)
-
-
-def _default(cron_job: Object) -> Object:
-    return map_spec(cron_job, _default_spec)
 
 
 def _schedule_errors(text: str) -> list[FieldError]:
@@ -79,11 +83,11 @@ def _job_errors(spec: Object, path: str) -> list[FieldError]:
 
 def _spec_errors(spec: Object) -> list[FieldError]:
     errs = _schedule_errors(spec.get("schedule", ""))
-    errs += negative_fields_errors(spec, "spec", ("startingDeadlineSeconds",))
+    errs += negative_fields_errors(spec, "spec", "startingDeadlineSeconds")
     errs += _time_zone_errors(spec.get("timeZone"))
-    errs += enum_errors(spec.get("concurrencyPolicy"), "spec.concurrencyPolicy", CONCURRENCY_POLICIES, is_required=True)
+    errs += enum_field_errors(spec, "spec", "concurrencyPolicy", CONCURRENCY_POLICIES, is_required=True)
     errs += _job_errors((spec.get("jobTemplate") or {}).get("spec") or {}, "spec.jobTemplate.spec")
-    return errs + negative_fields_errors(spec, "spec", ("successfulJobsHistoryLimit", "failedJobsHistoryLimit"))
+    return errs + negative_fields_errors(spec, "spec", "successfulJobsHistoryLimit", "failedJobsHistoryLimit")
 
 
 def _validate(cron_job: Object) -> Sequence[FieldError]:
@@ -107,7 +111,7 @@ KIND = Kind(
     categories=("all",),
     schema="io.k8s.api.batch.v1.CronJob",
     subresources=("status",),
-    default=_default,
+    default=on_spec(_default_spec),
     prepare_create=empty_status,
     prepare_update=keep_status,
     prepare_status=keep_all_but_status,

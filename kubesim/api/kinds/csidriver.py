@@ -10,9 +10,9 @@ from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import field_cell
-from kubesim.api.kinds.parts.checks import enum_errors
+from kubesim.api.kinds.parts.checks import duplicate_errors, enum_errors, enum_field_errors, items_with_paths
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.copy_on_write import get_in, map_spec, with_defaults
+from kubesim.api.kinds.parts.copy_on_write import get_in, map_spec, on_spec, with_defaults
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.release import Release
 from kubesim.types import Object
@@ -26,10 +26,6 @@ _DEFAULTS = {
     "requiresRepublish": False,
     "seLinuxMount": False,
 }
-
-
-def _default(driver: Object) -> Object:
-    return map_spec(driver, _default_spec)
 
 
 def _default_spec(spec: Object) -> Object:
@@ -46,15 +42,12 @@ def _validate(driver: Object) -> Sequence[FieldError]:
     spec = driver.get("spec") or {}
     errs = metadata_errors(driver, namespaced=False)
     policies = ("File", "None", "ReadWriteOnceWithFSType")
-    errs += enum_errors(spec.get("fsGroupPolicy"), "spec.fsGroupPolicy", policies)
+    errs += enum_field_errors(spec, "spec", "fsGroupPolicy", policies)
     audiences: set[str] = set()
-    for index, request in enumerate(spec.get("tokenRequests") or ()):
+    for request, path in items_with_paths(spec.get("tokenRequests"), "spec.tokenRequests"):
         audience = request.get("audience", "")
         seconds = request.get("expirationSeconds")
-        path = f"spec.tokenRequests[{index}]"
-        if audience in audiences:
-            errs.append(field.duplicate(f"{path}.audience", audience))
-        audiences.add(audience)
+        errs += duplicate_errors(audience, f"{path}.audience", audiences)
         if seconds is not None and seconds < 600:
             errs.append(field.invalid(f"{path}.expirationSeconds", seconds, "may not specify a duration less than 10 minutes"))
         elif seconds is not None and seconds > 2**32:
@@ -91,7 +84,7 @@ KIND = Kind(
     plural="csidrivers",
     namespaced=False,
     schema="io.k8s.api.storage.v1.CSIDriver",
-    default=_default,
+    default=on_spec(_default_spec),
     prepare_create=_prepare_create,
     validate=_validate,
     validate_update=_validate_update,

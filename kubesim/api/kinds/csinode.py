@@ -10,7 +10,7 @@ from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import as_struct
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import length_cell
-from kubesim.api.kinds.parts.checks import driver_name_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import driver_name_errors, duplicate_errors, items_with_paths, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, metadata_errors, metadata_update_errors
@@ -22,8 +22,7 @@ NODE_ID_BYTES_MAX = 192
 def _validate(node: Object) -> Sequence[FieldError]:
     errs = metadata_errors(node, namespaced=False)
     seen: set[str] = set()
-    for index, driver in enumerate(get_in(node, "spec", "drivers") or ()):
-        path = f"spec.drivers[{index}]"
+    for driver, path in items_with_paths(get_in(node, "spec", "drivers"), "spec.drivers"):
         name = driver.get("name", "")
         errs += driver_name_errors(name, f"{path}.name")
         node_id = driver.get("nodeID", "")
@@ -34,9 +33,7 @@ def _validate(node: Object) -> Sequence[FieldError]:
         count = get_in(driver, "allocatable", "count")
         if count is not None and count < 0:
             errs.append(field.invalid(f"{path}.allocatable.count", count, names.NOT_NEGATIVE))
-        if name in seen:
-            errs.append(field.duplicate(f"{path}.name", name))
-        seen.add(name)
+        errs += duplicate_errors(name, f"{path}.name", seen)
         keys: set[str] = set()
         for key in driver.get("topologyKeys") or ():  # upstream reports these errors at the driver's path
             if not key:

@@ -14,6 +14,7 @@ from kubesim.api.crd.definitions import FINALIZER
 from kubesim.api.crd.field_paths import resolve_path
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Kind
+from kubesim.api.kinds.parts.checks import each_item_errors, enum_errors, items_with_paths, missing_fields_errors
 from kubesim.api.kinds.parts.columns import NAME_AND_AGE
 from kubesim.api.kinds.parts.copy_on_write import keep_all_but_status, without_key
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
@@ -152,15 +153,11 @@ def _spec_errors(spec: Object) -> Iterator[FieldError]:
         yield field.invalid("spec.group", group, ",".join(messages))
     elif "." not in group:
         yield field.invalid("spec.group", group, "should be a domain with at least one dot")
-    if not scope:
-        yield field.required("spec.scope")
-    elif scope not in ("Cluster", "Namespaced"):
-        yield field.not_supported("spec.scope", scope, ("Cluster", "Namespaced"))
+    yield from enum_errors(scope, "spec.scope", ("Cluster", "Namespaced"), is_required=True)
     common, versions = hoist_common_fields(spec)
     yield from _versions_errors(common, versions)
     for key in ("plural", "singular", "kind", "listKind"):
-        if not crd_names.get(key):
-            yield field.required(f"spec.names.{key}")
+        yield from missing_fields_errors(crd_names, "spec.names", key)
     yield from _names_errors(crd_names)
     if _schema(common) is not None:
         has_status = any((settings.get("subresources") or {}).get("status") is not None for settings in (common, *versions))
@@ -180,8 +177,7 @@ def _versions_errors(common: Object, versions: list[Object]) -> Iterator[FieldEr
     for index, version in enumerate(versions):
         if _schema(common) is None and _schema(version) is None:
             yield field.required(f"spec.versions[{index}].schema.openAPIV3Schema")
-    for index, version in enumerate(versions):
-        path = f"spec.versions[{index}]"
+    for version, path in items_with_paths(versions, "spec.versions"):
         name = version.get("name", "")
         if messages := names.check_dns_1035_label(name):
             yield field.invalid(f"{path}.name", name, ",".join(messages))
@@ -219,10 +215,7 @@ def _deprecation_errors(version: Object, path: str) -> Iterator[FieldError]:
 def _conversion_errors(conversion: Object, path: str) -> Iterator[FieldError]:
     """Validate ``spec.conversion``. Error paths follow the internal type, which has no ``webhook`` level."""
     strategy, webhook = conversion.get("strategy", ""), conversion.get("webhook") or {}
-    if not strategy:
-        yield field.required(f"{path}.strategy")
-    elif strategy not in ("None", "Webhook"):
-        yield field.not_supported(f"{path}.strategy", strategy, ("None", "Webhook"))
+    yield from enum_errors(strategy, f"{path}.strategy", ("None", "Webhook"), is_required=True)
     client, versions = webhook.get("clientConfig"), webhook.get("conversionReviewVersions") or []
     if strategy != "Webhook":
         for name, is_set in (("webhookClientConfig", client is not None), ("conversionReviewVersions", bool(versions))):
@@ -289,8 +282,7 @@ def _version_settings_errors(settings: Object, path: str, no_schema_message: str
     if scale is not None:
         for name, roots in SCALE_PATHS.items():
             yield from _scale_path_errors(scale.get(name, ""), f"{path}.subresources.scale.{name}", roots)
-    for index, column in enumerate(settings.get("additionalPrinterColumns") or ()):
-        yield from _column_errors(column, f"{path}.additionalPrinterColumns[{index}]")
+    yield from each_item_errors(settings.get("additionalPrinterColumns"), f"{path}.additionalPrinterColumns", _column_errors)
     selectable = settings.get("selectableFields")
     if selectable and _schema(settings) is None:
         yield field.invalid(f"{path}.selectableFields", "", no_schema_message)
@@ -335,8 +327,7 @@ def _scale_path_errors(text: str, path: str, roots: tuple[str, ...]) -> Iterator
 
 
 def _column_errors(column: Object, path: str) -> Iterator[FieldError]:
-    if not column.get("name"):
-        yield field.required(f"{path}.name")
+    yield from missing_fields_errors(column, path, "name")
     type_, format_ = column.get("type", ""), column.get("format", "")
     if not type_:
         yield field.required(f"{path}.type", f"must be one of {','.join(COLUMN_TYPES)}")

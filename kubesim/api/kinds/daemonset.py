@@ -11,10 +11,19 @@ from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import TEMPLATE_COLUMNS, count_cell, selector_cell
+from kubesim.api.kinds.parts.checks import negative_fields_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, keep_status, map_field, map_spec, with_defaults
+from kubesim.api.kinds.parts.copy_on_write import (
+    get_in,
+    keep_all_but_status,
+    keep_status,
+    map_field,
+    on_spec,
+    with_defaults,
+    with_field_defaults,
+)
 from kubesim.api.kinds.parts.counts import int_or_percent_errors, is_zero, over_100_percent_errors
-from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors, negative_value_errors
+from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.pod_spec import default_template
 from kubesim.api.kinds.parts.table import labels_text
 from kubesim.api.kinds.parts.workload import (
@@ -36,16 +45,12 @@ def _default_strategy(strategy: Object) -> Object:
     if defaulted["type"] != ROLLING_UPDATE:
         return defaulted
     defaults = {"maxUnavailable": 1, "maxSurge": 0}
-    return map_field(with_defaults(defaulted, {"rollingUpdate": {}}), "rollingUpdate", lambda rolling: with_defaults(rolling, defaults))
+    return with_field_defaults(with_defaults(defaulted, {"rollingUpdate": {}}), "rollingUpdate", defaults)
 
 
 def _default_spec(spec: Object) -> Object:
     defaulted = map_field(with_defaults(spec, {"updateStrategy": {}, "revisionHistoryLimit": 10}), "updateStrategy", _default_strategy)
     return map_field(defaulted, "template", default_template)
-
-
-def _default(daemon_set: Object) -> Object:
-    return map_spec(daemon_set, _default_spec)
 
 
 def _with_template_generation(daemon_set: Object, generation: int) -> Object:
@@ -92,9 +97,9 @@ def _strategy_errors(strategy: Object, path: str) -> list[FieldError]:
 def _spec_errors(spec: Object) -> list[FieldError]:
     errs = selector_errors(spec, "empty selector is invalid for daemonset")
     errs += template_errors(spec, "spec.template")
-    errs += negative_value_errors(spec.get("minReadySeconds"), "spec.minReadySeconds")
+    errs += negative_fields_errors(spec, "spec", "minReadySeconds")
     errs += _strategy_errors(spec.get("updateStrategy") or {}, "spec.updateStrategy")
-    return errs + negative_value_errors(spec.get("revisionHistoryLimit"), "spec.revisionHistoryLimit")
+    return errs + negative_fields_errors(spec, "spec", "revisionHistoryLimit")
 
 
 def _validate(daemon_set: Object) -> Sequence[FieldError]:
@@ -133,7 +138,7 @@ KIND = Kind(
     categories=("all",),
     schema="io.k8s.api.apps.v1.DaemonSet",
     subresources=("status",),
-    default=_default,
+    default=on_spec(_default_spec),
     prepare_create=_prepare_create,
     prepare_update=_prepare_update,
     prepare_status=keep_all_but_status,

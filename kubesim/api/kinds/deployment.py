@@ -9,6 +9,7 @@ from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import TEMPLATE_COLUMNS, count_cell, selector_cell
+from kubesim.api.kinds.parts.checks import negative_fields_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import (
     empty_status,
@@ -16,8 +17,9 @@ from kubesim.api.kinds.parts.copy_on_write import (
     keep_all_but_status,
     keep_status,
     map_field,
-    map_spec,
+    on_spec,
     with_defaults,
+    with_field_defaults,
     with_key,
     without_key,
 )
@@ -46,18 +48,12 @@ def _default_strategy(strategy: Object) -> Object:
     defaulted = with_defaults(strategy, {"type": ROLLING_UPDATE})
     if defaulted["type"] != ROLLING_UPDATE:
         return defaulted
-    return map_field(
-        with_defaults(defaulted, {"rollingUpdate": {}}), "rollingUpdate", lambda rolling: with_defaults(rolling, _ROLLING_UPDATE_DEFAULTS)
-    )
+    return with_field_defaults(with_defaults(defaulted, {"rollingUpdate": {}}), "rollingUpdate", _ROLLING_UPDATE_DEFAULTS)
 
 
 @IdentityMemo
 def _default_spec(spec: Object) -> Object:
     return map_field(map_field(with_defaults(spec, _SPEC_DEFAULTS), "strategy", _default_strategy), "template", default_template)
-
-
-def _default(deployment: Object) -> Object:
-    return map_spec(deployment, _default_spec)
 
 
 def _prepare_status(new: Object, old: Object) -> Object:
@@ -97,12 +93,11 @@ def _rolling_errors(rolling: Object, path: str) -> list[FieldError]:
 
 @IdentityMemo
 def _spec_errors(spec: Object) -> list[FieldError]:
-    errs = negative_value_errors(spec.get("replicas"), "spec.replicas")
+    errs = negative_fields_errors(spec, "spec", "replicas")
     errs += selector_errors(spec, "empty selector is invalid for deployment")
     errs += template_errors(spec, "spec.template")
     errs += _strategy_errors(spec.get("strategy") or {})
-    errs += negative_value_errors(spec.get("minReadySeconds"), "spec.minReadySeconds")
-    errs += negative_value_errors(spec.get("revisionHistoryLimit"), "spec.revisionHistoryLimit")
+    errs += negative_fields_errors(spec, "spec", "minReadySeconds", "revisionHistoryLimit")
     deadline = spec.get("progressDeadlineSeconds")
     errs += negative_value_errors(deadline, "spec.progressDeadlineSeconds")
     if deadline is not None and deadline <= (spec.get("minReadySeconds") or 0):
@@ -149,7 +144,7 @@ KIND = Kind(
     categories=("all",),
     schema="io.k8s.api.apps.v1.Deployment",
     subresources=("scale", "status"),
-    default=_default,
+    default=on_spec(_default_spec),
     prepare_create=empty_status,
     prepare_update=keep_status,
     prepare_status=_prepare_status,

@@ -15,9 +15,8 @@ from kubesim.api.kinds.parts.copy_on_write import (
     get_in,
     keep_all_but_status_and_reset_metadata,
     keep_status,
-    map_field,
     map_spec,
-    with_defaults,
+    with_field_defaults,
     without_status,
 )
 from kubesim.api.kinds.parts.metadata import metadata_errors
@@ -26,7 +25,7 @@ from kubesim.types import Object
 
 
 def _with_time_added(rule: Object, time: str | None) -> Object:
-    return map_spec(rule, lambda spec: map_field(spec, "taint", lambda taint: with_defaults(taint, {"timeAdded": time})))
+    return map_spec(rule, lambda spec: with_field_defaults(spec, "taint", {"timeAdded": time}))
 
 
 def _prepare_create(rule: Object) -> Object:

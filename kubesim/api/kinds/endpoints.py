@@ -10,9 +10,17 @@ from collections.abc import Sequence
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
-from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import (
+    check_endpoint_address,
+    each_item_errors,
+    enum_field_errors,
+    items_with_paths,
+    nullable_field_errors,
+    optional_field_errors,
+    syntax_errors,
+)
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.copy_on_write import map_field_items, with_defaults
+from kubesim.api.kinds.parts.copy_on_write import map_field_items, with_item_defaults
 from kubesim.api.kinds.parts.metadata import metadata_errors
 from kubesim.api.kinds.parts.table import NONE
 from kubesim.api.memo import IdentityMemo
@@ -23,23 +31,19 @@ VALIDATION_CACHE_SIZE = 32_768
 
 
 def _default(endpoints: Object) -> Object:
-    return map_field_items(
-        endpoints, "subsets", lambda subset: map_field_items(subset, "ports", lambda port: with_defaults(port, {"protocol": "TCP"}))
-    )
+    return map_field_items(endpoints, "subsets", lambda subset: with_item_defaults(subset, "ports", {"protocol": "TCP"}))
 
 
 def _validate(endpoints: Object) -> Sequence[FieldError]:
     errs = metadata_errors(endpoints)
-    for index, subset in enumerate(endpoints.get("subsets") or ()):
-        subset_path = f"subsets[{index}]"
+    for subset, subset_path in items_with_paths(endpoints.get("subsets"), "subsets"):
         if not subset.get("addresses") and not subset.get("notReadyAddresses"):
             errs.append(field.required(subset_path, "must specify `addresses` or `notReadyAddresses`"))
         for list_name in ("addresses", "notReadyAddresses"):
             addresses = subset.get(list_name) or ()
             if all(map(_is_address_valid, addresses)):
                 continue
-            for position, address in enumerate(addresses):
-                errs += _address_errors(address, f"{subset_path}.{list_name}[{position}]")
+            errs += each_item_errors(addresses, f"{subset_path}.{list_name}", _address_errors)
         for position, port in enumerate(subset.get("ports") or ()):
             errs += _port_errors(port, len(subset["ports"]) > 1, f"{subset_path}.ports[{position}]")
     return errs
@@ -47,11 +51,9 @@ def _validate(endpoints: Object) -> Sequence[FieldError]:
 
 def _address_errors(address: Object, path: str) -> list[FieldError]:
     ip = address.get("ip", "")
-    errs = [field.invalid(f"{path}.ip", ip, message) for message in names.check_ip(ip) or names.check_endpoint_ip(ip)]
-    if address.get("hostname"):
-        errs += syntax_errors(address["hostname"], f"{path}.hostname", names.check_dns_label)
-    if address.get("nodeName") is not None:
-        errs += syntax_errors(address["nodeName"], f"{path}.nodeName", names.check_dns_subdomain)
+    errs = syntax_errors(ip, f"{path}.ip", check_endpoint_address)
+    errs += optional_field_errors(address, path, "hostname", names.check_dns_label)
+    errs += nullable_field_errors(address, path, "nodeName", names.check_dns_subdomain)
     return errs
 
 
@@ -67,9 +69,8 @@ def _port_errors(port: Object, needs_name: bool, path: str) -> list[FieldError]:
         errs.append(field.required(f"{path}.name"))
     number = port.get("port", 0)
     errs += syntax_errors(number, f"{path}.port", names.check_port_number)
-    errs += enum_errors(port.get("protocol"), f"{path}.protocol", ("SCTP", "TCP", "UDP"), is_required=True)
-    if port.get("appProtocol") is not None:
-        errs += syntax_errors(port["appProtocol"], f"{path}.appProtocol", names.check_qualified_name)
+    errs += enum_field_errors(port, path, "protocol", ("SCTP", "TCP", "UDP"), is_required=True)
+    errs += nullable_field_errors(port, path, "appProtocol", names.check_qualified_name)
     return errs
 
 

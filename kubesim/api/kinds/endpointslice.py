@@ -10,9 +10,16 @@ from typing import Any
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
-from kubesim.api.kinds.parts.checks import syntax_errors
+from kubesim.api.kinds.parts.checks import (
+    check_endpoint_address,
+    duplicate_errors,
+    enum_errors,
+    items_with_paths,
+    nullable_field_errors,
+    syntax_errors,
+)
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.copy_on_write import map_field, map_field_items, map_items, with_defaults, without_key
+from kubesim.api.kinds.parts.copy_on_write import map_field_items, with_item_defaults, without_key
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.meta import generation_of, with_metadata
@@ -31,10 +38,8 @@ _ENDPOINT_DEFAULTS: Object = {"conditions": {}}
 
 
 def _default(endpoint_slice: Object) -> Object:
-    defaulted = map_field(endpoint_slice, "ports", lambda ports: map_items(ports, lambda port: with_defaults(port, _PORT_DEFAULTS)))
-    defaulted = map_field(
-        defaulted, "endpoints", lambda endpoints: map_items(endpoints, lambda endpoint: with_defaults(endpoint, _ENDPOINT_DEFAULTS))
-    )
+    defaulted = with_item_defaults(endpoint_slice, "ports", _PORT_DEFAULTS)
+    defaulted = with_item_defaults(defaulted, "endpoints", _ENDPOINT_DEFAULTS)
     missing = {name: None for name in ("endpoints", "ports") if name not in defaulted}  # upstream serializes these even when they are null
     return {**defaulted, **missing} if missing else defaulted
 
@@ -59,21 +64,16 @@ def _endpoint_errors(endpoint: Object, address_type: str, path: str, old_address
     elif len(addresses) > ADDRESSES_MAX:
         errs.append(field.too_many(f"{path}.addresses", len(addresses), ADDRESSES_MAX))
     addresses_to_check = () if addresses in old_addresses else addresses
-    for index, address in enumerate(addresses_to_check):
-        at = f"{path}.addresses[{index}]"
+    for address, at in items_with_paths(addresses_to_check, f"{path}.addresses"):
         if address_type == "FQDN":
             errs += _domain_errors(address, at)
         elif address_type in ADDRESS_TYPES:
             if names.is_ip(address) and (":" in address) != (address_type == "IPv6"):
                 errs.append(field.invalid(at, address, f"must be an {address_type} address"))
             else:
-                errs += [field.invalid(at, address, message) for message in names.check_ip(address) or names.check_endpoint_ip(address)]
-    hostname = endpoint.get("hostname")
-    if hostname is not None:
-        errs += syntax_errors(hostname, f"{path}.hostname", names.check_dns_label)
-    node = endpoint.get("nodeName")
-    if node is not None:
-        errs += syntax_errors(node, f"{path}.nodeName", names.check_dns_subdomain)
+                errs += syntax_errors(address, at, check_endpoint_address)
+    errs += nullable_field_errors(endpoint, path, "hostname", names.check_dns_label)
+    errs += nullable_field_errors(endpoint, path, "nodeName", names.check_dns_subdomain)
     return errs + _hint_errors(endpoint["hints"], f"{path}.hints") if "hints" in endpoint else errs
 
 
@@ -113,29 +113,21 @@ def _port_errors(ports: Sequence[Object]) -> list[FieldError]:
         return [field.too_many("ports", len(ports), PORTS_MAX)]
     errs: list[FieldError] = []
     seen: set[str] = set()
-    for index, port in enumerate(ports):
-        at = f"ports[{index}]"
+    for port, at in items_with_paths(ports, "ports"):
         name = port.get("name") or ""
         if name:
             errs += syntax_errors(name, f"{at}.name", names.check_dns_label)
-        if name in seen:
-            errs.append(field.duplicate(f"{at}.name", name))
-        seen.add(name)
+        errs += duplicate_errors(name, f"{at}.name", seen)
         if port.get("protocol") not in _PROTOCOLS:
             errs.append(field.not_supported(f"{at}.protocol", port.get("protocol"), _PROTOCOLS))
-        if port.get("appProtocol") is not None:
-            errs += syntax_errors(port["appProtocol"], f"{at}.appProtocol", names.check_qualified_name)
+        errs += nullable_field_errors(port, at, "appProtocol", names.check_qualified_name)
     return errs
 
 
 def _body_errors(endpoint_slice: Object, old: Object | None = None) -> list[FieldError]:
     """Validate everything but the metadata. On an update, ``old`` is the stored slice, whose addresses are not checked again."""
     address_type = endpoint_slice.get("addressType", "")
-    errs: list[FieldError] = []
-    if not address_type:
-        errs.append(field.required("addressType"))
-    elif address_type not in ADDRESS_TYPES:
-        errs.append(field.not_supported("addressType", address_type, ADDRESS_TYPES))
+    errs = enum_errors(address_type, "addressType", ADDRESS_TYPES, is_required=True)
     endpoints = endpoint_slice.get("endpoints") or ()
     if len(endpoints) > ENDPOINTS_MAX:
         errs.append(field.too_many("endpoints", len(endpoints), ENDPOINTS_MAX))

@@ -9,7 +9,7 @@ from functools import lru_cache
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
-from kubesim.api.kinds.parts.checks import syntax_errors
+from kubesim.api.kinds.parts.checks import missing_fields_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, text_at, with_defaults
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, finalizer_errors, metadata_errors
@@ -99,8 +99,7 @@ def strict_errors(event: Object, old: Object | None) -> list[FieldError]:
     if series is not None and series != get_in(old, "series"):
         if series.get("count", 0) < 2:
             errs.append(field.invalid("series.count", "", "should be at least 2"))
-        if not series.get("lastObservedTime"):
-            errs.append(field.required("series.lastObservedTime"))
+        errs += missing_fields_errors(series, "series", "lastObservedTime")
     if old is not None:
         changed = [name for name in (*_DEPRECATED_FIELDS, *_IMMUTABLE_FIELDS) if _content(event, name) != _content(old, name)]
         return errs + [field.invalid(name, event.get(name, ""), IMMUTABLE) for name in changed]

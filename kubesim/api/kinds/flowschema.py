@@ -10,7 +10,7 @@ from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import as_struct
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import count_cell, field_cell
-from kubesim.api.kinds.parts.checks import syntax_errors
+from kubesim.api.kinds.parts.checks import each_item_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status_and_reset_metadata, keep_status, map_spec, without_status
 from kubesim.api.kinds.parts.flow_rules import condition_type_errors, flow_rule_errors
@@ -50,8 +50,7 @@ def _validate(schema: Object) -> Sequence[FieldError]:
         errs += syntax_errors(level, "spec.priorityLevelConfiguration.name", names.check_dns_subdomain)
     else:
         errs.append(field.required("spec.priorityLevelConfiguration.name", "must reference a priority level"))
-    for index, rule in enumerate(spec.get("rules") or ()):
-        errs += flow_rule_errors(rule, f"spec.rules[{index}]")
+    errs += each_item_errors(spec.get("rules"), "spec.rules", flow_rule_errors)
     return errs
 
 

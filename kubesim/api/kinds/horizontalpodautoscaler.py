@@ -12,9 +12,24 @@ from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import count_cell, field_cell
-from kubesim.api.kinds.parts.checks import enum_errors, negative_fields_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import (
+    each_item_errors,
+    enum_field_errors,
+    missing_fields_errors,
+    negative_fields_errors,
+    syntax_errors,
+)
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, keep_status, map_field, map_spec, with_defaults
+from kubesim.api.kinds.parts.copy_on_write import (
+    get_in,
+    initial_status,
+    keep_all_but_status,
+    keep_status,
+    map_field,
+    on_spec,
+    with_defaults,
+    with_field_defaults,
+)
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.resource_validation import container_resource_name_errors
 from kubesim.api.release import Release
@@ -41,8 +56,8 @@ WINDOW_SECONDS_MAX, PERIOD_SECONDS_MAX = 3600, 1800
 
 def _default_behavior(behavior: Object) -> Object:
     defaulted = with_defaults(behavior, {"scaleUp": {}, "scaleDown": {}})
-    defaulted = map_field(defaulted, "scaleUp", lambda rules: with_defaults(rules, _SCALE_UP_DEFAULTS))
-    return map_field(defaulted, "scaleDown", lambda rules: with_defaults(rules, _SCALE_DOWN_DEFAULTS))
+    defaulted = with_field_defaults(defaulted, "scaleUp", _SCALE_UP_DEFAULTS)
+    return with_field_defaults(defaulted, "scaleDown", _SCALE_DOWN_DEFAULTS)
 
 
 def _default_spec(spec: Object) -> Object:
@@ -50,14 +65,6 @@ def _default_spec(spec: Object) -> Object:
     if not defaulted.get("metrics"):
         defaulted = {**defaulted, "metrics": [_DEFAULT_METRIC]}
     return map_field(defaulted, "behavior", _default_behavior)
-
-
-def _default(autoscaler: Object) -> Object:
-    return map_spec(autoscaler, _default_spec)
-
-
-def _prepare_create(autoscaler: Object) -> Object:
-    return {**autoscaler, "status": dict(_INITIAL_STATUS)}
 
 
 def _metric_errors(metric: Object, path: str) -> list[FieldError]:
@@ -81,8 +88,7 @@ def _source_errors(source: Object, source_field: str, path: str) -> list[FieldEr
     """Validate what a metric source measures, and its target. ``source_field`` is its key in the metric, such as "pods"."""
     errs: list[FieldError] = []
     if source_field in ("resource", "containerResource"):
-        if not source.get("name"):
-            errs.append(field.required(f"{path}.name", "must specify a resource name"))
+        errs += missing_fields_errors(source, path, "name", detail="must specify a resource name")
         if source_field == "containerResource":
             errs += _container_errors(source, path)
     else:
@@ -151,12 +157,11 @@ def _scaling_rules_errors(rules: Object, path: str) -> list[FieldError]:
     if window is not None and window > WINDOW_SECONDS_MAX:
         detail = f"must be less than or equal to {WINDOW_SECONDS_MAX}"
         errs.append(field.invalid(f"{path}.stabilizationWindowSeconds", window, detail))
-    errs += enum_errors(rules.get("selectPolicy"), f"{path}.selectPolicy", ("Disabled", "Max", "Min"))
+    errs += enum_field_errors(rules, path, "selectPolicy", ("Disabled", "Max", "Min"))
     policies = rules.get("policies") or ()
     if not policies:
         errs.append(field.required(f"{path}.policies", "must specify at least one Policy"))
-    for index, policy in enumerate(policies):
-        errs += _scaling_policy_errors(policy, f"{path}.policies[{index}]")
+    errs += each_item_errors(policies, f"{path}.policies", _scaling_policy_errors)
     if tolerance is not None and quantity.parse(tolerance).nanos < 0:
         errs.append(field.invalid(f"{path}.tolerance", quantity.canonical(tolerance), names.NOT_NEGATIVE))
     return errs
@@ -187,8 +192,7 @@ def _spec_errors(spec: Object, replicas_min: int) -> list[FieldError]:
     if min_replicas is not None and max_replicas < min_replicas:
         errs.append(field.invalid("spec.maxReplicas", max_replicas, "must be greater than or equal to `minReplicas`"))
     errs += _reference_errors(spec.get("scaleTargetRef") or {}, "spec.scaleTargetRef")
-    for index, metric in enumerate(metrics):
-        errs += _metric_errors(metric, f"spec.metrics[{index}]")
+    errs += each_item_errors(metrics, "spec.metrics", _metric_errors)
     if min_replicas == 0 and not any(metric.get("type") in ("Object", "External") for metric in metrics):
         errs.append(
             field.forbidden("spec.metrics", "must specify at least one Object or External metric to support scaling to zero replicas")
@@ -267,7 +271,7 @@ def _minimum_cell(autoscaler: Object, now_ns: int) -> str:
 
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
     return metadata_update_errors(new, old) + negative_fields_errors(
-        new.get("status") or {}, "status", ("currentReplicas", "desiredReplicas")
+        new.get("status") or {}, "status", "currentReplicas", "desiredReplicas"
     )
 
 
@@ -281,8 +285,8 @@ KIND = Kind(
     categories=("all",),
     schema="io.k8s.api.autoscaling.v2.HorizontalPodAutoscaler",
     subresources=("status",),
-    default=_default,
-    prepare_create=_prepare_create,
+    default=on_spec(_default_spec),
+    prepare_create=initial_status(_INITIAL_STATUS),
     prepare_update=keep_status,
     prepare_status=_prepare_status,
     validate=_validate,

@@ -9,7 +9,17 @@ from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import field_cell, load_balancer_addresses
-from kubesim.api.kinds.parts.checks import enum_errors, required_syntax_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import (
+    each_item_errors,
+    enum_errors,
+    items_with_paths,
+    missing_fields_errors,
+    nullable_field_errors,
+    optional_field_errors,
+    required_field_errors,
+    struct_field_errors,
+    syntax_errors,
+)
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, keep_status, without_status
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
@@ -28,14 +38,10 @@ def _validate(ingress: Object) -> Sequence[FieldError]:
     errs = metadata_errors(ingress)
     if not spec.get("rules") and spec.get("defaultBackend") is None:
         errs.append(field.invalid("spec", spec.get("rules") or None, NO_RULES))
-    if spec.get("defaultBackend") is not None:
-        errs += _backend_errors(spec["defaultBackend"], "spec.defaultBackend")
-    for index, rule in enumerate(spec.get("rules") or ()):
-        errs += _rule_errors(rule, f"spec.rules[{index}]")
-    for index, tls in enumerate(spec.get("tls") or ()):
-        errs += _tls_errors(tls, f"spec.tls[{index}]")
-    if spec.get("ingressClassName") is not None:
-        errs += syntax_errors(spec["ingressClassName"], "spec.ingressClassName", names.check_dns_subdomain)
+    errs += struct_field_errors(spec, "spec", "defaultBackend", _backend_errors)
+    errs += each_item_errors(spec.get("rules"), "spec.rules", _rule_errors)
+    errs += each_item_errors(spec.get("tls"), "spec.tls", _tls_errors)
+    errs += nullable_field_errors(spec, "spec", "ingressClassName", names.check_dns_subdomain)
     return errs
 
 
@@ -63,10 +69,8 @@ def _rule_errors(rule: Object, path: str) -> list[FieldError]:
     http = rule.get("http")
     if http is None:
         return errs
-    if not http.get("paths"):
-        errs.append(field.required(f"{path}.http.paths"))
-    for index, item in enumerate(http.get("paths") or ()):
-        errs += _path_errors(item, f"{path}.http.paths[{index}]")
+    errs += missing_fields_errors(http, f"{path}.http", "paths")
+    errs += each_item_errors(http.get("paths"), f"{path}.http.paths", _path_errors)
     return errs
 
 
@@ -97,7 +101,7 @@ def _backend_errors(backend: Object, path: str) -> list[FieldError]:
         return _reference_errors(resource, f"{path}.resource")
     if service is None:
         return [field.invalid(path, "", "resource or service backend is required")]
-    errs = required_syntax_errors(service.get("name"), f"{path}.service.name", names.check_dns_label)
+    errs = required_field_errors(service, f"{path}.service", "name", names.check_dns_label)
     port = service.get("port") or {}
     if port.get("name") and port.get("number"):
         errs.append(field.invalid(path, "", "cannot set both port name & port number"))
@@ -115,25 +119,20 @@ def _reference_errors(reference: Object, path: str) -> list[FieldError]:
     if "apiGroup" in reference:
         errs += syntax_errors(reference["apiGroup"], f"{path}.apiGroup", names.check_dns_subdomain)
     for name in ("kind", "name"):
-        errs += required_syntax_errors(reference.get(name), f"{path}.{name}", names.check_path_segment)
+        errs += required_field_errors(reference, path, name, names.check_path_segment)
     return errs
 
 
 def _tls_errors(tls: Object, path: str) -> list[FieldError]:
-    errs: list[FieldError] = []
-    for index, host in enumerate(tls.get("hosts") or ()):
-        errs += _host_errors(host, f"{path}.hosts[{index}]")
-    if tls.get("secretName"):
-        errs += syntax_errors(tls["secretName"], f"{path}.secretName", names.check_dns_subdomain)
+    errs = each_item_errors(tls.get("hosts"), f"{path}.hosts", _host_errors)
+    errs += optional_field_errors(tls, path, "secretName", names.check_dns_subdomain)
     return errs
 
 
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
     errs = list(metadata_update_errors(new, old))
-    for index, entry in enumerate(get_in(new, "status", "loadBalancer", "ingress") or ()):
-        path = f"status.loadBalancer.ingress[{index}]"
-        if entry.get("ip"):
-            errs += syntax_errors(entry["ip"], f"{path}.ip", names.check_ip)
+    for entry, path in items_with_paths(get_in(new, "status", "loadBalancer", "ingress"), "status.loadBalancer.ingress"):
+        errs += optional_field_errors(entry, path, "ip", names.check_ip)
         if entry.get("hostname"):
             errs += syntax_errors(entry["hostname"], f"{path}.hostname", names.check_dns_subdomain)
             if names.is_ip(entry["hostname"]):

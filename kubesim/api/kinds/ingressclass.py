@@ -9,9 +9,9 @@ from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import field_cell
-from kubesim.api.kinds.parts.checks import domain_path_errors, enum_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import domain_path_errors, enum_errors, required_field_errors, struct_field_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.copy_on_write import get_in, map_field, with_defaults
+from kubesim.api.kinds.parts.copy_on_write import get_in, map_field, with_field_defaults
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.meta import annotations_of
 from kubesim.types import Object
@@ -24,7 +24,7 @@ def _default(ingress_class: Object) -> Object:
     return map_field(
         ingress_class,
         "spec",
-        lambda spec: map_field(spec, "parameters", lambda parameters: with_defaults(parameters, {"scope": "Cluster"})),
+        lambda spec: with_field_defaults(spec, "parameters", {"scope": "Cluster"}),
     )
 
 
@@ -35,8 +35,7 @@ def _validate(ingress_class: Object) -> Sequence[FieldError]:
     if len(controller) > CONTROLLER_SIZE_MAX:
         errs.append(field.too_long("spec.controller", CONTROLLER_SIZE_MAX))
     errs += domain_path_errors(controller, "spec.controller")
-    if spec.get("parameters") is not None:
-        errs += _parameter_errors(spec["parameters"], "spec.parameters")
+    errs += struct_field_errors(spec, "spec", "parameters", _parameter_errors)
     return errs
 
 
@@ -45,10 +44,7 @@ def _parameter_errors(parameters: Object, path: str) -> list[FieldError]:
     if "apiGroup" in parameters:
         errs += syntax_errors(parameters["apiGroup"], f"{path}.apiGroup", names.check_dns_subdomain)
     for name in ("kind", "name"):
-        if not parameters.get(name):
-            errs.append(field.required(f"{path}.{name}", f"{name} is required"))
-        else:
-            errs += syntax_errors(parameters[name], f"{path}.{name}", names.check_path_segment)
+        errs += required_field_errors(parameters, path, name, names.check_path_segment, f"{name} is required")
     scope, namespace = parameters.get("scope"), parameters.get("namespace")
     errs += enum_errors(scope, f"{path}.scope", ("Cluster", "Namespace"), is_required=True)
     if scope == "Namespace":

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
-from kubesim.api.kinds.parts.checks import required_syntax_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import optional_field_errors, required_field_errors
 from kubesim.api.kinds.parts.columns import NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
@@ -32,12 +32,10 @@ def _validate(address: Object) -> Sequence[FieldError]:
     path = "spec.parentRef"
     if reference is None:
         return [*errs, field.required(path)]
-    if reference.get("group"):
-        errs += syntax_errors(reference["group"], f"{path}.group", names.check_dns_subdomain)
+    errs += optional_field_errors(reference, path, "group", names.check_dns_subdomain)
     for name in ("resource", "name"):
-        errs += required_syntax_errors(reference.get(name), f"{path}.{name}", names.check_path_segment)
-    if reference.get("namespace"):
-        errs += syntax_errors(reference["namespace"], f"{path}.namespace", names.check_path_segment)
+        errs += required_field_errors(reference, path, name, names.check_path_segment)
+    errs += optional_field_errors(reference, path, "namespace", names.check_path_segment)
     return errs
 
 

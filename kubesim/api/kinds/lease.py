@@ -9,8 +9,9 @@ from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import field_cell
+from kubesim.api.kinds.parts.checks import negative_fields_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors, negative_value_errors
+from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.types import Object
 
 
@@ -19,7 +20,7 @@ def _spec_errors(spec: Object) -> list[FieldError]:
     duration = spec.get("leaseDurationSeconds")
     if duration is not None and duration <= 0:
         errs.append(field.invalid("spec.leaseDurationSeconds", duration, "must be greater than 0"))
-    errs += negative_value_errors(spec.get("leaseTransitions"), "spec.leaseTransitions")
+    errs += negative_fields_errors(spec, "spec", "leaseTransitions")
     if spec.get("preferredHolder") and not spec.get("strategy"):
         errs.append(field.forbidden("spec.preferredHolder", "may only be specified if `strategy` is defined"))
     return errs

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import ErrorGroup, Kind
-from kubesim.api.kinds.parts.checks import syntax_errors
+from kubesim.api.kinds.parts.checks import duplicate_errors, items_with_paths, syntax_errors
 from kubesim.api.kinds.parts.columns import NAME_AND_AGE
 from kubesim.api.kinds.parts.containers import canonical_amounts
 from kubesim.api.kinds.parts.copy_on_write import map_field, map_field_items, map_spec, with_defaults
@@ -130,13 +130,10 @@ def _prepare_create(limit_range: Object) -> Object:
 def _validate(limit_range: Object) -> Sequence[FieldError]:
     errs = metadata_errors(limit_range)
     seen: set[str] = set()
-    for index, item in enumerate((limit_range.get("spec") or {}).get("limits") or ()):
-        at = f"spec.limits[{index}]"
+    for item, at in items_with_paths((limit_range.get("spec") or {}).get("limits"), "spec.limits"):
         type_ = item.get("type", "")
         errs += _type_errors(type_, f"{at}.type")
-        if type_ in seen:
-            errs.append(field.duplicate(f"{at}.type", type_))
-        seen.add(type_)
+        errs += duplicate_errors(type_, f"{at}.type", seen)
         errs += _item_errors(item, at)
     return errs
 

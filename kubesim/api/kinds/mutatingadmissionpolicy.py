@@ -11,7 +11,7 @@ from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.admission_policies import PARAMETER_KIND, environment_of, operation_errors, policy_errors
 from kubesim.api.kinds.parts.admission_rules import REINVOCATION_POLICIES, default_policy_spec
 from kubesim.api.kinds.parts.cells import length_cell
-from kubesim.api.kinds.parts.checks import enum_errors
+from kubesim.api.kinds.parts.checks import enum_errors, enum_field_errors, missing_fields_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import map_spec, with_defaults
 from kubesim.api.kinds.parts.policy_expressions import APPLY_CONFIGURATION_TYPE, JSON_PATCH_LIST_TYPE, Environment, mutation_errors
@@ -30,11 +30,10 @@ def _validate(policy: Object) -> Sequence[FieldError]:
     environment = environment_of(policy)  # the CEL environment in which the policy's expressions are checked
     errs = policy_errors(policy, environment)
     errs += operation_errors(spec.get("matchConstraints"), "spec.matchConstraints")  # a mutating policy supports only some operations
-    if not spec.get("mutations"):
-        errs.append(field.required("spec.mutations", "mutations must contain at least one item"))
+    errs += missing_fields_errors(spec, "spec", "mutations", detail="mutations must contain at least one item")
     for index, mutation in enumerate(spec.get("mutations") or ()):
         errs += _mutation_entry_errors(mutation, environment, f"spec.mutations[{index}]")
-    return errs + enum_errors(spec.get("reinvocationPolicy"), "spec.reinvocationPolicy", REINVOCATION_POLICIES, is_required=True)
+    return errs + enum_field_errors(spec, "spec", "reinvocationPolicy", REINVOCATION_POLICIES, is_required=True)
 
 
 def _mutation_entry_errors(mutation: Object, environment: Environment, path: str) -> list[FieldError]:

@@ -10,9 +10,9 @@ from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import selector_cell
-from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import each_item_errors, enum_errors, enum_field_errors, items_with_paths, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.copy_on_write import map_field_items, map_spec, with_defaults
+from kubesim.api.kinds.parts.copy_on_write import map_field_items, on_spec, with_defaults, with_item_defaults
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors
 from kubesim.api.kinds.parts.validation import tolerating
@@ -22,16 +22,10 @@ from kubesim.types import Object
 PROTOCOLS = ("TCP", "UDP", "SCTP")
 
 
-def _default(policy: Object) -> Object:
-    return map_spec(policy, _default_spec)
-
-
 def _default_spec(spec: Object) -> Object:
     defaulted = spec
     for name in ("ingress", "egress"):
-        defaulted = map_field_items(
-            defaulted, name, lambda rule: map_field_items(rule, "ports", lambda port: with_defaults(port, {"protocol": "TCP"}))
-        )
+        defaulted = map_field_items(defaulted, name, lambda rule: with_item_defaults(rule, "ports", {"protocol": "TCP"}))
     if not defaulted.get("policyTypes"):
         defaulted = {**defaulted, "policyTypes": ["Ingress", "Egress"] if defaulted.get("egress") else ["Ingress"]}
     return with_defaults(defaulted, {"podSelector": {}})
@@ -42,23 +36,19 @@ def _validate(policy: Object) -> Sequence[FieldError]:
     errs = metadata_errors(policy)
     errs += label_selector_errors(spec.get("podSelector"), "spec.podSelector")
     for direction, peers_field in (("ingress", "from"), ("egress", "to")):
-        for index, rule in enumerate(spec.get(direction) or ()):
-            path = f"spec.{direction}[{index}]"
-            for position, port in enumerate(rule.get("ports") or ()):
-                errs += _port_errors(port, f"{path}.ports[{position}]")
-            for position, peer in enumerate(rule.get(peers_field) or ()):
-                errs += _peer_errors(peer, f"{path}.{peers_field}[{position}]")
+        for rule, path in items_with_paths(spec.get(direction), f"spec.{direction}"):
+            errs += each_item_errors(rule.get("ports"), f"{path}.ports", _port_errors)
+            errs += each_item_errors(rule.get(peers_field), f"{path}.{peers_field}", _peer_errors)
     types = spec.get("policyTypes") or []
     if len(types) > 2:
         errs.append(field.invalid("spec.policyTypes", types, "may not specify more than two policyTypes"))
         return errs
-    for index, name in enumerate(types):
-        errs += enum_errors(name, f"spec.policyTypes[{index}]", ("Ingress", "Egress"))
+    errs += each_item_errors(types, "spec.policyTypes", enum_errors, ("Ingress", "Egress"))
     return errs
 
 
 def _port_errors(port: Object, path: str) -> list[FieldError]:
-    errs = enum_errors(port.get("protocol"), f"{path}.protocol", PROTOCOLS)
+    errs = enum_field_errors(port, path, "protocol", PROTOCOLS)
     number, end_port = port.get("port"), port.get("endPort")
     if isinstance(number, str):
         if end_port is not None:
@@ -104,8 +94,7 @@ def _ip_block_errors(block: Object, path: str) -> list[FieldError]:
     if not _is_network(cidr):
         return errs
     outer = ipaddress.ip_interface(cidr).network
-    for index, text in enumerate(block.get("except") or ()):
-        at = f"{path}.except[{index}]"
+    for text, at in items_with_paths(block.get("except"), f"{path}.except"):
         errs += syntax_errors(text, at, names.check_cidr)
         if not _is_network(text):
             continue
@@ -123,7 +112,7 @@ KIND = Kind(
     plural="networkpolicies",
     short_names=("netpol",),
     schema="io.k8s.api.networking.v1.NetworkPolicy",
-    default=_default,
+    default=on_spec(_default_spec),
     validate=_validate,
     columns=(NAME, Column("Pod-Selector", "string", selector_cell("spec", "podSelector")), AGE),
 )

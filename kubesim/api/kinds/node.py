@@ -9,7 +9,7 @@ from typing import Any
 from kubesim.api import conditions, field, names, quantity
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
-from kubesim.api.kinds.parts.checks import syntax_errors
+from kubesim.api.kinds.parts.checks import enum_errors, items_with_paths, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.containers import canonical_amounts
 from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, keep_status, map_field, with_defaults, without_key
@@ -87,17 +87,13 @@ def taint_errors(taints: Sequence[Object], path: str) -> list[FieldError]:
     """Validate that a Node's taints are well formed, and unique by key and effect."""
     errs: list[FieldError] = []
     seen: set[tuple[str, str]] = set()
-    for index, taint in enumerate(taints):
-        at = f"{path}[{index}]"
+    for taint, at in items_with_paths(taints, path):
         key = taint.get("key", "")
         value = taint.get("value", "")
         effect = taint.get("effect", "")
         errs += syntax_errors(key, f"{at}.key", names.check_qualified_name)
         errs += syntax_errors(value, f"{at}.value", names.check_label_value)
-        if not effect:
-            errs.append(field.required(f"{at}.effect"))
-        elif effect not in EFFECTS:
-            errs.append(field.not_supported(f"{at}.effect", effect, EFFECTS))
+        errs += enum_errors(effect, f"{at}.effect", EFFECTS, is_required=True)
         if effect and (key, effect) in seen:
             error_value = {"Key": key, "Value": value, "Effect": effect, "TimeAdded": taint.get("timeAdded")}
             duplicate = field.duplicate(at, error_value)

@@ -11,11 +11,19 @@ from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import VOLUME_SPEC, as_struct, diff
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import field_cell
-from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import enum_errors, enum_field_errors, optional_field_errors, syntax_errors
 from kubesim.api.kinds.parts.claim import NOT_POSITIVE, access_mode_errors, access_modes_text, storage_class_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.containers import canonical_amounts
-from kubesim.api.kinds.parts.copy_on_write import get_in, keep_status, map_field, map_spec, status_update_with_default_phase, with_defaults
+from kubesim.api.kinds.parts.copy_on_write import (
+    get_in,
+    keep_status,
+    map_field,
+    on_spec,
+    status_update_with_default_phase,
+    with_defaults,
+    with_field_defaults,
+)
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.placement_validation import node_selector_errors
 from kubesim.api.kinds.parts.volume_sources import sources_errors
@@ -32,11 +40,7 @@ SOURCES = (  # the volume source fields of the spec, in upstream's order
 
 def _default_spec(spec: Object) -> Object:
     defaulted = map_field(with_defaults(spec, _SPEC_DEFAULTS), "capacity", canonical_amounts)
-    return map_field(defaulted, "hostPath", lambda source: with_defaults(source, {"type": ""}))
-
-
-def _default(volume: Object) -> Object:
-    return map_spec(volume, _default_spec)
+    return with_field_defaults(defaulted, "hostPath", {"type": ""})
 
 
 def _prepare_create(volume: Object) -> Object:
@@ -76,9 +80,8 @@ def _spec_errors(spec: Object) -> list[FieldError]:
         errs.append(field.required("spec.nodeAffinity", "Local volume requires node affinity"))
     if policy == "Recycle" and normpath(get_in(spec, "hostPath", "path") or ".") == "/":
         errs.append(field.forbidden("spec.persistentVolumeReclaimPolicy", "may not be 'recycle' for a hostPath mount of '/'"))
-    if spec.get("storageClassName"):
-        errs += syntax_errors(spec["storageClassName"], "spec.storageClassName", names.check_dns_subdomain)
-    errs += enum_errors(spec.get("volumeMode"), "spec.volumeMode", ("Block", "Filesystem"))
+    errs += optional_field_errors(spec, "spec", "storageClassName", names.check_dns_subdomain)
+    errs += enum_field_errors(spec, "spec", "volumeMode", ("Block", "Filesystem"))
     attributes_class = spec.get("volumeAttributesClassName")
     if attributes_class is None:
         return errs
@@ -145,7 +148,7 @@ KIND = Kind(
     short_names=("pv",),
     schema="io.k8s.api.core.v1.PersistentVolume",
     subresources=("status",),
-    default=_default,
+    default=on_spec(_default_spec),
     prepare_create=_prepare_create,
     prepare_update=keep_status,
     prepare_status=_prepare_status,

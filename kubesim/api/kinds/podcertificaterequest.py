@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Kind
-from kubesim.api.kinds.parts.checks import syntax_errors
+from kubesim.api.kinds.parts.checks import missing_fields_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import NAME_AND_AGE
 from kubesim.api.kinds.parts.condition_list import status_conditions_errors
 from kubesim.api.kinds.parts.copy_on_write import (
@@ -33,8 +33,7 @@ def _validate(request: Object) -> Sequence[FieldError]:
         errs += syntax_errors(spec.get(f"{subject}Name", ""), f"spec.{subject}Name", names.check_dns_subdomain)
         if not spec.get(f"{subject}UID"):
             errs.append(field.invalid(f"spec.{subject}UID", "", "must not be empty"))
-    if not spec.get("stubPKCS10Request"):
-        errs.append(field.required("spec.stubPKCS10Request"))
+    errs += missing_fields_errors(spec, "spec", "stubPKCS10Request")
     return errs + lifetime_errors(spec, "spec")
 
 

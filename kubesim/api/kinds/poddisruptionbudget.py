@@ -10,20 +10,16 @@ from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import count_cell
-from kubesim.api.kinds.parts.checks import enum_errors, negative_fields_errors
+from kubesim.api.kinds.parts.checks import enum_field_errors, negative_fields_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.condition_list import condition_list_errors
-from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, keep_status, with_defaults
+from kubesim.api.kinds.parts.copy_on_write import get_in, initial_status, keep_all_but_status, keep_status, with_defaults
 from kubesim.api.kinds.parts.counts import int_or_percent_errors, over_100_percent_errors
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.types import Object
 
 _STATUS_COUNT_FIELDS = ("disruptionsAllowed", "currentHealthy", "desiredHealthy", "expectedPods")
-
-
-def _prepare_create(budget: Object) -> Object:
-    return {**budget, "status": dict.fromkeys(_STATUS_COUNT_FIELDS, 0)}
 
 
 def _validate(budget: Object) -> Sequence[FieldError]:
@@ -44,13 +40,13 @@ def _validate(budget: Object) -> Sequence[FieldError]:
             errs += int_or_percent_errors(value, f"spec.{name}") + over_100_percent_errors(value, f"spec.{name}")
     errs += label_selector_errors(spec.get("selector"), "spec.selector")
     policies = ("AlwaysAllow", "IfHealthyBudget")
-    return errs + enum_errors(spec.get("unhealthyPodEvictionPolicy"), "spec.unhealthyPodEvictionPolicy", policies)
+    return errs + enum_field_errors(spec, "spec", "unhealthyPodEvictionPolicy", policies)
 
 
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
     status = new.get("status") or {}
     errs = metadata_update_errors(new, old) + condition_list_errors(status.get("conditions") or (), "status.conditions")
-    return errs + negative_fields_errors(status, "status", _STATUS_COUNT_FIELDS)
+    return errs + negative_fields_errors(status, "status", *_STATUS_COUNT_FIELDS)
 
 
 def _int_or_percent_cell(name: str) -> Any:
@@ -71,7 +67,7 @@ KIND = Kind(
     schema="io.k8s.api.policy.v1.PodDisruptionBudget",
     subresources=("status",),
     default=lambda budget: with_defaults(budget, {"spec": {}}),
-    prepare_create=_prepare_create,
+    prepare_create=initial_status(dict.fromkeys(_STATUS_COUNT_FIELDS, 0)),
     prepare_update=keep_status,
     prepare_status=keep_all_but_status,
     validate=_validate,

@@ -11,9 +11,18 @@ from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import REPLICA_COLUMNS, TEMPLATE_COLUMNS
+from kubesim.api.kinds.parts.checks import negative_fields_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, keep_status, map_field, map_spec, with_defaults
-from kubesim.api.kinds.parts.metadata import metadata_errors, negative_value_errors
+from kubesim.api.kinds.parts.copy_on_write import (
+    get_in,
+    initial_status,
+    keep_all_but_status,
+    keep_status,
+    map_field,
+    map_spec,
+    with_defaults,
+)
+from kubesim.api.kinds.parts.metadata import metadata_errors
 from kubesim.api.kinds.parts.pod_spec import default_template
 from kubesim.api.kinds.parts.table import labels_text
 from kubesim.api.kinds.parts.workload import pod_template_errors, replica_status_errors, restart_policy_errors
@@ -33,17 +42,13 @@ def _default(controller: Object) -> Object:
     return defaulted
 
 
-def _prepare_create(controller: Object) -> Object:
-    return {**controller, "status": {"replicas": 0}}
-
-
 def _validate(controller: Object) -> Sequence[FieldError]:
     spec = controller.get("spec") or {}
-    errs = metadata_errors(controller) + negative_value_errors(spec.get("minReadySeconds"), "spec.minReadySeconds")
+    errs = metadata_errors(controller) + negative_fields_errors(spec, "spec", "minReadySeconds")
     selector, template = spec.get("selector") or {}, spec.get("template")
     if not selector:
         errs.append(field.required("spec.selector"))
-    errs += negative_value_errors(spec.get("replicas"), "spec.replicas")
+    errs += negative_fields_errors(spec, "spec", "replicas")
     if template is None:
         return [*errs, field.required("spec.template")]
     labels = get_in(template, "metadata", "labels") or {}
@@ -62,7 +67,7 @@ KIND = Kind(
     schema="io.k8s.api.core.v1.ReplicationController",
     subresources=("scale", "status"),
     default=_default,
-    prepare_create=_prepare_create,
+    prepare_create=initial_status({"replicas": 0}),
     prepare_update=keep_status,
     prepare_status=keep_all_but_status,
     validate=_validate,

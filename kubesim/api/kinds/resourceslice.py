@@ -11,7 +11,12 @@ from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import as_struct
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import field_cell
-from kubesim.api.kinds.parts.checks import driver_name_errors, enum_errors, required_syntax_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import (
+    driver_name_errors,
+    enum_field_errors,
+    required_field_errors,
+    syntax_errors,
+)
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, text_at
 from kubesim.api.kinds.parts.device_rules import EFFECTS, duplicate_key_errors, list_item_errors, qualified_name_errors
@@ -83,7 +88,7 @@ def _node_selection_errors(spec: Object) -> list[FieldError]:
 
 
 def _device_errors(device: Object, path: str) -> list[FieldError]:
-    errs = required_syntax_errors(device.get("name", ""), f"{path}.name", names.check_dns_label)
+    errs = required_field_errors(device, path, "name", names.check_dns_label)
     attributes, capacity = device.get("attributes") or {}, device.get("capacity") or {}
     if len(attributes) + len(capacity) > ATTRIBUTES_AND_CAPACITIES_MAX:
         detail = f"the total number of attributes and capacities must not exceed {ATTRIBUTES_AND_CAPACITIES_MAX}"
@@ -109,7 +114,7 @@ def taint_errors(taint: Object, path: str) -> list[FieldError]:
     """Validate a taint of a device."""
     errs = syntax_errors(taint.get("key", ""), f"{path}.key", names.check_qualified_name)
     errs += syntax_errors(taint.get("value") or "", f"{path}.value", names.check_label_value)
-    return errs + enum_errors(taint.get("effect"), f"{path}.effect", EFFECTS, is_required=True)
+    return errs + enum_field_errors(taint, path, "effect", EFFECTS, is_required=True)
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:

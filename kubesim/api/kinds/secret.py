@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from kubesim.api import field, json_text, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import with_defaults
 from kubesim.api.kinds.parts.metadata import immutable_data_errors, immutable_errors, metadata_errors, metadata_update_errors
@@ -39,7 +40,7 @@ def _validate(secret: Object) -> Sequence[FieldError]:
     data = secret.get("data") or {}
     errs = metadata_errors(secret)
     for key in data:
-        errs += [field.invalid(f"data[{key}]", key, message) for message in names.check_config_key(key)]
+        errs += syntax_errors(key, f"data[{key}]", names.check_config_key)
     if sum(len(value or "") * 3 // 4 for value in data.values()) > SIZE_MAX:  # the size after base64 decoding
         errs.append(field.too_long("data", SIZE_MAX))
     type_ = secret.get("type", "")

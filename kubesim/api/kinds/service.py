@@ -20,7 +20,6 @@ from kubesim.api.kinds.parts.copy_on_write import (
     keep_status,
     map_field,
     map_field_items,
-    map_items,
     map_spec,
     text_at,
     with_defaults,
@@ -53,7 +52,7 @@ def _default_port(port: Object) -> Object:
 
 def _default_spec(spec: Object) -> Object:
     defaulted = with_defaults(spec, {"type": CLUSTER_IP, "sessionAffinity": "None"})
-    defaulted = map_field(defaulted, "ports", lambda ports: map_items(ports, _default_port))
+    defaulted = map_field_items(defaulted, "ports", _default_port)
     if defaulted["sessionAffinity"] == "None":
         defaulted = without_key(defaulted, "sessionAffinityConfig")
     elif defaulted["sessionAffinity"] == "ClientIP" and get_in(defaulted, "sessionAffinityConfig", "clientIP", "timeoutSeconds") is None:

@@ -9,7 +9,7 @@ from ipaddress import ip_network
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
-from kubesim.api.kinds.parts.checks import syntax_errors
+from kubesim.api.kinds.parts.checks import each_item_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status_and_reset_metadata, keep_status, without_status
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
@@ -38,7 +38,7 @@ def _cidrs_errors(cidrs: list[str]) -> list[FieldError]:
         return [field.required(at, "at least one CIDR required")]
     if len(cidrs) > CIDRS_MAX:
         return [field.invalid(at, {"CIDRs": cidrs}, "may only hold up to 2 values")]  # upstream prints the whole spec, as a Go struct
-    errs = [error for index, cidr in enumerate(cidrs) for error in syntax_errors(cidr, f"{at}[{index}]", _check_canonical_cidr)]
+    errs = each_item_errors(cidrs, at, syntax_errors, _check_canonical_cidr)
     is_one_family = len({":" in cidr for cidr in cidrs}) == 1  # only IPv6 CIDRs have colons
     if not errs and len(cidrs) == CIDRS_MAX and is_one_family:
         detail = "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and 2001:db8::/64"

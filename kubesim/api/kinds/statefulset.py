@@ -12,17 +12,19 @@ from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import as_struct
 from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import TEMPLATE_COLUMNS
-from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import enum_errors, negative_fields_errors, optional_field_errors
 from kubesim.api.kinds.parts.claim import claim_spec_errors, default_claim
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import (
     get_in,
+    initial_status,
     keep_all_but_status,
     keep_status,
     map_field,
     map_field_items,
     map_spec,
     with_defaults,
+    with_field_defaults,
     with_key,
     without_key,
 )
@@ -68,7 +70,7 @@ def _default_strategy(strategy: Object) -> Object:
 def _with_rolling_defaults(strategy: Object, defaults: Object) -> Object:
     if strategy["type"] != ROLLING_UPDATE:
         return strategy
-    return map_field(strategy, "rollingUpdate", lambda rolling: with_defaults(rolling, defaults))
+    return with_field_defaults(strategy, "rollingUpdate", defaults)
 
 
 def _default_spec(spec: Object) -> Object:
@@ -88,20 +90,16 @@ def _default_retention(policy: Object) -> Object:
 
 def _default_claim_template(template: Object) -> Object:
     defaulted = with_key(with_key(default_claim(template), "kind", "PersistentVolumeClaim"), "apiVersion", "v1")
-    return map_field(with_defaults(defaulted, {"status": {}}), "status", lambda status: with_defaults(status, {"phase": "Pending"}))
+    return with_field_defaults(with_defaults(defaulted, {"status": {}}), "status", {"phase": "Pending"})
 
 
 def _default(stateful_set: Object) -> Object:
     return map_spec(stateful_set, _default_spec)
 
 
-def _prepare_create(stateful_set: Object) -> Object:
-    return {**stateful_set, "status": {"replicas": 0, "availableReplicas": 0}}
-
-
 def _prepare_status(new: Object, old: Object) -> Object:
     prepared = keep_all_but_status(new, old)
-    return map_field(prepared, "status", lambda status: with_defaults(status, {"replicas": 0, "availableReplicas": 0}))
+    return with_field_defaults(prepared, "status", {"replicas": 0, "availableReplicas": 0})
 
 
 def _strategy_errors(strategy: Object, path: str) -> list[FieldError]:
@@ -114,7 +112,7 @@ def _strategy_errors(strategy: Object, path: str) -> list[FieldError]:
     if type_ != ROLLING_UPDATE:
         error_value = as_struct(strategy, "io.k8s.api.apps.v1.StatefulSetUpdateStrategy")
         return [field.invalid(path, error_value, f"must be '{ROLLING_UPDATE}' or '{ON_DELETE}'")] if type_ else [field.required(path)]
-    errs = negative_value_errors((rolling or {}).get("partition"), f"{path}.rollingUpdate.partition")
+    errs = negative_fields_errors(rolling or {}, f"{path}.rollingUpdate", "partition")
     unavailable = (rolling or {}).get("maxUnavailable")
     if unavailable is not None:
         at = f"{path}.rollingUpdate.maxUnavailable"
@@ -134,8 +132,7 @@ def _spec_errors(spec: Object) -> list[FieldError]:
     errs += _strategy_errors(spec.get("updateStrategy") or {}, "spec.updateStrategy")
     for name, choice in (spec.get("persistentVolumeClaimRetentionPolicy") or {}).items():
         errs += enum_errors(choice, f"spec.persistentVolumeClaimRetentionPolicy.{name}", ("Retain", "Delete"))
-    errs += negative_value_errors(spec.get("replicas"), "spec.replicas")
-    errs += negative_value_errors(spec.get("minReadySeconds"), "spec.minReadySeconds")
+    errs += negative_fields_errors(spec, "spec", "replicas", "minReadySeconds")
     errs += negative_value_errors(get_in(spec, "ordinals", "start"), "spec.ordinals.start")
     errs += selector_errors(spec, "empty selector is invalid for statefulset")
     errs += template_errors(spec, "spec.template", with_spec=False)
@@ -160,7 +157,7 @@ def _validate(stateful_set: Object) -> Sequence[FieldError]:
 def _validate_create(stateful_set: Object) -> Sequence[FieldError]:
     """Validate the immutable fields, which upstream checks only on create, and the spec of the Pods."""
     spec = stateful_set["spec"]
-    errs = syntax_errors(spec["serviceName"], "spec.serviceName", names.check_dns_label) if spec.get("serviceName") else []
+    errs = optional_field_errors(spec, "spec", "serviceName", names.check_dns_label)
     for index, template in enumerate(spec.get("volumeClaimTemplates") or ()):
         errs += claim_spec_errors(template.get("spec") or {}, f"spec.volumeClaimTemplates[{index}].spec")
     return errs + _pod_errors(spec)
@@ -201,7 +198,7 @@ KIND = Kind(
     schema="io.k8s.api.apps.v1.StatefulSet",
     subresources=("scale", "status"),
     default=_default,
-    prepare_create=_prepare_create,
+    prepare_create=initial_status({"replicas": 0, "availableReplicas": 0}),
     prepare_update=keep_status,
     prepare_status=_prepare_status,
     validate=_validate,

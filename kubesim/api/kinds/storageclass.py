@@ -9,7 +9,7 @@ from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.cells import field_cell
-from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import enum_errors, items_with_paths, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import with_defaults
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
@@ -42,8 +42,7 @@ def _topology_errors(terms: Sequence[Object]) -> list[FieldError]:
     earlier_terms: list[dict[str, set[str]]] = []
     for index, term in enumerate(terms):
         values_by_key: dict[str, set[str]] = {}
-        for number, expression in enumerate(term.get("matchLabelExpressions") or ()):
-            at = f"{path}.matchLabelExpressions[{number}]"
+        for expression, at in items_with_paths(term.get("matchLabelExpressions"), f"{path}.matchLabelExpressions"):
             key = expression.get("key", "")
             values = expression.get("values") or []
             if not values:

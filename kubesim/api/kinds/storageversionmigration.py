@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from kubesim.api import names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Kind
-from kubesim.api.kinds.parts.checks import required_syntax_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import optional_field_errors, required_field_errors
 from kubesim.api.kinds.parts.columns import NAME_AND_AGE
 from kubesim.api.kinds.parts.condition_list import status_conditions_errors
 from kubesim.api.kinds.parts.copy_on_write import (
@@ -24,9 +24,8 @@ from kubesim.types import Object
 def _validate(migration: Object) -> Sequence[FieldError]:
     errs = metadata_errors(migration, namespaced=False)
     target = get_in(migration, "spec", "resource") or {}
-    errs += required_syntax_errors(target.get("resource"), "spec.resource.resource", names.check_dns_1035_label)
-    if target.get("group"):
-        errs += syntax_errors(target["group"], "spec.resource.group", names.check_dns_subdomain)
+    errs += required_field_errors(target, "spec.resource", "resource", names.check_dns_1035_label)
+    errs += optional_field_errors(target, "spec.resource", "group", names.check_dns_subdomain)
     return errs
 
 

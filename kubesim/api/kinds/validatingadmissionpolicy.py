@@ -11,19 +11,16 @@ from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.admission_policies import PARAMETER_KIND, environment_of, policy_errors
 from kubesim.api.kinds.parts.admission_rules import default_policy_spec
 from kubesim.api.kinds.parts.cells import length_cell
+from kubesim.api.kinds.parts.checks import items_with_paths
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.condition_list import condition_list_errors
-from kubesim.api.kinds.parts.copy_on_write import keep_all_but_status_and_reset_metadata, keep_status, map_spec, without_status
+from kubesim.api.kinds.parts.copy_on_write import keep_all_but_status_and_reset_metadata, keep_status, on_spec, without_status
 from kubesim.api.kinds.parts.metadata import metadata_update_errors
 from kubesim.api.kinds.parts.policy_expressions import annotation_errors, validation_errors
 from kubesim.types import Object
 
 ANNOTATIONS_MAX = 20
 _EMPTY_POLICY_MESSAGE = "validations or auditAnnotations must contain at least one item"
-
-
-def _default(policy: Object) -> Object:
-    return map_spec(policy, default_policy_spec)
 
 
 def _validate(policy: Object) -> Sequence[FieldError]:
@@ -49,8 +46,9 @@ def _validate(policy: Object) -> Sequence[FieldError]:
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
     status = new.get("status") or {}
     errs = metadata_update_errors(new, old)
-    for index, warning in enumerate((status.get("typeChecking") or {}).get("expressionWarnings") or ()):
-        path = f"status.typeChecking.expressionWarnings[{index}]"
+    for warning, path in items_with_paths(
+        (status.get("typeChecking") or {}).get("expressionWarnings"), "status.typeChecking.expressionWarnings"
+    ):
         errs += [field.required(f"{path}.{name}") for name in ("warning", "fieldRef") if not warning.get(name, "").strip()]
     return errs + condition_list_errors(status.get("conditions") or (), "status.conditions")
 
@@ -68,7 +66,7 @@ KIND = Kind(
     prepare_update=keep_status,
     prepare_status=keep_all_but_status_and_reset_metadata,
     validate_status=_validate_status,
-    default=_default,
+    default=on_spec(default_policy_spec),
     validate=_validate,
     columns=(NAME, Column("Validations", "integer", length_cell("spec", "validations")), PARAMETER_KIND, AGE),
     allow_unconditional_update=False,

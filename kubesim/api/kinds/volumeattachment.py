@@ -11,7 +11,7 @@ from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
 from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.checks import ID_RANGE_MESSAGE, driver_name_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status_and_reset_metadata, keep_status
+from kubesim.api.kinds.parts.copy_on_write import get_in, initial_status, keep_all_but_status_and_reset_metadata, keep_status
 from kubesim.api.kinds.parts.go_struct import GoField, go_struct_json
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, metadata_errors, metadata_update_errors
 from kubesim.types import Object
@@ -65,10 +65,6 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     return errs
 
 
-def _prepare_create(attachment: Object) -> Object:
-    return {**attachment, "status": {"attached": False}}
-
-
 KIND = Kind(
     update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
     group="storage.k8s.io",
@@ -77,7 +73,7 @@ KIND = Kind(
     namespaced=False,
     schema="io.k8s.api.storage.v1.VolumeAttachment",
     subresources=("status",),
-    prepare_create=_prepare_create,
+    prepare_create=initial_status({"attached": False}),
     prepare_update=keep_status,
     prepare_status=keep_all_but_status_and_reset_metadata,
     validate=_validate,

@@ -11,6 +11,7 @@ from dataclasses import replace
 from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Kind
+from kubesim.api.kinds.parts.checks import duplicate_errors, too_many_errors
 from kubesim.api.kinds.parts.columns import NAME_AND_AGE
 from kubesim.api.kinds.parts.copy_on_write import get_in, map_field_items, map_spec
 from kubesim.api.kinds.parts.metadata import immutable_spec_errors, metadata_errors
@@ -27,14 +28,11 @@ def _validate(workload: Object) -> Sequence[FieldError]:
     path = "spec.podGroupTemplates"
     if not templates:
         errs.append(field.required(path, "must have at least one item"))
-    if len(templates) > TEMPLATES_MAX:
-        errs.append(field.too_many(path, len(templates), TEMPLATES_MAX))
+    errs += too_many_errors(templates, path, TEMPLATES_MAX)
     seen: set[str] = set()
     for index, template in enumerate(templates):
         name = template.get("name", "")
-        if name in seen:
-            errs.append(field.duplicate(f"{path}[{index}].name", name))
-        seen.add(name)
+        errs += duplicate_errors(name, f"{path}[{index}].name", seen)
         errs += policy_errors(template.get("schedulingPolicy") or {}, f"{path}[{index}].schedulingPolicy")
     return errs
 

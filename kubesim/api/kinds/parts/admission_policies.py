@@ -8,7 +8,14 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column
 from kubesim.api.kinds.parts.admission_rules import FAILURE_POLICIES, default_match, match_errors
 from kubesim.api.kinds.parts.cells import field_cell
-from kubesim.api.kinds.parts.checks import enum_errors, required_syntax_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import (
+    enum_errors,
+    enum_field_errors,
+    missing_fields_errors,
+    required_field_errors,
+    struct_field_errors,
+    syntax_errors,
+)
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, map_field
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
@@ -25,15 +32,13 @@ def policy_errors(policy: Object, environment: Environment) -> list[FieldError]:
     """Validate the fields common to both policy kinds, and add the policy's variables to ``environment``."""
     spec = policy.get("spec") or {}
     errs = metadata_errors(policy, namespaced=False, allows_bare_finalizers=True)
-    errs += enum_errors(spec.get("failurePolicy"), "spec.failurePolicy", FAILURE_POLICIES)
-    if spec.get("paramKind") is not None:
-        errs += _parameter_kind_errors(spec["paramKind"], "spec.paramKind")
+    errs += enum_field_errors(spec, "spec", "failurePolicy", FAILURE_POLICIES)
+    errs += struct_field_errors(spec, "spec", "paramKind", _parameter_kind_errors)
     if spec.get("matchConstraints") is None:
         errs.append(field.required("spec.matchConstraints"))
     else:
         errs += match_errors(spec["matchConstraints"], "spec.matchConstraints")
-        if not spec["matchConstraints"].get("resourceRules"):
-            errs.append(field.required("spec.matchConstraints.resourceRules"))
+        errs += missing_fields_errors(spec["matchConstraints"], "spec.matchConstraints", "resourceRules")
     conditions = spec.get("matchConditions") or ()
     errs += condition_errors(conditions, "spec.matchConditions", has_params=spec.get("paramKind") is not None)
     for index, variable in enumerate(spec.get("variables") or ()):
@@ -99,11 +104,9 @@ def binding_errors(binding: Object) -> list[FieldError]:
     """Validate a binding, except for its ``validationActions``."""
     spec = binding.get("spec") or {}
     errs = metadata_errors(binding, namespaced=False, allows_bare_finalizers=True)
-    errs += required_syntax_errors(spec.get("policyName"), "spec.policyName", names.check_dns_subdomain)
-    if spec.get("paramRef") is not None:
-        errs += _reference_errors(spec["paramRef"], "spec.paramRef")
-    if spec.get("matchResources") is not None:
-        errs += match_errors(spec["matchResources"], "spec.matchResources")
+    errs += required_field_errors(spec, "spec", "policyName", names.check_dns_subdomain)
+    errs += struct_field_errors(spec, "spec", "paramRef", _reference_errors)
+    errs += struct_field_errors(spec, "spec", "matchResources", match_errors)
     return errs
 
 

@@ -7,8 +7,15 @@ from collections.abc import Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors, wildcard_list_errors
-from kubesim.api.kinds.parts.copy_on_write import map_field, map_field_items, with_defaults
+from kubesim.api.kinds.parts.checks import (
+    each_item_errors,
+    enum_errors,
+    enum_field_errors,
+    items_with_paths,
+    syntax_errors,
+    wildcard_list_errors,
+)
+from kubesim.api.kinds.parts.copy_on_write import map_field, with_defaults, with_item_defaults
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.policy_expressions import condition_errors
 from kubesim.api.kinds.parts.webhook_clients import client_config_errors
@@ -24,7 +31,7 @@ _MATCH_ALL_SELECTORS: Object = {"namespaceSelector": {}, "objectSelector": {}}
 
 def default_rules(values: Object, name: str) -> Object:
     """Default ``scope`` to "*" in each rule of the list field ``name``. ``values`` is a webhook or a MatchResources object."""
-    return map_field_items(values, name, lambda rule: with_defaults(rule, {"scope": "*"}))
+    return with_item_defaults(values, name, {"scope": "*"})
 
 
 def default_match(values: Object) -> Object:
@@ -42,14 +49,13 @@ def rule_errors(rule: Object, path: str) -> list[FieldError]:
     """Validate one rule: its operations, API groups, API versions, resources and scope."""
     operations = rule.get("operations") or []
     errs = wildcard_list_errors(operations, f"{path}.operations", "operations")
-    for index, operation in enumerate(operations):
-        errs += enum_errors(operation, f"{path}.operations[{index}]", OPERATIONS)
+    errs += each_item_errors(operations, f"{path}.operations", enum_errors, OPERATIONS)
     errs += wildcard_list_errors(rule.get("apiGroups") or [], f"{path}.apiGroups", "API groups")
     versions = rule.get("apiVersions") or []
     errs += wildcard_list_errors(versions, f"{path}.apiVersions", "API versions")
     errs += [field.required(f"{path}.apiVersions[{index}]") for index, version in enumerate(versions) if not version]
     errs += _resource_errors(rule.get("resources") or [], f"{path}.resources")
-    return errs + enum_errors(rule.get("scope"), f"{path}.scope", SCOPES)
+    return errs + enum_field_errors(rule, path, "scope", SCOPES)
 
 
 def _resource_errors(resources: Sequence[str], path: str) -> list[FieldError]:
@@ -78,12 +84,11 @@ def _resource_errors(resources: Sequence[str], path: str) -> list[FieldError]:
 
 def match_errors(match: Object, path: str) -> list[FieldError]:
     """Validate a MatchResources object: its match policy, selectors and resource rules."""
-    errs = enum_errors(match.get("matchPolicy"), f"{path}.matchPolicy", MATCH_POLICIES)
+    errs = enum_field_errors(match, path, "matchPolicy", MATCH_POLICIES)
     for name in ("namespaceSelector", "objectSelector"):
         errs += label_selector_errors(match.get(name), f"{path}.{name}")
     for name in ("resourceRules", "excludeResourceRules"):
-        for index, rule in enumerate(match.get(name) or ()):
-            at = f"{path}.{name}[{index}]"
+        for rule, at in items_with_paths(match.get(name), f"{path}.{name}"):
             resource_names = rule.get("resourceNames") or ()
             for number, text in enumerate(resource_names):
                 errs += syntax_errors(text, f"{at}.resourceNames[{number}]", names.check_path_segment)
@@ -96,10 +101,9 @@ def match_errors(match: Object, path: str) -> list[FieldError]:
 def webhook_errors(webhook: Object, path: str) -> list[FieldError]:
     """Validate the fields that validating and mutating webhooks have in common."""
     errs = fully_qualified_errors(webhook.get("name", ""), f"{path}.name")
-    for index, rule in enumerate(webhook.get("rules") or ()):
-        errs += rule_errors(rule, f"{path}.rules[{index}]")
-    errs += enum_errors(webhook.get("failurePolicy"), f"{path}.failurePolicy", FAILURE_POLICIES)
-    errs += enum_errors(webhook.get("matchPolicy"), f"{path}.matchPolicy", MATCH_POLICIES)
+    errs += each_item_errors(webhook.get("rules"), f"{path}.rules", rule_errors)
+    errs += enum_field_errors(webhook, path, "failurePolicy", FAILURE_POLICIES)
+    errs += enum_field_errors(webhook, path, "matchPolicy", MATCH_POLICIES)
     effects = webhook.get("sideEffects")
     if effects is None:
         errs.append(field.required(f"{path}.sideEffects", "must specify one of None, NoneOnDryRun"))
@@ -110,7 +114,7 @@ def webhook_errors(webhook: Object, path: str) -> list[FieldError]:
         errs.append(field.invalid(f"{path}.timeoutSeconds", timeout, "the timeout value must be between 1 and 30 seconds"))
     for name in ("namespaceSelector", "objectSelector"):
         errs += label_selector_errors(webhook.get(name), f"{path}.{name}")
-    errs += enum_errors(webhook.get("reinvocationPolicy"), f"{path}.reinvocationPolicy", REINVOCATION_POLICIES)
+    errs += enum_field_errors(webhook, path, "reinvocationPolicy", REINVOCATION_POLICIES)
     errs += client_config_errors(webhook.get("clientConfig") or {}, f"{path}.clientConfig")
     return errs + condition_errors(webhook.get("matchConditions") or (), f"{path}.matchConditions", has_params=False)
 

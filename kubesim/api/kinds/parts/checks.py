@@ -1,20 +1,23 @@
 """Validators for single fields, shared by many kinds. Each returns a list of field errors, which is empty if the value is valid.
 
-``path`` is the field path that the errors report, such as ``spec.ports[0].name``.
+``path`` is the field path that the errors report, such as ``spec.ports[0].name``. Most validators take a value and its path. Those named
+``*_field_errors`` or ``*_fields_errors`` take the dict ``values``, the path of that dict, and the names of fields in it.
 """
 
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, TypeVar
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
+from kubesim.types import Object
 
 ID_RANGE_MESSAGE = "must be between 0 and 2147483647, inclusive"
 _INT32_MAX = 2**31 - 1
 DRIVER_NAME_SIZE_MAX = 63
 _URL_PATH_PATTERN = "[A-Za-z0-9/\\-._~%!$&'()*+,;=:]+"
 _Value = TypeVar("_Value")
+Validator = Callable[[Any, str], list[FieldError]]  # takes a value and its path
 
 
 def syntax_errors(value: _Value, path: str, check: Callable[[_Value], list[str]]) -> list[FieldError]:
@@ -35,16 +38,6 @@ def enum_errors(value: Any, path: str, supported: Sequence[str], *, is_required:
     return [] if value is None or value in supported else [field.not_supported(path, value, supported)]
 
 
-def negative_fields_errors(values: Any, path: str, fields: Iterable[str]) -> list[FieldError]:
-    """Return an error for each of the ``fields`` of the dict ``values`` that is below zero."""
-    errs = []
-    for name in fields:
-        value = values.get(name)
-        if value is not None and value < 0:
-            errs.append(field.invalid(f"{path}.{name}", value, names.NOT_NEGATIVE))
-    return errs
-
-
 def user_or_group_id_errors(value: int | None, path: str) -> list[FieldError]:
     """Validate the range of a user or group ID."""
     return [] if value is None or 0 <= value <= _INT32_MAX else [field.invalid(path, value, ID_RANGE_MESSAGE)]
@@ -55,6 +48,11 @@ def port_errors(port: int | str | None, path: str) -> list[FieldError]:
     if isinstance(port, str):
         return syntax_errors(port, path, names.check_port_name)
     return syntax_errors(port or 0, path, names.check_port_number)
+
+
+def check_endpoint_address(address: str) -> list[str]:
+    """Check that an address is an IP address, and one that an endpoint may have."""
+    return names.check_ip(address) or names.check_endpoint_ip(address)
 
 
 def path_backstep_errors(file_path: str, path: str) -> list[FieldError]:
@@ -103,3 +101,80 @@ def wildcard_list_errors(values: Sequence[str], path: str, what: str, when_empty
     if not values:
         return [field.required(path, when_empty)]
     return [field.invalid(path, values, f"if '*' is present, must not specify other {what}")] if "*" in values and len(values) > 1 else []
+
+
+def duplicate_errors(value: _Value, path: str, seen: set[_Value]) -> list[FieldError]:
+    """Return an error if the value is among those ``seen`` before. Otherwise add it to them."""
+    if value in seen:
+        return [field.duplicate(path, value)]
+    seen.add(value)
+    return []
+
+
+def too_many_errors(items: Sequence[Any], path: str, count_max: int) -> list[FieldError]:
+    """Validate that a list has at most ``count_max`` items."""
+    return [field.too_many(path, len(items), count_max)] if len(items) > count_max else []
+
+
+def items_with_paths(items: Iterable[Any] | None, path: str) -> Iterator[tuple[Any, str]]:
+    """Yield each item of the list at ``path`` with its own path, such as ``spec.ports[0]``. A missing list has no items."""
+    for index, item in enumerate(items or ()):
+        yield item, f"{path}[{index}]"
+
+
+def each_item_errors(
+    items: Iterable[Any] | None, path: str, validate: Callable[..., list[FieldError]], *arguments: Any
+) -> list[FieldError]:
+    """Validate each item of the list at ``path`` with ``validate(item, its path, *arguments)``. A missing list is valid."""
+    errs = []
+    for index, item in enumerate(items or ()):
+        errs += validate(item, f"{path}[{index}]", *arguments)
+    return errs
+
+
+# -- fields of a dict --
+
+
+def missing_fields_errors(values: Object, path: str, *fields: str, detail: str = "") -> list[FieldError]:
+    """Return an error for each of the ``fields`` that is absent or empty."""
+    return [field.required(f"{path}.{name}", detail) for name in fields if not values.get(name)]
+
+
+def negative_fields_errors(values: Any, path: str, *fields: str) -> list[FieldError]:
+    """Return an error for each of the ``fields`` that is below zero."""
+    errs = []
+    for name in fields:
+        value = values.get(name)
+        if value is not None and value < 0:
+            errs.append(field.invalid(f"{path}.{name}", value, names.NOT_NEGATIVE))
+    return errs
+
+
+def required_field_errors(values: Object, path: str, name: str, check: names.Check, when_empty: str = "") -> list[FieldError]:
+    """Validate the syntax of a string that must be set. ``when_empty`` is the detail of the error if it is absent or empty."""
+    value = values.get(name)
+    return syntax_errors(value, f"{path}.{name}", check) if value else [field.required(f"{path}.{name}", when_empty)]
+
+
+def optional_field_errors(values: Object, path: str, name: str, check: names.Check) -> list[FieldError]:
+    """Validate the syntax of a string, unless it is absent or empty."""
+    value = values.get(name)
+    return syntax_errors(value, f"{path}.{name}", check) if value else []
+
+
+def nullable_field_errors(values: Object, path: str, name: str, check: names.Check) -> list[FieldError]:
+    """Validate the syntax of a string, unless it is absent. An empty one is checked too, because the field is a pointer in Go."""
+    value = values.get(name)
+    return [] if value is None else syntax_errors(value, f"{path}.{name}", check)
+
+
+def enum_field_errors(values: Object, path: str, name: str, supported: Sequence[str], *, is_required: bool = False) -> list[FieldError]:
+    """Validate a field like ``enum_errors``."""
+    value = values.get(name)
+    return [] if value in supported else enum_errors(value, f"{path}.{name}", supported, is_required=is_required)
+
+
+def struct_field_errors(values: Object, path: str, name: str, validate: Validator) -> list[FieldError]:
+    """Validate a nested object with ``validate``, unless it is absent."""
+    value = values.get(name)
+    return [] if value is None else validate(value, f"{path}.{name}")

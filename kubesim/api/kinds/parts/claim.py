@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import syntax_errors
+from kubesim.api.kinds.parts.checks import missing_fields_errors, optional_field_errors, syntax_errors
 from kubesim.api.kinds.parts.containers import canonical_resources
 from kubesim.api.kinds.parts.copy_on_write import map_field, with_defaults
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
@@ -55,13 +55,11 @@ def claim_spec_errors(spec: Object, path: str) -> list[FieldError]:
         errs.append(field.required(f"{path}.resources[storage]"))
     elif quantity.parse(storage).nanos <= 0:
         errs.append(field.invalid(f"{path}.resources[storage]", storage, NOT_POSITIVE))
-    if spec.get("storageClassName"):
-        errs += syntax_errors(spec["storageClassName"], f"{path}.storageClassName", names.check_dns_subdomain)
+    errs += optional_field_errors(spec, path, "storageClassName", names.check_dns_subdomain)
     if spec.get("volumeMode") not in ("Block", "Filesystem", None):
         errs.append(field.not_supported(f"{path}.volumeMode", spec["volumeMode"], ("Block", "Filesystem")))
     errs += _data_sources_errors(spec, path)
-    if spec.get("volumeAttributesClassName"):
-        errs += syntax_errors(spec["volumeAttributesClassName"], f"{path}.volumeAttributesClassName", names.check_dns_subdomain)
+    errs += optional_field_errors(spec, path, "volumeAttributesClassName", names.check_dns_subdomain)
     return errs
 
 
@@ -82,12 +80,12 @@ def _data_sources_errors(spec: Object, path: str) -> list[FieldError]:
 
 def _data_source_errors(source: Object, path: str) -> list[FieldError]:
     kind, group = source.get("kind") or "", source.get("apiGroup") or ""
-    errs = [field.required(f"{path}.{name}") for name in ("name", "kind") if not source.get(name)]
+    errs = missing_fields_errors(source, path, "name", "kind")
     if not group and kind != "PersistentVolumeClaim":
         errs.append(field.invalid(path, kind, "must be 'PersistentVolumeClaim' when referencing the default apiGroup"))
     if group:
         errs += syntax_errors(group, f"{path}.apiGroup", names.check_dns_subdomain)
-    return errs + (syntax_errors(source["namespace"], f"{path}.namespace", names.check_dns_label) if source.get("namespace") else [])
+    return errs + (optional_field_errors(source, path, "namespace", names.check_dns_label))
 
 
 _METADATA_FORBIDDEN_IN_TEMPLATES = (  # in the order of ObjectMeta

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import syntax_errors
+from kubesim.api.kinds.parts.checks import duplicate_errors, missing_fields_errors, syntax_errors
 from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.api.kinds.parts.metadata import metadata_update_errors
 from kubesim.types import Object
@@ -28,9 +28,7 @@ def condition_list_errors(conditions: Sequence[Object], path: str) -> list[Field
     seen: set[str] = set()
     for index, condition in enumerate(conditions):
         type_ = condition.get("type", "")
-        if type_ in seen:
-            errs.append(field.duplicate(f"{path}[{index}].type", type_))
-        seen.add(type_)
+        errs += duplicate_errors(type_, f"{path}[{index}].type", seen)
         errs += _condition_errors(condition, f"{path}[{index}]")
     return errs
 
@@ -49,8 +47,7 @@ def _condition_errors(condition: Object, path: str) -> list[FieldError]:
         errs.append(field.not_supported(f"{path}.status", status, ("False", "True", "Unknown")))
     if generation < 0:
         errs.append(field.invalid(f"{path}.observedGeneration", generation, "must be greater than or equal to zero"))
-    if not condition.get("lastTransitionTime"):
-        errs.append(field.required(f"{path}.lastTransitionTime"))
+    errs += missing_fields_errors(condition, path, "lastTransitionTime")
     if not reason:
         errs.append(field.required(f"{path}.reason"))
     elif not re.fullmatch(_REASON, reason):

@@ -6,7 +6,17 @@ from typing import NamedTuple
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import as_struct
-from kubesim.api.kinds.parts.checks import enum_errors, local_path_errors, required_syntax_errors, syntax_errors, user_or_group_id_errors
+from kubesim.api.kinds.parts.checks import (
+    duplicate_errors,
+    enum_errors,
+    enum_field_errors,
+    items_with_paths,
+    local_path_errors,
+    required_field_errors,
+    syntax_errors,
+    too_many_errors,
+    user_or_group_id_errors,
+)
 from kubesim.api.kinds.parts.env_validation import env_errors
 from kubesim.api.kinds.parts.mount_validation import mounts_errors
 from kubesim.api.kinds.parts.probe_validation import probes_errors
@@ -91,8 +101,7 @@ def _regular_container_errors(containers: Sequence[Object], path: str, pod: _Pod
 def _init_container_errors(containers: Sequence[Object], path: str, pod: _PodContext, used_names: set[str]) -> list[FieldError]:
     """Validate the init containers, and add their names to ``used_names``, which has those of the regular containers."""
     errs: list[FieldError] = []
-    for index, container in enumerate(containers):
-        at = f"{path}[{index}]"
+    for container, at in items_with_paths(containers, path):
         is_sidecar = container.get("restartPolicy") == "Always"
         errs += _common_errors(container, at, pod) + _restart_errors(container, at)
         name = container.get("name", "")
@@ -117,13 +126,10 @@ def _ephemeral_container_errors(containers: Sequence[Object], path: str, pod: _P
     """Validate the ephemeral containers, which may not have ports, probes or resources."""
     errs: list[FieldError] = []
     targets = frozenset(used_names)
-    for index, container in enumerate(containers):
-        at = f"{path}[{index}]"
+    for container, at in items_with_paths(containers, path):
         name = container.get("name", "")
         errs += _common_errors(container, at, pod) + padded_image_errors(container, at)
-        if name in used_names:
-            errs.append(field.duplicate(f"{at}.name", name))
-        used_names.add(name)
+        errs += duplicate_errors(name, f"{at}.name", used_names)
         target = container.get("targetContainerName")
         if target and target not in targets:
             errs.append(field.not_found(f"{at}.targetContainerName", target))
@@ -146,10 +152,8 @@ def _restart_errors(container: Object, path: str) -> list[FieldError]:
         errs.append(field.not_supported(f"{path}.restartPolicy", policy, _RESTART_POLICIES))
     if policy is None and rules:
         errs.append(field.required(f"{path}.restartPolicy", "must specify restartPolicy when restart rules are used"))
-    if len(rules) > RESTART_RULES_MAX:
-        errs.append(field.too_many(f"{path}.restartPolicyRules", len(rules), RESTART_RULES_MAX))
-    for index, rule in enumerate(rules):
-        at = f"{path}.restartPolicyRules[{index}]"
+    errs += too_many_errors(rules, f"{path}.restartPolicyRules", RESTART_RULES_MAX)
+    for rule, at in items_with_paths(rules, f"{path}.restartPolicyRules"):
         codes = rule.get("exitCodes")
         if rule.get("action") not in _RESTART_ACTIONS:
             errs.append(field.not_supported(f"{at}.action", rule.get("action") or "", _RESTART_ACTIONS))
@@ -169,9 +173,7 @@ def _resize_errors(container: Object, path: str, pod: _PodContext) -> list[Field
     seen: set[str] = set()
     for index, policy in enumerate(container.get("resizePolicy") or ()):
         resource, restart = policy.get("resourceName") or "", policy.get("restartPolicy") or ""
-        if resource in seen:
-            errs.append(field.duplicate(f"{path}[{index}]", resource))
-        seen.add(resource)
+        errs += duplicate_errors(resource, f"{path}[{index}]", seen)
         errs += enum_errors(resource, path, ("cpu", "memory"), is_required=True)
         errs += enum_errors(restart, path, ("NotRequired", "RestartContainer"), is_required=True)
         if pod.restart_policy == "Never" and restart != "NotRequired":
@@ -196,7 +198,7 @@ def padded_image_errors(container: Object, path: str) -> list[FieldError]:
 
 def _common_errors(container: Object, path: str, pod: _PodContext) -> list[FieldError]:
     """Validate the fields that regular, init and ephemeral containers have in common."""
-    errs = required_syntax_errors(container.get("name"), f"{path}.name", names.check_dns_label)
+    errs = required_field_errors(container, path, "name", names.check_dns_label)
     if not container.get("image"):
         errs.append(field.required(f"{path}.image"))
     policy = container.get("terminationMessagePolicy", "File")
@@ -249,9 +251,7 @@ def _host_port_conflicts(containers: Sequence[Object], path: str) -> list[FieldE
             if not port.get("hostPort"):
                 continue
             key = f"{port.get('protocol', 'TCP')}/{port.get('hostIP') or ''}/{port['hostPort']}"
-            if key in seen:
-                errs.append(field.duplicate(f"{path}[{index}].ports[{number}].hostPort", key))
-            seen.add(key)
+            errs += duplicate_errors(key, f"{path}[{index}].ports[{number}].hostPort", seen)
     return errs
 
 
@@ -295,7 +295,7 @@ def app_armor_errors(profile: Object | None, path: str) -> list[FieldError]:
 def _security_errors(context: Object, path: str, pod: _PodContext) -> list[FieldError]:
     errs = user_or_group_id_errors(context.get("runAsUser"), f"{path}.runAsUser")
     errs = errs + user_or_group_id_errors(context.get("runAsGroup"), f"{path}.runAsGroup")
-    errs += enum_errors(context.get("procMount"), f"{path}.procMount", ("Default", "Unmasked"))
+    errs += enum_field_errors(context, path, "procMount", ("Default", "Unmasked"))
     if context.get("procMount") == "Unmasked" and pod.has_host_users:
         errs.append(field.invalid(f"{path}.procMount", "Unmasked", "`hostUsers` must be false to use `Unmasked`"))
     errs += seccomp_errors(context.get("seccompProfile"), f"{path}.seccompProfile")

@@ -11,7 +11,7 @@ from functools import lru_cache
 from typing import Any
 
 from kubesim.api import quantity
-from kubesim.api.kinds.parts.copy_on_write import Transform, map_field, map_field_items, map_items, with_defaults
+from kubesim.api.kinds.parts.copy_on_write import Transform, map_field, map_field_items, map_items, with_defaults, with_field_defaults
 from kubesim.types import Object
 
 QUANTITY_CACHE_SIZE = 4096
@@ -57,18 +57,16 @@ def _tag_of(image: str) -> str:
 
 
 def _default_env(variable: Object) -> Object:
-    return map_field(
-        variable, "valueFrom", lambda source: map_field(source, "fieldRef", lambda reference: with_defaults(reference, _FIELD_REF_DEFAULTS))
-    )
+    return map_field(variable, "valueFrom", lambda source: with_field_defaults(source, "fieldRef", _FIELD_REF_DEFAULTS))
 
 
 def _default_handler(handler: Object) -> Object:
-    return map_field(handler, "httpGet", lambda get: with_defaults(get, _HTTP_GET_DEFAULTS))
+    return with_field_defaults(handler, "httpGet", _HTTP_GET_DEFAULTS)
 
 
 def _default_probe(probe: Object) -> Object:
     defaulted = with_defaults(_default_handler(probe), _PROBE_DEFAULTS)
-    return map_field(defaulted, "grpc", lambda grpc: with_defaults(grpc, _GRPC_DEFAULTS))
+    return with_field_defaults(defaulted, "grpc", _GRPC_DEFAULTS)
 
 
 def _default_lifecycle(lifecycle: Object) -> Object:

@@ -52,6 +52,16 @@ def map_field_items(values: Object, name: str, transform: Transform) -> Object:
     return values if new is old else {**values, name: new}
 
 
+def with_field_defaults(values: Object, name: str, defaults: Object) -> Object:
+    """Return ``values`` with ``defaults`` applied to the dict in the field ``name``, unless that field is missing or null."""
+    return map_field(values, name, lambda nested: with_defaults(nested, defaults))
+
+
+def with_item_defaults(values: Object, name: str, defaults: Object) -> Object:
+    """Return ``values`` with ``defaults`` applied to each item of the list in the field ``name``."""
+    return map_field_items(values, name, lambda item: with_defaults(item, defaults))
+
+
 def map_items(items: Any, transform: Transform) -> Any:
     """Return the list or map with ``transform`` applied to each item or value."""
     result = items
@@ -89,6 +99,16 @@ def map_spec(obj: Object, transform: Transform) -> Object:
         return {**obj, "spec": transform({})}
     new = transform(spec)
     return obj if new is spec else {**obj, "spec": new}
+
+
+def on_spec(transform: Transform) -> Transform:
+    """Build a function that applies ``transform`` to the spec of an object, like ``map_spec``."""
+    return lambda obj: map_spec(obj, transform)
+
+
+def initial_status(status: Object) -> Transform:
+    """Build a ``prepare_create`` function that gives each new object its own copy of ``status``, which has only scalar values."""
+    return lambda obj: {**obj, "status": dict(status)}
 
 
 def keep_status(new: Object, old: Object) -> Object:

@@ -4,6 +4,7 @@ from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
+from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.metadata import negative_value_errors
 
 IntOrPercent = int | str
@@ -27,7 +28,7 @@ def scaled(value: IntOrPercent | None, total: int, *, round_up: bool) -> int:
 def int_or_percent_errors(value: Any, path: str) -> list[FieldError]:
     """Validate that a value is a non-negative integer or a percentage."""
     if isinstance(value, str):
-        return [field.invalid(path, value, message) for message in names.check_percent(value)]
+        return syntax_errors(value, path, names.check_percent)
     return negative_value_errors(value, path)
 
 

@@ -4,17 +4,16 @@ Upstream: pkg/apis/resource/validation/validation.go, dynamic-resource-allocatio
 """
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.cel.errors import CompileError
 from kubesim.api.cel.types import BOOL, DYN, STRING, Type, parse_type
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import driver_name_errors, enum_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import Validator, driver_name_errors, each_item_errors, enum_errors, enum_field_errors, syntax_errors
 from kubesim.types import Object
 
-ItemValidator = Callable[[Any, str], list[FieldError]]
 LIST_MAX = 32  # the default limit on the number of items in a list
 ID_SIZE_MAX = 32  # the length of an attribute or capacity name, without its domain
 TEXT_SIZE_MAX = 10 * 1024  # the length of a selector's CEL expression
@@ -29,11 +28,11 @@ _IDENTIFIER_MESSAGE = (
 )
 
 
-def list_item_errors(items: Sequence[Any], path: str, validate_item: ItemValidator, size_max: int = LIST_MAX) -> list[FieldError]:
+def list_item_errors(items: Sequence[Any], path: str, validate_item: Validator, size_max: int = LIST_MAX) -> list[FieldError]:
     """Validate each item of a list. If the list is too long, report only that."""
     if len(items) > size_max:
         return [field.too_many(path, len(items), size_max)]
-    return [error for index, item in enumerate(items) for error in validate_item(item, f"{path}[{index}]")]
+    return each_item_errors(items, path, validate_item)
 
 
 def duplicate_key_errors(keys: Sequence[str], path: str) -> list[FieldError]:
@@ -86,7 +85,7 @@ def toleration_errors(toleration: Object, path: str) -> list[FieldError]:
     if operator == "Equal":
         errs += syntax_errors(value, f"{path}.value", names.check_label_value)
     errs += enum_errors(operator, f"{path}.operator", ("Equal", "Exists"), is_required=True)
-    return errs + enum_errors(toleration.get("effect"), f"{path}.effect", EFFECTS)
+    return errs + enum_field_errors(toleration, path, "effect", EFFECTS)
 
 
 def qualified_name_errors(name: str, path: str) -> list[FieldError]:

@@ -4,7 +4,15 @@ from collections.abc import Iterator, Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import driver_name_errors, enum_errors, required_syntax_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import (
+    driver_name_errors,
+    each_item_errors,
+    enum_field_errors,
+    items_with_paths,
+    missing_fields_errors,
+    required_field_errors,
+    syntax_errors,
+)
 from kubesim.api.kinds.parts.condition_list import condition_list_errors
 from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.api.kinds.parts.device_rules import configuration_errors, duplicate_key_errors
@@ -40,22 +48,19 @@ def _consumer_errors(consumers: Sequence[Object]) -> Iterator[FieldError]:
     uids = [consumer.get("uid", "") for consumer in consumers]
     for index, consumer in enumerate(consumers):
         path = f"status.reservedFor[{index}]"
-        yield from (field.required(f"{path}.{name}") for name in ("resource", "name", "uid") if not consumer.get(name))
+        yield from missing_fields_errors(consumer, path, "resource", "name", "uid")
         if uids[index] in uids[:index]:
             yield field.duplicate(f"{path}.uid", uids[index])
 
 
 def _allocation_errors(allocation: Object, requests: set[str]) -> Iterator[FieldError]:
-    for index, result in enumerate(get_in(allocation, "devices", "results") or ()):
-        path = f"status.allocation.devices.results[{index}]"
+    for result, path in items_with_paths(get_in(allocation, "devices", "results"), "status.allocation.devices.results"):
         yield from reference_errors(result.get("request", ""), f"{path}.request", requests)
         yield from _device_name_errors(result, path)
-    for index, config in enumerate(get_in(allocation, "devices", "config") or ()):
-        path = f"status.allocation.devices.config[{index}]"
+    for config, path in items_with_paths(get_in(allocation, "devices", "config"), "status.allocation.devices.config"):
         request_refs = config.get("requests") or ()
-        yield from enum_errors(config.get("source"), f"{path}.source", ("FromClaim", "FromClass"), is_required=True)
-        for position, name in enumerate(request_refs):
-            yield from reference_errors(name, f"{path}.requests[{position}]", requests)
+        yield from enum_field_errors(config, path, "source", ("FromClaim", "FromClass"), is_required=True)
+        yield from each_item_errors(request_refs, f"{path}.requests", reference_errors, requests)
         yield from duplicate_key_errors(request_refs, f"{path}.requests")
         yield from configuration_errors(config, path)
     if allocation.get("nodeSelector") is not None:
@@ -93,4 +98,4 @@ def _device_name_errors(device: Object, path: str) -> Iterator[FieldError]:
     else:
         for segment in device["pool"].split("/"):
             yield from syntax_errors(segment, f"{path}.pool", names.check_dns_subdomain)
-    yield from required_syntax_errors(device.get("device"), f"{path}.device", names.check_dns_label)
+    yield from required_field_errors(device, path, "device", names.check_dns_label)

@@ -3,12 +3,12 @@
 Upstream: pkg/apis/resource/v1/defaults.go, pkg/apis/resource/validation.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import enum_errors, required_syntax_errors
-from kubesim.api.kinds.parts.copy_on_write import map_field, map_field_items, with_defaults
+from kubesim.api.kinds.parts.checks import Validator, each_item_errors, enum_errors, required_field_errors, required_syntax_errors
+from kubesim.api.kinds.parts.copy_on_write import map_field, map_field_items, with_item_defaults
 from kubesim.api.kinds.parts.device_rules import (
     configuration_errors,
     duplicate_key_errors,
@@ -57,7 +57,7 @@ def _default_request(request: Object) -> Object:
 
 def _default_exact_request(request: Object) -> Object:
     """Default the tolerations, allocation mode and count of ``exactly`` or of one subrequest in ``firstAvailable``."""
-    request = map_field_items(request, "tolerations", lambda toleration: with_defaults(toleration, {"operator": "Equal"}))
+    request = with_item_defaults(request, "tolerations", {"operator": "Equal"})
     mode = request.get("allocationMode") or "ExactCount"
     defaulted = request if request.get("allocationMode") else {**request, "allocationMode": mode}
     return defaulted if mode != "ExactCount" or defaulted.get("count") else {**defaulted, "count": 1}
@@ -95,9 +95,7 @@ def spec_errors(spec: Object, path: str) -> list[FieldError]:
     return errs + list_item_errors(configurations, f"{devices_path}.config", config_errors)
 
 
-def _named_items_errors(
-    items: Sequence[Object], path: str, validate_item: Callable[[Object, str], list[FieldError]], size_max: int
-) -> list[FieldError]:
+def _named_items_errors(items: Sequence[Object], path: str, validate_item: Validator, size_max: int) -> list[FieldError]:
     """Validate each item of a list, and that the items' names are unique."""
     errs = list_item_errors(items, path, validate_item, size_max)
     if len(items) <= size_max:
@@ -106,7 +104,7 @@ def _named_items_errors(
 
 
 def _request_errors(request: Object, path: str) -> list[FieldError]:
-    errs = required_syntax_errors(request.get("name", ""), f"{path}.name", names.check_dns_label)
+    errs = required_field_errors(request, path, "name", names.check_dns_label)
     exactly, subrequests = request.get("exactly"), request.get("firstAvailable") or ()
     detail = "exactly one of `exactly` or `firstAvailable` is required"
     if exactly is not None and subrequests:
@@ -119,11 +117,11 @@ def _request_errors(request: Object, path: str) -> list[FieldError]:
 
 
 def _subrequest_errors(request: Object, path: str) -> list[FieldError]:
-    return required_syntax_errors(request.get("name"), f"{path}.name", names.check_dns_label) + _exact_request_errors(request, path)
+    return required_field_errors(request, path, "name", names.check_dns_label) + _exact_request_errors(request, path)
 
 
 def _exact_request_errors(request: Object, path: str) -> list[FieldError]:
-    errs = required_syntax_errors(request.get("deviceClassName"), f"{path}.deviceClassName", names.check_dns_subdomain)
+    errs = required_field_errors(request, path, "deviceClassName", names.check_dns_subdomain)
     errs += list_item_errors(request.get("selectors") or (), f"{path}.selectors", selector_errors)
     mode, count = request.get("allocationMode"), request.get("count", 0)
     if mode == "ExactCount" and count <= 0:
@@ -132,9 +130,7 @@ def _exact_request_errors(request: Object, path: str) -> list[FieldError]:
         errs.append(field.invalid(f"{path}.count", count, "must not be specified when allocationMode is 'All'"))
     errs += enum_errors(mode, f"{path}.allocationMode", ("All", "ExactCount"))
     tolerations = request.get("tolerations") or ()
-    return errs + [
-        error for index, toleration in enumerate(tolerations) for error in toleration_errors(toleration, f"{path}.tolerations[{index}]")
-    ]
+    return errs + each_item_errors(tolerations, f"{path}.tolerations", toleration_errors)
 
 
 def request_names(spec: Object) -> set[str]:

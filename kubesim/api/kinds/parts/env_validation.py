@@ -4,7 +4,13 @@ import re
 
 from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import path_backstep_errors, required_syntax_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import (
+    each_item_errors,
+    optional_field_errors,
+    path_backstep_errors,
+    required_field_errors,
+    syntax_errors,
+)
 from kubesim.types import Object
 
 _SOURCES = ("fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef", "fileKeyRef")
@@ -77,13 +83,13 @@ def _divisor_errors(name: str, divisor: str, path: str) -> list[FieldError]:
 
 def _key_ref_errors(reference: Object, path: str) -> list[FieldError]:
     errs = syntax_errors(reference.get("name") or "", f"{path}.name", names.check_dns_subdomain)
-    return errs + required_syntax_errors(reference.get("key"), f"{path}.key", names.check_config_key)
+    return errs + required_field_errors(reference, path, "key", names.check_config_key)
 
 
 def _file_ref_errors(reference: Object, path: str) -> list[FieldError]:
     """Validate a ``fileKeyRef``, which reads a variable from a file in an emptyDir volume."""
-    errs = required_syntax_errors(reference.get("key"), f"{path}.key", names.check_env_name)
-    errs += required_syntax_errors(reference.get("volumeName"), f"{path}.volumeName", names.check_dns_label)
+    errs = required_field_errors(reference, path, "key", names.check_env_name)
+    errs += required_field_errors(reference, path, "volumeName", names.check_dns_label)
     file = reference.get("path")
     return errs + (path_backstep_errors(file, f"{path}.path") if file else [field.required(f"{path}.path")])
 
@@ -116,19 +122,18 @@ def env_errors(container: Object, path: str) -> list[FieldError]:
     errs: list[FieldError] = []
     for index, variable in enumerate(container.get("env") or ()):
         at = f"{path}.env[{index}]"
-        errs += required_syntax_errors(variable.get("name"), f"{at}.name", names.check_env_name)
+        errs += required_field_errors(variable, at, "name", names.check_env_name)
         errs += _value_from_errors(variable, f"{at}.valueFrom")
-    for index, source in enumerate(container.get("envFrom") or ()):
-        errs += _env_from_errors(source, f"{path}.envFrom[{index}]", f"{path}.envFrom")
+    errs += each_item_errors(container.get("envFrom"), f"{path}.envFrom", _env_from_errors, f"{path}.envFrom")
     return errs
 
 
 def _env_from_errors(source: Object, path: str, list_path: str) -> list[FieldError]:
     """Validate an ``envFrom`` entry. Upstream reports a wrong number of sources at the list's path, ``list_path``."""
-    errs = syntax_errors(source["prefix"], f"{path}.prefix", names.check_env_name) if source.get("prefix") else []
+    errs = optional_field_errors(source, path, "prefix", names.check_env_name)
     sources_set = [name for name in ("configMapRef", "secretRef") if source.get(name) is not None]
     for name in sources_set:
-        errs += required_syntax_errors(source[name].get("name"), f"{path}.{name}.name", names.check_dns_subdomain)
+        errs += required_field_errors(source[name], f"{path}.{name}", "name", names.check_dns_subdomain)
     if not sources_set:
         errs.append(field.invalid(list_path, "", "must specify one of: `configMapRef` or `secretRef`"))
     elif len(sources_set) > 1:

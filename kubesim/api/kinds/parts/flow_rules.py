@@ -5,7 +5,11 @@ Upstream: pkg/apis/flowcontrol/validation/validation.go.
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import required_syntax_errors, syntax_errors, wildcard_list_errors
+from kubesim.api.kinds.parts.checks import (
+    each_item_errors,
+    required_field_errors,
+    wildcard_list_errors,
+)
 from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.types import Object
 
@@ -17,15 +21,13 @@ _NAMESPACE_MESSAGE_PREFIX = "each member of this list must be '*' or a DNS-1123 
 def flow_rule_errors(rule: Object, path: str) -> list[FieldError]:
     """Validate the subjects, resource rules and non-resource rules of one rule."""
     subjects, resources, url_rules = (rule.get(name) or () for name in ("subjects", "resourceRules", "nonResourceRules"))
-    errs = [error for index, subject in enumerate(subjects) for error in _subject_errors(subject, f"{path}.subjects[{index}]")]
+    errs = each_item_errors(subjects, f"{path}.subjects", _subject_errors)
     if not subjects:
         errs.append(field.required(f"{path}.subjects", "subjects must contain at least one value"))
     if not resources and not url_rules:
         errs.append(field.required(path, "at least one of resourceRules and nonResourceRules has to be non-empty"))
-    for index, resource in enumerate(resources):
-        errs += _resource_errors(resource, f"{path}.resourceRules[{index}]")
-    for index, url_rule in enumerate(url_rules):
-        errs += _url_rule_errors(url_rule, f"{path}.nonResourceRules[{index}]")
+    errs += each_item_errors(resources, f"{path}.resourceRules", _resource_errors)
+    errs += each_item_errors(url_rules, f"{path}.nonResourceRules", _url_rule_errors)
     return errs
 
 
@@ -53,11 +55,8 @@ def _subject_errors(subject: Object, path: str) -> list[FieldError]:
     elif kind != "ServiceAccount":
         errs = [] if details.get("name") else [field.required(f"{at}.name")]
     else:
-        errs = [] if details.get("name") == "*" else required_syntax_errors(details.get("name"), f"{at}.name", names.check_dns_subdomain)
-        if details.get("namespace"):
-            errs += syntax_errors(details["namespace"], f"{at}.namespace", names.check_dns_label)
-        else:
-            errs.append(field.required(f"{at}.namespace", "must specify namespace for service account"))
+        errs = [] if details.get("name") == "*" else required_field_errors(details, at, "name", names.check_dns_subdomain)
+        errs += required_field_errors(details, at, "namespace", names.check_dns_label, "must specify namespace for service account")
     for other_kind, other_field in _SUBJECT_FIELD_BY_KIND.items():
         if other_kind != kind and subject.get(other_field) is not None:
             errs.append(field.forbidden(f"{path}.{other_field}", f"{other_field} is forbidden when subject kind is not '{other_kind}'"))

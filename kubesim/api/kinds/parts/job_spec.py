@@ -9,7 +9,15 @@ from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import as_struct
 from kubesim.api.kinds.parts import job_indexes
-from kubesim.api.kinds.parts.checks import domain_path_errors, enum_errors, negative_fields_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import (
+    domain_path_errors,
+    enum_errors,
+    enum_field_errors,
+    items_with_paths,
+    negative_fields_errors,
+    syntax_errors,
+    too_many_errors,
+)
 from kubesim.api.kinds.parts.copy_on_write import map_field, map_field_items, with_defaults
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.pod_spec import default_template
@@ -64,7 +72,7 @@ def _default_rule(rule: Object) -> Object:
 
 def job_spec_errors(spec: Object, path: str) -> list[FieldError]:
     """Validate a Job's spec at ``path``, except for the selector (see ValidateJobSpec)."""
-    errs = negative_fields_errors(spec, path, _NON_NEGATIVE_FIELDS)
+    errs = negative_fields_errors(spec, path, *_NON_NEGATIVE_FIELDS)
     if spec.get("maxFailedIndexes") is not None and spec.get("backoffLimitPerIndex") is None:
         errs.append(field.required(f"{path}.backoffLimitPerIndex", "when maxFailedIndexes is specified"))
     manager = spec.get("managedBy")
@@ -72,14 +80,14 @@ def job_spec_errors(spec: Object, path: str) -> list[FieldError]:
         errs += domain_path_errors(manager, f"{path}.managedBy")
         if len(manager) > MANAGED_BY_SIZE_MAX:
             errs.append(field.too_long(f"{path}.managedBy", MANAGED_BY_SIZE_MAX))
-    errs += enum_errors(spec.get("completionMode"), f"{path}.completionMode", (NON_INDEXED, INDEXED))
+    errs += enum_field_errors(spec, path, "completionMode", (NON_INDEXED, INDEXED))
     errs += _indexed_errors(spec, path) if spec.get("completionMode") == INDEXED else _not_indexed_errors(spec, path)
     if spec.get("podFailurePolicy") is not None:
         errs += _failure_policy_errors(spec, f"{path}.podFailurePolicy")
     if spec.get("successPolicy") is not None:
         errs += _success_policy_errors(spec, f"{path}.successPolicy")
     replacements = ("Failed",) if spec.get("podFailurePolicy") is not None else ("Failed", "TerminatingOrFailed")
-    errs += enum_errors(spec.get("podReplacementPolicy"), f"{path}.podReplacementPolicy", replacements)
+    errs += enum_field_errors(spec, path, "podReplacementPolicy", replacements)
     errs += pod_template_errors(spec.get("template") or {}, f"{path}.template")
     return errs + _restart_errors(spec, f"{path}.template.spec.restartPolicy")
 
@@ -123,9 +131,8 @@ def _valid_values_message(values: Sequence[str]) -> str:
 
 def _failure_policy_errors(spec: Object, path: str) -> list[FieldError]:
     rules = spec["podFailurePolicy"].get("rules") or ()
-    errs = [field.too_many(f"{path}.rules", len(rules), RULES_MAX)] if len(rules) > RULES_MAX else []
-    for index, rule in enumerate(rules):
-        at = f"{path}.rules[{index}]"
+    errs = too_many_errors(rules, f"{path}.rules", RULES_MAX)
+    for rule, at in items_with_paths(rules, f"{path}.rules"):
         action = rule.get("action", "")
         if not action:
             errs.append(field.required(f"{at}.action", _valid_values_message(ACTIONS)))
@@ -136,12 +143,10 @@ def _failure_policy_errors(spec: Object, path: str) -> list[FieldError]:
         if rule.get("onExitCodes") is not None:
             errs += _exit_code_errors(rule["onExitCodes"], spec, f"{at}.onExitCodes")
         patterns = rule.get("onPodConditions") or ()
-        if len(patterns) > RULES_MAX:
-            errs.append(field.too_many(f"{at}.onPodConditions", len(patterns), RULES_MAX))
-        for number, pattern in enumerate(patterns):
-            pattern_path = f"{at}.onPodConditions[{number}]"
+        errs += too_many_errors(patterns, f"{at}.onPodConditions", RULES_MAX)
+        for pattern, pattern_path in items_with_paths(patterns, f"{at}.onPodConditions"):
             errs += syntax_errors(pattern.get("type", ""), f"{pattern_path}.type", names.check_qualified_name)
-            errs += enum_errors(pattern.get("status"), f"{pattern_path}.status", ("False", "True", "Unknown"))
+            errs += enum_field_errors(pattern, pattern_path, "status", ("False", "True", "Unknown"))
         triggers_set = [rule.get("onExitCodes") is not None, bool(patterns)]
         if all(triggers_set):
             errs.append(field.invalid(at, field.OMITTED, "specifying both OnExitCodes and OnPodConditions is not supported"))
@@ -158,8 +163,7 @@ def _success_policy_errors(spec: Object, path: str) -> list[FieldError]:
     errs: list[FieldError] = []
     if not rules:
         errs.append(field.required(f"{path}.rules", "at least one rules must be specified when the successPolicy is specified"))
-    if len(rules) > RULES_MAX:
-        errs.append(field.too_many(f"{path}.rules", len(rules), RULES_MAX))
+    errs += too_many_errors(rules, f"{path}.rules", RULES_MAX)
     for index, rule in enumerate(rules):
         errs += _success_rule_errors(rule, spec.get("completions") or 0, f"{path}.rules[{index}]")
     return errs
@@ -179,7 +183,7 @@ def _success_rule_errors(rule: Object, completions: int, path: str) -> list[Fiel
         except ValueError as error:
             errs.append(field.invalid(f"{path}.succeededIndexes", indexes, f"error parsing succeededIndexes: {error}"))
     if count is not None:
-        errs += negative_fields_errors(rule, path, ("succeededCount",))
+        errs += negative_fields_errors(rule, path, "succeededCount")
         completions_bound = (completions, "the number of specified completions")
         indexes_bound = (total, "the number of indexes in the specified succeededIndexes field")
         bounds = (completions_bound,) if indexes is None else (completions_bound, indexes_bound)
@@ -203,8 +207,7 @@ def _exit_code_errors(codes: Object, spec: Object, path: str) -> list[FieldError
     values: Sequence[int] = codes.get("values") or ()
     if not values:
         errs.append(field.invalid(f"{path}.values", codes.get("values"), "at least one value is required"))
-    if len(values) > EXIT_CODES_MAX:
-        errs.append(field.too_many(f"{path}.values", len(values), EXIT_CODES_MAX))
+    errs += too_many_errors(values, f"{path}.values", EXIT_CODES_MAX)
     for index, value in enumerate(values):
         if operator == "In" and value == 0:
             errs.append(field.invalid(f"{path}.values[{index}]", value, "must not be 0 for the In operator"))

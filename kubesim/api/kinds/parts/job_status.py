@@ -9,7 +9,7 @@ from kubesim.api import field
 from kubesim.api.conditions import TRUE
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts import job_indexes
-from kubesim.api.kinds.parts.checks import negative_fields_errors
+from kubesim.api.kinds.parts.checks import items_with_paths, negative_fields_errors
 from kubesim.api.kinds.parts.job_spec import INDEXED
 from kubesim.types import Object
 
@@ -26,7 +26,7 @@ def job_status_errors(new: Object, old: Object) -> list[FieldError]:
     true_now, true_before = _true_condition_types(after), _true_condition_types(before)
     uncounted = after.get("uncountedTerminatedPods")
     return [
-        *negative_fields_errors(after, "status", ("active", "succeeded", "failed", "ready", "terminating")),
+        *negative_fields_errors(after, "status", "active", "succeeded", "failed", "ready", "terminating"),
         *(_uncounted_errors(uncounted) if uncounted else ()),
         *(_condition_errors(spec, true_now, true_before, after, before) if true_now else ()),
         *_finished_job_errors(true_now, true_before, after, before),
@@ -43,8 +43,7 @@ def _true_condition_types(status: Object) -> set[str]:
 def _uncounted_errors(pods: Object) -> Iterator[FieldError]:
     seen: set[str] = set()
     for name in ("succeeded", "failed"):
-        for index, uid in enumerate(pods.get(name) or ()):
-            path = f"status.uncountedTerminatedPods.{name}[{index}]"
+        for uid, path in items_with_paths(pods.get(name), f"status.uncountedTerminatedPods.{name}"):
             if not uid:
                 yield field.invalid(path, uid, "must not be empty")
             elif uid in seen:

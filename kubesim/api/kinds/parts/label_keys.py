@@ -11,7 +11,7 @@ from typing import Any
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import syntax_errors
+from kubesim.api.kinds.parts.checks import each_item_errors, syntax_errors
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.names import check_qualified_name
 from kubesim.types import Object
@@ -75,7 +75,7 @@ def label_key_errors(term: Object, path: str) -> list[FieldError]:
         if keys and selector is None:
             errs.append(field.forbidden(f"{path}.{name}", "must not be specified when labelSelector is not set"))
             continue
-        errs += [error for index, key in enumerate(keys) for error in syntax_errors(key, f"{path}.{name}[{index}]", check_qualified_name)]
+        errs += each_item_errors(keys, f"{path}.{name}", syntax_errors, check_qualified_name)
     selector_keys = set((selector or {}).get("matchLabels") or ())
     for expression in (selector or {}).get("matchExpressions") or ():
         key = expression.get("key", "")

@@ -2,7 +2,7 @@
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import syntax_errors
+from kubesim.api.kinds.parts.checks import each_item_errors, syntax_errors
 from kubesim.types import Object
 
 
@@ -11,8 +11,7 @@ def label_selector_errors(selector: Object | None, path: str, allow_invalid_valu
     if selector is None:
         return []
     errs = names.label_errors(selector.get("matchLabels"), f"{path}.matchLabels")
-    for index, expression in enumerate(selector.get("matchExpressions") or ()):
-        errs += expression_errors(expression, f"{path}.matchExpressions[{index}]", allow_invalid_values)
+    errs += each_item_errors(selector.get("matchExpressions"), f"{path}.matchExpressions", expression_errors, allow_invalid_values)
     return errs
 
 
@@ -31,6 +30,5 @@ def expression_errors(expression: Object, path: str, allow_invalid_values: bool)
     key = expression.get("key", "")
     errs += syntax_errors(key, f"{path}.key", names.check_qualified_name)
     if not allow_invalid_values:
-        for index, value in enumerate(values):
-            errs += syntax_errors(value, f"{path}.values[{index}]", names.check_label_value)
+        errs += each_item_errors(values, f"{path}.values", syntax_errors, names.check_label_value)
     return errs

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import enum_errors, local_path_errors
+from kubesim.api.kinds.parts.checks import enum_errors, items_with_paths, local_path_errors
 from kubesim.types import Object
 
 Volumes = Mapping[str, Object]  # the valid volumes of the Pod, by name
@@ -73,8 +73,7 @@ def _devices_errors(container: Object, path: str, volumes: Volumes, mounts: Mapp
     errs: list[FieldError] = []
     seen_names: set[str] = set()
     seen_paths: set[str] = set()
-    for index, device in enumerate(container.get("volumeDevices") or ()):
-        at = f"{path}[{index}]"
+    for device, at in items_with_paths(container.get("volumeDevices"), path):
         name = device.get("name", "")
         device_path = device.get("devicePath", "")
         volume = volumes.get(name)

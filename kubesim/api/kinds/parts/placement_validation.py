@@ -7,7 +7,15 @@ from collections.abc import Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import (
+    duplicate_errors,
+    each_item_errors,
+    enum_errors,
+    enum_field_errors,
+    items_with_paths,
+    missing_fields_errors,
+    syntax_errors,
+)
 from kubesim.api.kinds.parts.label_keys import label_key_errors
 from kubesim.api.kinds.parts.label_selector import expression_errors, label_selector_errors
 from kubesim.types import Object
@@ -38,8 +46,7 @@ def _node_affinity_errors(affinity: Object, path: str) -> list[FieldError]:
     required = affinity.get(_REQUIRED)
     if required is not None:
         errs += node_selector_errors(required, f"{path}.{_REQUIRED}")
-    for index, term in enumerate(affinity.get(_PREFERRED) or ()):
-        at = f"{path}.{_PREFERRED}[{index}]"
+    for term, at in items_with_paths(affinity.get(_PREFERRED), f"{path}.{_PREFERRED}"):
         if not 1 <= term.get("weight", 0) <= 100:
             errs.append(field.invalid(f"{at}.weight", term.get("weight", 0), _WEIGHT_MESSAGE))
         errs += _node_term_errors(term.get("preference") or {}, f"{at}.preference", is_required=False)
@@ -51,20 +58,17 @@ def node_selector_errors(selector: Object, path: str) -> list[FieldError]:
     terms = selector.get("nodeSelectorTerms") or ()
     if not terms:
         return [field.required(f"{path}.nodeSelectorTerms", "must have at least one node selector term")]
-    return [error for index, term in enumerate(terms) for error in _node_term_errors(term, f"{path}.nodeSelectorTerms[{index}]")]
+    return each_item_errors(terms, f"{path}.nodeSelectorTerms", _node_term_errors)
 
 
 def _node_term_errors(term: Object, path: str, *, is_required: bool = True) -> list[FieldError]:
     """Validate a node selector term. Invalid label values are errors in a required term, but not in a preferred one."""
     errs: list[FieldError] = []
-    for index, expression in enumerate(term.get("matchExpressions") or ()):
-        at = f"{path}.matchExpressions[{index}]"
+    for expression, at in items_with_paths(term.get("matchExpressions"), f"{path}.matchExpressions"):
         errs += _node_expression_errors(expression, at)
         if is_required:
-            for number, value in enumerate(expression.get("values") or ()):
-                errs += syntax_errors(value, f"{at}.values[{number}]", names.check_label_value)
-    for index, expression in enumerate(term.get("matchFields") or ()):
-        errs += _node_field_errors(expression, f"{path}.matchFields[{index}]")
+            errs += each_item_errors(expression.get("values"), f"{at}.values", syntax_errors, names.check_label_value)
+    errs += each_item_errors(term.get("matchFields"), f"{path}.matchFields", _node_field_errors)
     return errs
 
 
@@ -88,17 +92,12 @@ def _node_field_errors(expression: Object, path: str) -> list[FieldError]:
     if expression.get("key") != "metadata.name":
         errs.append(field.invalid(f"{path}.key", expression.get("key", ""), "not a valid field selector key"))
         return errs
-    return errs + [
-        error for index, value in enumerate(values) for error in syntax_errors(value, f"{path}.values[{index}]", names.check_dns_subdomain)
-    ]
+    return errs + each_item_errors(values, f"{path}.values", syntax_errors, names.check_dns_subdomain)
 
 
 def _pod_affinity_errors(affinity: Object, path: str) -> list[FieldError]:
-    errs: list[FieldError] = []
-    for index, term in enumerate(affinity.get(_REQUIRED) or ()):
-        errs += _pod_term_errors(term, f"{path}.{_REQUIRED}[{index}]")
-    for index, weighted in enumerate(affinity.get(_PREFERRED) or ()):
-        at = f"{path}.{_PREFERRED}[{index}]"
+    errs = each_item_errors(affinity.get(_REQUIRED), f"{path}.{_REQUIRED}", _pod_term_errors)
+    for weighted, at in items_with_paths(affinity.get(_PREFERRED), f"{path}.{_PREFERRED}"):
         if not 1 <= weighted.get("weight", 0) <= 100:
             errs.append(field.invalid(f"{at}.weight", weighted.get("weight", 0), _WEIGHT_MESSAGE))
         errs += _pod_term_errors(weighted.get("podAffinityTerm") or {}, f"{at}.podAffinityTerm")
@@ -119,7 +118,7 @@ def _pod_term_errors(term: Object, path: str) -> list[FieldError]:
 
 def toleration_errors(tolerations: Sequence[Object], path: str) -> list[FieldError]:
     """Validate tolerations."""
-    return [error for index, toleration in enumerate(tolerations) for error in _toleration_errors(toleration, f"{path}[{index}]")]
+    return each_item_errors(tolerations, path, _toleration_errors)
 
 
 def _toleration_errors(toleration: Object, path: str) -> list[FieldError]:
@@ -163,8 +162,7 @@ def _constraint_errors(constraint: Object, path: str) -> list[FieldError]:
     when = constraint.get("whenUnsatisfiable", "")
     if skew <= 0:
         errs.append(field.invalid(f"{path}.maxSkew", skew, "must be greater than zero"))
-    if not constraint.get("topologyKey"):
-        errs.append(field.required(f"{path}.topologyKey", "can not be empty"))
+    errs += missing_fields_errors(constraint, path, "topologyKey", detail="can not be empty")
     if when not in _WHEN_UNSATISFIABLE:
         errs.append(field.not_supported(f"{path}.whenUnsatisfiable", when, _WHEN_UNSATISFIABLE))
     if domains is not None:
@@ -174,7 +172,7 @@ def _constraint_errors(constraint: Object, path: str) -> list[FieldError]:
             detail = f"can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {when}"
             errs.append(field.invalid(f"{path}.minDomains", domains, detail))
     for name in ("nodeAffinityPolicy", "nodeTaintsPolicy"):
-        errs += enum_errors(constraint.get(name), f"{path}.{name}", _NODE_INCLUSION_POLICIES)
+        errs += enum_field_errors(constraint, path, name, _NODE_INCLUSION_POLICIES)
     return errs
 
 
@@ -185,7 +183,5 @@ def scheduling_gate_errors(gates: Sequence[Object], path: str) -> list[FieldErro
     for index, gate in enumerate(gates):
         name = gate.get("name", "")
         errs += syntax_errors(name, f"{path}[{index}]", names.check_qualified_name)
-        if name in seen:
-            errs.append(field.duplicate(f"{path}[{index}]", name))
-        seen.add(name)
+        errs += duplicate_errors(name, f"{path}[{index}]", seen)
     return errs

@@ -15,7 +15,7 @@ from kubesim.api.kinds.parts.containers import (
     default_requests,
     default_template_container,
 )
-from kubesim.api.kinds.parts.copy_on_write import get_in, map_field, map_items, with_defaults, with_key
+from kubesim.api.kinds.parts.copy_on_write import get_in, map_field, map_field_items, map_items, with_defaults, with_key
 from kubesim.api.kinds.parts.volumes import default_volume
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.resources import container_requests, is_pod_level
@@ -73,7 +73,7 @@ def _default_without_pod_resources(spec: Object) -> Object:
         defaulted = {**defaulted, "terminationGracePeriodSeconds": 1}
     if defaulted.get("hostNetwork"):
         for name in _CONTAINER_LISTS:
-            defaulted = map_field(defaulted, name, lambda items: map_items(items, _with_host_ports))
+            defaulted = map_field_items(defaulted, name, _with_host_ports)
     return defaulted
 
 
@@ -110,7 +110,7 @@ def _pod_requests(pod_resources: Object, spec: Object) -> Object:
 
 def _with_host_ports(container: Object) -> Object:
     """Default each ``hostPort`` to its ``containerPort``, for a container of a Pod with ``hostNetwork``."""
-    return map_field(container, "ports", lambda ports: map_items(ports, _with_host_port))
+    return map_field_items(container, "ports", _with_host_port)
 
 
 def _with_host_port(port: Object) -> Object:

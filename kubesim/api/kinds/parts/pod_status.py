@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import syntax_errors, user_or_group_id_errors
+from kubesim.api.kinds.parts.checks import duplicate_errors, each_item_errors, items_with_paths, syntax_errors, user_or_group_id_errors
 from kubesim.api.kinds.parts.containers import canonical_amounts, canonical_resources
 from kubesim.api.kinds.parts.copy_on_write import get_in, map_field, map_field_items
 from kubesim.types import Object
@@ -40,8 +40,7 @@ def client_status_errors(new: Object, old: Object) -> list[FieldError]:
 
 
 def _condition_errors(status: Object) -> Iterator[FieldError]:
-    for index, condition in enumerate(status.get("conditions") or ()):
-        path = f"status.conditions[{index}]"
+    for condition, path in items_with_paths(status.get("conditions"), "status.conditions"):
         if (condition.get("observedGeneration") or 0) < 0:
             yield field.invalid(f"{path}.observedGeneration", condition["observedGeneration"], NEGATIVE_GENERATION)
         yield from syntax_errors(condition.get("type", ""), f"{path}.Type", names.check_qualified_name)
@@ -55,9 +54,7 @@ def _claim_errors(status: Object, spec: Object) -> Iterator[FieldError]:
         path = f"status.resourceClaimStatuses[{index}].name"
         if name not in declared:
             yield field.invalid(path, name, "must match the name of an entry in `spec.resourceClaims`")
-        if name in seen:
-            yield field.duplicate(path, name)
-        seen.add(name)
+        yield from duplicate_errors(name, path, seen)
         if claim.get("resourceClaimName") is not None:
             yield from syntax_errors(claim["resourceClaimName"], path, names.check_dns_subdomain)
 
@@ -70,5 +67,4 @@ def _user_errors(status: Object) -> Iterator[FieldError]:
             if not 0 <= (user.get("uid") or 0) < 2**32:
                 yield field.invalid(f"{path}.uid", user["uid"], "must be between 0 and 4294967295, inclusive")
             yield from user_or_group_id_errors(user.get("gid"), f"{path}.gid")
-            for position, group in enumerate(user.get("supplementalGroups") or ()):
-                yield from user_or_group_id_errors(group, f"{path}.supplementalGroups[{position}]")
+            yield from each_item_errors(user.get("supplementalGroups"), f"{path}.supplementalGroups", user_or_group_id_errors)

@@ -9,6 +9,7 @@ Upstream: ValidatePodUpdate.
 from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import POD_SPEC, as_struct, diff
+from kubesim.api.kinds.parts.checks import missing_fields_errors
 from kubesim.api.kinds.parts.container_validation import padded_image_errors
 from kubesim.api.kinds.parts.placement_validation import toleration_errors
 from kubesim.types import Object
@@ -77,8 +78,7 @@ def _image_errors(containers: list[Object], path: str) -> list[FieldError]:
     """Validate the images, which may change but must not be empty or padded with whitespace."""
     errs: list[FieldError] = []
     for index, container in enumerate(containers):
-        if not container.get("image"):
-            errs.append(field.required(f"{path}[{index}].image"))
+        errs += missing_fields_errors(container, f"{path}[{index}]", "image")
         errs += padded_image_errors(container, f"{path}[{index}]")
     return errs
 

@@ -8,7 +8,16 @@ from collections.abc import Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import enum_errors, required_syntax_errors, syntax_errors, user_or_group_id_errors
+from kubesim.api.kinds.parts.checks import (
+    each_item_errors,
+    enum_errors,
+    enum_field_errors,
+    items_with_paths,
+    nullable_field_errors,
+    required_syntax_errors,
+    syntax_errors,
+    user_or_group_id_errors,
+)
 from kubesim.api.kinds.parts.container_validation import app_armor_errors, containers_errors, padded_image_errors, seccomp_errors
 from kubesim.api.kinds.parts.placement_validation import affinity_errors, scheduling_gate_errors, spread_errors, toleration_errors
 from kubesim.api.kinds.parts.resource_validation import pod_resources_errors, requirements_errors
@@ -62,7 +71,7 @@ def pod_spec_errors(spec: Object, path: str, *, is_pod: bool = False) -> list[Fi
         errs += syntax_errors(spec["priorityClassName"], f"{path}.priorityClassName", names.check_dns_subdomain)
     if spec.get("runtimeClassName") is not None:
         errs += syntax_errors(spec["runtimeClassName"], f"{path}.runtimeClassName", names.check_dns_subdomain)
-    errs += enum_errors(spec.get("preemptionPolicy"), f"{path}.preemptionPolicy", ("PreemptLowerPriority", "Never"))
+    errs += enum_field_errors(spec, path, "preemptionPolicy", ("PreemptLowerPriority", "Never"))
     if spec.get("overhead"):
         errs += requirements_errors({"limits": spec["overhead"]}, f"{path}.overhead")
     if spec.get("os") is None:
@@ -103,8 +112,7 @@ def _claim_errors(claims: Sequence[Object], path: str) -> list[FieldError]:
     """Validate ``resourceClaims``. Each entry must refer to either a ResourceClaim or a ResourceClaimTemplate."""
     errs: list[FieldError] = []
     seen: set[str] = set()
-    for index, claim in enumerate(claims):
-        at = f"{path}[{index}]"
+    for claim, at in items_with_paths(claims, path):
         name = claim.get("name", "")
         errs += [field.duplicate(f"{at}.name", name)] if name in seen else required_syntax_errors(name, f"{at}.name", names.check_dns_label)
         if name:
@@ -118,8 +126,7 @@ def _claim_errors(claims: Sequence[Object], path: str) -> list[FieldError]:
         if claim_name is None and template is None:
             errs.append(field.invalid(at, error_value, "must specify one of: `resourceClaimName`, `resourceClaimTemplateName`"))
         for field_name in ("resourceClaimName", "resourceClaimTemplateName"):
-            if claim.get(field_name) is not None:
-                errs += syntax_errors(claim[field_name], f"{at}.{field_name}", names.check_dns_subdomain)
+            errs += nullable_field_errors(claim, at, field_name, names.check_dns_subdomain)
     return errs
 
 
@@ -132,19 +139,18 @@ def _security_errors(spec: Object, path: str) -> list[FieldError]:
             for name in ("fsGroup", "runAsUser", "runAsGroup")
             for error in user_or_group_id_errors(context.get(name), f"{path}.{name}")
         ]
-        for index, group in enumerate(context.get("supplementalGroups") or ()):
-            errs += user_or_group_id_errors(group, f"{path}.supplementalGroups[{index}]")
+        errs += each_item_errors(context.get("supplementalGroups"), f"{path}.supplementalGroups", user_or_group_id_errors)
     if spec.get("shareProcessNamespace") and spec.get("hostPID"):
         detail = "ShareProcessNamespace and HostPID cannot both be enabled"
         errs.append(field.invalid(f"{path}.shareProcessNamespace", True, detail))
     if not context:
         return errs
     errs += _sysctl_errors(context.get("sysctls") or (), f"{path}.sysctls", spec)
-    errs += enum_errors(context.get("fsGroupChangePolicy"), f"{path}.fsGroupChangePolicy", ("Always", "OnRootMismatch"))
+    errs += enum_field_errors(context, path, "fsGroupChangePolicy", ("Always", "OnRootMismatch"))
     errs += seccomp_errors(context.get("seccompProfile"), f"{path}.seccompProfile")
     errs += app_armor_errors(context.get("appArmorProfile"), f"{path}.appArmorProfile")
-    errs += enum_errors(context.get("supplementalGroupsPolicy"), f"{path}.supplementalGroupsPolicy", ("Merge", "Strict"))
-    return errs + enum_errors(context.get("seLinuxChangePolicy"), f"{path}.seLinuxChangePolicy", ("MountOption", "Recursive"))
+    errs += enum_field_errors(context, path, "supplementalGroupsPolicy", ("Merge", "Strict"))
+    return errs + enum_field_errors(context, path, "seLinuxChangePolicy", ("MountOption", "Recursive"))
 
 
 def _host_network_errors(spec: Object, path: str, is_pod: bool) -> list[FieldError]:
@@ -196,8 +202,7 @@ def _dns_errors(spec: Object, path: str) -> list[FieldError]:
     errs: list[FieldError] = []
     if len(servers) > 3:
         errs.append(field.invalid(f"{path}.nameservers", list(servers), "must not have more than 3 nameservers"))
-    for index, server in enumerate(servers):
-        errs += syntax_errors(server, f"{path}.nameservers[{index}]", names.check_ip)
+    errs += each_item_errors(servers, f"{path}.nameservers", syntax_errors, names.check_ip)
     if len(searches) > 32:
         errs.append(field.invalid(f"{path}.searches", list(searches), "must not have more than 32 search paths"))
     if len(" ".join(searches)) > SEARCHES_SIZE_MAX:
@@ -260,8 +265,7 @@ def _alias_errors(aliases: Sequence[Object], path: str) -> list[FieldError]:
     errs: list[FieldError] = []
     for index, alias in enumerate(aliases):
         errs += syntax_errors(alias.get("ip", ""), f"{path}[{index}].ip", names.check_ip)
-        for number, hostname in enumerate(alias.get("hostnames") or ()):
-            errs += syntax_errors(hostname, f"{path}[{index}].hostnames[{number}]", names.check_dns_subdomain)
+        errs += each_item_errors(alias.get("hostnames"), f"{path}[{index}].hostnames", syntax_errors, names.check_dns_subdomain)
     return errs
 
 

@@ -15,7 +15,14 @@ from kubesim.api.cel.errors import CompileError
 from kubesim.api.cel.lexer import RESERVED
 from kubesim.api.cel.types import BOOL, BYTES, DYN, NULL, SCALARS, STRING, DeclType, Type, list_of, parse_type
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import enum_errors, required_syntax_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import (
+    duplicate_errors,
+    enum_field_errors,
+    items_with_paths,
+    required_syntax_errors,
+    syntax_errors,
+    too_many_errors,
+)
 from kubesim.types import Object
 
 _FIELD_DECLARATIONS = {  # fields of the types available to every expression
@@ -168,7 +175,7 @@ def validation_errors(validation: Object, environment: Environment, path: str) -
         errs.append(field.invalid(f"{path}.message", message, "message must be non-empty if specified"))
     elif "\n" in message.strip() or "\r" in message.strip():
         errs.append(field.invalid(f"{path}.message", message, "message must not contain line breaks"))
-    return errs + enum_errors(validation.get("reason"), f"{path}.reason", REASONS)
+    return errs + enum_field_errors(validation, path, "reason", REASONS)
 
 
 def annotation_errors(annotation: Object, policy: str, environment: Environment, path: str) -> list[FieldError]:
@@ -193,15 +200,13 @@ def mutation_errors(expression: str, environment: Environment, path: str, result
 def condition_errors(conditions: Sequence[Object], path: str, *, has_params: bool) -> list[FieldError]:
     """Validate the match conditions of a policy or webhook. They run first, so they cannot use ``variables``."""
     environment = Environment(has_params, has_variables=False)
-    errs = [field.too_many(path, len(conditions), CONDITIONS_MAX)] if len(conditions) > CONDITIONS_MAX else []
+    errs = too_many_errors(conditions, path, CONDITIONS_MAX)
     seen: set[str] = set()
-    for index, condition in enumerate(conditions):
+    for condition, at in items_with_paths(conditions, path):
         text = (condition.get("expression") or "").strip()
         name = condition.get("name", "")
-        at = f"{path}[{index}]"
         errs += environment.errors(text, f"{at}.expression", (BOOL,)) if text else [field.required(f"{at}.expression")]
         errs += required_syntax_errors(name, f"{at}.name", names.check_qualified_name)
-        if name and name in seen:
-            errs.append(field.duplicate(f"{at}.name", name))
-        seen.add(name)
+        if name:
+            errs += duplicate_errors(name, f"{at}.name", seen)
     return errs

@@ -2,7 +2,13 @@
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import enum_errors, negative_fields_errors, port_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import (
+    enum_field_errors,
+    missing_fields_errors,
+    negative_fields_errors,
+    port_errors,
+    syntax_errors,
+)
 from kubesim.types import Object
 
 _PROBE_HANDLERS = ("exec", "httpGet", "tcpSocket", "grpc")
@@ -23,10 +29,9 @@ def _handler_errors(handler: Object, path: str, allowed: tuple[str, ...], grace_
     if name == "exec" and not value.get("command"):
         errs.append(field.required(f"{at}.command"))
     if name == "httpGet":
-        if not value.get("path"):
-            errs.append(field.required(f"{at}.path"))
+        errs += missing_fields_errors(value, at, "path")
         errs += port_errors(value.get("port"), f"{at}.port")
-        errs += enum_errors(value.get("scheme"), f"{at}.scheme", ("HTTP", "HTTPS"))
+        errs += enum_field_errors(value, at, "scheme", ("HTTP", "HTTPS"))
         for header in value.get("httpHeaders") or ():
             errs += syntax_errors(header.get("name") or "", f"{at}.httpHeaders", names.check_header_name)
     if name in ("tcpSocket", "grpc"):
@@ -38,7 +43,7 @@ def _handler_errors(handler: Object, path: str, allowed: tuple[str, ...], grace_
 
 
 def _probe_errors(probe: Object, path: str) -> list[FieldError]:
-    errs = _handler_errors(probe, path, _PROBE_HANDLERS) + negative_fields_errors(probe, path, _NON_NEGATIVE_FIELDS)
+    errs = _handler_errors(probe, path, _PROBE_HANDLERS) + negative_fields_errors(probe, path, *_NON_NEGATIVE_FIELDS)
     grace_seconds = probe.get("terminationGracePeriodSeconds")
     if grace_seconds is not None and grace_seconds <= 0:
         errs.append(field.invalid(f"{path}.terminationGracePeriodSeconds", grace_seconds, "must be greater than 0"))

@@ -9,6 +9,7 @@ from typing import Any
 from kubesim.api import errors, field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column
+from kubesim.api.kinds.parts.checks import each_item_errors, missing_fields_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import map_field, map_field_items, with_defaults
 from kubesim.api.kinds.parts.go_struct import GoField, go_struct_json
@@ -23,23 +24,19 @@ _ROLE_REF_LAYOUT = (GoField("apiGroup", "APIGroup"), GoField("kind", "Kind"), Go
 def role_errors(role: Object, *, namespaced: bool) -> Sequence[FieldError]:
     """Validate a Role or ClusterRole."""
     errs = metadata_errors(role, namespaced=namespaced, check=names.check_path_segment)
-    for index, rule in enumerate(role.get("rules") or ()):
-        errs += _rule_errors(rule, f"rules[{index}]", namespaced)
+    errs += each_item_errors(role.get("rules"), "rules", _rule_errors, namespaced)
     aggregation = role.get("aggregationRule")
     if not namespaced and aggregation is not None:
         path = "aggregationRule.clusterRoleSelectors"
         selectors = aggregation.get("clusterRoleSelectors") or ()
         if not selectors:
             errs.append(field.required(path, "at least one clusterRoleSelector required if aggregationRule is non-nil"))
-        for index, selector in enumerate(selectors):
-            errs += label_selector_errors(selector, f"{path}[{index}]")
+        errs += each_item_errors(selectors, path, label_selector_errors)
     return errs
 
 
 def _rule_errors(rule: Object, path: str, namespaced: bool) -> list[FieldError]:
-    errs: list[FieldError] = []
-    if not rule.get("verbs"):
-        errs.append(field.required(f"{path}.verbs", "verbs must contain at least one value"))
+    errs = missing_fields_errors(rule, path, "verbs", detail="verbs must contain at least one value")
     if urls := rule.get("nonResourceURLs"):
         if namespaced:
             errs.append(field.invalid(f"{path}.nonResourceURLs", urls, "namespaced rules cannot apply to non-resource URLs"))
@@ -47,10 +44,8 @@ def _rule_errors(rule: Object, path: str, namespaced: bool) -> list[FieldError]:
             detail = "rules cannot apply to both regular resources and non-resource URLs"
             errs.append(field.invalid(f"{path}.nonResourceURLs", urls, detail))
         return errs
-    if not rule.get("apiGroups"):
-        errs.append(field.required(f"{path}.apiGroups", "resource rules must supply at least one api group"))
-    if not rule.get("resources"):
-        errs.append(field.required(f"{path}.resources", "resource rules must supply at least one resource"))
+    errs += missing_fields_errors(rule, path, "apiGroups", detail="resource rules must supply at least one api group")
+    errs += missing_fields_errors(rule, path, "resources", detail="resource rules must supply at least one resource")
     return errs
 
 
@@ -79,8 +74,7 @@ def binding_errors(binding: Object, *, namespaced: bool) -> Sequence[FieldError]
     if not name:
         errs.append(field.required("roleRef.name"))
     errs += [field.invalid("roleRef.name", name, message) for message in names.check_path_segment(name) if name]
-    for index, subject in enumerate(binding.get("subjects") or ()):
-        errs += _subject_errors(subject, f"subjects[{index}]", namespaced)
+    errs += each_item_errors(binding.get("subjects"), "subjects", _subject_errors, namespaced)
     return errs
 
 

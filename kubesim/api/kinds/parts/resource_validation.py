@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import syntax_errors
+from kubesim.api.kinds.parts.checks import items_with_paths, syntax_errors
 from kubesim.api.resources import container_requests, is_extended, is_native, is_pod_level, quantities_of
 from kubesim.types import Object
 
@@ -128,8 +128,7 @@ def _claim_errors(claims: Sequence[Object], path: str, pod_claim_names: frozense
     """Validate ``resources.claims``: each refers to a claim of the Pod, or a request in it, without duplicates."""
     errs: list[FieldError] = []
     seen: set[tuple[str, str]] = set()  # (claim name, request name); an empty request name means the whole claim
-    for index, claim in enumerate(claims):
-        at = f"{path}[{index}]"
+    for claim, at in items_with_paths(claims, path):
         name = claim.get("name") or ""
         request = claim.get("request") or ""
         if not name:

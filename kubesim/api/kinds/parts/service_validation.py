@@ -5,7 +5,15 @@ from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import (
+    check_endpoint_address,
+    duplicate_errors,
+    enum_errors,
+    enum_field_errors,
+    items_with_paths,
+    optional_field_errors,
+    syntax_errors,
+)
 from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.api.kinds.parts.metadata import metadata_errors
 from kubesim.types import Object
@@ -37,10 +45,9 @@ def service_errors(service: Object) -> list[FieldError]:
     errs += _port_errors(spec)
     errs += names.label_errors(spec.get("selector"), "spec.selector")
     errs += _session_affinity_errors(spec)
-    for index, address in enumerate(spec.get("externalIPs") or ()):
-        at = f"spec.externalIPs[{index}]"
-        errs += [field.invalid(at, address, message) for message in names.check_ip(address) or names.check_endpoint_ip(address)]
-    errs += enum_errors(spec.get("type"), "spec.type", TYPES, is_required=True)
+    for address, at in items_with_paths(spec.get("externalIPs"), "spec.externalIPs"):
+        errs += syntax_errors(address, at, check_endpoint_address)
+    errs += enum_field_errors(spec, "spec", "type", TYPES, is_required=True)
     errs += _forbidden_or_duplicate_port_errors(spec)
     return errs + _load_balancer_errors(spec) + _traffic_policy_errors(spec)
 
@@ -99,11 +106,9 @@ def _one_port_errors(port: Object, needs_name: bool, seen: set[str], path: str) 
         errs.append(field.required(f"{path}.name"))
     elif name:
         errs += syntax_errors(name, f"{path}.name", names.check_dns_label)
-        if name in seen:
-            errs.append(field.duplicate(f"{path}.name", name))
-        seen.add(name)
+        errs += duplicate_errors(name, f"{path}.name", seen)
     errs += syntax_errors(number, f"{path}.port", names.check_port_number)
-    errs += enum_errors(port.get("protocol"), f"{path}.protocol", _PROTOCOLS, is_required=True)
+    errs += enum_field_errors(port, path, "protocol", _PROTOCOLS, is_required=True)
     check: Any = names.check_port_name if isinstance(target, str) else names.check_port_number
     errs += syntax_errors(target, f"{path}.targetPort", check)
     app_protocol = port.get("appProtocol")
@@ -172,7 +177,7 @@ def cluster_address_errors(spec: Object) -> list[FieldError]:
         errs += enum_errors(family, f"spec.ipFamilies[{index}]", ("IPv4", "IPv6"))
         if family in families[:index]:
             errs.append(field.duplicate(f"spec.ipFamilies[{index}]", family))
-    errs += enum_errors(spec.get("ipFamilyPolicy"), "spec.ipFamilyPolicy", _FAMILY_POLICIES)
+    errs += enum_field_errors(spec, "spec", "ipFamilyPolicy", _FAMILY_POLICIES)
     malformed = _malformed_ip_errors(addresses, at)
     errs += malformed
     if len(addresses) > ADDRESSES_MAX:
@@ -241,8 +246,8 @@ def _traffic_policy_errors(spec: Object) -> list[FieldError]:
     if check_port and not is_health_checked(spec):
         detail = "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'"
         errs.append(field.invalid("spec.healthCheckNodePort", check_port, detail))
-    errs += enum_errors(spec.get("internalTrafficPolicy"), "spec.internalTrafficPolicy", _POLICIES)
-    return errs + enum_errors(spec.get("trafficDistribution"), "spec.trafficDistribution", _DISTRIBUTIONS)
+    errs += enum_field_errors(spec, "spec", "internalTrafficPolicy", _POLICIES)
+    return errs + enum_field_errors(spec, "spec", "trafficDistribution", _DISTRIBUTIONS)
 
 
 def service_update_errors(new: Object, old: Object) -> Sequence[FieldError]:
@@ -305,8 +310,7 @@ def service_status_errors(service: Object) -> list[FieldError]:
     if ingress and get_in(service, "spec", "type") != "LoadBalancer":
         return [field.forbidden(at, "may only be used when `spec.type` is 'LoadBalancer'")]
     for index, entry in enumerate(ingress):
-        if entry.get("ip"):
-            errs += syntax_errors(entry["ip"], f"{at}[{index}].ip", names.check_ip)
+        errs += optional_field_errors(entry, f"{at}[{index}]", "ip", names.check_ip)
         mode = entry.get("ipMode")
         if mode is None and entry.get("ip"):
             errs.append(field.required(f"{at}[{index}].ipMode", "must be specified when `ip` is set"))

@@ -7,16 +7,21 @@ Upstream: the functions validate...VolumeSource in pkg/apis/core/validation/vali
 """
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import (
+    Validator,
     driver_name_errors,
     enum_errors,
+    enum_field_errors,
+    items_with_paths,
     local_path_errors,
+    missing_fields_errors,
     path_backstep_errors,
     projected_path_errors,
+    required_field_errors,
     required_syntax_errors,
 )
 from kubesim.api.kinds.parts.claim import claim_template_errors
@@ -25,7 +30,6 @@ from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.signers import lifetime_errors, signer_errors
 from kubesim.types import Object
 
-Check = Callable[[Object, str], list[FieldError]]
 HOST_PATH_TYPES = ("", "BlockDevice", "CharDevice", "Directory", "DirectoryOrCreate", "File", "FileOrCreate", "Socket")
 MODE_RANGE_MESSAGE = "must be a number between 0 and 0777 (octal), both inclusive"
 _PULL_POLICIES = ("Always", "IfNotPresent", "Never")
@@ -107,10 +111,8 @@ def _partition_errors(source: Object, path: str) -> list[FieldError]:
 def _items_errors(source: Object, path: str) -> list[FieldError]:
     """Validate the ``items`` that map the keys of a ConfigMap or Secret to files."""
     errs: list[FieldError] = []
-    for index, item in enumerate(source.get("items") or ()):
-        at = f"{path}.items[{index}]"
-        if not item.get("key"):
-            errs.append(field.required(f"{at}.key"))
+    for item, at in items_with_paths(source.get("items"), f"{path}.items"):
+        errs += missing_fields_errors(item, at, "key")
         errs += _file_errors(item, at) + _mode_errors(item, at, "mode")
     return errs
 
@@ -131,7 +133,7 @@ def _empty_dir_errors(source: Object, path: str) -> list[FieldError]:
 def _host_path_errors(source: Object, path: str) -> list[FieldError]:
     if not source.get("path"):
         return []
-    return path_backstep_errors(source["path"], f"{path}.path") + enum_errors(source.get("type"), f"{path}.type", HOST_PATH_TYPES)
+    return path_backstep_errors(source["path"], f"{path}.path") + enum_field_errors(source, path, "type", HOST_PATH_TYPES)
 
 
 def _local_errors(source: Object, path: str) -> list[FieldError]:
@@ -221,7 +223,7 @@ def _flex_errors(source: Object, path: str) -> list[FieldError]:
 
 def _azure_disk_errors(source: Object, path: str) -> list[FieldError]:
     kind, uri = source.get("kind"), source.get("diskURI") or ""
-    errs = enum_errors(source.get("cachingMode"), f"{path}.cachingMode", ("None", "ReadOnly", "ReadWrite"))
+    errs = enum_field_errors(source, path, "cachingMode", ("None", "ReadOnly", "ReadWrite"))
     errs += enum_errors(kind, f"{path}.kind", ("Dedicated", "Managed", "Shared"))
     if kind == "Managed":
         uri_prefix, uri_format = (
@@ -235,13 +237,13 @@ def _azure_disk_errors(source: Object, path: str) -> list[FieldError]:
 
 
 def _storageos_errors(source: Object, path: str) -> list[FieldError]:
-    errs = required_syntax_errors(source.get("volumeName"), f"{path}.volumeName", names.check_dns_label)
+    errs = required_field_errors(source, path, "volumeName", names.check_dns_label)
     if source.get("volumeNamespace"):
         errs += required_syntax_errors(source["volumeNamespace"], f"{path}.volumeNamespace", names.check_dns_label)
     return errs + _secret_ref_validator("secretRef", "name")(source, path)
 
 
-def _secret_ref_validator(ref_field: str, *required_fields: str) -> Check:
+def _secret_ref_validator(ref_field: str, *required_fields: str) -> Validator:
     """Build a validator of the optional Secret reference in ``ref_field``. If present, it must set all ``required_fields``."""
     return lambda source, path: [
         field.required(f"{path}.{ref_field}.{field_name}")
@@ -283,8 +285,7 @@ def _projected_errors(source: Object, path: str) -> list[FieldError]:
     """Validate a projected volume. All sources share one directory, so paths must be unique."""
     errs = _mode_errors(source, path)
     used_paths: set[str] = set()
-    for index, projection in enumerate(source.get("sources") or ()):
-        at = f"{path}.sources[{index}]"
+    for projection, at in items_with_paths(source.get("sources"), f"{path}.sources"):
         projections_set = [name for name in _PROJECTIONS if projection.get(name) is not None]
         for name in projections_set:
             errs += _projection_errors(name, projection[name], f"{at}.{name}", path, used_paths)
@@ -304,8 +305,7 @@ def _projection_errors(name: str, projection: Object, path: str, volume_path: st
         return _certificate_errors(projection, path, volume_path, used_paths)
     errs: list[FieldError] = []
     if name in ("secret", "configMap"):
-        if not projection.get("name"):
-            errs.append(field.required(f"{path}.name"))
+        errs += missing_fields_errors(projection, path, "name")
         errs += _items_errors(projection, path)
     for item in projection.get("items") or ():
         if name == "downwardAPI":
@@ -393,12 +393,11 @@ _CSI_SECRETS = ("controllerPublishSecretRef", "controllerExpandSecretRef", "node
 
 def _persistent_csi_errors(source: Object, path: str) -> list[FieldError]:
     errs = driver_name_errors(source.get("driver") or "", f"{path}.driver")
-    if not source.get("volumeHandle"):
-        errs.append(field.required(f"{path}.volumeHandle"))
+    errs += missing_fields_errors(source, path, "volumeHandle")
     for name in _CSI_SECRETS:
         if (secret := source.get(name)) is not None:
-            errs += required_syntax_errors(secret.get("name"), f"{path}.{name}.name", names.check_dns_subdomain)
-            errs += required_syntax_errors(secret.get("namespace"), f"{path}.{name}.namespace", names.check_dns_label)
+            errs += required_field_errors(secret, f"{path}.{name}", "name", names.check_dns_subdomain)
+            errs += required_field_errors(secret, f"{path}.{name}", "namespace", names.check_dns_label)
     return errs
 
 
@@ -406,7 +405,7 @@ def _image_errors(source: Object, path: str) -> list[FieldError]:
     return enum_errors(source.get("pullPolicy", "Always"), f"{path}.pullPolicy", _PULL_POLICIES, is_required=True)
 
 
-_CHECKS: Mapping[str, Check] = {
+_CHECKS: Mapping[str, Validator] = {
     "emptyDir": _empty_dir_errors,
     "hostPath": _host_path_errors,
     "gitRepo": _git_errors,
@@ -430,7 +429,7 @@ _CHECKS: Mapping[str, Check] = {
     "image": _image_errors,
     "local": _local_errors,
 }
-_PERSISTENT_VOLUME_CHECKS: Mapping[str, Check] = {
+_PERSISTENT_VOLUME_CHECKS: Mapping[str, Validator] = {
     "cinder": _secret_ref_validator("secretRef", "name", "namespace"),
     "azureFile": _azure_file_errors,
     "csi": _persistent_csi_errors,

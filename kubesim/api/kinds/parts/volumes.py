@@ -5,7 +5,7 @@ No input is modified: ``map_field(obj, name, function)`` returns ``obj`` with ``
 Upstream: pkg/apis/core/v1/defaults.go.
 """
 
-from kubesim.api.kinds.parts.copy_on_write import map_field, map_field_items, with_defaults
+from kubesim.api.kinds.parts.copy_on_write import map_field, map_field_items, with_defaults, with_field_defaults
 from kubesim.types import Object
 
 _MODE_DEFAULTS = {"defaultMode": 0o644}
@@ -29,7 +29,7 @@ def default_volume(volume: Object) -> Object:
         return {**volume, "emptyDir": {}}
     for name, defaults in _DEFAULTS_BY_SOURCE.items():
         if name in defaulted:
-            defaulted = map_field(defaulted, name, lambda source, defaults=defaults: with_defaults(source, defaults))  # type: ignore[misc]
+            defaulted = with_field_defaults(defaulted, name, defaults)
     if "downwardAPI" in defaulted:
         defaulted = map_field(defaulted, "downwardAPI", lambda source: _default_items(with_defaults(source, _MODE_DEFAULTS)))
     if "projected" in defaulted:
@@ -40,9 +40,7 @@ def default_volume(volume: Object) -> Object:
 
 
 def _default_items(source: Object) -> Object:
-    return map_field_items(
-        source, "items", lambda item: map_field(item, "fieldRef", lambda reference: with_defaults(reference, _FIELD_REF_DEFAULTS))
-    )
+    return map_field_items(source, "items", lambda item: with_field_defaults(item, "fieldRef", _FIELD_REF_DEFAULTS))
 
 
 def _default_projected(projected: Object) -> Object:
@@ -50,7 +48,7 @@ def _default_projected(projected: Object) -> Object:
 
 
 def _default_source(source: Object) -> Object:
-    defaulted = map_field(source, "serviceAccountToken", lambda token: with_defaults(token, _TOKEN_DEFAULTS))
+    defaulted = with_field_defaults(source, "serviceAccountToken", _TOKEN_DEFAULTS)
     return map_field(defaulted, "downwardAPI", _default_items)
 
 
@@ -63,4 +61,4 @@ def _default_image(image: Object) -> Object:
 
 def default_claim_template(template: Object) -> Object:
     """Apply the defaults to the PersistentVolumeClaim template of an ephemeral volume."""
-    return map_field(template, "spec", lambda spec: with_defaults(spec, {"volumeMode": "Filesystem"}))
+    return with_field_defaults(template, "spec", {"volumeMode": "Filesystem"})

@@ -3,13 +3,13 @@
 Upstream: the defaults and validation of pkg/apis/admissionregistration.
 """
 
-from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column
 from kubesim.api.kinds.parts.admission_rules import default_match, default_rules, review_version_errors, webhook_errors
 from kubesim.api.kinds.parts.cells import length_cell
+from kubesim.api.kinds.parts.checks import duplicate_errors, items_with_paths
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.copy_on_write import map_field, with_defaults
+from kubesim.api.kinds.parts.copy_on_write import map_field, with_defaults, with_field_defaults
 from kubesim.api.kinds.parts.metadata import metadata_errors
 from kubesim.types import Object
 
@@ -20,21 +20,17 @@ COLUMNS = (NAME, Column("Webhooks", "integer", length_cell("webhooks")), AGE)
 def default_webhook(webhook: Object) -> Object:
     """Apply the defaults that validating and mutating webhooks have in common."""
     defaulted = default_rules(default_match(with_defaults(webhook, DEFAULTS)), "rules")
-    return map_field(
-        defaulted, "clientConfig", lambda client: map_field(client, "service", lambda service: with_defaults(service, {"port": 443}))
-    )
+    return map_field(defaulted, "clientConfig", lambda client: with_field_defaults(client, "service", {"port": 443}))
 
 
 def configuration_errors(configuration: Object) -> list[FieldError]:
     """Validate a webhook configuration: its metadata, each webhook, and that the webhook names are unique."""
     errs = metadata_errors(configuration, namespaced=False, allows_bare_finalizers=True)
     seen: set[str] = set()
-    for index, webhook in enumerate(configuration.get("webhooks") or ()):
-        path = f"webhooks[{index}]"
+    for webhook, path in items_with_paths(configuration.get("webhooks"), "webhooks"):
         name = webhook.get("name", "")
         errs += webhook_errors(webhook, path)
         errs += review_version_errors(webhook.get("admissionReviewVersions") or (), f"{path}.admissionReviewVersions")
-        if name and name in seen:
-            errs.append(field.duplicate(f"{path}.name", name))
-        seen.add(name)
+        if name:
+            errs += duplicate_errors(name, f"{path}.name", seen)
     return errs

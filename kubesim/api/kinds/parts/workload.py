@@ -127,7 +127,7 @@ def replica_status_errors(new: Object, old: Object) -> list[FieldError]:
 
 def status_count_errors(status: Object, counts: Sequence[str], bounded: Sequence[str]) -> list[FieldError]:
     """Return errors for the ``counts`` fields that are negative and the ``bounded`` fields that exceed ``replicas``."""
-    errs = negative_fields_errors(status, "status", counts)
+    errs = negative_fields_errors(status, "status", *counts)
     replicas = status.get("replicas") or 0
     for name in bounded:
         count = status.get(name) or 0
