@@ -127,6 +127,14 @@ def without_field(obj: Object, path: tuple[str, ...]) -> Object:
     return obj if changed is child else {**obj, head: changed}
 
 
+def without_keys(values: Mapping[str, Any], *keys: str) -> Object:
+    """A copy of ``values`` without the ``keys``. It is always a new dict, which the caller may change."""
+    copy = dict(values)
+    for name in keys:
+        copy.pop(name, None)
+    return copy
+
+
 def with_metadata(obj: Object, **changes: Any) -> Object:
     """A copy of ``obj`` with fields of ``metadata`` set, or removed where the value is None."""
     metadata = obj["metadata"].copy()

@@ -18,6 +18,7 @@ from kubesim.api.errors import bad_request
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.memo import NAMES_CACHED
+from kubesim.api.meta import without_keys
 from kubesim.types import Object
 
 _ANNOTATION_PREFIX = "autoscaling.alpha.kubernetes.io/"
@@ -158,7 +159,7 @@ def _hpa_to_v2(hpa: Object) -> Object:
 
 
 def _rebuild_hpa(hpa: Object, api_version: str, annotations: Object, spec: Object, status: Object) -> Object:
-    metadata = {key: value for key, value in (hpa.get("metadata") or {}).items() if key != "annotations"}
+    metadata = without_keys(hpa.get("metadata") or {}, "annotations")
     if annotations:
         metadata["annotations"] = annotations
     obj = {**hpa, "apiVersion": api_version, "metadata": metadata}

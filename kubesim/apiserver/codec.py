@@ -18,6 +18,7 @@ from kubesim.api.crd import conversion, defaults
 from kubesim.api.crd.custom_kind import kind_of, schema_of, storage_version
 from kubesim.api.errors import ApiError
 from kubesim.api.memo import IdentityMemo
+from kubesim.api.meta import without_keys
 from kubesim.apiserver.registry import Resource, custom_prefix, no_such_resource
 from kubesim.apiserver.requests import NO_OPTIONS
 from kubesim.types import Object
@@ -141,6 +142,6 @@ class CustomCodec:
 
     def pruned(self, obj: Object) -> Object:
         """Return an object without the fields that its version does not declare."""
-        content = {key: value for key, value in obj.items() if key != "metadata"}
+        content = without_keys(obj, "metadata")
         pruned = schema.clean(content, self.resource(obj["apiVersion"]).kind.schema)
         return obj if pruned is content else {**pruned, "metadata": obj["metadata"]}

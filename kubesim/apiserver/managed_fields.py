@@ -30,6 +30,7 @@ from kubesim.api.fields.entries import APPLY, UPDATE, ManagedFields
 from kubesim.api.fields.ownership import Claim, Conflicts, applied, updated
 from kubesim.api.fields.paths import Path, Paths, without
 from kubesim.api.kinds.contract import Kind
+from kubesim.api.meta import without_keys
 from kubesim.api.patch.restoring import restore_message
 from kubesim.apiserver import metadata as meta
 from kubesim.apiserver.registry import Resource
@@ -118,7 +119,7 @@ def _normalized(obj: Object, resource: Resource) -> Object:
     """Return the object in the form in which it is compared: with Go's zero values filled in, and without ``managedFields``."""
     full = complete(obj, resource.kind.schema)
     if MANAGED_FIELDS_KEY in full.get("metadata", ()):
-        full = {**full, "metadata": {key: value for key, value in full["metadata"].items() if key != MANAGED_FIELDS_KEY}}
+        full = {**full, "metadata": without_keys(full["metadata"], MANAGED_FIELDS_KEY)}
     return full
 
 
@@ -141,7 +142,7 @@ def _without_unowned(managed: ManagedFields, manager: str) -> ManagedFields:
     if claim is None:
         return managed
     paths = _ownable(claim.paths)
-    claims = {name: each for name, each in managed.claims.items() if name != manager}
+    claims = without_keys(managed.claims, manager)
     if paths:
         claims[manager] = claim._replace(paths=paths)
     return ManagedFields(claims, managed.times)
@@ -248,7 +249,7 @@ class FieldTracker:
         manager_name = request.options.get("fieldManager", "")
         manager = entries.identity(manager_name, APPLY, version, request.subresource)
         if old is None:
-            config = {**config, "metadata": {key: value for key, value in _metadata_of(config).items() if key != "resourceVersion"}}
+            config = {**config, "metadata": without_keys(_metadata_of(config), "resourceVersion")}
         merged, managed = self._merge_config(resource, request, before, config, managed, manager)
         if merged is None:  # no value has changed, but the owners may have
             return _with_managers(live, managed)
@@ -327,7 +328,7 @@ def _owns_replicas(claim: Claim) -> bool:
 
 
 def _json_without_time(entry: Object) -> str:
-    return orjson.dumps({key: value for key, value in entry.items() if key != "time"}, option=orjson.OPT_SORT_KEYS).decode()
+    return orjson.dumps(without_keys(entry, "time"), option=orjson.OPT_SORT_KEYS).decode()
 
 
 def _without_last_applied_conflicts(conflicts: list[tuple[str, Path]], live: Object, shape: typed.Shape) -> list[tuple[str, Path]]:
@@ -351,9 +352,9 @@ def _with_last_applied(obj: Object, config: Object) -> Object:
     annotations = obj["metadata"].get("annotations") or {}
     if LAST_APPLIED not in annotations:
         return obj
-    metadata = {key: value for key, value in _metadata_of(config).items() if key != MANAGED_FIELDS_KEY}
+    metadata = without_keys(_metadata_of(config), MANAGED_FIELDS_KEY)
     if LAST_APPLIED in (metadata.get("annotations") or {}):
-        metadata["annotations"] = {key: value for key, value in metadata["annotations"].items() if key != LAST_APPLIED}
+        metadata["annotations"] = without_keys(metadata["annotations"], LAST_APPLIED)
     text = orjson.dumps({**config, "metadata": metadata}, option=orjson.OPT_SORT_KEYS | orjson.OPT_APPEND_NEWLINE).decode()
     return {**obj, "metadata": {**obj["metadata"], "annotations": {**annotations, LAST_APPLIED: text}}}
 

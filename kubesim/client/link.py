@@ -14,6 +14,7 @@ from typing import Any, Protocol
 from kubesim._core.apiserver.events import EventSink
 from kubesim._core.apiserver.requests import RequestSender
 from kubesim.api.errors import ApiError
+from kubesim.api.meta import without_keys
 from kubesim.apiserver.requests import Request, Suspended, WatchEvent, get, update
 from kubesim.client.contract import Done, Subscriber
 from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL, Kernel
@@ -246,7 +247,7 @@ class LazyLease:
             if stored.reason != "NotFound":
                 self._retry_later()
             elif self._last_renewal_ns is None:
-                metadata = {k: v for k, v in lease["metadata"].items() if k not in ("resourceVersion", "uid")}
+                metadata = without_keys(lease["metadata"], "resourceVersion", "uid")
                 creation = Request("create", request.resource, request.namespace, request.name, {**lease, "metadata": metadata})
                 self._link.send(creation, self._on_written)
             else:
@@ -284,8 +285,8 @@ class LazyLease:
 
 def _without_lazy_renewal(lease: Object, renew_ns: int) -> Object:
     """The Lease without the annotation, and with this ``renewTime``."""
-    annotations = {k: v for k, v in lease["metadata"].get("annotations", {}).items() if k != LAZY_RENEWAL_ANNOTATION}
-    metadata = {k: v for k, v in lease["metadata"].items() if k != "annotations"}
+    annotations = without_keys(lease["metadata"].get("annotations", {}), LAZY_RENEWAL_ANNOTATION)
+    metadata = without_keys(lease["metadata"], "annotations")
     if annotations:
         metadata["annotations"] = annotations
     return {**lease, "metadata": metadata, "spec": {**lease["spec"], "renewTime": format_micro_time(renew_ns)}}

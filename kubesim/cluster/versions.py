@@ -8,8 +8,9 @@ from typing import NamedTuple
 
 from kubesim.api.crd import conversion
 from kubesim.api.crd.custom_kind import kind_of, served_versions, storage_version
-from kubesim.api.kinds import podgroup, workload
+from kubesim.api.kinds import podgroup
 from kubesim.api.kinds.contract import Kind
+from kubesim.api.kinds.registry import built_in_kind
 from kubesim.api.problems import Problem
 from kubesim.api.views import view_of
 from kubesim.apiserver.dynamic.webhooks import webhook_request
@@ -79,7 +80,7 @@ class Versions:
         beta = registry.by_type.get(("scheduling.k8s.io/v1beta1", kind))
         if beta is not None and api_version == "scheduling.k8s.io/v1alpha2" and self._apiserver.release.is_inferred:
             self.warnings.append(Problem(kind, f"{self._apiserver.release} has no v1alpha2, so it is applied as v1beta1"))
-            return Version((podgroup if kind == "PodGroup" else workload).KIND, beta.kind, convert=podgroup.to_beta)
+            return Version(built_in_kind("v1alpha2", kind), beta.kind, convert=podgroup.to_beta)
         definition = _by_kind(self._apiserver.peek_all(DEFINITIONS)).get((group, kind))
         return None if definition is None else self._custom_version(definition, version_name, is_pending=False)
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from kubesim.api import schema
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.registry import KindRegistry, served_resources
@@ -17,7 +18,7 @@ def test_every_stored_kind_of_the_server_is_there() -> None:
 
 
 @pytest.mark.parametrize("row", served_resources(), ids=lambda row: f"{row['plural']}.{row['group']}/{row['version']}")
-def test_a_kind_file_agrees_with_the_discovery_documents(row: dict) -> None:
+def test_a_kind_agrees_with_the_discovery_documents(row: dict) -> None:
     kind = KINDS.find_gvk(f"{row['group']}/{row['version']}".lstrip("/"), row["kind"])
     if kind is None:
         assert "get" not in row["verbs"] or (row["group"], row["version"]) in {("events.k8s.io", "v1"), ("autoscaling", "v1"), ("", "v1")}
@@ -25,6 +26,7 @@ def test_a_kind_file_agrees_with_the_discovery_documents(row: dict) -> None:
     expected = (row["plural"], row["singular"], row["namespaced"], tuple(row.get("shortNames", ())), tuple(row.get("categories", ())))
     assert expected == (kind.plural, kind.singular, kind.namespaced, kind.short_names, kind.categories)
     assert tuple(sorted(row.get("subresources", ()))) == tuple(sorted(kind.subresources))
+    assert schema.group_version_kind(kind.schema) == (kind.group, kind.version, kind.kind)
 
 
 def test_look_ups() -> None:

@@ -8,7 +8,7 @@ import pytest
 from kubesim.api.kinds.parts.per_pod_fields import shared_part
 from kubesim.api.kinds.parts.pod_spec import default_pod_spec
 from kubesim.api.kinds.parts.pod_validation import pod_spec_errors
-from kubesim.api.kinds.pod import KIND
+from kubesim.api.kinds.pod import STRATEGY
 from kubesim.api.memo import clear_memos
 from kubesim.api.resources import pod_requests
 
@@ -36,11 +36,11 @@ OWN: dict[str, Object] = {
 def test_it_is_as_if_it_were_looked_at_whole(own: Object, image: str) -> None:
     template = {"containers": [{"name": "main", "image": image}]}
     metadata = {"name": "p", "namespace": "ns", "uid": "u", "creationTimestamp": "2026-01-01T00:00:00Z"}
-    pods = [KIND.default({"kind": "Pod", "apiVersion": "v1", "metadata": metadata, "spec": {**template, **own}}) for _ in range(2)]
+    pods = [STRATEGY.default({"kind": "Pod", "apiVersion": "v1", "metadata": metadata, "spec": {**template, **own}}) for _ in range(2)]
     assert pods[0]["spec"] == pods[1]["spec"] == default_pod_spec({**template, **own})
     assert (shared_part(pods[0]["spec"]) is shared_part(pods[1]["spec"])) == bool(own)
     wrong = [str(error) for error in pod_spec_errors(pods[0]["spec"], "spec", is_pod=True)]
-    assert [str(error) for error in KIND.validate(pods[0])] == wrong
+    assert [str(error) for error in STRATEGY.validate(pods[0])] == wrong
     assert bool(wrong) == (image == "" or own in (OWN["a wrong name"], OWN["a wrong node"], OWN["no terms"]))
 
 

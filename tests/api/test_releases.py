@@ -207,7 +207,7 @@ def test_a_misspelt_gate_gets_a_hint():
 
 def test_every_kind_that_differs_between_releases_is_listed():
     kinds = kinds_of(Release(37, 3, (("GenericWorkload", True),)))
-    varying = [kind.kind for kind in kinds if hasattr(import_module(f"kubesim.api.kinds.{kind.kind.lower()}"), "kind_in")]
+    varying = [kind.kind for kind in kinds if hasattr(import_module(f"kubesim.api.kinds.{kind.kind.lower()}"), "strategy_in")]
     assert sorted(varying) == sorted(VARYING_KINDS)
 
 

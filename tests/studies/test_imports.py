@@ -38,10 +38,9 @@ print(*sys.modules)
 
 from importlib import import_module
 from kubesim.api.kinds import KINDS
-names = {kind.kind.lower(): (kind, kind.resource, kind.namespaced, kind.singular, kind.short_names) for kind in KINDS}
-for name, deferred in names.items():
-    kind = import_module(f"kubesim.api.kinds.{name}").KIND
-    assert deferred == (kind, kind.resource, kind.namespaced, kind.singular, kind.short_names), kind.kind
+for kind in KINDS:
+    strategy = import_module(f"kubesim.api.kinds.{kind.kind.lower()}").STRATEGY
+    assert all(getattr(kind, name) is getattr(strategy, name) for name in strategy.__slots__), kind.kind
 """
 
 

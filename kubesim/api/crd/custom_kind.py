@@ -8,6 +8,8 @@ Upstream: apiextensions-apiserver/pkg/registry/customresource (strategy.go, stat
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from kubesim.api import errors, field
@@ -50,45 +52,42 @@ def kind_of(definition: Object, version: Object | None = None) -> Kind:
     version = version or storage_version(definition)
     spec, version_schema = definition["spec"], schema_of(version)
     names, subresources = spec["names"], version.get("subresources") or {}
-    has_status = subresources.get("status") is not None
     namespaced = spec["scope"] == "Namespaced"
     schema = {**version_schema, "properties": {**IMPLICIT_PROPERTIES, **(version_schema.get("properties") or {})}}
     rules = compile_rules(version_schema)
     schema_name, schema_owner = define(version_schema)
-    return Kind(
+    served_subresources = tuple(name for name in ("status", "scale") if subresources.get(name) is not None)
+
+    def update_errors(new: Object, old: Object) -> list[FieldError]:
+        return metadata_update_errors(new, old) + _object_errors(schema, rules, new, old)
+
+    kind = Kind(
         group=spec["group"],
         version=version["name"],
         kind=names["kind"],
         plural=names["plural"],
-        singular=names.get("singular") or names["kind"].lower(),
+        singular=names.get("singular") or "",  # if empty, ``Kind`` derives it
         namespaced=namespaced,
         short_names=tuple(names.get("shortNames") or ()),
         categories=tuple(names.get("categories") or ()),
         schema=schema_name,
         schema_owner=schema_owner,
-        subresources=tuple(name for name in ("status", "scale") if subresources.get(name) is not None),
+        subresources=served_subresources,
         default=lambda obj: defaults.default(obj, version_schema),
-        prepare_create=without_status if has_status else _keep_created,
-        prepare_update=_prepare_update if has_status else _keep_updated,
         prepare_status=_prepare_status,
-        validate=lambda obj: metadata_errors(obj, namespaced=namespaced, allows_bare_finalizers=True),
-        validate_create=lambda obj: _object_errors(schema, rules, obj, None),
-        validate_update=lambda new, old: [*metadata_update_errors(new, old), *_object_errors(schema, rules, new, old)],
-        validate_status=lambda new, old: [*metadata_update_errors(new, old), *_object_errors(schema, rules, new, old)],
+        validate=partial(metadata_errors, namespaced=namespaced, allows_bare_finalizers=True),
+        validate_create=partial(_object_errors, schema, rules, old=None),
+        validate_update=update_errors,
+        validate_status=update_errors,
         columns=columns_of(version),
         selectable_fields=_field_getters(version),
         allow_unconditional_update=False,
         scale=subresources.get("scale"),
         is_custom=True,
     )
-
-
-def _keep_created(obj: Object) -> Object:
-    return obj
-
-
-def _keep_updated(new: Object, old: Object) -> Object:
-    return new
+    if "status" not in served_subresources:
+        return kind
+    return replace(kind, prepare_create=without_status, prepare_update=_prepare_update)  # only the subresource writes the status
 
 
 def _prepare_update(new: Object, old: Object) -> Object:
@@ -143,7 +142,7 @@ def columns_of(version: Object) -> tuple[Column, ...]:
     """The Name column and the version's printer columns; Name and Age if it has none."""
     printer_columns = version.get("additionalPrinterColumns")
     if not printer_columns:
-        return (NAME, Column("Age", "date", age_cell))
+        return (NAME, Column("Age", age_cell, "date"))
     return (NAME, *(_column(each) for each in printer_columns))
 
 
@@ -153,7 +152,7 @@ def _column(printer_column: Object) -> Column:
     def cell(obj: Object, now_ns: int) -> Any:
         return _cell(paths.find(obj, path), type_, now_ns)
 
-    return Column(printer_column["name"], type_, cell, printer_column.get("priority", 0), printer_column.get("format", ""))
+    return Column(printer_column["name"], cell, type_, printer_column.get("priority", 0), printer_column.get("format", ""))
 
 
 def _cell(found: Sequence[Any], type_: str, now_ns: int) -> Any:

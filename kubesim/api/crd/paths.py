@@ -7,6 +7,7 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
+from kubesim.api.meta import without_keys
 from kubesim.types import Object
 
 # One step of a path: .name, [0], ['name'], [?(@.field == "text")] or [*].
@@ -68,7 +69,7 @@ def _put(obj: Object, names: list[str], value: Any) -> Object:
     name, rest = names[0], names[1:]
     if not rest:
         if value is None:
-            return {key: old for key, old in obj.items() if key != name}
+            return without_keys(obj, name)
         return {**obj, name: value}
     inner = obj.get(name)
     return {**obj, name: _put(inner if isinstance(inner, dict) else {}, rest, value)}

@@ -14,6 +14,7 @@ from kubesim.api.content_cache import ContentCache
 from kubesim.api.crd import go_schema, rule_checks, values
 from kubesim.api.errors import FieldError
 from kubesim.api.go_regexp import BadPattern, compile_pattern
+from kubesim.api.meta import without_keys
 from kubesim.types import Object
 
 # A schema node's level, worded as in upstream's messages.
@@ -278,7 +279,7 @@ def _metadata_errors(schema: Object, level: str, must_be_object: bool, path: str
     if must_be_object and schema.get("type") != "object":
         yield field.invalid(f"{path}.type", schema.get("type", ""), "must be object")
     if level == ROOT:
-        rest = {key: value for key, value in schema.items() if key not in ("type", "default", "properties")}
+        rest = without_keys(schema, "type", "default", "properties")
         if rest or set(schema.get("properties") or ()) - {"name", "generateName"}:
             why = "must not specify anything other than name and generateName, but metadata is implicitly specified"
             yield field.forbidden(path, why)

@@ -1,4 +1,4 @@
-"""The APIService kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The APIService kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 An APIService without a Service represents a locally served group, and is Available from the start. Below, the argument ``service`` is the
 APIService, and ``reference`` is its ``spec.service``, which names the Service.
@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from kubesim.api import field, names
 from kubesim.api.conditions import conditions_of, get_condition
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Strategy
 from kubesim.api.kinds.parts.checks import missing_fields_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import (
@@ -100,23 +100,16 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
     ]
 
 
-KIND = Kind(
+STRATEGY = Strategy(
     # The groups of validation errors that a rejected update reports, in upstream's order.
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
-    group="apiregistration.k8s.io",
-    kind="APIService",
-    plural="apiservices",
-    namespaced=False,
-    categories=("api-extensions",),
-    schema="io.k8s.kube-aggregator.pkg.apis.apiregistration.v1.APIService",
-    subresources=("status",),
     default=_default,
     prepare_create=_prepare_create,
     prepare_update=keep_status,
     prepare_status=keep_all_but_status,
     validate=_validate,
     validate_status=_validate_status,
-    columns=(NAME, Column("Service", "string", _service_cell), Column("Available", "string", _available_cell), AGE),
+    columns=(NAME, Column("Service", _service_cell), Column("Available", _available_cell), AGE),
     has_generation=False,
     allow_unconditional_update=False,
 )

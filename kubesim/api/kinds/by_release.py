@@ -1,15 +1,14 @@
-"""The kinds of each release. A kind whose rules differ between releases has a function ``kind_in(release)`` in its module."""
+"""The kinds of each release. A kind whose rules differ between releases has a function ``strategy_in(release)`` in its module."""
 
 from functools import lru_cache
-from importlib import import_module
 
 from kubesim.api.kinds.contract import Kind
-from kubesim.api.kinds.registry import KindRegistry, built_in_kinds
+from kubesim.api.kinds.registry import DeferredKind, KindRegistry, built_in_kinds
 from kubesim.api.memo import RELEASES_CACHED
 from kubesim.api.release import DEFAULT_RELEASE, Release
 
 KINDS = KindRegistry(built_in_kinds(DEFAULT_RELEASE))
-# The kinds with ``kind_in``. The modules of the others are imported only when they are used.
+# The kinds with ``strategy_in``. The modules of the others are imported only when they are used.
 VARYING_KINDS = ("CSIDriver", "HorizontalPodAutoscaler", "Job", "NetworkPolicy", "Pod", "PodGroup", "Service", "StatefulSet", "Workload")
 
 
@@ -21,8 +20,7 @@ def kinds_of(release: Release) -> KindRegistry:
     return KindRegistry(_in_release(kind, release) for kind in built_in_kinds(release))
 
 
-def _in_release(kind: Kind, release: Release) -> Kind:
-    if kind.kind not in VARYING_KINDS:
-        return KINDS.get(kind.resource) or kind
-    adapted: Kind = import_module(f"kubesim.api.kinds.{kind.kind.lower()}").kind_in(release)
-    return adapted
+def _in_release(kind: DeferredKind, release: Release) -> Kind:
+    if kind.kind in VARYING_KINDS:
+        return kind.load(release)
+    return KINDS.get(kind.resource) or kind

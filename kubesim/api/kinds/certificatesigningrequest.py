@@ -1,4 +1,4 @@
-"""The CertificateSigningRequest kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The CertificateSigningRequest kind: its validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 The requesting user is written into the spec not here, but by kubesim's own admission plugin CertificateRequester.
 
@@ -12,14 +12,15 @@ from collections.abc import Sequence
 from kubesim.api import field, names
 from kubesim.api.conditions import conditions_of
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, Strategy
 from kubesim.api.kinds.parts.cells import field_cell
-from kubesim.api.kinds.parts.checks import duplicate_errors, enum_errors, items_with_paths
+from kubesim.api.kinds.parts.checks import duplicate_errors, duplicate_key_errors, each_item_errors, enum_errors, items_with_paths
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, text_at, without_status
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.signers import signer_errors
 from kubesim.api.kinds.parts.table import human_duration
+from kubesim.api.meta import without_keys
 from kubesim.types import Object
 
 USAGES = (
@@ -41,8 +42,8 @@ def _validate(request: Object) -> Sequence[FieldError]:
     usages = spec.get("usages") or []
     if not usages:
         errs.append(field.required("spec.usages"))
-    errs += [field.not_supported(f"spec.usages[{index}]", usage, USAGES) for index, usage in enumerate(usages) if usage not in USAGES]
-    errs += [field.duplicate(f"spec.usages[{index}]", usage) for index, usage in enumerate(usages) if usage in usages[:index]]
+    errs += each_item_errors(usages, "spec.usages", enum_errors, USAGES)
+    errs += duplicate_key_errors(usages, "spec.usages")
     errs += signer_errors(spec.get("signerName", ""), "spec.signerName")
     seconds = spec.get("expirationSeconds")
     if seconds is not None and seconds < EXPIRATION_SECONDS_MIN:
@@ -84,7 +85,7 @@ def _prepare_update(new: Object, old: Object) -> Object:
 def prepare_approval(new: Object, old: Object) -> Object:
     """Prepare a write to the approval subresource: take the metadata and the conditions from ``new``, and the rest from ``old``."""
     conditions = get_in(new, "status", "conditions")
-    status = {key: value for key, value in (old.get("status") or {}).items() if key != "conditions"}
+    status = without_keys(old.get("status") or {}, "conditions")
     return {**old, "metadata": new["metadata"], "status": {**status, "conditions": conditions} if conditions else status}
 
 
@@ -182,14 +183,7 @@ def _duration_cell(request: Object, now_ns: int) -> str:
     return "<none>" if seconds is None else human_duration(seconds)
 
 
-KIND = Kind(
-    group="certificates.k8s.io",
-    kind="CertificateSigningRequest",
-    plural="certificatesigningrequests",
-    namespaced=False,
-    short_names=("csr",),
-    schema="io.k8s.api.certificates.v1.CertificateSigningRequest",
-    subresources=("approval", "status"),
+STRATEGY = Strategy(
     prepare_create=without_status,
     prepare_update=_prepare_update,
     prepare_status=_prepare_status,
@@ -198,10 +192,10 @@ KIND = Kind(
     columns=(
         NAME,
         AGE,
-        Column("SignerName", "string", field_cell("spec", "signerName")),
-        Column("Requestor", "string", field_cell("spec", "username")),
-        Column("RequestedDuration", "string", _duration_cell),
-        Column("Condition", "string", _condition_cell),
+        Column("SignerName", field_cell("spec", "signerName")),
+        Column("Requestor", field_cell("spec", "username")),
+        Column("RequestedDuration", _duration_cell),
+        Column("Condition", _condition_cell),
     ),
     selectable_fields={"spec.signerName": text_at("spec", "signerName")},
     has_generation=False,

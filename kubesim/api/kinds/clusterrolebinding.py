@@ -1,17 +1,12 @@
-"""The ClusterRoleBinding kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The ClusterRoleBinding kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/registry/rbac/clusterrolebinding/strategy.go.
 """
 
-from kubesim.api.kinds.contract import Kind
-from kubesim.api.kinds.parts.rbac import BINDING_COLUMNS, GROUP, binding_errors, binding_update_errors, default_binding
+from kubesim.api.kinds.contract import Strategy
+from kubesim.api.kinds.parts.rbac import BINDING_COLUMNS, binding_errors, binding_update_errors, default_binding
 
-KIND = Kind(
-    group=GROUP,
-    kind="ClusterRoleBinding",
-    plural="clusterrolebindings",
-    namespaced=False,
-    schema="io.k8s.api.rbac.v1.ClusterRoleBinding",
+STRATEGY = Strategy(
     default=default_binding,
     validate=lambda binding: binding_errors(binding, namespaced=False),
     validate_update=binding_update_errors,

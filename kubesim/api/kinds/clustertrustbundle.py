@@ -1,4 +1,4 @@
-"""The ClusterTrustBundle kind. Its certificates are not parsed. The kind registry loads ``KIND`` from here.
+"""The ClusterTrustBundle kind. Its certificates are not parsed. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/apis/certificates/validation/validation.go.
 """
@@ -8,7 +8,7 @@ from functools import partial
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, Strategy
 from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.columns import NAME
 from kubesim.api.kinds.parts.copy_on_write import text_at
@@ -34,15 +34,10 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     return metadata_update_errors(new, old) + immutable_errors(_signer_of(new), _signer_of(old), "spec.signerName")
 
 
-KIND = Kind(
-    group="certificates.k8s.io",
-    kind="ClusterTrustBundle",
-    plural="clustertrustbundles",
-    namespaced=False,
-    schema="io.k8s.api.certificates.v1.ClusterTrustBundle",
+STRATEGY = Strategy(
     validate=_validate,
     validate_update=_validate_update,
-    columns=(NAME, Column("SignerName", "string", field_cell("spec", "signerName"))),
+    columns=(NAME, Column("SignerName", field_cell("spec", "signerName"))),
     selectable_fields={"spec.signerName": _signer_of},
     has_generation=False,
     allow_unconditional_update=False,

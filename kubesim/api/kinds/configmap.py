@@ -1,4 +1,4 @@
-"""The ConfigMap kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The ConfigMap kind: its validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 A ConfigMap holds at most 1 MiB of strings and bytes, and can be made immutable.
 
@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import CHANGES_FIRST, Column, Strategy
 from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import immutable_data_errors, metadata_errors, metadata_update_errors
@@ -39,17 +39,13 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     return metadata_update_errors(new, old) + immutable_data_errors(new, old, "data", "binaryData")
 
 
-KIND = Kind(
-    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
-    kind="ConfigMap",
-    plural="configmaps",
-    short_names=("cm",),
-    schema="io.k8s.api.core.v1.ConfigMap",
+STRATEGY = Strategy(
+    update_error_order=CHANGES_FIRST,
     validate=_validate,
     validate_update=_validate_update,
     columns=(
         NAME,
-        Column("Data", "string", lambda config, now_ns: len(config.get("data") or {}) + len(config.get("binaryData") or {})),
+        Column("Data", lambda config, now_ns: len(config.get("data") or {}) + len(config.get("binaryData") or {})),
         AGE,
     ),
     has_generation=False,

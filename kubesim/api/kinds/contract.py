@@ -25,8 +25,8 @@ class Column(NamedTuple):
     """
 
     name: str
-    type: str
     cell: Callable[[Object, int], Any]
+    type: str = "string"
     priority: int = 0
     format: str = ""
 
@@ -46,26 +46,24 @@ def _no_errors(*_: Object) -> Sequence[FieldError]:
 class ErrorGroup(Enum):
     """A group of the validation errors that an update can have. Upstream reports the groups in an order that depends on the kind."""
 
-    INVALID_METADATA = auto()  # what ``Kind.validate`` finds in the new object's metadata
+    INVALID_METADATA = auto()  # what ``Strategy.validate`` finds in the new object's metadata
     INVALID_FIELDS = auto()  # what it finds in the other fields
-    CHANGED_METADATA = auto()  # what ``Kind.validate_update``, which compares the old and the new object, finds in the metadata
+    CHANGED_METADATA = auto()  # what ``Strategy.validate_update``, which compares the old and the new object, finds in the metadata
     CHANGED_FIELDS = auto()  # what it finds in the other fields
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Kind:
-    """One kind of the API, at its storage version. Each module api/kinds/<kind>.py exports an instance as ``KIND``."""
+# The values of ``update_error_order`` that several kinds have.
+WITHOUT_INVALID_METADATA = (ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS)
+WITHOUT_CHANGED_METADATA = (ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS)
+WITHOUT_CHANGES = (ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS)
+CHANGES_FIRST = (ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS)
+METADATA_FIRST = (ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS)
 
-    group: str = ""  # empty for the core group
-    version: str = "v1"
-    kind: str
-    plural: str
-    singular: str = ""
-    namespaced: bool = True
-    short_names: tuple[str, ...] = ()
-    categories: tuple[str, ...] = ()
-    schema: str = ""  # name of the definition in the schema data, e.g. "io.k8s.api.apps.v1.Deployment"
-    subresources: tuple[str, ...] = ()  # "status", "scale", "binding", ...
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Strategy:
+    """The behaviour of a kind. Each module api/kinds/<kind>.py exports an instance as ``STRATEGY``."""
+
     default: Callable[[Object], Object] = _unchanged
     prepare_create: Callable[[Object], Object] = _unchanged
     prepare_update: Callable[[Object, Object], Object] = _keep_new  # (new, old): keeps the old status; does not raise the generation
@@ -86,13 +84,29 @@ class Kind:
     update_error_order: tuple[ErrorGroup, ...] = tuple(ErrorGroup)  # as upstream reports them; a group may repeat or be absent
     generates_names: bool = True  # False: generateName gets no random suffix, as for IPAddress upstream
     allow_create_on_update: bool = False  # an update of a missing object creates it
-    scale: Mapping[str, str] | None = None  # custom resources only: the JSON paths of its scale subresource
     verbatim_fields: tuple[str, ...] = ()  # fields that upstream stores as raw JSON bytes (see ``kubesim.api.verbatim``)
-    is_custom: bool = False  # defined by a CustomResourceDefinition
-    schema_owner: object = None  # custom resources only: keeps ``schema`` registered
     # Called with the object and the current timestamp on the first delete request. The result is stored, and the object is not removed yet.
     prepare_delete: Callable[[Object, str], Object] | None = None
     default_grace_period_seconds: Callable[[Object], int] | None = None  # Pods only: graceful deletion
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Kind(Strategy):
+    """One kind of the API, at its storage version: its strategy and its discovery data."""
+
+    group: str = ""  # empty for the core group
+    version: str = "v1"
+    kind: str
+    plural: str
+    singular: str = ""
+    namespaced: bool = True
+    short_names: tuple[str, ...] = ()
+    categories: tuple[str, ...] = ()
+    schema: str = ""  # name of the definition in the schema data, e.g. "io.k8s.api.apps.v1.Deployment"
+    subresources: tuple[str, ...] = ()  # "status", "scale", "binding", ...
+    scale: Mapping[str, str] | None = None  # custom resources only: the JSON paths of its scale subresource
+    is_custom: bool = False  # defined by a CustomResourceDefinition
+    schema_owner: object = None  # custom resources only: keeps ``schema`` registered
     resource: str = ""  # "plural" or "plural.group": the key of the registry, filled in below
 
     def __post_init__(self) -> None:

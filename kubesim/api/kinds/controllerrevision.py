@@ -1,4 +1,4 @@
-"""The ControllerRevision kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The ControllerRevision kind: its validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 A ControllerRevision is a numbered snapshot of a workload's template. Its data is immutable.
 
@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import METADATA_FIRST, Column, Strategy
 from kubesim.api.kinds.parts.cells import count_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, metadata_errors, metadata_update_errors, negative_value_errors
@@ -46,16 +46,12 @@ def _controller_cell(revision: Object, now_ns: int) -> str:
     return f"{kind}.{group}/{owner['name']}" if group else f"{kind}/{owner['name']}"
 
 
-KIND = Kind(
-    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
-    group="apps",
-    kind="ControllerRevision",
-    plural="controllerrevisions",
-    schema="io.k8s.api.apps.v1.ControllerRevision",
+STRATEGY = Strategy(
+    update_error_order=METADATA_FIRST,
     validate=_validate,
     validate_create=_validate_create,
     validate_update=_validate_update,
     verbatim_fields=("data",),  # keep the JSON text that the client sent, which ``text_of`` returns
-    columns=(NAME, Column("Controller", "string", _controller_cell), Column("Revision", "string", count_cell("revision")), AGE),
+    columns=(NAME, Column("Controller", _controller_cell), Column("Revision", count_cell("revision")), AGE),
     has_generation=False,
 )

@@ -1,4 +1,4 @@
-"""The CronJob kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The CronJob kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/registry/batch/cronjob/strategy.go, ValidateCronJobSpec in pkg/apis/batch/validation.
 """
@@ -8,9 +8,9 @@ from collections.abc import Sequence
 
 from kubesim.api import field, zones
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import WITHOUT_INVALID_METADATA, Column, Strategy
 from kubesim.api.kinds.parts import cron
-from kubesim.api.kinds.parts.cells import field_cell, length_cell, selector_cell, time_since_cell
+from kubesim.api.kinds.parts.cells import container_columns, field_cell, length_cell, selector_cell
 from kubesim.api.kinds.parts.checks import enum_field_errors, negative_fields_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import (
@@ -24,7 +24,7 @@ from kubesim.api.kinds.parts.copy_on_write import (
 )
 from kubesim.api.kinds.parts.job_spec import default_job_nested_fields, job_spec_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.table import NONE
+from kubesim.api.kinds.parts.table import NONE, age_text
 from kubesim.types import Object
 
 CONCURRENCY_POLICIES = ("Allow", "Forbid", "Replace")
@@ -98,19 +98,12 @@ def _validate(cron_job: Object) -> Sequence[FieldError]:
     return errs
 
 
-def _containers(cron_job: Object) -> list[Object]:
-    return get_in(cron_job, "spec", "jobTemplate", "spec", "template", "spec", "containers") or []
+def _last_schedule_cell(cron_job: Object, now_ns: int) -> str:
+    return age_text(get_in(cron_job, "status", "lastScheduleTime"), now_ns, missing=NONE)
 
 
-KIND = Kind(
-    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
-    group="batch",
-    kind="CronJob",
-    plural="cronjobs",
-    short_names=("cj",),
-    categories=("all",),
-    schema="io.k8s.api.batch.v1.CronJob",
-    subresources=("status",),
+STRATEGY = Strategy(
+    update_error_order=WITHOUT_INVALID_METADATA,
     default=on_spec(_default_spec),
     prepare_create=empty_status,
     prepare_update=keep_status,
@@ -119,14 +112,13 @@ KIND = Kind(
     validate_status=metadata_update_errors,
     columns=(
         NAME,
-        Column("Schedule", "string", field_cell("spec", "schedule")),
-        Column("Timezone", "string", field_cell("spec", "timeZone", missing=NONE)),
-        Column("Suspend", "boolean", lambda cron_job, now_ns: "True" if get_in(cron_job, "spec", "suspend") else "False"),
-        Column("Active", "integer", length_cell("status", "active")),
-        Column("Last Schedule", "string", time_since_cell("status", "lastScheduleTime", missing=NONE)),
+        Column("Schedule", field_cell("spec", "schedule")),
+        Column("Timezone", field_cell("spec", "timeZone", missing=NONE)),
+        Column("Suspend", lambda cron_job, now_ns: "True" if get_in(cron_job, "spec", "suspend") else "False", "boolean"),
+        Column("Active", length_cell("status", "active"), "integer"),
+        Column("Last Schedule", _last_schedule_cell),
         AGE,
-        Column("Containers", "string", lambda cron_job, now_ns: ",".join(item["name"] for item in _containers(cron_job)), priority=1),
-        Column("Images", "string", lambda cron_job, now_ns: ",".join(item["image"] for item in _containers(cron_job)), priority=1),
-        Column("Selector", "string", selector_cell("spec", "jobTemplate", "spec", "selector"), priority=1),
+        *container_columns("spec", "jobTemplate", "spec", "template", priority=1),
+        Column("Selector", selector_cell("spec", "jobTemplate", "spec", "selector"), priority=1),
     ),
 )

@@ -1,4 +1,4 @@
-"""The CSIDriver kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The CSIDriver kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/apis/storage/{validation/validation.go,v1/defaults.go}, pkg/registry/storage/csidriver/strategy.go.
 """
@@ -8,12 +8,20 @@ from dataclasses import replace
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import WITHOUT_INVALID_METADATA, Column, Strategy
 from kubesim.api.kinds.parts.cells import field_cell
-from kubesim.api.kinds.parts.checks import duplicate_errors, enum_errors, enum_field_errors, items_with_paths
+from kubesim.api.kinds.parts.checks import (
+    duplicate_errors,
+    enum_errors,
+    enum_field_errors,
+    items_with_paths,
+    present_field_errors,
+    token_lifetime_errors,
+)
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, map_spec, on_spec, with_defaults
-from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
+from kubesim.api.kinds.parts.metadata import immutable_errors, immutable_fields_errors, metadata_errors, metadata_update_errors
+from kubesim.api.meta import with_metadata
 from kubesim.api.release import Release
 from kubesim.types import Object
 
@@ -35,7 +43,7 @@ def _default_spec(spec: Object) -> Object:
 
 def _prepare_create(driver: Object) -> Object:
     """Remove ``metadata.generation``. A new CSIDriver has none, and the first change sets it to 1."""
-    return {**driver, "metadata": {key: value for key, value in driver["metadata"].items() if key != "generation"}}
+    return with_metadata(driver, generation=None)
 
 
 def _validate(driver: Object) -> Sequence[FieldError]:
@@ -46,12 +54,8 @@ def _validate(driver: Object) -> Sequence[FieldError]:
     audiences: set[str] = set()
     for request, path in items_with_paths(spec.get("tokenRequests"), "spec.tokenRequests"):
         audience = request.get("audience", "")
-        seconds = request.get("expirationSeconds")
         errs += duplicate_errors(audience, f"{path}.audience", audiences)
-        if seconds is not None and seconds < 600:
-            errs.append(field.invalid(f"{path}.expirationSeconds", seconds, "may not specify a duration less than 10 minutes"))
-        elif seconds is not None and seconds > 2**32:
-            errs.append(field.invalid(f"{path}.expirationSeconds", seconds, "may not specify a duration larger than 2^32 seconds"))
+        errs += present_field_errors(request, path, "expirationSeconds", token_lifetime_errors)
     for mode in spec.get("volumeLifecycleModes") or ():
         errs += enum_errors(mode, "spec.volumeLifecycleModes", ("Persistent", "Ephemeral"))
     period = spec.get("nodeAllocatableUpdatePeriodSeconds")
@@ -69,7 +73,7 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     after, before = new.get("spec") or {}, old.get("spec") or {}
     errs = metadata_update_errors(new, old)
     errs += immutable_errors(after.get("attachRequired"), before.get("attachRequired"), "spec.attachedRequired")  # sic, as upstream
-    return errs + immutable_errors(after.get("volumeLifecycleModes"), before.get("volumeLifecycleModes"), "spec.volumeLifecycleModes")
+    return errs + immutable_fields_errors(new, old, "spec.volumeLifecycleModes")
 
 
 def _tokens_cell(driver: Object, now_ns: int) -> str:
@@ -77,34 +81,29 @@ def _tokens_cell(driver: Object, now_ns: int) -> str:
     return ",".join(request.get("audience", "") for request in requests) if requests else "<unset>"
 
 
-KIND = Kind(
-    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
-    group="storage.k8s.io",
-    kind="CSIDriver",
-    plural="csidrivers",
-    namespaced=False,
-    schema="io.k8s.api.storage.v1.CSIDriver",
+STRATEGY = Strategy(
+    update_error_order=WITHOUT_INVALID_METADATA,
     default=on_spec(_default_spec),
     prepare_create=_prepare_create,
     validate=_validate,
     validate_update=_validate_update,
     columns=(
         NAME,
-        Column("AttachRequired", "boolean", field_cell("spec", "attachRequired", missing=True)),
-        Column("PodInfoOnMount", "boolean", field_cell("spec", "podInfoOnMount", missing=False)),
-        Column("StorageCapacity", "boolean", field_cell("spec", "storageCapacity", missing=False)),
-        Column("TokenRequests", "string", _tokens_cell),
-        Column("RequiresRepublish", "boolean", field_cell("spec", "requiresRepublish", missing=False)),
-        Column("Modes", "string", lambda obj, now_ns: ",".join(get_in(obj, "spec", "volumeLifecycleModes") or ()) or "<none>"),
+        Column("AttachRequired", field_cell("spec", "attachRequired", missing=True), "boolean"),
+        Column("PodInfoOnMount", field_cell("spec", "podInfoOnMount", missing=False), "boolean"),
+        Column("StorageCapacity", field_cell("spec", "storageCapacity", missing=False), "boolean"),
+        Column("TokenRequests", _tokens_cell),
+        Column("RequiresRepublish", field_cell("spec", "requiresRepublish", missing=False), "boolean"),
+        Column("Modes", lambda obj, now_ns: ",".join(get_in(obj, "spec", "volumeLifecycleModes") or ()) or "<none>"),
         AGE,
     ),
     allow_unconditional_update=False,
 )
 
 
-def kind_in(release: Release) -> Kind:
-    """Return the kind as a release has it."""
+def strategy_in(release: Release) -> Strategy:
+    """Return the strategy of a release."""
     if not release.has("VolumeLimitScaling"):
-        return KIND
+        return STRATEGY
     defaults = {"preventPodSchedulingIfMissing": False}
-    return replace(KIND, default=lambda driver: map_spec(driver, lambda spec: with_defaults(_default_spec(spec), defaults)))
+    return replace(STRATEGY, default=lambda driver: map_spec(driver, lambda spec: with_defaults(_default_spec(spec), defaults)))

@@ -1,4 +1,4 @@
-"""The CSINode kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The CSINode kind: its validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/apis/storage/validation/validation.go.
 """
@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import as_struct
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import WITHOUT_CHANGED_METADATA, Column, Strategy
 from kubesim.api.kinds.parts.cells import length_cell
-from kubesim.api.kinds.parts.checks import driver_name_errors, duplicate_errors, items_with_paths, syntax_errors
+from kubesim.api.kinds.parts.checks import driver_name_errors, duplicate_errors, items_with_paths, negative_fields_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, metadata_errors, metadata_update_errors
@@ -30,18 +30,14 @@ def _validate(node: Object) -> Sequence[FieldError]:
             errs.append(field.required(f"{path}.nodeID"))
         elif len(node_id) > NODE_ID_BYTES_MAX:
             errs.append(field.invalid(f"{path}.nodeID", node_id, f"must be {NODE_ID_BYTES_MAX} characters or less"))
-        count = get_in(driver, "allocatable", "count")
-        if count is not None and count < 0:
-            errs.append(field.invalid(f"{path}.allocatable.count", count, names.NOT_NEGATIVE))
+        errs += negative_fields_errors(driver.get("allocatable") or {}, f"{path}.allocatable", "count")
         errs += duplicate_errors(name, f"{path}.name", seen)
         keys: set[str] = set()
         for key in driver.get("topologyKeys") or ():  # upstream reports these errors at the driver's path
             if not key:
                 errs.append(field.required(path))
-            if key in keys:
-                errs.append(field.duplicate(path, key))
+            errs += duplicate_errors(key, path, keys)
             errs += syntax_errors(key, path, names.check_qualified_name)
-            keys.add(key)
     return errs
 
 
@@ -56,16 +52,11 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     return errs
 
 
-KIND = Kind(
-    update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
-    group="storage.k8s.io",
-    kind="CSINode",
-    plural="csinodes",
-    namespaced=False,
-    schema="io.k8s.api.storage.v1.CSINode",
+STRATEGY = Strategy(
+    update_error_order=WITHOUT_CHANGED_METADATA,
     validate=_validate,
     validate_update=_validate_update,
-    columns=(NAME, Column("Drivers", "integer", length_cell("spec", "drivers")), AGE),
+    columns=(NAME, Column("Drivers", length_cell("spec", "drivers"), "integer"), AGE),
     has_generation=False,
     allow_unconditional_update=False,
 )

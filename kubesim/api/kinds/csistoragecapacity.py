@@ -1,4 +1,4 @@
-"""The CSIStorageCapacity kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The CSIStorageCapacity kind: its validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/apis/storage/validation/validation.go.
 """
@@ -7,11 +7,11 @@ from collections.abc import Sequence
 
 from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Kind
+from kubesim.api.kinds.contract import Strategy
 from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import NAME_AND_AGE
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
-from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
+from kubesim.api.kinds.parts.metadata import metadata_errors, update_with_immutable
 from kubesim.types import Object
 
 
@@ -24,20 +24,9 @@ def _validate(capacity: Object) -> Sequence[FieldError]:
     return errs
 
 
-def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    errs = metadata_update_errors(new, old)
-    for name in ("nodeTopology", "storageClassName"):
-        errs += immutable_errors(new.get(name), old.get(name), name)
-    return errs
-
-
-KIND = Kind(
-    group="storage.k8s.io",
-    kind="CSIStorageCapacity",
-    plural="csistoragecapacities",
-    schema="io.k8s.api.storage.v1.CSIStorageCapacity",
+STRATEGY = Strategy(
     validate=_validate,
-    validate_update=_validate_update,
+    validate_update=update_with_immutable("nodeTopology", "storageClassName"),
     columns=NAME_AND_AGE,
     has_generation=False,
     allow_unconditional_update=False,

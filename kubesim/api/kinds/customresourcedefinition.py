@@ -1,4 +1,4 @@
-"""The CustomResourceDefinition (CRD) kind: its defaults, validation and two-step deletion. The kind registry loads ``KIND`` from here.
+"""The CustomResourceDefinition (CRD) kind: its defaults, validation and two-step deletion. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: apiextensions-apiserver/pkg/apis/apiextensions (v1/defaults.go, validation/validation.go), and the CRD registry's strategy and
 storage, where the first delete only sets ``deletionTimestamp`` and adds a finalizer.
@@ -7,18 +7,16 @@ storage, where the first delete only sets ``deletionTimestamp`` and adds a final
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-import orjson
-
 from kubesim.api import conditions, field, names
 from kubesim.api.crd.definitions import FINALIZER
 from kubesim.api.crd.field_paths import resolve_path
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Kind
-from kubesim.api.kinds.parts.checks import each_item_errors, enum_errors, items_with_paths, missing_fields_errors
+from kubesim.api.kinds.contract import Strategy
+from kubesim.api.kinds.parts.checks import each_item_errors, enum_errors, items_with_paths, joined_syntax_errors, missing_fields_errors
 from kubesim.api.kinds.parts.columns import NAME_AND_AGE
-from kubesim.api.kinds.parts.copy_on_write import keep_all_but_status, without_key
-from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.webhook_clients import client_config_errors
+from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, without_key
+from kubesim.api.kinds.parts.metadata import immutable_fields_errors, metadata_errors, metadata_update_errors
+from kubesim.api.kinds.parts.webhook_clients import client_config_errors, review_version_errors
 from kubesim.api.meta import annotations_of, with_metadata
 from kubesim.types import Object
 
@@ -53,10 +51,14 @@ def _default(definition: Object) -> Object:
     return {**definition, "spec": {**spec, "names": defaulted, "conversion": conversion}}
 
 
+def _storage_versions(definition: Object) -> list[str]:
+    return [version.get("name", "") for version in get_in(definition, "spec", "versions") or () if version.get("storage")]
+
+
 def _prepare_create(definition: Object) -> Object:
     """Set the initial status: no accepted names, and the storage version as the only entry of ``storedVersions``."""
     status: Object = {"conditions": None, "acceptedNames": {"plural": "", "kind": ""}}
-    stored = [version.get("name", "") for version in definition.get("spec", {}).get("versions") or () if version.get("storage")]
+    stored = _storage_versions(definition)
     return {**definition, "status": {**status, "storedVersions": stored[:1] or None}}  # null if no version is marked as storage
 
 
@@ -64,8 +66,7 @@ def _prepare_update(new: Object, old: Object) -> Object:
     """Keep the status, and add a new storage version to ``storedVersions``."""
     status = old.get("status") or {}
     stored = list(status.get("storedVersions") or ())
-    current = [version.get("name", "") for version in new["spec"].get("versions") or () if version.get("storage")]
-    stored += [name for name in current if name not in stored]
+    stored += [name for name in _storage_versions(new) if name not in stored]
     return {**new, "status": {**status, "storedVersions": stored}}
 
 
@@ -156,8 +157,7 @@ def _spec_errors(spec: Object) -> Iterator[FieldError]:
     yield from enum_errors(scope, "spec.scope", ("Cluster", "Namespaced"), is_required=True)
     common, versions = hoist_common_fields(spec)
     yield from _versions_errors(common, versions)
-    for key in ("plural", "singular", "kind", "listKind"):
-        yield from missing_fields_errors(crd_names, "spec.names", key)
+    yield from missing_fields_errors(crd_names, "spec.names", "plural", "singular", "kind", "listKind")
     yield from _names_errors(crd_names)
     if _schema(common) is not None:
         has_status = any((settings.get("subresources") or {}).get("status") is not None for settings in (common, *versions))
@@ -178,9 +178,7 @@ def _versions_errors(common: Object, versions: list[Object]) -> Iterator[FieldEr
         if _schema(common) is None and _schema(version) is None:
             yield field.required(f"spec.versions[{index}].schema.openAPIV3Schema")
     for version, path in items_with_paths(versions, "spec.versions"):
-        name = version.get("name", "")
-        if messages := names.check_dns_1035_label(name):
-            yield field.invalid(f"{path}.name", name, ",".join(messages))
+        yield from joined_syntax_errors(version.get("name", ""), f"{path}.name", names.check_dns_1035_label)
         yield from _deprecation_errors(version, f"{path}.deprecationWarning")
         if _schema(version) is not None:
             subresources = version.get("subresources") or common.get("subresources") or {}
@@ -226,21 +224,7 @@ def _conversion_errors(conversion: Object, path: str) -> Iterator[FieldError]:
         yield field.required(f"{path}.webhookClientConfig", "required when strategy is set to Webhook")
     else:
         yield from client_config_errors(client, f"{path}.webhookClientConfig")
-    yield from _review_version_errors(versions, f"{path}.conversionReviewVersions")
-
-
-def _review_version_errors(versions: list[str], path: str) -> Iterator[FieldError]:
-    if not versions:
-        yield field.required(path)
-        return
-    for index, version in enumerate(versions):
-        if version in versions[:index]:
-            yield field.invalid(f"{path}[{index}]", version, "duplicate version")
-            continue
-        for message in names.check_dns_1035_label(version):
-            yield field.invalid(f"{path}[{index}]", version, message)
-    if not {"v1", "v1beta1"} & set(versions):
-        yield field.invalid(path, versions, "must include at least one of v1, v1beta1")
+    yield from review_version_errors(versions, f"{path}.conversionReviewVersions")
 
 
 def _versions_error(versions: list[Object], detail: str) -> FieldError:
@@ -254,26 +238,22 @@ def _versions_error(versions: list[Object], detail: str) -> FieldError:
         }
         for version in versions
     ]  # fmt: skip
-    return FieldError("spec.versions", "FieldValueInvalid", f"Invalid value: {orjson.dumps(error_value).decode()}: {detail}")
+    return field.invalid("spec.versions", error_value, detail)
 
 
 def _names_errors(crd_names: Object, path: str = "spec.names") -> Iterator[FieldError]:
     """Validate the names of the custom resource (plural, kind and so on), in ``spec.names`` or ``status.acceptedNames``."""
     check = names.check_dns_1035_label
     for key in ("plural", "singular"):
-        if crd_names.get(key) and (messages := check(crd_names[key])):
-            yield field.invalid(f"{path}.{key}", crd_names[key], ",".join(messages))
+        if name := crd_names.get(key):
+            yield from joined_syntax_errors(name, f"{path}.{key}", check)
     for key in ("kind", "listKind"):
         if crd_names.get(key) and (messages := check(crd_names[key].lower())):
             yield field.invalid(f"{path}.{key}", crd_names[key], "may have mixed case, but should otherwise match: " + ",".join(messages))
-    for index, short in enumerate(crd_names.get("shortNames") or ()):
-        if messages := check(short):
-            yield field.invalid(f"{path}.shortNames[{index}]", short, ",".join(messages))
+    yield from each_item_errors(crd_names.get("shortNames"), f"{path}.shortNames", joined_syntax_errors, check)
     if crd_names.get("kind") and crd_names["kind"] == crd_names.get("listKind"):
         yield field.invalid(f"{path}.listKind", crd_names["listKind"], "kind and listKind may not be the same")
-    for index, category in enumerate(crd_names.get("categories") or ()):
-        if messages := check(category):
-            yield field.invalid(f"{path}.categories[{index}]", category, ",".join(messages))
+    yield from each_item_errors(crd_names.get("categories"), f"{path}.categories", joined_syntax_errors, check)
 
 
 def _version_settings_errors(settings: Object, path: str, no_schema_message: str) -> Iterator[FieldError]:
@@ -365,25 +345,13 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    after, before = new.get("spec") or {}, old.get("spec") or {}
-    errs = list(metadata_update_errors(new, old))
+    errs = metadata_update_errors(new, old)
     if conditions.is_true(old, "Established"):
-        errs += immutable_errors(after.get("scope"), before.get("scope"), "spec.scope")
-        errs += immutable_errors(after.get("names", {}).get("kind"), before.get("names", {}).get("kind"), "spec.names.kind")
-    errs += immutable_errors(after.get("group"), before.get("group"), "spec.group")
-    errs += immutable_errors(after.get("names", {}).get("plural"), before.get("names", {}).get("plural"), "spec.names.plural")
-    return errs
+        errs += immutable_fields_errors(new, old, "spec.scope", "spec.names.kind")
+    return errs + immutable_fields_errors(new, old, "spec.group", "spec.names.plural")
 
 
-KIND = Kind(
-    group="apiextensions.k8s.io",
-    kind="CustomResourceDefinition",
-    plural="customresourcedefinitions",
-    namespaced=False,
-    short_names=("crd", "crds"),
-    categories=("api-extensions",),
-    schema="io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.CustomResourceDefinition",
-    subresources=("status",),
+STRATEGY = Strategy(
     default=_default,
     prepare_create=_prepare_create,
     prepare_update=_prepare_update,

@@ -1,4 +1,4 @@
-"""The DaemonSet kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The DaemonSet kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 The generation of the Pod template is kept in an annotation, as upstream's conversion to apps/v1 does.
 
@@ -9,8 +9,8 @@ from collections.abc import Sequence
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
-from kubesim.api.kinds.parts.cells import TEMPLATE_COLUMNS, count_cell, selector_cell
+from kubesim.api.kinds.contract import Column, ErrorGroup, Strategy
+from kubesim.api.kinds.parts.cells import SELECTOR_COLUMN, TEMPLATE_COLUMNS, count_cell
 from kubesim.api.kinds.parts.checks import negative_fields_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import (
@@ -33,6 +33,7 @@ from kubesim.api.kinds.parts.workload import (
     status_count_errors,
     template_errors,
 )
+from kubesim.api.meta import annotations_of, with_annotations
 from kubesim.types import Object
 
 ROLLING_UPDATE, ON_DELETE = "RollingUpdate", "OnDelete"
@@ -54,13 +55,11 @@ def _default_spec(spec: Object) -> Object:
 
 
 def _with_template_generation(daemon_set: Object, generation: int) -> Object:
-    metadata = daemon_set["metadata"]
-    annotations = {**(metadata.get("annotations") or {}), TEMPLATE_GENERATION: str(generation)}
-    return {**daemon_set, "metadata": {**metadata, "annotations": annotations}}
+    return with_annotations(daemon_set, {TEMPLATE_GENERATION: str(generation)})
 
 
 def _template_generation(daemon_set: Object) -> int:
-    text = (daemon_set["metadata"].get("annotations") or {}).get(TEMPLATE_GENERATION, "")
+    text = (annotations_of(daemon_set)).get(TEMPLATE_GENERATION, "")
     return int(text) if text.isdecimal() else 0
 
 
@@ -129,15 +128,8 @@ def _node_selector_cell(daemon_set: Object, now_ns: int) -> str:
     return labels_text(get_in(daemon_set, "spec", "template", "spec", "nodeSelector"))
 
 
-KIND = Kind(
+STRATEGY = Strategy(
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS, ErrorGroup.INVALID_FIELDS),
-    group="apps",
-    kind="DaemonSet",
-    plural="daemonsets",
-    short_names=("ds",),
-    categories=("all",),
-    schema="io.k8s.api.apps.v1.DaemonSet",
-    subresources=("status",),
     default=on_spec(_default_spec),
     prepare_create=_prepare_create,
     prepare_update=_prepare_update,
@@ -149,14 +141,14 @@ KIND = Kind(
     field_annotations=(TEMPLATE_GENERATION,),
     columns=(
         NAME,
-        Column("Desired", "integer", count_cell("status", "desiredNumberScheduled")),
-        Column("Current", "integer", count_cell("status", "currentNumberScheduled")),
-        Column("Ready", "integer", count_cell("status", "numberReady")),
-        Column("Up-to-date", "integer", count_cell("status", "updatedNumberScheduled")),
-        Column("Available", "integer", count_cell("status", "numberAvailable")),
-        Column("Node Selector", "string", _node_selector_cell),
+        Column("Desired", count_cell("status", "desiredNumberScheduled"), "integer"),
+        Column("Current", count_cell("status", "currentNumberScheduled"), "integer"),
+        Column("Ready", count_cell("status", "numberReady"), "integer"),
+        Column("Up-to-date", count_cell("status", "updatedNumberScheduled"), "integer"),
+        Column("Available", count_cell("status", "numberAvailable"), "integer"),
+        Column("Node Selector", _node_selector_cell),
         AGE,
         *TEMPLATE_COLUMNS,
-        Column("Selector", "string", selector_cell("spec", "selector"), priority=1),
+        SELECTOR_COLUMN,
     ),
 )

@@ -1,4 +1,4 @@
-"""The Deployment kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The Deployment kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/registry/apps/deployment/strategy.go, ValidateDeployment in pkg/apis/apps/validation.
 """
@@ -7,13 +7,12 @@ from collections.abc import Sequence
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
-from kubesim.api.kinds.parts.cells import TEMPLATE_COLUMNS, count_cell, selector_cell
+from kubesim.api.kinds.contract import WITHOUT_INVALID_METADATA, Column, Strategy
+from kubesim.api.kinds.parts.cells import READY_COLUMN, SELECTOR_COLUMN, TEMPLATE_COLUMNS, count_cell
 from kubesim.api.kinds.parts.checks import negative_fields_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import (
     empty_status,
-    get_in,
     keep_all_but_status,
     keep_status,
     map_field,
@@ -131,19 +130,8 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
     return errs + available_replicas_errors(status, "readyReplicas") + collision_count_errors(new, old)
 
 
-def _ready_cell(deployment: Object, now_ns: int) -> str:
-    return f"{get_in(deployment, 'status', 'readyReplicas') or 0}/{get_in(deployment, 'spec', 'replicas') or 0}"
-
-
-KIND = Kind(
-    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
-    group="apps",
-    kind="Deployment",
-    plural="deployments",
-    short_names=("deploy",),
-    categories=("all",),
-    schema="io.k8s.api.apps.v1.Deployment",
-    subresources=("scale", "status"),
+STRATEGY = Strategy(
+    update_error_order=WITHOUT_INVALID_METADATA,
     default=on_spec(_default_spec),
     prepare_create=empty_status,
     prepare_update=keep_status,
@@ -155,11 +143,11 @@ KIND = Kind(
     validate_status=_validate_status,
     columns=(
         NAME,
-        Column("Ready", "string", _ready_cell),
-        Column("Up-to-date", "string", count_cell("status", "updatedReplicas")),
-        Column("Available", "string", count_cell("status", "availableReplicas")),
+        READY_COLUMN,
+        Column("Up-to-date", count_cell("status", "updatedReplicas")),
+        Column("Available", count_cell("status", "availableReplicas")),
         AGE,
         *TEMPLATE_COLUMNS,
-        Column("Selector", "string", selector_cell("spec", "selector"), priority=1),
+        SELECTOR_COLUMN,
     ),
 )

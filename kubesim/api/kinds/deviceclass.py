@@ -1,4 +1,4 @@
-"""The DeviceClass kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The DeviceClass kind: its validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/apis/resource/validation/validation.go.
 """
@@ -6,7 +6,7 @@ Upstream: pkg/apis/resource/validation/validation.go.
 from collections.abc import Sequence
 
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import ErrorGroup, Kind
+from kubesim.api.kinds.contract import ErrorGroup, Strategy
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.device_rules import configuration_errors, list_item_errors, selector_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors
@@ -20,13 +20,8 @@ def _validate(device_class: Object) -> Sequence[FieldError]:
     return errs + list_item_errors(spec.get("config") or (), "spec.config", configuration_errors)
 
 
-KIND = Kind(
+STRATEGY = Strategy(
     update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS),
-    group="resource.k8s.io",
-    kind="DeviceClass",
-    plural="deviceclasses",
-    namespaced=False,
-    schema="io.k8s.api.resource.v1.DeviceClass",
     validate=_validate,
     columns=(NAME, AGE),
 )

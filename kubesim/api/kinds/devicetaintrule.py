@@ -1,4 +1,4 @@
-"""The DeviceTaintRule kind, which taints the devices that it selects. The kind registry loads ``KIND`` from here.
+"""The DeviceTaintRule kind, which taints the devices that it selects. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/apis/resource/validation/validation.go, pkg/registry/resource/devicetaintrule/strategy.go.
 """
@@ -7,8 +7,8 @@ from collections.abc import Sequence
 
 from kubesim.api import names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Kind
-from kubesim.api.kinds.parts.checks import driver_name_errors, required_syntax_errors
+from kubesim.api.kinds.contract import Strategy
+from kubesim.api.kinds.parts.checks import driver_name_errors, required_field_errors
 from kubesim.api.kinds.parts.columns import NAME_AND_AGE
 from kubesim.api.kinds.parts.condition_list import status_conditions_errors
 from kubesim.api.kinds.parts.copy_on_write import (
@@ -19,8 +19,9 @@ from kubesim.api.kinds.parts.copy_on_write import (
     with_field_defaults,
     without_status,
 )
+from kubesim.api.kinds.parts.device_rules import pool_name_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors
-from kubesim.api.kinds.resourceslice import pool_name_errors, taint_errors
+from kubesim.api.kinds.resourceslice import taint_errors
 from kubesim.types import Object
 
 
@@ -44,17 +45,11 @@ def _validate(rule: Object) -> Sequence[FieldError]:
     if "pool" in selector:
         errs += pool_name_errors(selector["pool"], "spec.deviceSelector.pool")
     if "device" in selector:
-        errs += required_syntax_errors(selector["device"], "spec.deviceSelector.device", names.check_dns_label)
+        errs += required_field_errors(selector, "spec.deviceSelector", "device", names.check_dns_label)
     return errs + taint_errors(get_in(rule, "spec", "taint") or {}, "spec.taint")
 
 
-KIND = Kind(
-    group="resource.k8s.io",
-    kind="DeviceTaintRule",
-    plural="devicetaintrules",
-    namespaced=False,
-    schema="io.k8s.api.resource.v1.DeviceTaintRule",
-    subresources=("status",),
+STRATEGY = Strategy(
     prepare_create=_prepare_create,
     prepare_update=_prepare_update,
     prepare_status=keep_all_but_status_and_reset_metadata,

@@ -1,4 +1,4 @@
-"""The Endpoints kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The Endpoints kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Endpoints is the predecessor of EndpointSlice.
 
@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Strategy
 from kubesim.api.kinds.parts.checks import (
     check_endpoint_address,
     each_item_errors,
@@ -53,8 +53,7 @@ def _address_errors(address: Object, path: str) -> list[FieldError]:
     ip = address.get("ip", "")
     errs = syntax_errors(ip, f"{path}.ip", check_endpoint_address)
     errs += optional_field_errors(address, path, "hostname", names.check_dns_label)
-    errs += nullable_field_errors(address, path, "nodeName", names.check_dns_subdomain)
-    return errs
+    return errs + nullable_field_errors(address, path, "nodeName", names.check_dns_subdomain)
 
 
 # Cached by identity: an update usually changes only one address.
@@ -70,8 +69,7 @@ def _port_errors(port: Object, needs_name: bool, path: str) -> list[FieldError]:
     number = port.get("port", 0)
     errs += syntax_errors(number, f"{path}.port", names.check_port_number)
     errs += enum_field_errors(port, path, "protocol", ("SCTP", "TCP", "UDP"), is_required=True)
-    errs += nullable_field_errors(port, path, "appProtocol", names.check_qualified_name)
-    return errs
+    return errs + nullable_field_errors(port, path, "appProtocol", names.check_qualified_name)
 
 
 def _endpoints_cell(endpoints: Object, now_ns: int) -> str:
@@ -89,17 +87,12 @@ def _endpoints_cell(endpoints: Object, now_ns: int) -> str:
     )
 
 
-KIND = Kind(
+STRATEGY = Strategy(
     # The groups of errors that upstream reports for an invalid update, in its order.
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
-    kind="Endpoints",
-    plural="endpoints",
-    singular="endpoints",
-    short_names=("ep",),
-    schema="io.k8s.api.core.v1.Endpoints",
     default=_default,
     validate=_validate,
-    columns=(NAME, Column("Endpoints", "string", _endpoints_cell), AGE),
+    columns=(NAME, Column("Endpoints", _endpoints_cell), AGE),
     has_generation=False,
     allow_create_on_update=True,
 )

@@ -1,4 +1,4 @@
-"""The EndpointSlice kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The EndpointSlice kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/apis/discovery/validation/validation.go, pkg/apis/discovery/v1/defaults.go.
 """
@@ -9,7 +9,8 @@ from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Strategy
+from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.checks import (
     check_endpoint_address,
     duplicate_errors,
@@ -161,13 +162,9 @@ def _endpoints_cell(endpoint_slice: Object, now_ns: int) -> str:
     return _abbreviated_list([address for endpoint in endpoint_slice.get("endpoints") or () for address in endpoint["addresses"]])
 
 
-KIND = Kind(
+STRATEGY = Strategy(
     # The groups of validation errors that a rejected update reports, in upstream's order.
     update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.CHANGED_FIELDS),
-    group="discovery.k8s.io",
-    kind="EndpointSlice",
-    plural="endpointslices",
-    schema="io.k8s.api.discovery.v1.EndpointSlice",
     default=_default,
     prepare_create=_drop_deprecated_topology,
     prepare_update=_prepare_update,
@@ -175,9 +172,9 @@ KIND = Kind(
     validate_update=_validate_update,
     columns=(
         NAME,
-        Column("AddressType", "string", lambda endpoint_slice, now_ns: endpoint_slice.get("addressType", "")),
-        Column("Ports", "string", _ports_cell),
-        Column("Endpoints", "string", _endpoints_cell),
+        Column("AddressType", field_cell("addressType")),
+        Column("Ports", _ports_cell),
+        Column("Endpoints", _endpoints_cell),
         AGE,
     ),
 )

@@ -1,4 +1,4 @@
-"""The Event kind (core/v1): its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The Event kind (core/v1): its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/registry/core/event/strategy.go, ValidateEventCreate.
 """
@@ -8,13 +8,14 @@ from functools import lru_cache
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, Strategy
+from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.checks import missing_fields_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, text_at, with_defaults
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, finalizer_errors, metadata_errors
-from kubesim.api.kinds.parts.table import UNKNOWN, human_duration
-from kubesim.kernel.time import parse_time
+from kubesim.api.kinds.parts.table import age_text
+from kubesim.api.meta import without_keys
 from kubesim.types import Object
 
 _DEFAULTS: Object = {
@@ -43,11 +44,8 @@ def _default(event: Object) -> Object:
     """Add the fields that upstream serializes even when they are empty."""
     if event.keys() >= _ALWAYS_PRESENT_FIELDS:
         return event
-    missing = {name: value for name, value in _DEFAULTS.items() if name not in event}
-    if not missing:
-        return event
     # A null ``source`` becomes {} too. The other fields are set only if they are absent.
-    return {**with_defaults(event, {"source": {}}), **{name: value for name, value in missing.items() if name != "source"}}
+    return with_defaults(event, {"source": {}}) | without_keys(_DEFAULTS, "source", *event)
 
 
 _check_dns_subdomain_cached = lru_cache(maxsize=1024)(names.check_dns_subdomain)
@@ -115,19 +113,15 @@ def _content(event: Object, name: str) -> object:
     return event.get(name) if name == "related" else event.get(name) or None
 
 
-def _age_text(time: str | None, now_ns: int) -> str:
-    return human_duration((now_ns - parse_time(time)) // 1_000_000_000) if time else UNKNOWN
-
-
 def _first_seen_cell(event: Object, now_ns: int) -> str:
-    return _age_text(event.get("firstTimestamp") or event.get("eventTime"), now_ns)
+    return age_text(event.get("firstTimestamp") or event.get("eventTime"), now_ns)
 
 
 def _last_seen_cell(event: Object, now_ns: int) -> str:
     series, last = event.get("series"), event.get("lastTimestamp")
     if series is not None:
-        return _age_text(series.get("lastObservedTime"), now_ns)
-    return _age_text(last, now_ns) if last else _first_seen_cell(event, now_ns)
+        return age_text(series.get("lastObservedTime"), now_ns)
+    return age_text(last, now_ns) if last else _first_seen_cell(event, now_ns)
 
 
 def _count_cell(event: Object, now_ns: int) -> int:
@@ -154,23 +148,19 @@ def _source_component(event: Object) -> str:
     return get_in(event, "source", "component") or event.get("reportingComponent") or ""
 
 
-KIND = Kind(
-    kind="Event",
-    plural="events",
-    short_names=("ev",),
-    schema="io.k8s.api.core.v1.Event",
+STRATEGY = Strategy(
     default=_default,
     validate=_validate,
     columns=(
-        Column("Last Seen", "string", _last_seen_cell),
-        Column("Type", "string", lambda event, now_ns: event.get("type", "")),
-        Column("Reason", "string", lambda event, now_ns: event.get("reason", "")),
-        Column("Object", "string", _object_cell),
-        Column("Subobject", "string", lambda event, now_ns: get_in(event, "involvedObject", "fieldPath") or "", priority=1),
-        Column("Source", "string", _source_cell, priority=1),
-        Column("Message", "string", lambda event, now_ns: (event.get("message") or "").strip()),
-        Column("First Seen", "string", _first_seen_cell, priority=1),
-        Column("Count", "string", _count_cell, priority=1),
+        Column("Last Seen", _last_seen_cell),
+        Column("Type", field_cell("type")),
+        Column("Reason", field_cell("reason")),
+        Column("Object", _object_cell),
+        Column("Subobject", field_cell("involvedObject", "fieldPath"), priority=1),
+        Column("Source", _source_cell, priority=1),
+        Column("Message", lambda event, now_ns: (event.get("message") or "").strip()),
+        Column("First Seen", _first_seen_cell, priority=1),
+        Column("Count", _count_cell, priority=1),
         NAME._replace(priority=1),
     ),
     selectable_fields={

@@ -1,4 +1,4 @@
-"""The FlowSchema kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The FlowSchema kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/apis/flowcontrol/validation/validation.go, pkg/apis/flowcontrol/v1/defaults.go.
 """
@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import as_struct
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
-from kubesim.api.kinds.parts.cells import count_cell, field_cell
-from kubesim.api.kinds.parts.checks import each_item_errors, syntax_errors
+from kubesim.api.kinds.contract import WITHOUT_CHANGED_METADATA, Column, Strategy
+from kubesim.api.kinds.parts.cells import count_cell, field_cell, text_cell
+from kubesim.api.kinds.parts.checks import each_item_errors, required_field_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status_and_reset_metadata, keep_status, map_spec, without_status
 from kubesim.api.kinds.parts.flow_rules import condition_type_errors, flow_rule_errors
@@ -45,13 +45,11 @@ def _validate(schema: Object) -> Sequence[FieldError]:
         errs.append(
             field.not_supported("spec.distinguisherMethod.type", as_struct(method, _DISTINGUISHER_METHOD_TYPE), DISTINGUISHER_METHODS)
         )
-    level = get_in(spec, "priorityLevelConfiguration", "name") or ""
-    if level:
-        errs += syntax_errors(level, "spec.priorityLevelConfiguration.name", names.check_dns_subdomain)
-    else:
-        errs.append(field.required("spec.priorityLevelConfiguration.name", "must reference a priority level"))
-    errs += each_item_errors(spec.get("rules"), "spec.rules", flow_rule_errors)
-    return errs
+    level = spec.get("priorityLevelConfiguration") or {}
+    errs += required_field_errors(
+        level, "spec.priorityLevelConfiguration", "name", names.check_dns_subdomain, "must reference a priority level"
+    )
+    return errs + each_item_errors(spec.get("rules"), "spec.rules", flow_rule_errors)
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
@@ -62,10 +60,6 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     return [*metadata_update_errors(new, old), field.invalid("spec", error_value, f"spec of '{name}' must equal the fixed value")]
 
 
-def _method_cell(schema: Object, now_ns: int) -> str:
-    return get_in(schema, "spec", "distinguisherMethod", "type") or "<none>"
-
-
 def _missing_priority_level_cell(schema: Object, now_ns: int) -> str:
     for condition in get_in(schema, "status", "conditions") or ():
         if condition.get("type") == "Dangling":
@@ -73,14 +67,8 @@ def _missing_priority_level_cell(schema: Object, now_ns: int) -> str:
     return "?"
 
 
-KIND = Kind(
-    update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
-    group="flowcontrol.apiserver.k8s.io",
-    kind="FlowSchema",
-    plural="flowschemas",
-    namespaced=False,
-    schema="io.k8s.api.flowcontrol.v1.FlowSchema",
-    subresources=("status",),
+STRATEGY = Strategy(
+    update_error_order=WITHOUT_CHANGED_METADATA,
     default=_default,
     prepare_create=without_status,
     prepare_update=keep_status,
@@ -90,11 +78,11 @@ KIND = Kind(
     validate_status=condition_type_errors,
     columns=(
         NAME,
-        Column("PriorityLevel", "string", field_cell("spec", "priorityLevelConfiguration", "name")),
-        Column("MatchingPrecedence", "string", count_cell("spec", "matchingPrecedence")),
-        Column("DistinguisherMethod", "string", _method_cell),
+        Column("PriorityLevel", field_cell("spec", "priorityLevelConfiguration", "name")),
+        Column("MatchingPrecedence", count_cell("spec", "matchingPrecedence")),
+        Column("DistinguisherMethod", text_cell("spec", "distinguisherMethod", "type")),
         AGE,
-        Column("MissingPL", "string", _missing_priority_level_cell),
+        Column("MissingPL", _missing_priority_level_cell),
     ),
     # The sort key for the rows of ``kubectl get``.
     row_order=lambda schema: (get_in(schema, "spec", "matchingPrecedence") or 0, schema["metadata"]["name"]),

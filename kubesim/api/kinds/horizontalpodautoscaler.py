@@ -1,5 +1,5 @@
 """The HorizontalPodAutoscaler kind (stored as autoscaling/v2): its defaults, validation and ``kubectl get`` columns. The kind registry
-loads ``KIND`` from here.
+loads ``STRATEGY`` from here.
 
 Upstream: pkg/apis/autoscaling/{v2/defaults,validation/validation}.go.
 """
@@ -10,14 +10,16 @@ from functools import partial
 
 from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import WITHOUT_INVALID_METADATA, Column, Strategy
 from kubesim.api.kinds.parts.cells import count_cell, field_cell
 from kubesim.api.kinds.parts.checks import (
     each_item_errors,
+    enum_errors,
     enum_field_errors,
     missing_fields_errors,
     negative_fields_errors,
-    syntax_errors,
+    present_field_errors,
+    required_field_errors,
 )
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import (
@@ -32,6 +34,7 @@ from kubesim.api.kinds.parts.copy_on_write import (
 )
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.resource_validation import container_resource_name_errors
+from kubesim.api.meta import without_keys
 from kubesim.api.release import Release
 from kubesim.types import Object
 
@@ -95,16 +98,14 @@ def _source_errors(source: Object, source_field: str, path: str) -> list[FieldEr
         if source_field == "object":
             errs += _reference_errors(source.get("describedObject") or {}, f"{path}.describedObject")
         metric = source.get("metric") or {}
-        errs += _required_name_errors(metric.get("name"), f"{path}.metric.name", "must specify a metric name")
+        errs += required_field_errors(metric, f"{path}.metric", "name", names.check_path_segment, "must specify a metric name")
     target = source.get("target") or {}
     return errs + _target_errors(target, f"{path}.target") + _target_value_errors(target, source_field, f"{path}.target")
 
 
 def _container_errors(source: Object, path: str) -> list[FieldError]:
     errs = container_resource_name_errors(source["name"], f"{path}.name") if source.get("name") else []
-    if not source.get("container"):
-        return [*errs, field.required(f"{path}.container", "must specify a container")]
-    return errs + syntax_errors(source["container"], f"{path}.container", names.check_dns_label)
+    return errs + required_field_errors(source, path, "container", names.check_dns_label, "must specify a container")
 
 
 def _target_value_errors(target: Object, source_field: str, path: str) -> list[FieldError]:
@@ -125,12 +126,8 @@ def _target_value_errors(target: Object, source_field: str, path: str) -> list[F
     return []
 
 
-def _required_name_errors(text: str | None, path: str, missing_message: str = "") -> list[FieldError]:
-    return syntax_errors(text, path, names.check_path_segment) if text else [field.required(path, missing_message)]
-
-
 def _reference_errors(reference: Object, path: str) -> list[FieldError]:
-    return [error for name in ("kind", "name") for error in _required_name_errors(reference.get(name), f"{path}.{name}")]
+    return [error for name in ("kind", "name") for error in required_field_errors(reference, path, name, names.check_path_segment)]
 
 
 def _target_errors(target: Object, path: str) -> list[FieldError]:
@@ -168,8 +165,7 @@ def _scaling_rules_errors(rules: Object, path: str) -> list[FieldError]:
 
 
 def _scaling_policy_errors(policy: Object, path: str) -> list[FieldError]:
-    type_ = policy.get("type", "")
-    errs = [] if type_ in ("Percent", "Pods") else [field.not_supported(f"{path}.type", type_, ("Percent", "Pods"))]
+    errs = enum_errors(policy.get("type", ""), f"{path}.type", ("Percent", "Pods"))
     period = policy.get("periodSeconds", 0)
     if policy.get("value", 0) <= 0:
         errs.append(field.invalid(f"{path}.value", policy.get("value", 0), "must be greater than zero"))
@@ -198,9 +194,7 @@ def _spec_errors(spec: Object, replicas_min: int) -> list[FieldError]:
             field.forbidden("spec.metrics", "must specify at least one Object or External metric to support scaling to zero replicas")
         )
     for name in ("scaleUp", "scaleDown"):
-        rules = get_in(spec, "behavior", name)
-        if rules is not None:
-            errs += _scaling_rules_errors(rules, f"spec.behavior.{name}")
+        errs += present_field_errors(spec.get("behavior") or {}, "spec.behavior", name, _scaling_rules_errors)
     return errs
 
 
@@ -230,7 +224,7 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
 def _prepare_status(new: Object, old: Object) -> Object:
     prepared = keep_all_but_status(new, old)
     status = prepared.get("status") or {}
-    missing = {name: value for name, value in _INITIAL_STATUS.items() if name not in status}
+    missing = without_keys(_INITIAL_STATUS, *status)
     return {**prepared, "status": {**status, **missing}} if missing else prepared
 
 
@@ -275,16 +269,8 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
     )
 
 
-KIND = Kind(
-    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
-    group="autoscaling",
-    version="v2",
-    kind="HorizontalPodAutoscaler",
-    plural="horizontalpodautoscalers",
-    short_names=("hpa",),
-    categories=("all",),
-    schema="io.k8s.api.autoscaling.v2.HorizontalPodAutoscaler",
-    subresources=("status",),
+STRATEGY = Strategy(
+    update_error_order=WITHOUT_INVALID_METADATA,
     default=on_spec(_default_spec),
     prepare_create=initial_status(_INITIAL_STATUS),
     prepare_update=keep_status,
@@ -295,18 +281,18 @@ KIND = Kind(
     validate_status=_validate_status,
     columns=(
         NAME,
-        Column("Reference", "string", _reference_cell),
-        Column("Targets", "string", _targets_cell),
-        Column("MinPods", "string", _minimum_cell),
-        Column("MaxPods", "string", field_cell("spec", "maxReplicas")),
-        Column("Replicas", "string", count_cell("status", "currentReplicas")),
+        Column("Reference", _reference_cell),
+        Column("Targets", _targets_cell),
+        Column("MinPods", _minimum_cell),
+        Column("MaxPods", field_cell("spec", "maxReplicas")),
+        Column("Replicas", count_cell("status", "currentReplicas")),
         AGE,
     ),
     has_generation=False,
 )
 
 
-def kind_in(release: Release) -> Kind:
-    """Return the kind as a release has it."""
+def strategy_in(release: Release) -> Strategy:
+    """Return the strategy of a release."""
     replicas_min = 0 if release.has("HPAScaleToZero") else 1
-    return replace(KIND, validate=partial(_validate, replicas_min=replicas_min), has_generation=release.has("HPAGeneration"))
+    return replace(STRATEGY, validate=partial(_validate, replicas_min=replicas_min), has_generation=release.has("HPAGeneration"))

@@ -1,4 +1,4 @@
-"""The Ingress kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The Ingress kind: its validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/apis/networking/validation/validation.go, pkg/registry/networking/ingress/strategy.go.
 """
@@ -7,17 +7,18 @@ from collections.abc import Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import METADATA_FIRST, Column, Strategy
 from kubesim.api.kinds.parts.cells import field_cell, load_balancer_addresses
 from kubesim.api.kinds.parts.checks import (
+    check_host_name,
     each_item_errors,
     enum_errors,
     items_with_paths,
     missing_fields_errors,
     nullable_field_errors,
     optional_field_errors,
+    present_field_errors,
     required_field_errors,
-    struct_field_errors,
     syntax_errors,
 )
 from kubesim.api.kinds.parts.columns import AGE, NAME
@@ -38,11 +39,10 @@ def _validate(ingress: Object) -> Sequence[FieldError]:
     errs = metadata_errors(ingress)
     if not spec.get("rules") and spec.get("defaultBackend") is None:
         errs.append(field.invalid("spec", spec.get("rules") or None, NO_RULES))
-    errs += struct_field_errors(spec, "spec", "defaultBackend", _backend_errors)
+    errs += present_field_errors(spec, "spec", "defaultBackend", _backend_errors)
     errs += each_item_errors(spec.get("rules"), "spec.rules", _rule_errors)
     errs += each_item_errors(spec.get("tls"), "spec.tls", _tls_errors)
-    errs += nullable_field_errors(spec, "spec", "ingressClassName", names.check_dns_subdomain)
-    return errs
+    return errs + nullable_field_errors(spec, "spec", "ingressClassName", names.check_dns_subdomain)
 
 
 def _validate_create(ingress: Object) -> Sequence[FieldError]:
@@ -70,8 +70,7 @@ def _rule_errors(rule: Object, path: str) -> list[FieldError]:
     if http is None:
         return errs
     errs += missing_fields_errors(http, f"{path}.http", "paths")
-    errs += each_item_errors(http.get("paths"), f"{path}.http.paths", _path_errors)
-    return errs
+    return errs + each_item_errors(http.get("paths"), f"{path}.http.paths", _path_errors)
 
 
 def _path_errors(item: Object, path: str) -> list[FieldError]:
@@ -115,9 +114,7 @@ def _backend_errors(backend: Object, path: str) -> list[FieldError]:
 
 
 def _reference_errors(reference: Object, path: str) -> list[FieldError]:
-    errs: list[FieldError] = []
-    if "apiGroup" in reference:
-        errs += syntax_errors(reference["apiGroup"], f"{path}.apiGroup", names.check_dns_subdomain)
+    errs = nullable_field_errors(reference, path, "apiGroup", names.check_dns_subdomain)
     for name in ("kind", "name"):
         errs += required_field_errors(reference, path, name, names.check_path_segment)
     return errs
@@ -125,18 +122,14 @@ def _reference_errors(reference: Object, path: str) -> list[FieldError]:
 
 def _tls_errors(tls: Object, path: str) -> list[FieldError]:
     errs = each_item_errors(tls.get("hosts"), f"{path}.hosts", _host_errors)
-    errs += optional_field_errors(tls, path, "secretName", names.check_dns_subdomain)
-    return errs
+    return errs + optional_field_errors(tls, path, "secretName", names.check_dns_subdomain)
 
 
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
     errs = list(metadata_update_errors(new, old))
     for entry, path in items_with_paths(get_in(new, "status", "loadBalancer", "ingress"), "status.loadBalancer.ingress"):
         errs += optional_field_errors(entry, path, "ip", names.check_ip)
-        if entry.get("hostname"):
-            errs += syntax_errors(entry["hostname"], f"{path}.hostname", names.check_dns_subdomain)
-            if names.is_ip(entry["hostname"]):
-                errs.append(field.invalid(f"{path}.hostname", entry["hostname"], "must be a DNS name, not an IP address"))
+        errs += optional_field_errors(entry, path, "hostname", check_host_name)
     return errs
 
 
@@ -159,14 +152,8 @@ def _ports_cell(ingress: Object, now_ns: int) -> str:
     return "80, 443" if get_in(ingress, "spec", "tls") else "80"
 
 
-KIND = Kind(
-    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
-    group="networking.k8s.io",
-    kind="Ingress",
-    plural="ingresses",
-    short_names=("ing",),
-    schema="io.k8s.api.networking.v1.Ingress",
-    subresources=("status",),
+STRATEGY = Strategy(
+    update_error_order=METADATA_FIRST,
     prepare_create=without_status,
     prepare_update=keep_status,
     prepare_status=keep_all_but_status,
@@ -175,10 +162,10 @@ KIND = Kind(
     validate_status=_validate_status,
     columns=(
         NAME,
-        Column("Class", "string", field_cell("spec", "ingressClassName", missing="<none>")),
-        Column("Hosts", "string", _hosts_cell),
-        Column("Address", "string", _address_cell),
-        Column("Ports", "string", _ports_cell),
+        Column("Class", field_cell("spec", "ingressClassName", missing="<none>")),
+        Column("Hosts", _hosts_cell),
+        Column("Address", _address_cell),
+        Column("Ports", _ports_cell),
         AGE,
     ),
 )

@@ -1,4 +1,4 @@
-"""The IPAddress kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The IPAddress kind: its validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/apis/networking/validation/validation.go, pkg/registry/networking/ipaddress/strategy.go.
 """
@@ -8,11 +8,11 @@ from collections.abc import Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, Strategy
 from kubesim.api.kinds.parts.checks import optional_field_errors, required_field_errors
 from kubesim.api.kinds.parts.columns import NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in
-from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
+from kubesim.api.kinds.parts.metadata import metadata_errors, update_with_immutable
 from kubesim.api.kinds.parts.table import age_cell
 from kubesim.types import Object
 
@@ -35,13 +35,7 @@ def _validate(address: Object) -> Sequence[FieldError]:
     errs += optional_field_errors(reference, path, "group", names.check_dns_subdomain)
     for name in ("resource", "name"):
         errs += required_field_errors(reference, path, name, names.check_path_segment)
-    errs += optional_field_errors(reference, path, "namespace", names.check_path_segment)
-    return errs
-
-
-def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    after, before = get_in(new, "spec", "parentRef"), get_in(old, "spec", "parentRef")
-    return [*metadata_update_errors(new, old), *immutable_errors(after, before, "spec.parentRef")]
+    return errs + optional_field_errors(reference, path, "namespace", names.check_path_segment)
 
 
 def _parent_cell(address: Object, now_ns: int) -> str:
@@ -52,17 +46,11 @@ def _parent_cell(address: Object, now_ns: int) -> str:
     return f"{resource}/{namespace_prefix}{reference.get('name', '')}"
 
 
-KIND = Kind(
-    group="networking.k8s.io",
-    kind="IPAddress",
-    plural="ipaddresses",
-    namespaced=False,
-    short_names=("ip",),
-    schema="io.k8s.api.networking.v1.IPAddress",
+STRATEGY = Strategy(
     validate=_validate,
-    validate_update=_validate_update,
+    validate_update=update_with_immutable("spec.parentRef"),
     # Upstream's printIPAddress emits an age cell but declares no column header for it.
-    columns=(NAME, Column("ParentRef", "string", _parent_cell), Column("", "", age_cell)),
+    columns=(NAME, Column("ParentRef", _parent_cell), Column("", age_cell, type="")),
     has_generation=False,
     generates_names=False,
 )

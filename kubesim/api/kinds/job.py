@@ -1,4 +1,4 @@
-"""The Job kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The Job kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 The apiserver generates a Job's selector and Pod labels from its name and UID.
 
@@ -12,8 +12,8 @@ from kubesim.api import field, names, selectors
 from kubesim.api.conditions import is_true
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import POD_SPEC, as_struct
-from kubesim.api.kinds.contract import Column, Kind
-from kubesim.api.kinds.parts.cells import SECOND_NS, TEMPLATE_COLUMNS, selector_cell
+from kubesim.api.kinds.contract import Column, Strategy
+from kubesim.api.kinds.parts.cells import SELECTOR_COLUMN, TEMPLATE_COLUMNS
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import empty_status, get_in, keep_all_but_status, keep_status, map_spec
 from kubesim.api.kinds.parts.job_spec import INDEXED, SUCCESS_POLICY, default_job_spec, job_selector_errors, job_spec_errors
@@ -21,8 +21,9 @@ from kubesim.api.kinds.parts.job_status import job_status_errors
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.table import human_duration
 from kubesim.api.kinds.parts.workload import selector_matches_template_errors
+from kubesim.api.meta import with_metadata, without_keys
 from kubesim.api.release import Release
-from kubesim.kernel.time import parse_time
+from kubesim.kernel.time import SECOND, parse_time
 from kubesim.types import Object
 
 CONTROLLER_UID, JOB_NAME = "batch.kubernetes.io/controller-uid", "batch.kubernetes.io/job-name"
@@ -32,7 +33,7 @@ def _default(job: Object) -> Object:
     defaulted = map_spec(job, default_job_spec)
     labels = get_in(defaulted, "spec", "template", "metadata", "labels")
     if labels and not defaulted["metadata"].get("labels"):
-        return {**defaulted, "metadata": {**defaulted["metadata"], "labels": labels}}
+        return with_metadata(defaulted, labels=labels)
     return defaulted
 
 
@@ -48,17 +49,15 @@ def _with_selector(job: Object) -> Object:
     template = spec.get("template") or {}
     metadata = template.get("metadata") or {}
     generated = _generated_labels(job)
-    labels = {
-        **(metadata.get("labels") or {}),
-        **{key: value for key, value in generated.items() if key not in (metadata.get("labels") or ())},
-    }
+    own_labels = metadata.get("labels") or {}
+    labels = own_labels | without_keys(generated, *own_labels)
     label_selector = spec.get("selector") or {}
     match_labels = {CONTROLLER_UID: generated[CONTROLLER_UID], **(label_selector.get("matchLabels") or {})}
     job_labels = job["metadata"].get("labels")
     # ``_default``, like upstream, gives a Job without labels the very dict of its template, which the ``is`` test detects.
     # Upstream then adds the generated labels to that shared map, so the Job gets them too.
     if not job_labels or job_labels is metadata.get("labels"):
-        job = {**job, "metadata": {**job["metadata"], "labels": labels}}
+        job = with_metadata(job, labels=labels)
     return {
         **job,
         "spec": {
@@ -82,7 +81,7 @@ def _without_shared_labels(job: Object) -> Object:
     labels = job["metadata"].get("labels")
     if not labels or labels is not get_in(job, "spec", "template", "metadata", "labels"):
         return job
-    return {**job, "metadata": {key: value for key, value in job["metadata"].items() if key != "labels"}}
+    return with_metadata(job, labels=None)
 
 
 def _generated_selector_errors(job: Object) -> list[FieldError]:
@@ -192,8 +191,8 @@ def _template_update_errors(new: Object, old: Object) -> list[FieldError]:
 
 def _immutable_part(spec: Object) -> Object:
     """Return the part of a Pod spec that is immutable even in a suspended Job."""
-    immutable_fields = {name: value for name, value in spec.items() if name not in _SCHEDULING_FIELDS}
-    immutable_fields["affinity"] = {name: value for name, value in (spec.get("affinity") or {}).items() if name != "nodeAffinity"}
+    immutable_fields = without_keys(spec, *_SCHEDULING_FIELDS)
+    immutable_fields["affinity"] = without_keys(spec.get("affinity") or {}, "nodeAffinity")
     for name in ("containers", "initContainers"):
         immutable_fields[name] = [{**container, "resources": None} for container in spec.get(name) or ()]
     return immutable_fields
@@ -219,16 +218,10 @@ def _duration_cell(job: Object, now_ns: int) -> str:
     start, end = get_in(job, "status", "startTime"), get_in(job, "status", "completionTime")
     if not start:
         return ""
-    return human_duration(((parse_time(end) if end else now_ns) - parse_time(start)) // SECOND_NS)
+    return human_duration(((parse_time(end) if end else now_ns) - parse_time(start)) // SECOND)
 
 
-KIND = Kind(
-    group="batch",
-    kind="Job",
-    plural="jobs",
-    categories=("all",),
-    schema="io.k8s.api.batch.v1.Job",
-    subresources=("status",),
+STRATEGY = Strategy(
     default=_default,
     prepare_create=_prepare_create,
     prepare_update=keep_status,
@@ -238,12 +231,12 @@ KIND = Kind(
     validate_status=_validate_status,
     columns=(
         NAME,
-        Column("Status", "string", _status_cell),
-        Column("Completions", "string", _completions_cell),
-        Column("Duration", "string", _duration_cell),
+        Column("Status", _status_cell),
+        Column("Completions", _completions_cell),
+        Column("Duration", _duration_cell),
         AGE,
         *TEMPLATE_COLUMNS,
-        Column("Selector", "string", selector_cell("spec", "selector"), priority=1),
+        SELECTOR_COLUMN,
     ),
     selectable_fields={"status.successful": lambda job: str(get_in(job, "status", "succeeded") or 0)},
 )
@@ -255,11 +248,11 @@ def _container_resources(job: Object) -> list[Object | None]:
 
 
 def _validate_update_with_fixed_resources(new: Object, old: Object) -> Sequence[FieldError]:
-    return KIND.validate_update(new, old) or immutable_errors(_container_resources(new), _container_resources(old), "spec.template")
+    return STRATEGY.validate_update(new, old) or immutable_errors(_container_resources(new), _container_resources(old), "spec.template")
 
 
-def kind_in(release: Release) -> Kind:
-    """Return the kind as a release has it."""
+def strategy_in(release: Release) -> Strategy:
+    """Return the strategy of a release."""
     if release.allows("MutablePodResourcesForSuspendedJobs"):
-        return KIND
-    return replace(KIND, validate_update=_validate_update_with_fixed_resources)
+        return STRATEGY
+    return replace(STRATEGY, validate_update=_validate_update_with_fixed_resources)

@@ -1,4 +1,4 @@
-"""The Lease kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The Lease kind: its validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/apis/coordination/validation/validation.go.
 """
@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import WITHOUT_INVALID_METADATA, Column, Strategy
 from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.checks import negative_fields_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
@@ -35,16 +35,12 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     return metadata_update_errors(new, old) + _spec_errors(new.get("spec") or {})
 
 
-KIND = Kind(
+STRATEGY = Strategy(
     # The groups of validation errors that a rejected update reports, in upstream's order.
-    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
-    group="coordination.k8s.io",
-    kind="Lease",
-    plural="leases",
-    schema="io.k8s.api.coordination.v1.Lease",
+    update_error_order=WITHOUT_INVALID_METADATA,
     validate=_validate,
     validate_update=_validate_update,
-    columns=(NAME, Column("Holder", "string", field_cell("spec", "holderIdentity")), AGE),
+    columns=(NAME, Column("Holder", field_cell("spec", "holderIdentity")), AGE),
     has_generation=False,
     allow_create_on_update=True,
     allow_unconditional_update=False,

@@ -1,4 +1,4 @@
-"""The LimitRange kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The LimitRange kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: SetDefaults_LimitRangeItem in pkg/apis/core/v1/defaults.go, ValidateLimitRange.
 """
@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 
 from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import ErrorGroup, Kind
+from kubesim.api.kinds.contract import WITHOUT_CHANGES, Strategy
 from kubesim.api.kinds.parts.checks import duplicate_errors, items_with_paths, syntax_errors
 from kubesim.api.kinds.parts.columns import NAME_AND_AGE
 from kubesim.api.kinds.parts.containers import canonical_amounts
@@ -138,12 +138,8 @@ def _validate(limit_range: Object) -> Sequence[FieldError]:
     return errs
 
 
-KIND = Kind(
-    update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
-    kind="LimitRange",
-    plural="limitranges",
-    short_names=("limits",),
-    schema="io.k8s.api.core.v1.LimitRange",
+STRATEGY = Strategy(
+    update_error_order=WITHOUT_CHANGES,
     default=_default,
     prepare_create=_prepare_create,
     validate=_validate,

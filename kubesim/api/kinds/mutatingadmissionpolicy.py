@@ -1,4 +1,4 @@
-"""The MutatingAdmissionPolicy kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The MutatingAdmissionPolicy kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/apis/admissionregistration/validation and its defaults.
 """
@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import WITHOUT_CHANGES, Column, Strategy
 from kubesim.api.kinds.parts.admission_policies import PARAMETER_KIND, environment_of, operation_errors, policy_errors
 from kubesim.api.kinds.parts.admission_rules import REINVOCATION_POLICIES, default_policy_spec
 from kubesim.api.kinds.parts.cells import length_cell
@@ -53,16 +53,10 @@ def _mutation_entry_errors(mutation: Object, environment: Environment, path: str
     return errs
 
 
-KIND = Kind(
-    update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
-    group="admissionregistration.k8s.io",
-    kind="MutatingAdmissionPolicy",
-    plural="mutatingadmissionpolicies",
-    namespaced=False,
-    categories=("api-extensions",),
-    schema="io.k8s.api.admissionregistration.v1.MutatingAdmissionPolicy",
+STRATEGY = Strategy(
+    update_error_order=WITHOUT_CHANGES,
     default=_default,
     validate=_validate,
-    columns=(NAME, Column("Mutations", "integer", length_cell("spec", "mutations")), PARAMETER_KIND, AGE),
+    columns=(NAME, Column("Mutations", length_cell("spec", "mutations"), "integer"), PARAMETER_KIND, AGE),
     allow_unconditional_update=False,
 )

@@ -1,4 +1,4 @@
-"""The MutatingAdmissionPolicyBinding kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from
+"""The MutatingAdmissionPolicyBinding kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from
 here.
 
 Upstream: pkg/apis/admissionregistration/validation/validation.go and its defaults.
@@ -7,7 +7,7 @@ Upstream: pkg/apis/admissionregistration/validation/validation.go and its defaul
 from collections.abc import Sequence
 
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import ErrorGroup, Kind
+from kubesim.api.kinds.contract import WITHOUT_CHANGES, Strategy
 from kubesim.api.kinds.parts.admission_policies import BINDING_COLUMNS, binding_errors, default_binding, operation_errors
 from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.types import Object
@@ -18,14 +18,8 @@ def _validate(binding: Object) -> Sequence[FieldError]:
     return binding_errors(binding) + operation_errors(get_in(binding, "spec", "matchResources"), "spec.matchResources")
 
 
-KIND = Kind(
-    update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
-    group="admissionregistration.k8s.io",
-    kind="MutatingAdmissionPolicyBinding",
-    plural="mutatingadmissionpolicybindings",
-    namespaced=False,
-    categories=("api-extensions",),
-    schema="io.k8s.api.admissionregistration.v1.MutatingAdmissionPolicyBinding",
+STRATEGY = Strategy(
+    update_error_order=WITHOUT_CHANGES,
     default=default_binding,
     validate=_validate,
     columns=BINDING_COLUMNS,

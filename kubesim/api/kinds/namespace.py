@@ -1,4 +1,4 @@
-"""The Namespace kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The Namespace kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 A new Namespace is Active, has the ``kubernetes`` finalizer in its spec, and has a label with its name.
 
@@ -9,10 +9,11 @@ from collections.abc import Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, Strategy
+from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.copy_on_write import get_in, status_update_with_default_phase, with_key
+from kubesim.api.kinds.parts.copy_on_write import get_in, status_update_with_default_phase, text_at, with_key
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.types import Object
 
@@ -68,17 +69,7 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
     return errs
 
 
-def _phase(namespace: Object) -> str:
-    return get_in(namespace, "status", "phase") or ""
-
-
-KIND = Kind(
-    kind="Namespace",
-    plural="namespaces",
-    namespaced=False,
-    short_names=("ns",),
-    schema="io.k8s.api.core.v1.Namespace",
-    subresources=("finalize", "status"),
+STRATEGY = Strategy(
     default=_default,
     prepare_create=_prepare_create,
     prepare_update=_prepare_update,
@@ -86,7 +77,7 @@ KIND = Kind(
     validate=_validate,
     validate_create=lambda namespace: finalizer_errors(namespace, "spec.finalizers"),
     validate_status=_validate_status,
-    columns=(NAME, Column("Status", "string", lambda obj, now_ns: _phase(obj)), AGE),
-    selectable_fields={"status.phase": _phase},
+    columns=(NAME, Column("Status", field_cell("status", "phase")), AGE),
+    selectable_fields={"status.phase": text_at("status", "phase")},
     has_generation=False,
 )

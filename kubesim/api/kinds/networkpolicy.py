@@ -1,4 +1,4 @@
-"""The NetworkPolicy kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The NetworkPolicy kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/apis/networking/validation/validation.go, pkg/apis/networking/v1/defaults.go.
 """
@@ -8,9 +8,16 @@ from collections.abc import Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Strategy
 from kubesim.api.kinds.parts.cells import selector_cell
-from kubesim.api.kinds.parts.checks import each_item_errors, enum_errors, enum_field_errors, items_with_paths, syntax_errors
+from kubesim.api.kinds.parts.checks import (
+    each_item_errors,
+    enum_errors,
+    enum_field_errors,
+    items_with_paths,
+    present_field_errors,
+    syntax_errors,
+)
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import map_field_items, on_spec, with_defaults, with_item_defaults
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
@@ -43,8 +50,7 @@ def _validate(policy: Object) -> Sequence[FieldError]:
     if len(types) > 2:
         errs.append(field.invalid("spec.policyTypes", types, "may not specify more than two policyTypes"))
         return errs
-    errs += each_item_errors(types, "spec.policyTypes", enum_errors, ("Ingress", "Egress"))
-    return errs
+    return errs + each_item_errors(types, "spec.policyTypes", enum_errors, ("Ingress", "Egress"))
 
 
 def _port_errors(port: Object, path: str) -> list[FieldError]:
@@ -67,13 +73,10 @@ def _port_errors(port: Object, path: str) -> list[FieldError]:
 
 
 def _peer_errors(peer: Object, path: str) -> list[FieldError]:
-    errs: list[FieldError] = []
     fields_set = [name for name in ("podSelector", "namespaceSelector", "ipBlock") if peer.get(name) is not None]
-    for name in fields_set[:2]:  # the selectors that are set come first, and there are at most two
-        if name != "ipBlock":
-            errs += label_selector_errors(peer[name], f"{path}.{name}")
-    if "ipBlock" in fields_set:
-        errs += _ip_block_errors(peer["ipBlock"], f"{path}.ipBlock")
+    errs = present_field_errors(peer, path, "podSelector", label_selector_errors)
+    errs += present_field_errors(peer, path, "namespaceSelector", label_selector_errors)
+    errs += present_field_errors(peer, path, "ipBlock", _ip_block_errors)
     if not fields_set:
         errs.append(field.required(path, "must specify a peer"))
     elif len(fields_set) > 1 and "ipBlock" in fields_set:
@@ -104,20 +107,15 @@ def _ip_block_errors(block: Object, path: str) -> list[FieldError]:
     return errs
 
 
-KIND = Kind(
+STRATEGY = Strategy(
     # Upstream validates twice, and so reports some errors twice.
     update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS),
-    group="networking.k8s.io",
-    kind="NetworkPolicy",
-    plural="networkpolicies",
-    short_names=("netpol",),
-    schema="io.k8s.api.networking.v1.NetworkPolicy",
     default=on_spec(_default_spec),
     validate=_validate,
-    columns=(NAME, Column("Pod-Selector", "string", selector_cell("spec", "podSelector")), AGE),
+    columns=(NAME, Column("Pod-Selector", selector_cell("spec", "podSelector")), AGE),
 )
 
 
-def kind_in(release: Release) -> Kind:
-    """Return the kind as a release has it."""
-    return KIND if release.has("StrictIPCIDRValidation") else tolerating(KIND, names.HOST_BITS_MESSAGE)
+def strategy_in(release: Release) -> Strategy:
+    """Return the strategy of a release."""
+    return STRATEGY if release.has("StrictIPCIDRValidation") else tolerating(STRATEGY, names.HOST_BITS_MESSAGE)

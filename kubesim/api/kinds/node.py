@@ -1,15 +1,15 @@
-"""The Node kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The Node kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/registry/core/node/strategy.go, ValidateNode in pkg/apis/core/validation/validation.go.
 """
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import conditions, field, names, quantity
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, Kind
-from kubesim.api.kinds.parts.checks import enum_errors, items_with_paths, syntax_errors
+from kubesim.api.kinds.contract import Column, Strategy
+from kubesim.api.kinds.parts.cells import field_cell, text_cell
+from kubesim.api.kinds.parts.checks import each_item_errors, enum_errors, items_with_paths, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.containers import canonical_amounts
 from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status, keep_status, map_field, with_defaults, without_key
@@ -75,9 +75,7 @@ def _validate(node: Object) -> Sequence[FieldError]:
 
 
 def _cidr_errors(cidrs: Sequence[str]) -> list[FieldError]:
-    errs = [
-        field.invalid(f"spec.podCIDRs[{index}]", cidr, message) for index, cidr in enumerate(cidrs) for message in names.check_cidr(cidr)
-    ]
+    errs = each_item_errors(cidrs, "spec.podCIDRs", syntax_errors, names.check_cidr)
     if not errs and len({":" in cidr for cidr in cidrs}) < len(cidrs):  # fewer IP families than CIDRs; only IPv6 has colons
         errs.append(field.invalid("spec.podCIDRs", list(cidrs), "may specify no more than one CIDR for each IP family"))
     return errs
@@ -190,21 +188,11 @@ def _kernel_cell(node: Object, now_ns: int) -> str:
     return f"{version} ({info['architecture']})" if info.get("architecture") else version
 
 
-def _node_info_cell(name: str, missing: str = UNKNOWN) -> Any:
-    return lambda node, now_ns: get_in(node, "status", "nodeInfo", name) or missing
-
-
 def _unschedulable(node: Object) -> str:
     return "true" if get_in(node, "spec", "unschedulable") else "false"
 
 
-KIND = Kind(
-    kind="Node",
-    plural="nodes",
-    namespaced=False,
-    short_names=("no",),
-    schema="io.k8s.api.core.v1.Node",
-    subresources=("proxy", "status"),
+STRATEGY = Strategy(
     default=_default,
     prepare_update=keep_status,
     prepare_status=_prepare_status,
@@ -213,15 +201,15 @@ KIND = Kind(
     validate_status=_validate_status,
     columns=(
         NAME,
-        Column("Status", "string", _status_cell),
-        Column("Roles", "string", _roles_cell),
+        Column("Status", _status_cell),
+        Column("Roles", _roles_cell),
         AGE,
-        Column("Version", "string", lambda node, now_ns: get_in(node, "status", "nodeInfo", "kubeletVersion") or ""),
-        Column("Internal-IP", "string", lambda node, now_ns: _address(node, "InternalIP"), priority=1),
-        Column("External-IP", "string", lambda node, now_ns: _address(node, "ExternalIP"), priority=1),
-        Column("OS-Image", "string", _node_info_cell("osImage"), priority=1),
-        Column("Kernel-Version", "string", _kernel_cell, priority=1),
-        Column("Container-Runtime", "string", _node_info_cell("containerRuntimeVersion"), priority=1),
+        Column("Version", field_cell("status", "nodeInfo", "kubeletVersion")),
+        Column("Internal-IP", lambda node, now_ns: _address(node, "InternalIP"), priority=1),
+        Column("External-IP", lambda node, now_ns: _address(node, "ExternalIP"), priority=1),
+        Column("OS-Image", text_cell("status", "nodeInfo", "osImage", missing=UNKNOWN), priority=1),
+        Column("Kernel-Version", _kernel_cell, priority=1),
+        Column("Container-Runtime", text_cell("status", "nodeInfo", "containerRuntimeVersion", missing=UNKNOWN), priority=1),
     ),
     selectable_fields={"spec.unschedulable": _unschedulable},
     has_generation=False,

@@ -1,4 +1,4 @@
-"""The PersistentVolume kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The PersistentVolume kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/registry/core/persistentvolume/strategy.go, ValidatePersistentVolume.
 """
@@ -9,10 +9,10 @@ from posixpath import normpath
 from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import VOLUME_SPEC, as_struct, diff
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Strategy
 from kubesim.api.kinds.parts.cells import field_cell
-from kubesim.api.kinds.parts.checks import enum_errors, enum_field_errors, optional_field_errors, syntax_errors
-from kubesim.api.kinds.parts.claim import NOT_POSITIVE, access_mode_errors, access_modes_text, storage_class_cell
+from kubesim.api.kinds.parts.checks import enum_errors, enum_field_errors, optional_field_errors, required_field_errors
+from kubesim.api.kinds.parts.claim import NOT_POSITIVE, access_mode_errors, access_modes_text, phase_cell, storage_class_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.containers import canonical_amounts
 from kubesim.api.kinds.parts.copy_on_write import (
@@ -82,13 +82,9 @@ def _spec_errors(spec: Object) -> list[FieldError]:
         errs.append(field.forbidden("spec.persistentVolumeReclaimPolicy", "may not be 'recycle' for a hostPath mount of '/'"))
     errs += optional_field_errors(spec, "spec", "storageClassName", names.check_dns_subdomain)
     errs += enum_field_errors(spec, "spec", "volumeMode", ("Block", "Filesystem"))
-    attributes_class = spec.get("volumeAttributesClassName")
-    if attributes_class is None:
+    if spec.get("volumeAttributesClassName") is None:
         return errs
-    if attributes_class:
-        errs += syntax_errors(attributes_class, "spec.volumeAttributesClassName", names.check_dns_subdomain)
-    else:
-        errs.append(field.required("spec.volumeAttributesClassName", "an empty string is disallowed"))
+    errs += required_field_errors(spec, "spec", "volumeAttributesClassName", names.check_dns_subdomain, "an empty string is disallowed")
     if spec.get("csi") is None:
         errs.append(field.required("spec.csi", "has to be specified when using volumeAttributesClassName"))
     return errs
@@ -123,16 +119,12 @@ def _prepare_status(new: Object, old: Object) -> Object:
     return prepared
 
 
-def _phase_cell(volume: Object, now_ns: int) -> str:
-    return "Terminating" if volume["metadata"].get("deletionTimestamp") else (get_in(volume, "status", "phase") or "")
-
-
 def _claim_cell(volume: Object, now_ns: int) -> str:
     reference = get_in(volume, "spec", "claimRef")
     return f"{reference.get('namespace', '')}/{reference.get('name', '')}" if reference else ""
 
 
-KIND = Kind(
+STRATEGY = Strategy(
     # Upstream validates twice, and so reports some errors twice.
     update_error_order=(
         ErrorGroup.INVALID_METADATA,
@@ -142,12 +134,6 @@ KIND = Kind(
         ErrorGroup.CHANGED_METADATA,
         ErrorGroup.CHANGED_FIELDS,
     ),
-    kind="PersistentVolume",
-    plural="persistentvolumes",
-    namespaced=False,
-    short_names=("pv",),
-    schema="io.k8s.api.core.v1.PersistentVolume",
-    subresources=("status",),
     default=on_spec(_default_spec),
     prepare_create=_prepare_create,
     prepare_update=keep_status,
@@ -157,16 +143,16 @@ KIND = Kind(
     validate_status=metadata_update_errors,
     columns=(
         NAME,
-        Column("Capacity", "string", field_cell("spec", "capacity", "storage", missing="0")),
-        Column("Access Modes", "string", lambda volume, now_ns: access_modes_text(get_in(volume, "spec", "accessModes") or ())),
-        Column("Reclaim Policy", "string", field_cell("spec", "persistentVolumeReclaimPolicy")),
-        Column("Status", "string", _phase_cell),
-        Column("Claim", "string", _claim_cell),
-        Column("StorageClass", "string", storage_class_cell),
-        Column("VolumeAttributesClass", "string", field_cell("spec", "volumeAttributesClassName", missing="<unset>")),
-        Column("Reason", "string", field_cell("status", "reason")),
+        Column("Capacity", field_cell("spec", "capacity", "storage", missing="0")),
+        Column("Access Modes", lambda volume, now_ns: access_modes_text(get_in(volume, "spec", "accessModes") or ())),
+        Column("Reclaim Policy", field_cell("spec", "persistentVolumeReclaimPolicy")),
+        Column("Status", phase_cell),
+        Column("Claim", _claim_cell),
+        Column("StorageClass", storage_class_cell),
+        Column("VolumeAttributesClass", field_cell("spec", "volumeAttributesClassName", missing="<unset>")),
+        Column("Reason", field_cell("status", "reason")),
         AGE,
-        Column("VolumeMode", "string", field_cell("spec", "volumeMode", missing="<unset>"), priority=1),
+        Column("VolumeMode", field_cell("spec", "volumeMode", missing="<unset>"), priority=1),
     ),
     has_generation=False,
 )

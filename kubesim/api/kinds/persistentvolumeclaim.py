@@ -1,4 +1,4 @@
-"""The PersistentVolumeClaim kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The PersistentVolumeClaim kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/registry/core/persistentvolumeclaim/strategy.go, ValidatePersistentVolumeClaim.
 """
@@ -8,15 +8,22 @@ from collections.abc import Sequence
 from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import CLAIM_SPEC, diff
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, Strategy
 from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.checks import syntax_errors
-from kubesim.api.kinds.parts.claim import CLASS_ANNOTATION, access_modes_text, claim_spec_errors, default_claim, storage_class_cell
+from kubesim.api.kinds.parts.claim import (
+    CLASS_ANNOTATION,
+    access_modes_text,
+    claim_spec_errors,
+    default_claim,
+    phase_cell,
+    storage_class_cell,
+)
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.containers import canonical_amounts
-from kubesim.api.kinds.parts.copy_on_write import get_in, keep_status, map_field, status_update_with_default_phase, without_key
+from kubesim.api.kinds.parts.copy_on_write import get_in, keep_status, map_field, status_update_with_default_phase
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
-from kubesim.api.meta import annotations_of, is_terminating
+from kubesim.api.meta import annotations_of, without_keys
 from kubesim.types import Object
 
 _SUPPORTED_DATA_SOURCES = (("", "PersistentVolumeClaim"), ("snapshot.storage.k8s.io", "VolumeSnapshot"))
@@ -58,7 +65,7 @@ def _sync_data_sources(claim: Object, old_spec: Object) -> Object:
         reference = source
     elif source is None and reference is not None and not reference.get("namespace"):
         source = reference
-    other_fields = without_key(without_key(spec, "dataSource"), "dataSourceRef")
+    other_fields = without_keys(spec, "dataSource", "dataSourceRef")
     data_sources = {name: value for name, value in (("dataSource", source), ("dataSourceRef", reference)) if value is not None}
     return {**claim, "spec": {**other_fields, **data_sources}}
 
@@ -117,10 +124,6 @@ def _shrink_errors(new_spec: Object, old_spec: Object, capacity: str | None) -> 
     return [field.forbidden("spec.resources.requests.storage", "field can not be less than status.capacity")]
 
 
-def _phase_cell(claim: Object, now_ns: int) -> str:
-    return "Terminating" if is_terminating(claim) else get_in(claim, "status", "phase") or ""
-
-
 def _capacity_cell(claim: Object, now_ns: int) -> str:
     if not get_in(claim, "spec", "volumeName"):
         return ""
@@ -156,12 +159,7 @@ def _resource_key_errors(name: str, path: str) -> list[FieldError]:
     return errs or ([field.not_supported(path, name, ("storage",))] if is_native and name != "storage" else [])
 
 
-KIND = Kind(
-    kind="PersistentVolumeClaim",
-    plural="persistentvolumeclaims",
-    short_names=("pvc",),
-    schema="io.k8s.api.core.v1.PersistentVolumeClaim",
-    subresources=("status",),
+STRATEGY = Strategy(
     default=default_claim,
     prepare_create=_prepare_create,
     prepare_update=_prepare_update,
@@ -171,14 +169,14 @@ KIND = Kind(
     validate_status=_validate_status,
     columns=(
         NAME,
-        Column("Status", "string", _phase_cell),
-        Column("Volume", "string", field_cell("spec", "volumeName")),
-        Column("Capacity", "string", _capacity_cell),
-        Column("Access Modes", "string", _modes_cell),
-        Column("StorageClass", "string", storage_class_cell),
-        Column("VolumeAttributesClass", "string", field_cell("spec", "volumeAttributesClassName", missing="<unset>")),
+        Column("Status", phase_cell),
+        Column("Volume", field_cell("spec", "volumeName")),
+        Column("Capacity", _capacity_cell),
+        Column("Access Modes", _modes_cell),
+        Column("StorageClass", storage_class_cell),
+        Column("VolumeAttributesClass", field_cell("spec", "volumeAttributesClassName", missing="<unset>")),
         AGE,
-        Column("VolumeMode", "string", field_cell("spec", "volumeMode", missing="<unset>"), priority=1),
+        Column("VolumeMode", field_cell("spec", "volumeMode", missing="<unset>"), priority=1),
     ),
     has_generation=False,
 )

@@ -1,4 +1,4 @@
-"""The Pod kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The Pod kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 A new Pod is Pending and has its QoS class. The spec is mostly immutable, and deletion is graceful.
 
@@ -15,7 +15,7 @@ from functools import partial
 from kubesim._core.api.revised import fields_to_validate
 from kubesim.api import field, names, resources
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import ErrorGroup, Kind
+from kubesim.api.kinds.contract import METADATA_FIRST, Strategy
 from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.copy_on_write import (
     Transform,
@@ -187,14 +187,8 @@ def _validate_create(pod: Object) -> Sequence[FieldError]:
     return errs
 
 
-KIND = Kind(
-    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
-    kind="Pod",
-    plural="pods",
-    short_names=("po",),
-    categories=("all",),
-    schema="io.k8s.api.core.v1.Pod",
-    subresources=("attach", "binding", "ephemeralcontainers", "eviction", "exec", "log", "portforward", "proxy", "resize", "status"),
+STRATEGY = Strategy(
+    update_error_order=METADATA_FIRST,
     default=_default,
     prepare_create=_prepare_create,
     prepare_update=keep_status,
@@ -233,12 +227,12 @@ def _prepare_update_with_pod_resources(new: Object, old: Object) -> Object:
     return keep_status(new, old)
 
 
-def kind_in(release: Release) -> Kind:
-    """Return the kind as a release has it."""
+def strategy_in(release: Release) -> Strategy:
+    """Return the strategy of a release."""
     if not release.has("PodLevelResourcesFixDefaulting"):
-        return KIND
+        return STRATEGY
     return replace(
-        KIND,
+        STRATEGY,
         default=partial(_default, default_spec=default_before_admission),
         prepare_create=lambda pod: _prepare_create(_with_pod_resources(pod)),
         prepare_update=_prepare_update_with_pod_resources,

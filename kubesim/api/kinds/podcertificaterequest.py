@@ -1,4 +1,4 @@
-"""The PodCertificateRequest kind. It is only stored, and its keys are not parsed. The kind registry loads ``KIND`` from here.
+"""The PodCertificateRequest kind. It is only stored, and its keys are not parsed. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/apis/certificates/validation/validation.go.
 """
@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Kind
+from kubesim.api.kinds.contract import Strategy
 from kubesim.api.kinds.parts.checks import missing_fields_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import NAME_AND_AGE
 from kubesim.api.kinds.parts.condition_list import status_conditions_errors
@@ -37,12 +37,7 @@ def _validate(request: Object) -> Sequence[FieldError]:
     return errs + lifetime_errors(spec, "spec")
 
 
-KIND = Kind(
-    group="certificates.k8s.io",
-    kind="PodCertificateRequest",
-    plural="podcertificaterequests",
-    schema="io.k8s.api.certificates.v1.PodCertificateRequest",
-    subresources=("status",),
+STRATEGY = Strategy(
     default=lambda request: map_spec(request, lambda spec: with_defaults(spec, _DEFAULTS)),
     prepare_create=without_status,
     prepare_update=keep_status,

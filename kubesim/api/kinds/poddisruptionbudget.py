@@ -1,4 +1,4 @@
-"""The PodDisruptionBudget kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The PodDisruptionBudget kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/registry/policy/poddisruptionbudget/strategy.go, ValidatePodDisruptionBudgetSpec.
 """
@@ -8,7 +8,7 @@ from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Strategy
 from kubesim.api.kinds.parts.cells import count_cell
 from kubesim.api.kinds.parts.checks import enum_field_errors, negative_fields_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
@@ -57,15 +57,9 @@ def _int_or_percent_cell(name: str) -> Any:
     return cell
 
 
-KIND = Kind(
+STRATEGY = Strategy(
     # The groups of errors that upstream reports for an invalid update.
     update_error_order=(ErrorGroup.INVALID_FIELDS,),
-    group="policy",
-    kind="PodDisruptionBudget",
-    plural="poddisruptionbudgets",
-    short_names=("pdb",),
-    schema="io.k8s.api.policy.v1.PodDisruptionBudget",
-    subresources=("status",),
     default=lambda budget: with_defaults(budget, {"spec": {}}),
     prepare_create=initial_status(dict.fromkeys(_STATUS_COUNT_FIELDS, 0)),
     prepare_update=keep_status,
@@ -75,9 +69,9 @@ KIND = Kind(
     allow_unconditional_update=False,
     columns=(
         NAME,
-        Column("Min Available", "string", _int_or_percent_cell("minAvailable")),
-        Column("Max Unavailable", "string", _int_or_percent_cell("maxUnavailable")),
-        Column("Allowed Disruptions", "integer", count_cell("status", "disruptionsAllowed")),
+        Column("Min Available", _int_or_percent_cell("minAvailable")),
+        Column("Max Unavailable", _int_or_percent_cell("maxUnavailable")),
+        Column("Allowed Disruptions", count_cell("status", "disruptionsAllowed"), "integer"),
         AGE,
     ),
 )

@@ -1,4 +1,5 @@
-"""The PodGroup kind: its validation and ``kubectl get`` columns. ``KIND`` is v1alpha2, and ``kind_in`` gives v1beta1 where that is served.
+"""The PodGroup kind: its validation and ``kubectl get`` columns. ``STRATEGY`` is v1alpha2, and ``strategy_in`` gives v1beta1 where that is
+served.
 
 A PodGroup is a set of Pods that are scheduled together, with a minimum count for gang scheduling.
 
@@ -10,7 +11,7 @@ from dataclasses import replace
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Kind
+from kubesim.api.kinds.contract import Strategy
 from kubesim.api.kinds.parts.columns import NAME_AND_AGE
 from kubesim.api.kinds.parts.copy_on_write import (
     get_in,
@@ -75,14 +76,7 @@ def to_beta(obj: Object) -> Object:
     return obj | {"apiVersion": "scheduling.k8s.io/v1beta1", "spec": spec}
 
 
-KIND = Kind(
-    group="scheduling.k8s.io",
-    version="v1alpha2",
-    kind="PodGroup",
-    plural="podgroups",
-    namespaced=True,
-    schema="io.k8s.api.scheduling.v1alpha2.PodGroup",
-    subresources=("status",),
+STRATEGY = Strategy(
     prepare_create=without_status,
     prepare_update=keep_status,
     prepare_status=keep_all_but_status,
@@ -92,14 +86,12 @@ KIND = Kind(
 )
 
 
-def kind_in(release: Release) -> Kind:
-    """Return the kind in the API version that a release serves."""
+def strategy_in(release: Release) -> Strategy:
+    """Return the strategy of the API version that a release serves."""
     if not release.has("WorkloadsV1beta1"):
-        return KIND
+        return STRATEGY
     return replace(
-        KIND,
-        version="v1beta1",
-        schema="io.k8s.api.scheduling.v1beta1.PodGroup",
+        STRATEGY,
         default=_default_beta,
         validate=_validate_beta,
         validate_update=_validate_beta_update,

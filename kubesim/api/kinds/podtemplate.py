@@ -1,9 +1,10 @@
-"""The PodTemplate kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here."""
+"""The PodTemplate kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here."""
 
 from collections.abc import Sequence
 
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import WITHOUT_INVALID_METADATA, Column, Strategy
+from kubesim.api.kinds.parts.cells import container_columns
 from kubesim.api.kinds.parts.columns import NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, map_field
 from kubesim.api.kinds.parts.metadata import metadata_errors
@@ -21,21 +22,13 @@ def _validate(template: Object) -> Sequence[FieldError]:
     return metadata_errors(template) + pod_template_errors(template.get("template") or {}, "template")
 
 
-def _join_container_field(template: Object, name: str) -> str:
-    return ",".join(container.get(name, "") for container in get_in(template, "template", "spec", "containers") or ())
-
-
-KIND = Kind(
-    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
-    kind="PodTemplate",
-    plural="podtemplates",
-    schema="io.k8s.api.core.v1.PodTemplate",
+STRATEGY = Strategy(
+    update_error_order=WITHOUT_INVALID_METADATA,
     default=_default,
     validate=_validate,
     columns=(
         NAME,
-        Column("Containers", "string", lambda template, now_ns: _join_container_field(template, "name")),
-        Column("Images", "string", lambda template, now_ns: _join_container_field(template, "image")),
-        Column("Pod Labels", "string", lambda template, now_ns: labels_text(get_in(template, "template", "metadata", "labels"))),
+        *container_columns("template"),
+        Column("Pod Labels", lambda template, now_ns: labels_text(get_in(template, "template", "metadata", "labels"))),
     ),
 )

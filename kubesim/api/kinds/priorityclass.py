@@ -1,4 +1,4 @@
-"""The PriorityClass kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The PriorityClass kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 The value and the preemption policy of a PriorityClass are immutable.
 
@@ -9,16 +9,17 @@ from collections.abc import Sequence
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Strategy
+from kubesim.api.kinds.parts.cells import count_cell, field_cell
+from kubesim.api.kinds.parts.checks import enum_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import with_defaults
-from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
+from kubesim.api.kinds.parts.metadata import immutable_fields_errors, metadata_errors, metadata_update_errors
 from kubesim.types import Object
 
 USER_PRIORITY_MAX = 1_000_000_000
 SYSTEM_PREFIX = "system-"
 SYSTEM_CLASSES = {"system-node-critical": 2_000_001_000, "system-cluster-critical": 2_000_000_000}
-_POLICIES = ("Never", "PreemptLowerPriority")
 
 
 def _default(priority_class: Object) -> Object:
@@ -36,10 +37,7 @@ def _validate(priority_class: Object) -> Sequence[FieldError]:
     elif value > USER_PRIORITY_MAX:
         detail = f"maximum allowed value of a user defined priority is {USER_PRIORITY_MAX}"
         errs.append(field.forbidden("value", detail))
-    policy = priority_class.get("preemptionPolicy")
-    if policy is not None and policy not in _POLICIES:
-        errs.append(field.not_supported("preemptionPolicy", policy, ("PreemptLowerPriority", "Never")))
-    return errs
+    return errs + enum_errors(priority_class.get("preemptionPolicy"), "preemptionPolicy", ("PreemptLowerPriority", "Never"))
 
 
 def _system_problem(name: str, value: int, is_default: bool) -> str:
@@ -56,27 +54,19 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     errs = metadata_update_errors(new, old)
     if new.get("value", 0) != old.get("value", 0):
         errs.append(field.forbidden("value", "may not be changed in an update."))
-    if new.get("preemptionPolicy") != old.get("preemptionPolicy"):
-        errs.append(field.invalid("preemptionPolicy", new.get("preemptionPolicy"), "field is immutable"))
-    return errs
+    return errs + immutable_fields_errors(new, old, "preemptionPolicy")
 
 
-KIND = Kind(
+STRATEGY = Strategy(
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS),
-    group="scheduling.k8s.io",
-    kind="PriorityClass",
-    plural="priorityclasses",
-    namespaced=False,
-    short_names=("pc",),
-    schema="io.k8s.api.scheduling.v1.PriorityClass",
     default=_default,
     validate=_validate,
     validate_update=_validate_update,
     columns=(
         NAME,
-        Column("Value", "integer", lambda priority_class, now_ns: priority_class.get("value", 0)),
-        Column("Global-Default", "boolean", lambda priority_class, now_ns: bool(priority_class.get("globalDefault"))),
+        Column("Value", count_cell("value"), "integer"),
+        Column("Global-Default", lambda priority_class, now_ns: bool(priority_class.get("globalDefault")), "boolean"),
         AGE,
-        Column("PreemptionPolicy", "string", lambda priority_class, now_ns: priority_class.get("preemptionPolicy", "")),
+        Column("PreemptionPolicy", field_cell("preemptionPolicy")),
     ),
 )

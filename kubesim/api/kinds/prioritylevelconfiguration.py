@@ -1,4 +1,5 @@
-"""The PriorityLevelConfiguration kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The PriorityLevelConfiguration kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from
+here.
 
 Upstream: pkg/apis/flowcontrol/validation/validation.go, pkg/apis/flowcontrol/v1/defaults.go.
 """
@@ -9,7 +10,7 @@ from collections.abc import Sequence
 from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import as_struct
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import WITHOUT_CHANGED_METADATA, Column, Strategy
 from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import (
@@ -129,14 +130,8 @@ def _limit_response_errors(response: Object, path: str) -> list[FieldError]:
     return errs
 
 
-KIND = Kind(
-    update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
-    group="flowcontrol.apiserver.k8s.io",
-    kind="PriorityLevelConfiguration",
-    plural="prioritylevelconfigurations",
-    namespaced=False,
-    schema="io.k8s.api.flowcontrol.v1.PriorityLevelConfiguration",
-    subresources=("status",),
+STRATEGY = Strategy(
+    update_error_order=WITHOUT_CHANGED_METADATA,
     default=_default,
     prepare_create=without_status,
     prepare_update=keep_status,
@@ -146,13 +141,11 @@ KIND = Kind(
     validate_status=condition_type_errors,
     columns=(
         NAME,
-        Column("Type", "string", field_cell("spec", "type")),
-        Column("NominalConcurrencyShares", "string", field_cell("spec", "limited", "nominalConcurrencyShares", missing="<none>")),
-        Column("Queues", "string", field_cell("spec", "limited", "limitResponse", "queuing", "queues", missing="<none>")),
-        Column("HandSize", "string", field_cell("spec", "limited", "limitResponse", "queuing", "handSize", missing="<none>")),
-        Column(
-            "QueueLengthLimit", "string", field_cell("spec", "limited", "limitResponse", "queuing", "queueLengthLimit", missing="<none>")
-        ),
+        Column("Type", field_cell("spec", "type")),
+        Column("NominalConcurrencyShares", field_cell("spec", "limited", "nominalConcurrencyShares", missing="<none>")),
+        Column("Queues", field_cell("spec", "limited", "limitResponse", "queuing", "queues", missing="<none>")),
+        Column("HandSize", field_cell("spec", "limited", "limitResponse", "queuing", "handSize", missing="<none>")),
+        Column("QueueLengthLimit", field_cell("spec", "limited", "limitResponse", "queuing", "queueLengthLimit", missing="<none>")),
         AGE,
     ),
 )

@@ -1,7 +1,7 @@
 """The registry of kinds.
 
-A module in ``kinds`` is named after its kind, defines ``KIND``, and is imported when that kind is first used. ``KIND`` is as in the default
-release; ``by_release.py`` has the kinds of the others.
+The names of a built-in kind come from the discovery data in ``api/data``. Its behaviour is the ``STRATEGY`` of the module in ``kinds`` that
+is named after it, which is imported when it is first needed. That is the default release; ``by_release.py`` has the kinds of the others.
 """
 
 from collections.abc import Iterable, Iterator
@@ -10,12 +10,14 @@ from importlib import import_module
 from typing import Any
 
 from kubesim.api import data
-from kubesim.api.kinds.contract import Kind
+from kubesim.api.kinds.contract import Kind, Strategy
 from kubesim.api.release import DEFAULT_RELEASE, Release
 from kubesim.types import Object
 
 # These kinds are not registered, because they only present objects that are stored under another version or group.
 _ALIASES = frozenset((("events.k8s.io", "v1", "Event"), ("autoscaling", "v1", "HorizontalPodAutoscaler")))
+# Where the definitions of the kinds that are not in k8s.io/api are.
+_SCHEMA_PREFIXES = {"APIService": "io.k8s.kube-aggregator.pkg.apis", "CustomResourceDefinition": "io.k8s.apiextensions-apiserver.pkg.apis"}
 
 
 class KindRegistry:
@@ -104,35 +106,51 @@ def _is_met(need: str, release: Release) -> bool:
     return release.allows(need)
 
 
-class _DeferredKind(Kind):  # noqa: PLW1641 - no Kind is hashable
-    """A kind that has only its names. When another field is read, it takes all from its module and becomes a plain ``Kind``."""
+class DeferredKind(Kind):  # noqa: PLW1641 - no Kind is hashable
+    """A kind that has only its discovery data. When a field of its strategy is read, it loads that and becomes a plain ``Kind``."""
 
     __slots__ = ()
 
-    def __init__(self, row: dict[str, Any]) -> None:
+    def __init__(self, row: Object) -> None:
+        prefix = _SCHEMA_PREFIXES.get(row["kind"], "io.k8s.api")
+        package = row["group"].partition(".")[0] or "core"
         known = {name: row[name] for name in ("group", "version", "kind", "plural", "singular", "namespaced")}
-        known |= {"short_names": tuple(row.get("shortNames", ())), "is_custom": False}
+        known |= {
+            "short_names": tuple(row.get("shortNames", ())),
+            "categories": tuple(row.get("categories", ())),
+            "subresources": tuple(row.get("subresources", ())),
+            "schema": f"{prefix}.{package}.{row['version']}.{row['kind']}",
+            "is_custom": False,
+            "scale": None,
+            "schema_owner": None,
+        }
         for name, value in known.items():
             object.__setattr__(self, name, value)
         self.__post_init__()
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(_DeferredKind.load(self), name)
+        return getattr(DeferredKind.load(self), name)
 
     def __eq__(self, other: object) -> bool:
-        return _DeferredKind.load(self) == other
+        return DeferredKind.load(self) == other
 
-    def load(self) -> Kind:
-        """Import the module, and return this kind."""
-        defined = import_module(f"kubesim.api.kinds.{self.kind.lower()}").KIND
-        for each in fields(Kind):
-            object.__setattr__(self, each.name, getattr(defined, each.name))
+    def load(self, release: Release | None = None) -> Kind:
+        """Import the module, and return this kind with its ``STRATEGY``, or with its ``strategy_in(release)`` if a release is given."""
+        module = import_module(f"kubesim.api.kinds.{self.kind.lower()}")
+        strategy = module.STRATEGY if release is None else module.strategy_in(release)
+        for each in fields(Strategy):
+            object.__setattr__(self, each.name, getattr(strategy, each.name))
         object.__setattr__(self, "__class__", Kind)
         return self
 
 
-def built_in_kinds(release: Release) -> list[Kind]:
+def built_in_kind(version: str, kind: str) -> Kind:
+    """Return a kind in one of its API versions, whichever release serves that."""
+    return next(DeferredKind(row) for row in data.load("resources") if (row["version"], row["kind"]) == (version, kind))
+
+
+def built_in_kinds(release: Release) -> list[DeferredKind]:
     """Return the kinds that a release stores, each as its module defines it."""
     rows = [row for row in served_resources(release) if (row["group"], row["version"], row["kind"]) not in _ALIASES]
     stored = [row for row in rows if "get" in row["verbs"] and "create" in row["verbs"]]
-    return [_DeferredKind(row) for row in sorted(stored, key=lambda row: row["kind"].lower())]
+    return [DeferredKind(row) for row in sorted(stored, key=lambda row: row["kind"].lower())]

@@ -1,4 +1,4 @@
-"""The ReplicaSet kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The ReplicaSet kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/registry/apps/replicaset/strategy.go, ValidateReplicaSet in pkg/apis/apps/validation.
 """
@@ -6,8 +6,8 @@ Upstream: pkg/registry/apps/replicaset/strategy.go, ValidateReplicaSet in pkg/ap
 from collections.abc import Sequence
 
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
-from kubesim.api.kinds.parts.cells import REPLICA_COLUMNS, TEMPLATE_COLUMNS, selector_cell
+from kubesim.api.kinds.contract import WITHOUT_INVALID_METADATA, Strategy
+from kubesim.api.kinds.parts.cells import REPLICA_COLUMNS, SELECTOR_COLUMN, TEMPLATE_COLUMNS
 from kubesim.api.kinds.parts.checks import negative_fields_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import (
@@ -38,15 +38,8 @@ def _validate(replica_set: Object) -> Sequence[FieldError]:
     return metadata_errors(replica_set) + _spec_errors(replica_set["spec"])
 
 
-KIND = Kind(
-    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
-    group="apps",
-    kind="ReplicaSet",
-    plural="replicasets",
-    short_names=("rs",),
-    categories=("all",),
-    schema="io.k8s.api.apps.v1.ReplicaSet",
-    subresources=("scale", "status"),
+STRATEGY = Strategy(
+    update_error_order=WITHOUT_INVALID_METADATA,
     default=on_spec(_default_spec),
     prepare_create=initial_status({"replicas": 0}),
     prepare_update=keep_status,
@@ -59,6 +52,6 @@ KIND = Kind(
         *REPLICA_COLUMNS,
         AGE,
         *TEMPLATE_COLUMNS,
-        Column("Selector", "string", selector_cell("spec", "selector"), priority=1),
+        SELECTOR_COLUMN,
     ),
 )

@@ -1,4 +1,4 @@
-"""The ReplicationController kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The ReplicationController kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 ReplicationController is the predecessor of ReplicaSet, and its selector is a simple map of labels.
 
@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Strategy
 from kubesim.api.kinds.parts.cells import REPLICA_COLUMNS, TEMPLATE_COLUMNS
 from kubesim.api.kinds.parts.checks import negative_fields_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
@@ -26,6 +26,7 @@ from kubesim.api.kinds.parts.metadata import metadata_errors
 from kubesim.api.kinds.parts.pod_spec import default_template
 from kubesim.api.kinds.parts.table import labels_text
 from kubesim.api.kinds.parts.workload import pod_template_errors, replica_status_errors, restart_policy_errors
+from kubesim.api.meta import with_metadata
 from kubesim.types import Object
 
 
@@ -38,7 +39,7 @@ def _default(controller: Object) -> Object:
     if not defaulted["spec"].get("selector"):
         defaulted = {**defaulted, "spec": {**defaulted["spec"], "selector": labels}}
     if not defaulted["metadata"].get("labels"):
-        defaulted = {**defaulted, "metadata": {**defaulted["metadata"], "labels": labels}}
+        defaulted = with_metadata(defaulted, labels=labels)
     return defaulted
 
 
@@ -57,15 +58,9 @@ def _validate(controller: Object) -> Sequence[FieldError]:
     return errs + pod_template_errors(template, "spec.template") + restart_policy_errors(template, "spec.template")
 
 
-KIND = Kind(
+STRATEGY = Strategy(
     # Upstream validates twice, and so reports some errors twice.
     update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS),
-    kind="ReplicationController",
-    plural="replicationcontrollers",
-    short_names=("rc",),
-    categories=("all",),
-    schema="io.k8s.api.core.v1.ReplicationController",
-    subresources=("scale", "status"),
     default=_default,
     prepare_create=initial_status({"replicas": 0}),
     prepare_update=keep_status,
@@ -77,7 +72,7 @@ KIND = Kind(
         *REPLICA_COLUMNS,
         AGE,
         *TEMPLATE_COLUMNS,
-        Column("Selector", "string", lambda controller, now_ns: labels_text(get_in(controller, "spec", "selector")), priority=1),
+        Column("Selector", lambda controller, now_ns: labels_text(get_in(controller, "spec", "selector")), priority=1),
     ),
     selectable_fields={"status.replicas": lambda controller: str(get_in(controller, "status", "replicas") or 0)},
 )

@@ -1,18 +1,18 @@
-"""The ResourceClaimTemplate kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The ResourceClaimTemplate kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/apis/resource/validation/validation.go.
 """
 
 from collections.abc import Sequence
 
-from kubesim.api import errors
+from kubesim.api import field
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import ErrorGroup, Kind
+from kubesim.api.kinds.contract import ErrorGroup, Strategy
 from kubesim.api.kinds.parts.claim import claim_metadata_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, map_field
 from kubesim.api.kinds.parts.devices import CLAIM_SPEC_LAYOUT, default_spec, spec_errors
-from kubesim.api.kinds.parts.go_struct import go_struct_json
+from kubesim.api.kinds.parts.go_struct import go_values
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, metadata_errors, metadata_update_errors
 from kubesim.types import Object
 
@@ -26,17 +26,13 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     errs = metadata_update_errors(new, old)
     if new.get("spec") != old.get("spec"):
         # Upstream's message prints the claim spec as a Go struct.
-        error_value = go_struct_json(get_in(new, "spec", "spec") or {}, CLAIM_SPEC_LAYOUT)
-        errs.append(FieldError("spec", errors.INVALID, f"Invalid value: {error_value}: {IMMUTABLE}"))
+        error_value = go_values(get_in(new, "spec", "spec") or {}, CLAIM_SPEC_LAYOUT)
+        errs.append(field.invalid("spec", error_value, IMMUTABLE))
     return errs
 
 
-KIND = Kind(
+STRATEGY = Strategy(
     update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS),
-    group="resource.k8s.io",
-    kind="ResourceClaimTemplate",
-    plural="resourceclaimtemplates",
-    schema="io.k8s.api.resource.v1.ResourceClaimTemplate",
     default=lambda template: map_field(template, "spec", lambda spec: map_field(spec, "spec", default_spec)),
     validate=_validate,
     validate_update=_validate_update,

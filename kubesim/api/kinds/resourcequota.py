@@ -1,4 +1,4 @@
-"""The ResourceQuota kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The ResourceQuota kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/registry/core/resourcequota/strategy.go, ValidateResourceQuota.
 """
@@ -9,7 +9,7 @@ from typing import Any
 from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import as_struct
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import WITHOUT_INVALID_METADATA, Column, Strategy
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.containers import canonical_amounts
 from kubesim.api.kinds.parts.copy_on_write import empty_status, get_in, keep_all_but_status, keep_status, map_field, map_spec
@@ -142,13 +142,8 @@ def _usage_cell(limits: bool) -> Any:
     return cell
 
 
-KIND = Kind(
-    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
-    kind="ResourceQuota",
-    plural="resourcequotas",
-    short_names=("quota",),
-    schema="io.k8s.api.core.v1.ResourceQuota",
-    subresources=("status",),
+STRATEGY = Strategy(
+    update_error_order=WITHOUT_INVALID_METADATA,
     default=_default,
     prepare_create=empty_status,
     prepare_update=keep_status,
@@ -156,6 +151,6 @@ KIND = Kind(
     validate=_validate,
     validate_update=_validate_update,
     validate_status=_validate_status,
-    columns=(NAME, Column("Request", "string", _usage_cell(limits=False)), Column("Limit", "string", _usage_cell(limits=True)), AGE),
+    columns=(NAME, Column("Request", _usage_cell(limits=False)), Column("Limit", _usage_cell(limits=True)), AGE),
     has_generation=False,
 )

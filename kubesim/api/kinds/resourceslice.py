@@ -1,4 +1,4 @@
-"""The ResourceSlice kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The ResourceSlice kind: its validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/apis/resource/validation/validation.go.
 """
@@ -9,18 +9,19 @@ from collections.abc import Sequence
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import as_struct
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import WITHOUT_INVALID_METADATA, Column, Strategy
 from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.checks import (
     driver_name_errors,
+    duplicate_key_errors,
     enum_field_errors,
     required_field_errors,
     syntax_errors,
 )
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.copy_on_write import get_in, text_at
-from kubesim.api.kinds.parts.device_rules import EFFECTS, duplicate_key_errors, list_item_errors, qualified_name_errors
-from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
+from kubesim.api.kinds.parts.copy_on_write import text_at
+from kubesim.api.kinds.parts.device_rules import EFFECTS, list_item_errors, pool_name_errors, qualified_name_errors
+from kubesim.api.kinds.parts.metadata import metadata_errors, update_with_immutable
 from kubesim.api.kinds.parts.placement_validation import node_selector_errors
 from kubesim.types import Object
 
@@ -51,13 +52,6 @@ def _validate(slice_: Object) -> Sequence[FieldError]:
     size_max = DEVICES_MAX // 2 if has_taints_or_counters else DEVICES_MAX
     errs += list_item_errors(devices, "spec.devices", _device_errors, size_max)
     return errs + duplicate_key_errors([device.get("name", "") for device in devices], "spec.devices")
-
-
-def pool_name_errors(name: str | None, path: str) -> list[FieldError]:
-    """Validate the name of a pool: DNS subdomains with slashes between them."""
-    if not name:
-        return [field.required(path)]
-    return [error for segment in name.split("/") for error in syntax_errors(segment, path, names.check_dns_subdomain)]
 
 
 def _node_selection_errors(spec: Object) -> list[FieldError]:
@@ -117,28 +111,15 @@ def taint_errors(taint: Object, path: str) -> list[FieldError]:
     return errs + enum_field_errors(taint, path, "effect", EFFECTS, is_required=True)
 
 
-def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    errs = metadata_update_errors(new, old)
-    for path in (("driver",), ("pool", "name"), ("nodeName",)):
-        after, before = get_in(new, "spec", *path), get_in(old, "spec", *path)
-        errs += immutable_errors(after, before, ".".join(("spec", *path)))
-    return errs
-
-
-KIND = Kind(
-    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
-    group="resource.k8s.io",
-    kind="ResourceSlice",
-    plural="resourceslices",
-    namespaced=False,
-    schema="io.k8s.api.resource.v1.ResourceSlice",
+STRATEGY = Strategy(
+    update_error_order=WITHOUT_INVALID_METADATA,
     validate=_validate,
-    validate_update=_validate_update,
+    validate_update=update_with_immutable("spec.driver", "spec.pool.name", "spec.nodeName"),
     columns=(
         NAME,
-        Column("Node", "string", field_cell("spec", "nodeName")),
-        Column("Driver", "string", field_cell("spec", "driver")),
-        Column("Pool", "string", field_cell("spec", "pool", "name")),
+        Column("Node", field_cell("spec", "nodeName")),
+        Column("Driver", field_cell("spec", "driver")),
+        Column("Pool", field_cell("spec", "pool", "name")),
         AGE,
     ),
     selectable_fields={

@@ -1,18 +1,13 @@
-"""The Role kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The Role kind: its validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/registry/rbac/role/strategy.go.
 """
 
-from kubesim.api.kinds.contract import Kind
+from kubesim.api.kinds.contract import Strategy
 from kubesim.api.kinds.parts.columns import NAME_AND_AGE
-from kubesim.api.kinds.parts.rbac import GROUP, role_errors
+from kubesim.api.kinds.parts.rbac import role_errors
 
-KIND = Kind(
-    group=GROUP,
-    kind="Role",
-    plural="roles",
-    namespaced=True,
-    schema="io.k8s.api.rbac.v1.Role",
+STRATEGY = Strategy(
     validate=lambda role: role_errors(role, namespaced=True),
     columns=NAME_AND_AGE,
     has_generation=False,

@@ -1,15 +1,15 @@
-"""The RuntimeClass kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The RuntimeClass kind: its validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/apis/node/validation/validation.go.
 """
 
 from collections.abc import Sequence
 
-from kubesim.api import field, names
+from kubesim.api import names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, Strategy
 from kubesim.api.kinds.parts.cells import field_cell
-from kubesim.api.kinds.parts.checks import syntax_errors
+from kubesim.api.kinds.parts.checks import duplicate_key_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, without_key
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
@@ -27,7 +27,7 @@ def _validate(runtime_class: Object) -> Sequence[FieldError]:
         tolerations = scheduling.get("tolerations") or ()
         errs += toleration_errors(tolerations, "scheduling.tolerations")
         keys = [without_key(each, "tolerationSeconds") for each in tolerations]
-        errs += [field.duplicate(f"scheduling.tolerations[{index}]", key) for index, key in enumerate(keys) if key in keys[:index]]
+        errs += duplicate_key_errors(keys, "scheduling.tolerations")
     return errs
 
 
@@ -35,15 +35,10 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     return [*metadata_update_errors(new, old), *immutable_errors(new.get("handler", ""), old.get("handler", ""), "handler")]
 
 
-KIND = Kind(
-    group="node.k8s.io",
-    kind="RuntimeClass",
-    plural="runtimeclasses",
-    namespaced=False,
-    schema="io.k8s.api.node.v1.RuntimeClass",
+STRATEGY = Strategy(
     validate=_validate,
     validate_update=_validate_update,
-    columns=(NAME, Column("Handler", "string", field_cell("handler")), AGE),
+    columns=(NAME, Column("Handler", field_cell("handler")), AGE),
     has_generation=False,
     allow_create_on_update=True,
     allow_unconditional_update=False,

@@ -1,4 +1,4 @@
-"""The Secret kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The Secret kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 On input, ``stringData`` is merged into ``data``.
 
@@ -10,11 +10,18 @@ from collections.abc import Sequence
 
 from kubesim.api import field, json_text, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import CHANGES_FIRST, Column, Strategy
+from kubesim.api.kinds.parts.cells import field_cell, length_cell
 from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.copy_on_write import with_defaults
-from kubesim.api.kinds.parts.metadata import immutable_data_errors, immutable_errors, metadata_errors, metadata_update_errors
+from kubesim.api.kinds.parts.copy_on_write import text_at, with_defaults
+from kubesim.api.kinds.parts.metadata import (
+    immutable_data_errors,
+    immutable_fields_errors,
+    metadata_errors,
+    metadata_update_errors,
+)
+from kubesim.api.meta import without_keys
 from kubesim.types import Object
 
 SIZE_MAX = 1024 * 1024
@@ -32,7 +39,7 @@ def _default(secret: Object) -> Object:
     if "stringData" not in defaulted:
         return defaulted
     encoded = {key: base64.b64encode(text.encode()).decode() for key, text in (defaulted["stringData"] or {}).items()}
-    without_string_data = {key: value for key, value in defaulted.items() if key != "stringData"}
+    without_string_data = without_keys(defaulted, "stringData")
     return {**without_string_data, "data": {**(defaulted.get("data") or {}), **encoded}} if encoded else without_string_data
 
 
@@ -68,31 +75,28 @@ def _docker_config_errors(data: Object, key: str) -> list[FieldError]:
         return [field.invalid(f"data[{key}]", "<secret contents redacted>", str(error))]
     if value is None or isinstance(value, dict):
         return []
-    json_type = {str: "string", bool: "bool", list: "array"}.get(type(value), "number")
+    json_type = field.json_kind(value)
     detail = f"json: cannot unmarshal {json_type} into Go value of type map[string]interface {{}}"
     return [field.invalid(f"data[{key}]", "<secret contents redacted>", detail)]
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     errs = metadata_update_errors(new, old)
-    errs += immutable_errors(new.get("type"), old.get("type"), "type")
+    errs += immutable_fields_errors(new, old, "type")
     return errs + immutable_data_errors(new, old, "data")
 
 
-KIND = Kind(
-    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
-    kind="Secret",
-    plural="secrets",
-    schema="io.k8s.api.core.v1.Secret",
+STRATEGY = Strategy(
+    update_error_order=CHANGES_FIRST,
     default=_default,
     validate=_validate,
     validate_update=_validate_update,
     columns=(
         NAME,
-        Column("Type", "string", lambda secret, now_ns: secret.get("type", "")),
-        Column("Data", "string", lambda secret, now_ns: len(secret.get("data") or {})),
+        Column("Type", field_cell("type")),
+        Column("Data", length_cell("data")),
         AGE,
     ),
-    selectable_fields={"type": lambda secret: secret.get("type", "")},
+    selectable_fields={"type": text_at("type")},
     has_generation=False,
 )

@@ -1,4 +1,4 @@
-"""The Service kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The Service kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 The apiserver allocates cluster IPs and node ports separately.
 
@@ -10,8 +10,8 @@ from dataclasses import replace
 
 from kubesim.api import names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
-from kubesim.api.kinds.parts.cells import load_balancer_addresses
+from kubesim.api.kinds.contract import Column, ErrorGroup, Strategy
+from kubesim.api.kinds.parts.cells import field_cell, load_balancer_addresses, text_cell
 from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import (
@@ -118,15 +118,9 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
     return [*metadata_update_errors(new, old), *service_status_errors(new)]
 
 
-KIND = Kind(
+STRATEGY = Strategy(
     # The groups of validation errors that a rejected update reports, in upstream's order.
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS, ErrorGroup.INVALID_FIELDS),
-    kind="Service",
-    plural="services",
-    short_names=("svc",),
-    categories=("all",),
-    schema="io.k8s.api.core.v1.Service",
-    subresources=("proxy", "status"),
     default=_default,
     prepare_create=_prepare_create,
     prepare_update=keep_status,
@@ -136,12 +130,12 @@ KIND = Kind(
     validate_status=_validate_status,
     columns=(
         NAME,
-        Column("Type", "string", lambda service, now_ns: service["spec"].get("type", "")),
-        Column("Cluster-IP", "string", lambda service, now_ns: service["spec"].get("clusterIP") or NONE),
-        Column("External-IP", "string", _external_ip_cell),
-        Column("Port(s)", "string", _ports_cell),
+        Column("Type", field_cell("spec", "type")),
+        Column("Cluster-IP", text_cell("spec", "clusterIP")),
+        Column("External-IP", _external_ip_cell),
+        Column("Port(s)", _ports_cell),
         AGE,
-        Column("Selector", "string", lambda service, now_ns: labels_text(service["spec"].get("selector")), priority=1),
+        Column("Selector", lambda service, now_ns: labels_text(service["spec"].get("selector")), priority=1),
     ),
     selectable_fields={"spec.clusterIP": text_at("spec", "clusterIP"), "spec.type": text_at("spec", "type")},
     has_generation=False,
@@ -154,7 +148,7 @@ def _old_name_errors(service: Object) -> Sequence[FieldError]:
     return syntax_errors(name, "metadata.name", names.check_dns_1035_label) if name[:1].isdigit() else ()
 
 
-def kind_in(release: Release) -> Kind:
-    """Return the kind as a release has it."""
-    kind = KIND if release.allows("RelaxedServiceNameValidation") else replace(KIND, validate_create=_old_name_errors)
-    return kind if release.has("StrictIPCIDRValidation") else tolerating(kind, names.HOST_BITS_MESSAGE)
+def strategy_in(release: Release) -> Strategy:
+    """Return the strategy of a release."""
+    strategy = STRATEGY if release.allows("RelaxedServiceNameValidation") else replace(STRATEGY, validate_create=_old_name_errors)
+    return strategy if release.has("StrictIPCIDRValidation") else tolerating(strategy, names.HOST_BITS_MESSAGE)

@@ -1,4 +1,4 @@
-"""The ServiceCIDR kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The ServiceCIDR kind: its validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/apis/networking/validation/validation.go, pkg/registry/networking/servicecidr/strategy.go.
 """
@@ -8,7 +8,7 @@ from ipaddress import ip_network
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import Column, ErrorGroup, Strategy
 from kubesim.api.kinds.parts.checks import each_item_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status_and_reset_metadata, keep_status, without_status
@@ -60,20 +60,14 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     return errs
 
 
-KIND = Kind(
+STRATEGY = Strategy(
     update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS),
-    group="networking.k8s.io",
-    kind="ServiceCIDR",
-    plural="servicecidrs",
-    namespaced=False,
-    schema="io.k8s.api.networking.v1.ServiceCIDR",
-    subresources=("status",),
     prepare_create=without_status,
     prepare_update=keep_status,
     prepare_status=keep_all_but_status_and_reset_metadata,
     validate=_validate,
     validate_update=_validate_update,
     validate_status=metadata_update_errors,
-    columns=(NAME, Column("CIDRs", "string", lambda obj, now_ns: ",".join(get_in(obj, "spec", "cidrs") or ())), AGE),
+    columns=(NAME, Column("CIDRs", lambda obj, now_ns: ",".join(get_in(obj, "spec", "cidrs") or ())), AGE),
     has_generation=False,
 )

@@ -1,4 +1,4 @@
-"""The StatefulSet kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The StatefulSet kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/registry/apps/statefulset/strategy.go, ValidateStatefulSet in pkg/apis/apps/validation.
 """
@@ -10,8 +10,8 @@ from functools import partial
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import as_struct
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
-from kubesim.api.kinds.parts.cells import TEMPLATE_COLUMNS
+from kubesim.api.kinds.contract import WITHOUT_INVALID_METADATA, Strategy
+from kubesim.api.kinds.parts.cells import READY_COLUMN, TEMPLATE_COLUMNS
 from kubesim.api.kinds.parts.checks import enum_errors, negative_fields_errors, optional_field_errors
 from kubesim.api.kinds.parts.claim import claim_spec_errors, default_claim
 from kubesim.api.kinds.parts.columns import AGE, NAME
@@ -184,19 +184,8 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
     return errs + metadata_update_errors(new, old) + collision_count_errors(new, old)
 
 
-def _ready_cell(stateful_set: Object, now_ns: int) -> str:
-    return f"{get_in(stateful_set, 'status', 'readyReplicas') or 0}/{get_in(stateful_set, 'spec', 'replicas') or 0}"
-
-
-KIND = Kind(
-    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
-    group="apps",
-    kind="StatefulSet",
-    plural="statefulsets",
-    short_names=("sts",),
-    categories=("all",),
-    schema="io.k8s.api.apps.v1.StatefulSet",
-    subresources=("scale", "status"),
+STRATEGY = Strategy(
+    update_error_order=WITHOUT_INVALID_METADATA,
     default=_default,
     prepare_create=initial_status({"replicas": 0, "availableReplicas": 0}),
     prepare_update=keep_status,
@@ -205,7 +194,7 @@ KIND = Kind(
     validate_create=_validate_create,
     validate_update=_validate_update,
     validate_status=_validate_status,
-    columns=(NAME, Column("Ready", "string", _ready_cell), AGE, *TEMPLATE_COLUMNS),
+    columns=(NAME, READY_COLUMN, AGE, *TEMPLATE_COLUMNS),
 )
 
 
@@ -214,6 +203,6 @@ def _default_with_max_unavailable(stateful_set: Object) -> Object:
     return map_spec(_default(stateful_set), lambda spec: map_field(spec, "updateStrategy", add_default))
 
 
-def kind_in(release: Release) -> Kind:
-    """Return the kind as a release has it."""
-    return replace(KIND, default=_default_with_max_unavailable) if release.has("MaxUnavailableStatefulSet") else KIND
+def strategy_in(release: Release) -> Strategy:
+    """Return the strategy of a release."""
+    return replace(STRATEGY, default=_default_with_max_unavailable) if release.has("MaxUnavailableStatefulSet") else STRATEGY

@@ -1,4 +1,4 @@
-"""The StorageClass kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The StorageClass kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/apis/storage/validation/validation.go, pkg/apis/storage/v1/defaults.go.
 """
@@ -7,12 +7,12 @@ from collections.abc import Iterable, Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.kinds.contract import Column, Strategy
 from kubesim.api.kinds.parts.cells import field_cell
-from kubesim.api.kinds.parts.checks import enum_errors, items_with_paths, syntax_errors
+from kubesim.api.kinds.parts.checks import duplicate_key_errors, enum_errors, items_with_paths, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import with_defaults
-from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
+from kubesim.api.kinds.parts.metadata import immutable_fields_errors, metadata_errors, metadata_update_errors
 from kubesim.api.meta import annotations_of
 from kubesim.types import Object
 
@@ -47,7 +47,7 @@ def _topology_errors(terms: Sequence[Object]) -> list[FieldError]:
             values = expression.get("values") or []
             if not values:
                 errs.append(field.required(f"{at}.values"))
-            errs += [field.duplicate(f"{at}.values[{i}]", value) for i, value in enumerate(values) if value in values[:i]]
+            errs += duplicate_key_errors(values, f"{at}.values")
             errs += syntax_errors(key, f"{at}.key", names.check_qualified_name)
             if key in values_by_key:
                 errs.append(field.duplicate(f"{at}.key", key))
@@ -77,10 +77,7 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     for name in ("parameters", "reclaimPolicy"):
         if (new.get(name) or None) != (old.get(name) or None):
             errs.append(field.forbidden(name, _FORBIDDEN.format(name)))
-    errs += immutable_errors(new.get("provisioner"), old.get("provisioner"), "provisioner")
-    if new.get("volumeBindingMode") != old.get("volumeBindingMode"):
-        errs.append(field.invalid("volumeBindingMode", new.get("volumeBindingMode"), "field is immutable"))
-    return errs
+    return errs + immutable_fields_errors(new, old, "provisioner", "volumeBindingMode")
 
 
 def is_default(storage_class: Object) -> bool:
@@ -99,22 +96,16 @@ def _name_cell(storage_class: Object, now_ns: int) -> str:
     return f"{name} (default)" if is_default(storage_class) else name
 
 
-KIND = Kind(
-    group="storage.k8s.io",
-    kind="StorageClass",
-    plural="storageclasses",
-    namespaced=False,
-    short_names=("sc",),
-    schema="io.k8s.api.storage.v1.StorageClass",
+STRATEGY = Strategy(
     default=_default,
     validate=_validate,
     validate_update=_validate_update,
     columns=(
         NAME._replace(cell=_name_cell),
-        Column("Provisioner", "string", field_cell("provisioner")),
-        Column("ReclaimPolicy", "string", field_cell("reclaimPolicy")),
-        Column("VolumeBindingMode", "string", field_cell("volumeBindingMode", missing="<unset>")),
-        Column("AllowVolumeExpansion", "string", field_cell("allowVolumeExpansion", missing=False)),
+        Column("Provisioner", field_cell("provisioner")),
+        Column("ReclaimPolicy", field_cell("reclaimPolicy")),
+        Column("VolumeBindingMode", field_cell("volumeBindingMode", missing="<unset>")),
+        Column("AllowVolumeExpansion", field_cell("allowVolumeExpansion", missing=False)),
         AGE,
     ),
     has_generation=False,

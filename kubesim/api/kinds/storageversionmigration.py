@@ -1,4 +1,4 @@
-"""The StorageVersionMigration kind. It is only stored: no controller migrates. The kind registry loads ``KIND`` from here.
+"""The StorageVersionMigration kind. It is only stored: no controller migrates. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/apis/storagemigration/validation/validation.go.
 """
@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from kubesim.api import names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Kind
+from kubesim.api.kinds.contract import Strategy
 from kubesim.api.kinds.parts.checks import optional_field_errors, required_field_errors
 from kubesim.api.kinds.parts.columns import NAME_AND_AGE
 from kubesim.api.kinds.parts.condition_list import status_conditions_errors
@@ -25,17 +25,10 @@ def _validate(migration: Object) -> Sequence[FieldError]:
     errs = metadata_errors(migration, namespaced=False)
     target = get_in(migration, "spec", "resource") or {}
     errs += required_field_errors(target, "spec.resource", "resource", names.check_dns_1035_label)
-    errs += optional_field_errors(target, "spec.resource", "group", names.check_dns_subdomain)
-    return errs
+    return errs + optional_field_errors(target, "spec.resource", "group", names.check_dns_subdomain)
 
 
-KIND = Kind(
-    group="storagemigration.k8s.io",
-    kind="StorageVersionMigration",
-    plural="storageversionmigrations",
-    namespaced=False,
-    schema="io.k8s.api.storagemigration.v1.StorageVersionMigration",
-    subresources=("status",),
+STRATEGY = Strategy(
     prepare_create=without_status,
     prepare_update=keep_status,
     prepare_status=keep_all_but_status_and_reset_metadata,

@@ -1,4 +1,4 @@
-"""The ValidatingAdmissionPolicy kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The ValidatingAdmissionPolicy kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/apis/admissionregistration/validation and its defaults.
 """
@@ -7,14 +7,14 @@ from collections.abc import Sequence
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import WITHOUT_CHANGES, Column, Strategy
 from kubesim.api.kinds.parts.admission_policies import PARAMETER_KIND, environment_of, policy_errors
 from kubesim.api.kinds.parts.admission_rules import default_policy_spec
 from kubesim.api.kinds.parts.cells import length_cell
 from kubesim.api.kinds.parts.checks import items_with_paths
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.condition_list import condition_list_errors
-from kubesim.api.kinds.parts.copy_on_write import keep_all_but_status_and_reset_metadata, keep_status, on_spec, without_status
+from kubesim.api.kinds.parts.copy_on_write import get_in, keep_all_but_status_and_reset_metadata, keep_status, on_spec, without_status
 from kubesim.api.kinds.parts.metadata import metadata_update_errors
 from kubesim.api.kinds.parts.policy_expressions import annotation_errors, validation_errors
 from kubesim.types import Object
@@ -46,28 +46,20 @@ def _validate(policy: Object) -> Sequence[FieldError]:
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
     status = new.get("status") or {}
     errs = metadata_update_errors(new, old)
-    for warning, path in items_with_paths(
-        (status.get("typeChecking") or {}).get("expressionWarnings"), "status.typeChecking.expressionWarnings"
-    ):
+    warnings = get_in(status, "typeChecking", "expressionWarnings")
+    for warning, path in items_with_paths(warnings, "status.typeChecking.expressionWarnings"):
         errs += [field.required(f"{path}.{name}") for name in ("warning", "fieldRef") if not warning.get(name, "").strip()]
     return errs + condition_list_errors(status.get("conditions") or (), "status.conditions")
 
 
-KIND = Kind(
-    update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
-    group="admissionregistration.k8s.io",
-    kind="ValidatingAdmissionPolicy",
-    plural="validatingadmissionpolicies",
-    namespaced=False,
-    categories=("api-extensions",),
-    schema="io.k8s.api.admissionregistration.v1.ValidatingAdmissionPolicy",
-    subresources=("status",),
+STRATEGY = Strategy(
+    update_error_order=WITHOUT_CHANGES,
     prepare_create=without_status,
     prepare_update=keep_status,
     prepare_status=keep_all_but_status_and_reset_metadata,
     validate_status=_validate_status,
     default=on_spec(default_policy_spec),
     validate=_validate,
-    columns=(NAME, Column("Validations", "integer", length_cell("spec", "validations")), PARAMETER_KIND, AGE),
+    columns=(NAME, Column("Validations", length_cell("spec", "validations"), "integer"), PARAMETER_KIND, AGE),
     allow_unconditional_update=False,
 )

@@ -1,5 +1,5 @@
-"""The ValidatingAdmissionPolicyBinding kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from
-here.
+"""The ValidatingAdmissionPolicyBinding kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY``
+from here.
 
 Upstream: pkg/apis/admissionregistration/validation/validation.go and its defaults.
 """
@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import ErrorGroup, Kind
+from kubesim.api.kinds.contract import WITHOUT_CHANGES, Strategy
 from kubesim.api.kinds.parts.admission_policies import BINDING_COLUMNS, binding_errors, default_binding
 from kubesim.api.kinds.parts.checks import enum_errors
 from kubesim.api.kinds.parts.copy_on_write import get_in
@@ -31,14 +31,8 @@ def _validate(binding: Object) -> Sequence[FieldError]:
     return errs
 
 
-KIND = Kind(
-    update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
-    group="admissionregistration.k8s.io",
-    kind="ValidatingAdmissionPolicyBinding",
-    plural="validatingadmissionpolicybindings",
-    namespaced=False,
-    categories=("api-extensions",),
-    schema="io.k8s.api.admissionregistration.v1.ValidatingAdmissionPolicyBinding",
+STRATEGY = Strategy(
+    update_error_order=WITHOUT_CHANGES,
     default=default_binding,
     validate=_validate,
     columns=BINDING_COLUMNS,

@@ -1,10 +1,10 @@
-"""The ValidatingWebhookConfiguration kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from
+"""The ValidatingWebhookConfiguration kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from
 here.
 
 Upstream: pkg/apis/admissionregistration/validation/validation.go and its defaults.
 """
 
-from kubesim.api.kinds.contract import ErrorGroup, Kind
+from kubesim.api.kinds.contract import WITHOUT_CHANGES, Strategy
 from kubesim.api.kinds.parts.copy_on_write import map_field_items
 from kubesim.api.kinds.parts.webhooks import COLUMNS, configuration_errors, default_webhook
 from kubesim.types import Object
@@ -14,14 +14,8 @@ def _default(configuration: Object) -> Object:
     return map_field_items(configuration, "webhooks", default_webhook)
 
 
-KIND = Kind(
-    update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
-    group="admissionregistration.k8s.io",
-    kind="ValidatingWebhookConfiguration",
-    plural="validatingwebhookconfigurations",
-    namespaced=False,
-    categories=("api-extensions",),
-    schema="io.k8s.api.admissionregistration.v1.ValidatingWebhookConfiguration",
+STRATEGY = Strategy(
+    update_error_order=WITHOUT_CHANGES,
     default=_default,
     validate=configuration_errors,
     columns=COLUMNS,

@@ -1,32 +1,32 @@
-"""The VolumeAttachment kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The VolumeAttachment kind: its validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/apis/storage/validation/validation.go, pkg/registry/storage/volumeattachment/strategy.go.
 """
 
 from collections.abc import Sequence
 
-from kubesim.api import errors, field, names
+from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import WITHOUT_CHANGED_METADATA, Column, Strategy
 from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.checks import ID_RANGE_MESSAGE, driver_name_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in, initial_status, keep_all_but_status_and_reset_metadata, keep_status
-from kubesim.api.kinds.parts.go_struct import GoField, go_struct_json
+from kubesim.api.kinds.parts.go_struct import GoField, go_values
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, metadata_errors, metadata_update_errors
 from kubesim.types import Object
 
 MESSAGE_SIZE_MAX = 1024
 # The Go struct layouts that are needed to print the spec in an error message as upstream does.
-# Each field has its JSON name and its Go name. ``zero`` is printed if the field is absent, and ``inner`` is a nested struct's layout.
+# ``zero`` is printed if the field is absent, and ``inner`` is a nested struct's layout.
 _SOURCE_LAYOUT = (
-    GoField("persistentVolumeName", "PersistentVolumeName", zero=None),
-    GoField("inlineVolumeSpec", "InlineVolumeSpec", zero=None),
+    GoField("persistentVolumeName"),
+    GoField("inlineVolumeSpec"),
 )
 _SPEC_LAYOUT = (
-    GoField("attacher", "Attacher"),
-    GoField("source", "Source", zero={}, inner=_SOURCE_LAYOUT),
-    GoField("nodeName", "NodeName"),
+    GoField("attacher", zero=""),
+    GoField("source", zero={}, inner=_SOURCE_LAYOUT),
+    GoField("nodeName", zero=""),
 )
 
 
@@ -60,19 +60,13 @@ def _volume_error_errors(volume_error: Object, path: str) -> list[FieldError]:
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     errs = metadata_update_errors(new, old)
     if new.get("spec") != old.get("spec"):
-        error_value = go_struct_json(new.get("spec") or {}, _SPEC_LAYOUT)
-        errs.append(FieldError("spec", errors.INVALID, f"Invalid value: {error_value}: {IMMUTABLE}"))
+        error_value = go_values(new.get("spec") or {}, _SPEC_LAYOUT)
+        errs.append(field.invalid("spec", error_value, IMMUTABLE))
     return errs
 
 
-KIND = Kind(
-    update_error_order=(ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS, ErrorGroup.CHANGED_FIELDS),
-    group="storage.k8s.io",
-    kind="VolumeAttachment",
-    plural="volumeattachments",
-    namespaced=False,
-    schema="io.k8s.api.storage.v1.VolumeAttachment",
-    subresources=("status",),
+STRATEGY = Strategy(
+    update_error_order=WITHOUT_CHANGED_METADATA,
     prepare_create=initial_status({"attached": False}),
     prepare_update=keep_status,
     prepare_status=keep_all_but_status_and_reset_metadata,
@@ -81,10 +75,10 @@ KIND = Kind(
     validate_status=lambda new, old: _validate(new),
     columns=(
         NAME,
-        Column("Attacher", "string", field_cell("spec", "attacher"), format="name"),
-        Column("PV", "string", field_cell("spec", "source", "persistentVolumeName")),
-        Column("Node", "string", field_cell("spec", "nodeName")),
-        Column("Attached", "boolean", field_cell("status", "attached", missing=False)),
+        Column("Attacher", field_cell("spec", "attacher"), format="name"),
+        Column("PV", field_cell("spec", "source", "persistentVolumeName")),
+        Column("Node", field_cell("spec", "nodeName")),
+        Column("Attached", field_cell("status", "attached", missing=False), "boolean"),
         AGE,
     ),
     has_generation=False,

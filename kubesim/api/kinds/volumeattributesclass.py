@@ -1,4 +1,4 @@
-"""The VolumeAttributesClass kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+"""The VolumeAttributesClass kind: its validation and ``kubectl get`` columns. The kind registry loads ``STRATEGY`` from here.
 
 Upstream: pkg/apis/storage/validation/validation.go.
 """
@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import Column, ErrorGroup, Kind
+from kubesim.api.kinds.contract import CHANGES_FIRST, Column, Strategy
 from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
@@ -31,16 +31,10 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     return errs
 
 
-KIND = Kind(
-    update_error_order=(ErrorGroup.CHANGED_METADATA, ErrorGroup.CHANGED_FIELDS, ErrorGroup.INVALID_METADATA, ErrorGroup.INVALID_FIELDS),
-    group="storage.k8s.io",
-    kind="VolumeAttributesClass",
-    plural="volumeattributesclasses",
-    namespaced=False,
-    short_names=("vac",),
-    schema="io.k8s.api.storage.v1.VolumeAttributesClass",
+STRATEGY = Strategy(
+    update_error_order=CHANGES_FIRST,
     validate=_validate,
     validate_update=_validate_update,
-    columns=(NAME, Column("DriverName", "string", field_cell("driverName")), AGE),
+    columns=(NAME, Column("DriverName", field_cell("driverName")), AGE),
     has_generation=False,
 )

@@ -22,6 +22,7 @@ from typing import Any
 
 from kubesim.api.errors import ApiError, bad_request, internal, unprocessable
 from kubesim.api.field import json_kind
+from kubesim.api.meta import without_keys
 from kubesim.api.patch.go_text import go_text
 from kubesim.api.schema import Field, definition
 from kubesim.types import Object
@@ -87,7 +88,7 @@ def _list_name(key: str, prefix: str) -> str:
 def _apply_map_directive(patch: Object) -> Object:
     directive = patch[DIRECTIVE]
     if directive == "replace":
-        return {key: value for key, value in patch.items() if key != DIRECTIVE}
+        return without_keys(patch, DIRECTIVE)
     if directive == "delete":
         return {}
     raise internal(f"unknown patch type: {go_text(directive)} in map: {go_text(patch)}")

@@ -4,6 +4,7 @@ It replaces whatever the client sent in those fields. Upstream does this in the 
 (pkg/registry/certificates/certificates/strategy.go). In kubesim it is a plugin, because only admission plugins see the request's user.
 """
 
+from kubesim.api.meta import without_keys
 from kubesim.apiserver.admission.contract import CREATE, Attributes, ClusterReader, Plugin
 from kubesim.types import Object
 
@@ -14,7 +15,7 @@ def mutate(attributes: Attributes, cluster: ClusterReader) -> Object:
     """Write the user into the spec."""
     obj: Object = attributes.obj
     user = attributes.request.options.get("userInfo") or {"username": attributes.request.user}
-    spec = {key: value for key, value in (obj.get("spec") or {}).items() if key not in FIELDS}
+    spec = without_keys(obj.get("spec") or {}, *FIELDS)
     return {**obj, "spec": spec | {key: user[key] for key in FIELDS if user.get(key)}}
 
 

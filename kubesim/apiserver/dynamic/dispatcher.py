@@ -15,6 +15,7 @@ from collections.abc import Callable, Generator, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from kubesim.api.memo import evict_if_full
+from kubesim.api.meta import without_keys
 from kubesim.api.selectors import Selector
 from kubesim.apiserver.admission.chain import AdmissionChain
 from kubesim.apiserver.dynamic import webhooks
@@ -277,7 +278,7 @@ class DynamicAdmission:
 
 def _namespace_for_cel(namespace: Object) -> Object:
     """A Namespace as CEL expressions see it, without ``managedFields`` and ``ownerReferences``."""
-    metadata = {key: value for key, value in namespace["metadata"].items() if key not in ("managedFields", "ownerReferences")}
+    metadata = without_keys(namespace["metadata"], "managedFields", "ownerReferences")
     return {**{key: namespace[key] for key in NAMESPACE_FIELDS if key in namespace}, "metadata": metadata}
 
 

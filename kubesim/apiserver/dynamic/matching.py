@@ -21,22 +21,22 @@ Namespaces = Callable[[str], Object | None]  # looks up a Namespace by name
 ALL = "*"
 
 
-def _contains_or_wildcard(values: Sequence[str], value: str) -> bool:
+def _lists(rule: Mapping[str, Any], name: str, value: str) -> bool:
+    """Whether the rule's list ``name`` has the value or the wildcard."""
+    values = rule.get(name) or ()
     return ALL in values or value in values
 
 
 def rule_matches(rule: Mapping[str, Any], operation: Operation, version: str) -> bool:
     """Whether a rule matches the operation, for one apiVersion of the resource."""
-    kind = operation.resource.kind
+    if not (_scope_matches(rule.get("scope") or ALL, operation) and _lists(rule, "operations", operation.operation)):
+        return False
     group, _, version_name = version.rpartition("/")
-    return (
-        _scope_matches(rule.get("scope") or ALL, operation)
-        and _contains_or_wildcard(rule.get("operations") or (), operation.operation)
-        and _contains_or_wildcard(rule.get("apiGroups") or (), group)
-        and _contains_or_wildcard(rule.get("apiVersions") or (), version_name)
-        and any(_resource_matches(each, kind.plural, operation.subresource) for each in rule.get("resources") or ())
-        and (not rule.get("resourceNames") or operation.name in rule["resourceNames"])
-    )
+    if not (_lists(rule, "apiGroups", group) and _lists(rule, "apiVersions", version_name)):
+        return False
+    resource_names = rule.get("resourceNames")
+    matches_name = not resource_names or operation.name in resource_names
+    return matches_name and _lists_resource(rule, operation.resource.kind.plural, operation.subresource)
 
 
 def namespace_selectors(
@@ -56,16 +56,16 @@ def _may_match(rule: Mapping[str, Any], operation: str, resource: Resource, subr
     """Whether a rule can match such requests for some object, in some API version."""
     view = view_of_stored(resource.name)
     groups = (resource.kind.group,) if view is None else (resource.kind.group, view.kind.group)
-    return (
-        _contains_or_wildcard(rule.get("operations") or (), operation)
-        and any(_contains_or_wildcard(rule.get("apiGroups") or (), group) for group in groups)
-        and any(_resource_matches(each, resource.kind.plural, subresource) for each in rule.get("resources") or ())
-    )
+    matches_group = any(_lists(rule, "apiGroups", group) for group in groups)
+    return matches_group and _lists(rule, "operations", operation) and _lists_resource(rule, resource.kind.plural, subresource)
 
 
-def _resource_matches(pattern: str, plural: str, subresource: str) -> bool:
-    resource, _, wanted_subresource = pattern.partition("/")
-    return resource in (ALL, plural) and wanted_subresource in (ALL, subresource)
+def _lists_resource(rule: Mapping[str, Any], plural: str, subresource: str) -> bool:
+    for pattern in rule.get("resources") or ():
+        resource, _, wanted_subresource = pattern.partition("/")
+        if resource in (ALL, plural) and wanted_subresource in (ALL, subresource):
+            return True
+    return False
 
 
 def _scope_matches(scope: str, operation: Operation) -> bool:

@@ -10,6 +10,7 @@ ValidatePodResize.
 from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import EPHEMERAL_CONTAINER, diff
+from kubesim.api.meta import without_keys
 from kubesim.api.resources import qos_class, quantities_of
 from kubesim.apiserver.admission.contract import UPDATE, Attributes
 from kubesim.apiserver.pipeline import Pipeline
@@ -25,7 +26,7 @@ _MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 def with_ephemeral_containers(api: Pipeline, resource: Resource, request: Request, new: Object, old: Object) -> Object:
     """The stored Pod with the ephemeral containers of ``new``. Existing ones may be neither changed nor removed."""
     containers, old_containers = new["spec"].get("ephemeralContainers") or [], old["spec"].get("ephemeralContainers") or []
-    spec = {key: value for key, value in old["spec"].items() if key != "ephemeralContainers"}
+    spec = without_keys(old["spec"], "ephemeralContainers")
     pod = {**old, "metadata": new["metadata"], "spec": {**spec, "ephemeralContainers": containers} if containers else spec}
     if containers != old_containers:
         pod = with_next_generation(pod, old)
@@ -94,10 +95,7 @@ def _immutability_errors(container: Object, before: Object, is_init: bool) -> li
 def _without_resizable(container: Object) -> Object:
     """Return the container without its cpu and memory requests and limits."""
     resources = container.get("resources") or {}
-    kept = {
-        section: {name: amount for name, amount in (resources.get(section) or {}).items() if name not in _RESIZABLE}
-        for section in ("limits", "requests")
-    }
+    kept = {section: without_keys(resources.get(section) or {}, *_RESIZABLE) for section in ("limits", "requests")}
     return {**container, "resources": kept}
 
 

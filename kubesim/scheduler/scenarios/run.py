@@ -15,7 +15,7 @@ from typing import Any
 import orjson
 
 from kubesim.api.kinds.parts.label_keys import merge_label_keys
-from kubesim.api.kinds.pod import KIND as POD
+from kubesim.api.kinds.pod import STRATEGY as POD
 from kubesim.api.release import DEFAULT_RELEASE, Release
 from kubesim.scheduler.config.configuration import read_configuration
 from kubesim.scheduler.config.profile import FIRST, SchedulerConfig

@@ -16,6 +16,7 @@ import orjson
 from kubesim.api import checker
 from kubesim.api.checker import Checker, list_of
 from kubesim.api.files import load_document
+from kubesim.api.meta import without_keys
 from kubesim.kernel.time import format_micro_time
 from kubesim.server.apiserver.call import Call
 from kubesim.types import Object
@@ -236,5 +237,5 @@ def _body_to_log(value: Any, record: Record) -> Any:
         value = {**value, "items": [_body_to_log(item, record) for item in value["items"]]}
     metadata = value.get("metadata")
     if isinstance(metadata, dict) and "managedFields" in metadata:
-        value = {**value, "metadata": {key: each for key, each in metadata.items() if key != "managedFields"}}
+        value = {**value, "metadata": without_keys(metadata, "managedFields")}
     return value

@@ -19,6 +19,7 @@ from typing import Any
 import orjson
 
 from kubesim.api.errors import ApiError, bad_request
+from kubesim.api.meta import without_keys
 from kubesim.apiserver.registry import no_such_method, no_such_resource
 from kubesim.apiserver.server import ApiServer
 from kubesim.cluster.conditions import is_in_state, parse_condition
@@ -137,7 +138,7 @@ class Control:
 def _parse_body(call: Call) -> Any:
     """Return the JSON body of a request or, if it has no body, its query parameters. Raises ApiError 400."""
     if not call.body:
-        return {key: value for key, value in call.query.items() if key != "timeout"}  # Kubernetes clients add their request timeout
+        return without_keys(call.query, "timeout")  # Kubernetes clients add their request timeout
     try:
         return orjson.loads(call.body)
     except orjson.JSONDecodeError as error:

@@ -21,6 +21,7 @@ from kubesim.api.equality import unchanged_from
 from kubesim.api.errors import invalid, not_found
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.table import age_cell, name_cell
+from kubesim.api.meta import without_keys
 from kubesim.api.views import View, view_of
 from kubesim.apiserver import options as request_options
 from kubesim.apiserver.decoding import decode_patch
@@ -120,7 +121,7 @@ class Operations:
         elif kind.is_custom:  # custom resource list items keep apiVersion and kind
             result = {**result, "metadata": {"continue": "", **result["metadata"]}}
         else:
-            items = [{key: value for key, value in item.items() if key not in ("kind", "apiVersion")} for item in result["items"]]
+            items = [without_keys(item, "kind", "apiVersion") for item in result["items"]]
             result = {**result, "items": items}
         return Response(200, self.encoder.encode_object(result, fmt.media), fmt.media)
 
@@ -138,7 +139,7 @@ class Operations:
         elif call.target.name:
             result = statuses[0]
         else:
-            items = [{key: value for key, value in each.items() if key not in ("kind", "apiVersion")} for each in statuses]
+            items = [without_keys(each, "kind", "apiVersion") for each in statuses]
             result = {"kind": "ComponentStatusList", "apiVersion": "v1", "metadata": {}, "items": items}
         return Response(200, self.encoder.encode_object(result, fmt.media), fmt.media)
 
@@ -325,16 +326,16 @@ class Operations:
 
 
 SCALE_COLUMNS = (
-    Column("Name", "string", name_cell),
-    Column("Desired", "integer", lambda obj, now_ns: (obj.get("spec") or {}).get("replicas", 0)),
-    Column("Available", "integer", lambda obj, now_ns: (obj.get("status") or {}).get("replicas", 0)),
-    Column("Age", "string", age_cell),
+    Column("Name", name_cell),
+    Column("Desired", lambda obj, now_ns: (obj.get("spec") or {}).get("replicas", 0), "integer"),
+    Column("Available", lambda obj, now_ns: (obj.get("status") or {}).get("replicas", 0), "integer"),
+    Column("Age", age_cell),
 )
 COMPONENT_COLUMNS = (
-    Column("Name", "string", name_cell, format="name"),
-    Column("Status", "string", lambda obj, now_ns: "Healthy" if obj["conditions"][0]["status"] == "True" else "Unhealthy"),
-    Column("Message", "string", lambda obj, now_ns: obj["conditions"][0].get("message", "")),
-    Column("Error", "string", lambda obj, now_ns: obj["conditions"][0].get("error", "")),
+    Column("Name", name_cell, format="name"),
+    Column("Status", lambda obj, now_ns: "Healthy" if obj["conditions"][0]["status"] == "True" else "Unhealthy"),
+    Column("Message", lambda obj, now_ns: obj["conditions"][0].get("message", "")),
+    Column("Error", lambda obj, now_ns: obj["conditions"][0].get("error", "")),
 )
 COMPONENT_PORTS = {"scheduler": 10259, "controller-manager": 10257, "etcd-0": 0}
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from kubesim.api.kinds.customresourcedefinition import KIND
+from kubesim.api.kinds.customresourcedefinition import STRATEGY
 
 Object = dict[str, Any]
 TEXT: Object = {"type": "string"}
@@ -17,8 +17,8 @@ def errors(schema: Object, version: Object | None = None, **spec: Any) -> list[s
     """What is wrong with a definition of one version, without the path of its schema."""
     served = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object", **schema}}, **(version or {})}
     given = {"group": "x.io", "scope": "Cluster", "names": {"plural": "as", "kind": "A"}, "versions": [served], **spec}
-    made = KIND.prepare_create(KIND.default({"metadata": {"name": "as.x.io"}, "spec": given}))
-    found = [f"{error.field}: {error.message}" for error in KIND.validate(made)]
+    made = STRATEGY.prepare_create(STRATEGY.default({"metadata": {"name": "as.x.io"}, "spec": given}))
+    found = [f"{error.field}: {error.message}" for error in STRATEGY.validate(made)]
     return [text.removeprefix("spec.validation.openAPIV3Schema.").removeprefix("spec.") for text in found]
 
 

@@ -11,9 +11,10 @@ from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.checks import (
     enum_errors,
     enum_field_errors,
+    joined_syntax_errors,
     missing_fields_errors,
+    present_field_errors,
     required_field_errors,
-    struct_field_errors,
     syntax_errors,
 )
 from kubesim.api.kinds.parts.columns import AGE, NAME
@@ -33,7 +34,7 @@ def policy_errors(policy: Object, environment: Environment) -> list[FieldError]:
     spec = policy.get("spec") or {}
     errs = metadata_errors(policy, namespaced=False, allows_bare_finalizers=True)
     errs += enum_field_errors(spec, "spec", "failurePolicy", FAILURE_POLICIES)
-    errs += struct_field_errors(spec, "spec", "paramKind", _parameter_kind_errors)
+    errs += present_field_errors(spec, "spec", "paramKind", _parameter_kind_errors)
     if spec.get("matchConstraints") is None:
         errs.append(field.required("spec.matchConstraints"))
     else:
@@ -63,12 +64,12 @@ def _parameter_kind_errors(kind: Object, path: str) -> list[FieldError]:
     elif "/" in group:
         errs.append(field.invalid(at, api_version, f"unexpected GroupVersion string: {api_version}"))
     else:
-        if group and (problems := names.check_dns_subdomain(group)):
-            errs.append(field.invalid(at, group, ",".join(problems)))
+        if group:
+            errs += joined_syntax_errors(group, at, names.check_dns_subdomain)
         if not version:
             errs.append(field.invalid(at, api_version, "version must be specified"))
-        elif problems := names.check_dns_1035_label(version):
-            errs.append(field.invalid(at, version, ",".join(problems)))
+        else:
+            errs += joined_syntax_errors(version, at, names.check_dns_1035_label)
     if not name:
         errs.append(field.required(f"{path}.kind"))
     elif problems := names.check_dns_1035_label(name.lower()):
@@ -92,7 +93,7 @@ def _kind_cell(policy: Object, now_ns: int) -> str:
     return f"{kind.get('apiVersion', '')}/{kind.get('kind', '')}" if kind else UNSET
 
 
-PARAMETER_KIND = Column("ParamKind", "string", _kind_cell)
+PARAMETER_KIND = Column("ParamKind", _kind_cell)
 
 
 def default_binding(binding: Object) -> Object:
@@ -105,9 +106,8 @@ def binding_errors(binding: Object) -> list[FieldError]:
     spec = binding.get("spec") or {}
     errs = metadata_errors(binding, namespaced=False, allows_bare_finalizers=True)
     errs += required_field_errors(spec, "spec", "policyName", names.check_dns_subdomain)
-    errs += struct_field_errors(spec, "spec", "paramRef", _reference_errors)
-    errs += struct_field_errors(spec, "spec", "matchResources", match_errors)
-    return errs
+    errs += present_field_errors(spec, "spec", "paramRef", _reference_errors)
+    return errs + present_field_errors(spec, "spec", "matchResources", match_errors)
 
 
 def _reference_errors(reference: Object, path: str) -> list[FieldError]:
@@ -135,7 +135,7 @@ def _parameter_cell(binding: Object, now_ns: int) -> str:
 
 BINDING_COLUMNS = (
     NAME,
-    Column("PolicyName", "string", field_cell("spec", "policyName")),
-    Column("ParamRef", "string", _parameter_cell),
+    Column("PolicyName", field_cell("spec", "policyName")),
+    Column("ParamRef", _parameter_cell),
     AGE,
 )

@@ -119,21 +119,6 @@ def webhook_errors(webhook: Object, path: str) -> list[FieldError]:
     return errs + condition_errors(webhook.get("matchConditions") or (), f"{path}.matchConditions", has_params=False)
 
 
-def review_version_errors(versions: Sequence[str], path: str) -> list[FieldError]:
-    """Validate a webhook's ``admissionReviewVersions``."""
-    if not versions:
-        return [field.required(path, "must specify one of v1, v1beta1")]
-    errs: list[FieldError] = []
-    for index, version in enumerate(versions):
-        if version in versions[:index]:
-            errs.append(field.invalid(f"{path}[{index}]", version, "duplicate version"))
-        else:
-            errs += syntax_errors(version, f"{path}[{index}]", names.check_dns_1035_label)
-    if not any(version in ("v1", "v1beta1") for version in versions):
-        errs.append(field.invalid(path, list(versions), "must include at least one of v1, v1beta1"))
-    return errs
-
-
 def fully_qualified_errors(name: str, path: str) -> list[FieldError]:
     """Validate a webhook's name, which must be a domain of at least three segments."""
     if not name:

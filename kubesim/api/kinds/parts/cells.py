@@ -7,12 +7,10 @@ from typing import Any
 
 from kubesim.api.kinds.contract import Column
 from kubesim.api.kinds.parts.copy_on_write import get_in
-from kubesim.api.kinds.parts.table import UNKNOWN, container_images, container_names, human_duration, selector_text
-from kubesim.kernel.time import parse_time
+from kubesim.api.kinds.parts.table import NONE, selector_text
 from kubesim.types import Object
 
 Cell = Callable[[Object, int], Any]
-SECOND_NS = 1_000_000_000
 
 
 def field_cell(*path: str, missing: Any = "") -> Cell:
@@ -25,6 +23,11 @@ def field_cell(*path: str, missing: Any = "") -> Cell:
     return cell
 
 
+def text_cell(*path: str, missing: str = NONE) -> Cell:
+    """Build a cell that shows the string at ``path``, or ``missing`` if it is absent or empty."""
+    return lambda obj, now_ns: get_in(obj, *path) or missing
+
+
 def count_cell(*path: str) -> Cell:
     """Build a cell that shows the number at ``path``, or 0 if it is absent."""
     return field_cell(*path, missing=0)
@@ -35,19 +38,18 @@ def length_cell(*path: str) -> Cell:
     return lambda obj, now_ns: len(get_in(obj, *path) or ())
 
 
-def time_since_cell(*path: str, missing: str = UNKNOWN) -> Cell:
-    """Build a cell that shows the time elapsed since the timestamp at ``path``."""
-
-    def cell(obj: Object, now_ns: int) -> str:
-        time = get_in(obj, *path)
-        return human_duration((now_ns - parse_time(time)) // SECOND_NS) if time else missing
-
-    return cell
-
-
 def selector_cell(*path: str) -> Cell:
     """Build a cell that shows the LabelSelector at ``path`` as a string."""
     return lambda obj, now_ns: selector_text(get_in(obj, *path))
+
+
+def container_columns(*path: str, priority: int = 0) -> tuple[Column, ...]:
+    """Build the columns with the names and the images of the containers of the Pod template at ``path``."""
+
+    def joined_cell(name: str) -> Cell:
+        return lambda obj, now_ns: ",".join(container.get(name, "") for container in get_in(obj, *path, "spec", "containers") or ())
+
+    return Column("Containers", joined_cell("name"), priority=priority), Column("Images", joined_cell("image"), priority=priority)
 
 
 def load_balancer_addresses(obj: Object) -> list[str]:
@@ -56,9 +58,15 @@ def load_balancer_addresses(obj: Object) -> list[str]:
     return sorted({entry.get("ip") or entry.get("hostname") or "" for entry in entries} - {""})
 
 
+def _ready_cell(workload: Object, now_ns: int) -> str:
+    return f"{get_in(workload, 'status', 'readyReplicas') or 0}/{get_in(workload, 'spec', 'replicas') or 0}"
+
+
+READY_COLUMN = Column("Ready", _ready_cell)
 REPLICA_COLUMNS = (
-    Column("Desired", "integer", count_cell("spec", "replicas")),
-    Column("Current", "integer", count_cell("status", "replicas")),
-    Column("Ready", "integer", count_cell("status", "readyReplicas")),
+    Column("Desired", count_cell("spec", "replicas"), "integer"),
+    Column("Current", count_cell("status", "replicas"), "integer"),
+    Column("Ready", count_cell("status", "readyReplicas"), "integer"),
 )
-TEMPLATE_COLUMNS = (Column("Containers", "string", container_names, priority=1), Column("Images", "string", container_images, priority=1))
+SELECTOR_COLUMN = Column("Selector", selector_cell("spec", "selector"), priority=1)
+TEMPLATE_COLUMNS = container_columns("spec", "template", priority=1)

@@ -26,6 +26,12 @@ def syntax_errors(value: _Value, path: str, check: Callable[[_Value], list[str]]
     return [field.invalid(path, value, message) for message in messages] if messages else []
 
 
+def joined_syntax_errors(value: str, path: str, check: names.Check) -> list[FieldError]:
+    """Validate a string like ``syntax_errors``, but report all its problems in one error."""
+    messages = check(value)
+    return [field.invalid(path, value, ",".join(messages))] if messages else []
+
+
 def required_syntax_errors(value: str | None, path: str, check: Callable[[str], list[str]]) -> list[FieldError]:
     """Validate a string like ``syntax_errors``, but report it as required if it is empty."""
     return syntax_errors(value, path, check) if value else [field.required(path)]
@@ -43,6 +49,13 @@ def user_or_group_id_errors(value: int | None, path: str) -> list[FieldError]:
     return [] if value is None or 0 <= value <= _INT32_MAX else [field.invalid(path, value, ID_RANGE_MESSAGE)]
 
 
+def token_lifetime_errors(seconds: int, path: str) -> list[FieldError]:
+    """Validate the requested lifetime of a ServiceAccount token."""
+    if seconds < 600:
+        return [field.invalid(path, seconds, "may not specify a duration less than 10 minutes")]
+    return [field.invalid(path, seconds, "may not specify a duration larger than 2^32 seconds")] if seconds > 2**32 else []
+
+
 def port_errors(port: int | str | None, path: str) -> list[FieldError]:
     """Validate a port, given as a number or as a name."""
     if isinstance(port, str):
@@ -53,6 +66,12 @@ def port_errors(port: int | str | None, path: str) -> list[FieldError]:
 def check_endpoint_address(address: str) -> list[str]:
     """Check that an address is an IP address, and one that an endpoint may have."""
     return names.check_ip(address) or names.check_endpoint_ip(address)
+
+
+def check_host_name(name: str) -> list[str]:
+    """Check that a name is a DNS subdomain, and not an IP address."""
+    messages = names.check_dns_subdomain(name)
+    return [*messages, "must be a DNS name, not an IP address"] if names.is_ip(name) else messages
 
 
 def path_backstep_errors(file_path: str, path: str) -> list[FieldError]:
@@ -111,6 +130,11 @@ def duplicate_errors(value: _Value, path: str, seen: set[_Value]) -> list[FieldE
     return []
 
 
+def duplicate_key_errors(keys: Sequence[Any], path: str) -> list[FieldError]:
+    """Return a duplicate error for each key that occurs earlier in the list."""
+    return [field.duplicate(f"{path}[{index}]", key) for index, key in enumerate(keys) if key in keys[:index]]
+
+
 def too_many_errors(items: Sequence[Any], path: str, count_max: int) -> list[FieldError]:
     """Validate that a list has at most ``count_max`` items."""
     return [field.too_many(path, len(items), count_max)] if len(items) > count_max else []
@@ -123,10 +147,10 @@ def items_with_paths(items: Iterable[Any] | None, path: str) -> Iterator[tuple[A
 
 
 def each_item_errors(
-    items: Iterable[Any] | None, path: str, validate: Callable[..., list[FieldError]], *arguments: Any
+    items: Iterable[Any] | None, path: str, validate: Callable[..., Iterable[FieldError]], *arguments: Any
 ) -> list[FieldError]:
     """Validate each item of the list at ``path`` with ``validate(item, its path, *arguments)``. A missing list is valid."""
-    errs = []
+    errs: list[FieldError] = []
     for index, item in enumerate(items or ()):
         errs += validate(item, f"{path}[{index}]", *arguments)
     return errs
@@ -174,7 +198,7 @@ def enum_field_errors(values: Object, path: str, name: str, supported: Sequence[
     return [] if value in supported else enum_errors(value, f"{path}.{name}", supported, is_required=is_required)
 
 
-def struct_field_errors(values: Object, path: str, name: str, validate: Validator) -> list[FieldError]:
-    """Validate a nested object with ``validate``, unless it is absent."""
+def present_field_errors(values: Object, path: str, name: str, validate: Validator) -> list[FieldError]:
+    """Validate a field with ``validate``, unless it is absent."""
     value = values.get(name)
     return [] if value is None else validate(value, f"{path}.{name}")

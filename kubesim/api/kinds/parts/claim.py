@@ -7,17 +7,28 @@ from collections.abc import Sequence
 
 from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import missing_fields_errors, optional_field_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import (
+    enum_field_errors,
+    missing_fields_errors,
+    optional_field_errors,
+    present_field_errors,
+    syntax_errors,
+)
 from kubesim.api.kinds.parts.containers import canonical_resources
 from kubesim.api.kinds.parts.copy_on_write import map_field, with_defaults
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
-from kubesim.api.meta import annotations_of
+from kubesim.api.meta import annotations_of, is_terminating, phase_of
 from kubesim.types import Object
 
 ACCESS_MODES = ("ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod")
 MODE_ABBREVIATIONS = {"ReadWriteOnce": "RWO", "ReadOnlyMany": "ROX", "ReadWriteMany": "RWX", "ReadWriteOncePod": "RWOP"}
 CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
 NOT_POSITIVE = "must be greater than zero"
+
+
+def phase_cell(obj: Object, now_ns: int) -> str:
+    """Return the phase of a claim or volume, for its column in ``kubectl get``."""
+    return "Terminating" if is_terminating(obj) else phase_of(obj)
 
 
 def storage_class_cell(obj: Object, now_ns: int) -> str:
@@ -56,19 +67,16 @@ def claim_spec_errors(spec: Object, path: str) -> list[FieldError]:
     elif quantity.parse(storage).nanos <= 0:
         errs.append(field.invalid(f"{path}.resources[storage]", storage, NOT_POSITIVE))
     errs += optional_field_errors(spec, path, "storageClassName", names.check_dns_subdomain)
-    if spec.get("volumeMode") not in ("Block", "Filesystem", None):
-        errs.append(field.not_supported(f"{path}.volumeMode", spec["volumeMode"], ("Block", "Filesystem")))
+    errs += enum_field_errors(spec, path, "volumeMode", ("Block", "Filesystem"))
     errs += _data_sources_errors(spec, path)
-    errs += optional_field_errors(spec, path, "volumeAttributesClassName", names.check_dns_subdomain)
-    return errs
+    return errs + optional_field_errors(spec, path, "volumeAttributesClassName", names.check_dns_subdomain)
 
 
 def _data_sources_errors(spec: Object, path: str) -> list[FieldError]:
     """Validate ``dataSource`` and ``dataSourceRef``: a claim or a non-core object. If both are set, they must match."""
     source, reference = spec.get("dataSource"), spec.get("dataSourceRef")
-    errs = [] if source is None else _data_source_errors(source, f"{path}.dataSource")
-    if reference is not None:
-        errs += _data_source_errors(reference, f"{path}.dataSourceRef")
+    errs = present_field_errors(spec, path, "dataSource", _data_source_errors)
+    errs += present_field_errors(spec, path, "dataSourceRef", _data_source_errors)
     if source is None or reference is None:
         return errs
     if reference.get("namespace"):
@@ -85,7 +93,7 @@ def _data_source_errors(source: Object, path: str) -> list[FieldError]:
         errs.append(field.invalid(path, kind, "must be 'PersistentVolumeClaim' when referencing the default apiGroup"))
     if group:
         errs += syntax_errors(group, f"{path}.apiGroup", names.check_dns_subdomain)
-    return errs + (optional_field_errors(source, path, "namespace", names.check_dns_label))
+    return errs + optional_field_errors(source, path, "namespace", names.check_dns_label)
 
 
 _METADATA_FORBIDDEN_IN_TEMPLATES = (  # in the order of ObjectMeta

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import duplicate_errors, missing_fields_errors, syntax_errors
+from kubesim.api.kinds.parts.checks import duplicate_errors, enum_errors, missing_fields_errors, syntax_errors
 from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.api.kinds.parts.metadata import metadata_update_errors
 from kubesim.types import Object
@@ -39,12 +39,10 @@ def status_conditions_errors(new: Object, old: Object) -> list[FieldError]:
 
 
 def _condition_errors(condition: Object, path: str) -> list[FieldError]:
-    status = condition.get("status", "")
     reason = condition.get("reason") or ""
     generation = condition.get("observedGeneration") or 0
     errs = syntax_errors(condition.get("type", ""), f"{path}.type", names.check_qualified_name)
-    if status not in ("False", "True", "Unknown"):
-        errs.append(field.not_supported(f"{path}.status", status, ("False", "True", "Unknown")))
+    errs += enum_errors(condition.get("status", ""), f"{path}.status", ("False", "True", "Unknown"))
     if generation < 0:
         errs.append(field.invalid(f"{path}.observedGeneration", generation, "must be greater than or equal to zero"))
     errs += missing_fields_errors(condition, path, "lastTransitionTime")

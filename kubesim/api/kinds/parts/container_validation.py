@@ -88,9 +88,7 @@ def _regular_container_errors(containers: Sequence[Object], path: str, pod: _Pod
     for index, container in enumerate(containers):
         at = f"{path}[{index}]"
         errs += _common_errors(container, at, pod)
-        if container.get("name", "") in seen:
-            errs.append(field.duplicate(f"{at}.name", container.get("name", "")))
-        seen.add(container.get("name", ""))
+        errs += duplicate_errors(container.get("name", ""), f"{at}.name", seen)
         if not container.keys().isdisjoint(_HOOK_AND_PROBE_FIELDS):
             errs += probes_errors(container, at, pod.grace_seconds)
         if "restartPolicy" in container or "restartPolicyRules" in container:
@@ -147,23 +145,18 @@ def _ephemeral_container_errors(containers: Sequence[Object], path: str, pod: _P
 def _restart_errors(container: Object, path: str) -> list[FieldError]:
     """Validate a container's ``restartPolicy`` and ``restartPolicyRules``."""
     policy, rules = container.get("restartPolicy"), container.get("restartPolicyRules") or ()
-    errs: list[FieldError] = []
-    if policy is not None and policy not in _RESTART_POLICIES:
-        errs.append(field.not_supported(f"{path}.restartPolicy", policy, _RESTART_POLICIES))
+    errs = enum_errors(policy, f"{path}.restartPolicy", _RESTART_POLICIES)
     if policy is None and rules:
         errs.append(field.required(f"{path}.restartPolicy", "must specify restartPolicy when restart rules are used"))
     errs += too_many_errors(rules, f"{path}.restartPolicyRules", RESTART_RULES_MAX)
     for rule, at in items_with_paths(rules, f"{path}.restartPolicyRules"):
         codes = rule.get("exitCodes")
-        if rule.get("action") not in _RESTART_ACTIONS:
-            errs.append(field.not_supported(f"{at}.action", rule.get("action") or "", _RESTART_ACTIONS))
+        errs += enum_errors(rule.get("action") or "", f"{at}.action", _RESTART_ACTIONS)
         if codes is None:
             errs.append(field.required(f"{at}.exitCodes", "must be specified"))
             continue
-        if codes.get("operator") not in ("In", "NotIn"):
-            errs.append(field.not_supported(f"{at}.exitCodes.operator", codes.get("operator") or "", ("In", "NotIn")))
-        if len(codes.get("values") or ()) > EXIT_CODES_MAX:
-            errs.append(field.too_many(f"{at}.exitCodes.values", len(codes["values"]), EXIT_CODES_MAX))
+        errs += enum_errors(codes.get("operator") or "", f"{at}.exitCodes.operator", ("In", "NotIn"))
+        errs += too_many_errors(codes.get("values") or (), f"{at}.exitCodes.values", EXIT_CODES_MAX)
     return errs
 
 

@@ -81,17 +81,15 @@ def _round_to_milli(text: Any) -> str:
     return text if rounded == text else rounded  # returning the same string object signals no change
 
 
-@lru_cache(QUANTITY_CACHE_SIZE)  # most nodes and containers use the same few amounts
-def _rounded_cached(text: str) -> str:
-    return _rounded(text)
-
-
 def _rounded(text: Any) -> str:
     amount = quantity.parse(quantity.as_text(text))
     if amount.nanos % 1_000_000 == 0:  # already a multiple of 0.001
         canonical = quantity.format_quantity(*amount)
         return text if canonical == text else canonical
     return quantity.from_milli(quantity.milli_value(quantity.as_text(text)), amount.format)
+
+
+_rounded_cached = lru_cache(QUANTITY_CACHE_SIZE)(_rounded)  # most nodes and containers use the same few amounts
 
 
 def canonical_resources(resources: Object) -> Object:

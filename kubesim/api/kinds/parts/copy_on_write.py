@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from kubesim._core.api import revised
+from kubesim.api.meta import without_keys
 from kubesim.types import Object
 
 Transform = Callable[[Any], Any]
@@ -75,7 +76,7 @@ def map_items(items: Any, transform: Transform) -> Any:
 
 def without_key(values: Object, name: str) -> Object:
     """Return ``values`` without the field ``name``."""
-    return {key: value for key, value in values.items() if key != name} if name in values else values
+    return without_keys(values, name) if name in values else values
 
 
 def get_in(obj: Any, *path: str) -> Any:
@@ -126,7 +127,7 @@ def keep_all_but_status_and_reset_metadata(new: Object, old: Object) -> Object:
 
     Upstream does this for newer kinds (ResetObjectMetaForStatus).
     """
-    metadata = {key: value for key, value in new["metadata"].items() if key not in _METADATA_RESET_ON_STATUS_UPDATE}
+    metadata = without_keys(new["metadata"], *_METADATA_RESET_ON_STATUS_UPDATE)
     metadata |= {key: old["metadata"][key] for key in _METADATA_RESET_ON_STATUS_UPDATE if key in old["metadata"]}
     return keep_all_but_status({**new, "metadata": metadata}, old)
 

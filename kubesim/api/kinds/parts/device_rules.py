@@ -35,11 +35,6 @@ def list_item_errors(items: Sequence[Any], path: str, validate_item: Validator, 
     return each_item_errors(items, path, validate_item)
 
 
-def duplicate_key_errors(keys: Sequence[str], path: str) -> list[FieldError]:
-    """Return a duplicate error for each key that occurs earlier in the list."""
-    return [field.duplicate(f"{path}[{index}]", key) for index, key in enumerate(keys) if key in keys[:index]]
-
-
 def selector_errors(selector: Object, path: str) -> list[FieldError]:
     """Validate a device selector, which must be a boolean CEL expression."""
     from kubesim.api.cel.checker import check
@@ -86,6 +81,13 @@ def toleration_errors(toleration: Object, path: str) -> list[FieldError]:
         errs += syntax_errors(value, f"{path}.value", names.check_label_value)
     errs += enum_errors(operator, f"{path}.operator", ("Equal", "Exists"), is_required=True)
     return errs + enum_field_errors(toleration, path, "effect", EFFECTS)
+
+
+def pool_name_errors(name: str | None, path: str) -> list[FieldError]:
+    """Validate the name of a pool: DNS subdomains with slashes between them."""
+    if not name:
+        return [field.required(path)]
+    return [error for segment in name.split("/") for error in syntax_errors(segment, path, names.check_dns_subdomain)]
 
 
 def qualified_name_errors(name: str, path: str) -> list[FieldError]:

@@ -6,16 +6,16 @@ from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import (
     driver_name_errors,
+    duplicate_key_errors,
     each_item_errors,
     enum_field_errors,
     items_with_paths,
     missing_fields_errors,
     required_field_errors,
-    syntax_errors,
 )
 from kubesim.api.kinds.parts.condition_list import condition_list_errors
 from kubesim.api.kinds.parts.copy_on_write import get_in
-from kubesim.api.kinds.parts.device_rules import configuration_errors, duplicate_key_errors
+from kubesim.api.kinds.parts.device_rules import configuration_errors, pool_name_errors
 from kubesim.api.kinds.parts.devices import reference_errors, request_names
 from kubesim.api.kinds.parts.metadata import immutable_errors
 from kubesim.api.kinds.parts.placement_validation import node_selector_errors
@@ -93,9 +93,5 @@ def _device_id(device: Object) -> tuple[str, ...]:
 def _device_name_errors(device: Object, path: str) -> Iterator[FieldError]:
     """Validate the three names that identify a device: ``driver``, ``pool`` and ``device``."""
     yield from driver_name_errors(device.get("driver", ""), f"{path}.driver")
-    if not device.get("pool"):
-        yield field.required(f"{path}.pool")
-    else:
-        for segment in device["pool"].split("/"):
-            yield from syntax_errors(segment, f"{path}.pool", names.check_dns_subdomain)
+    yield from pool_name_errors(device.get("pool"), f"{path}.pool")
     yield from required_field_errors(device, path, "device", names.check_dns_label)

@@ -7,11 +7,17 @@ from collections.abc import Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import Validator, each_item_errors, enum_errors, required_field_errors, required_syntax_errors
+from kubesim.api.kinds.parts.checks import (
+    Validator,
+    duplicate_key_errors,
+    each_item_errors,
+    enum_errors,
+    required_field_errors,
+    required_syntax_errors,
+)
 from kubesim.api.kinds.parts.copy_on_write import map_field, map_field_items, with_item_defaults
 from kubesim.api.kinds.parts.device_rules import (
     configuration_errors,
-    duplicate_key_errors,
     fully_qualified_name_errors,
     list_item_errors,
     selector_errors,
@@ -23,27 +29,27 @@ from kubesim.types import Object
 REQUESTS_MAX = 32
 ALTERNATIVES_MAX = 8  # subrequests in the ``firstAvailable`` list of one request
 # The Go struct layouts that are needed to print a claim's spec in an error message as upstream does.
-# A field has its JSON name, its Go name, the value printed if it is absent (``zero``) and the layout of a nested struct (``inner``).
+# A field has its JSON name, the value printed if it is absent (``zero``) and the layout of a nested struct (``inner``).
 _EXACT_REQUEST_LAYOUT = (
-    GoField("deviceClassName", "DeviceClassName"),
-    GoField("selectors", "Selectors", zero=None),
-    GoField("allocationMode", "AllocationMode"),
-    GoField("count", "Count", zero=0),
-    GoField("adminAccess", "AdminAccess", zero=None),
-    GoField("tolerations", "Tolerations", zero=None),
-    GoField("capacity", "Capacity", zero=None),
+    GoField("deviceClassName", zero=""),
+    GoField("selectors"),
+    GoField("allocationMode", zero=""),
+    GoField("count", zero=0),
+    GoField("adminAccess"),
+    GoField("tolerations"),
+    GoField("capacity"),
 )
 _REQUEST_LAYOUT = (
-    GoField("name", "Name"),
-    GoField("exactly", "Exactly", zero=None, inner=_EXACT_REQUEST_LAYOUT),
-    GoField("firstAvailable", "FirstAvailable", zero=None),
+    GoField("name", zero=""),
+    GoField("exactly", inner=_EXACT_REQUEST_LAYOUT),
+    GoField("firstAvailable"),
 )
 _DEVICES_LAYOUT = (
-    GoField("requests", "Requests", zero=None, inner=_REQUEST_LAYOUT),
-    GoField("constraints", "Constraints", zero=None),
-    GoField("config", "Config", zero=None),
+    GoField("requests", inner=_REQUEST_LAYOUT),
+    GoField("constraints"),
+    GoField("config"),
 )
-CLAIM_SPEC_LAYOUT = (GoField("devices", "Devices", zero={}, inner=_DEVICES_LAYOUT),)
+CLAIM_SPEC_LAYOUT = (GoField("devices", zero={}, inner=_DEVICES_LAYOUT),)
 
 
 def default_spec(spec: Object) -> Object:

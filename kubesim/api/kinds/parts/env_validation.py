@@ -124,8 +124,7 @@ def env_errors(container: Object, path: str) -> list[FieldError]:
         at = f"{path}.env[{index}]"
         errs += required_field_errors(variable, at, "name", names.check_env_name)
         errs += _value_from_errors(variable, f"{at}.valueFrom")
-    errs += each_item_errors(container.get("envFrom"), f"{path}.envFrom", _env_from_errors, f"{path}.envFrom")
-    return errs
+    return errs + each_item_errors(container.get("envFrom"), f"{path}.envFrom", _env_from_errors, f"{path}.envFrom")
 
 
 def _env_from_errors(source: Object, path: str, list_path: str) -> list[FieldError]:

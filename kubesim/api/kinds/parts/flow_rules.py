@@ -27,8 +27,7 @@ def flow_rule_errors(rule: Object, path: str) -> list[FieldError]:
     if not resources and not url_rules:
         errs.append(field.required(path, "at least one of resourceRules and nonResourceRules has to be non-empty"))
     errs += each_item_errors(resources, f"{path}.resourceRules", _resource_errors)
-    errs += each_item_errors(url_rules, f"{path}.nonResourceRules", _url_rule_errors)
-    return errs
+    return errs + each_item_errors(url_rules, f"{path}.nonResourceRules", _url_rule_errors)
 
 
 def condition_type_errors(new: Object, old: Object) -> list[FieldError]:

@@ -5,8 +5,6 @@ A ``StructLayout`` lists the fields of a Go struct in declaration order.
 
 from typing import Any, NamedTuple
 
-import orjson
-
 from kubesim.types import Object
 
 
@@ -14,9 +12,9 @@ class GoField(NamedTuple):
     """One field of a Go struct."""
 
     name: str  # in JSON
-    go_name: str
-    zero: Any = ""  # the value to print if the field is absent
+    zero: Any = None  # the value to print if the field is absent
     inner: "tuple[GoField, ...] | None" = None  # the layout of a nested struct, or of the items of a list
+    go_name: str = ""  # if it is not the JSON name with a capital
 
 
 StructLayout = tuple[GoField, ...]
@@ -29,16 +27,11 @@ def go_values(value: Any, layout: StructLayout) -> Any:
     if not isinstance(value, dict):
         return value
     struct: Object = {}
-    for name, go_name, zero, inner in layout:
+    for name, zero, inner, go_name in layout:
         item = value.get(name)
         if item is None:  # a ``zero`` of {} marks a struct that is not a pointer: Go prints all its fields even if it is absent
             item = go_values({}, inner) if inner is not None and zero == {} else zero
         elif inner is not None:
             item = go_values(item, inner)
-        struct[go_name] = item
+        struct[go_name or name[0].upper() + name[1:]] = item
     return struct
-
-
-def go_struct_json(value: Any, layout: StructLayout) -> str:
-    """Return the result of ``go_values`` as a JSON string."""
-    return orjson.dumps(go_values(value, layout)).decode()

@@ -11,8 +11,7 @@ def label_selector_errors(selector: Object | None, path: str, allow_invalid_valu
     if selector is None:
         return []
     errs = names.label_errors(selector.get("matchLabels"), f"{path}.matchLabels")
-    errs += each_item_errors(selector.get("matchExpressions"), f"{path}.matchExpressions", expression_errors, allow_invalid_values)
-    return errs
+    return errs + each_item_errors(selector.get("matchExpressions"), f"{path}.matchExpressions", expression_errors, allow_invalid_values)
 
 
 def expression_errors(expression: Object, path: str, allow_invalid_values: bool) -> list[FieldError]:

@@ -3,7 +3,7 @@
 Upstream: apimachinery/pkg/api/validation/objectmeta.go. The order of checks is upstream's, and so is the order of errors.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import Any
 
@@ -12,6 +12,7 @@ from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import as_struct
 from kubesim.api.kinds.parts.checks import syntax_errors
+from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.api.memo import IdentityMemo
 from kubesim.types import Object
 
@@ -159,9 +160,21 @@ def immutable_errors(new: Any, old: Any, path: str, struct: str = "") -> list[Fi
     return [field.invalid(path, as_struct(new, struct) if struct else new, IMMUTABLE)]
 
 
-def immutable_spec_errors(new: Object, old: Object) -> list[FieldError]:
-    """Validate an update of a kind whose spec cannot change."""
-    return metadata_update_errors(new, old) + immutable_errors(new.get("spec"), old.get("spec"), "spec")
+def immutable_fields_errors(new: Object, old: Object, *paths: str) -> list[FieldError]:
+    """Return an error for each changed field of an object. ``paths`` are dotted, such as ``spec.pool.name``."""
+    errs = []
+    for path in paths:
+        keys = path.split(".")
+        errs += immutable_errors(get_in(new, *keys), get_in(old, *keys), path)
+    return errs
+
+
+def update_with_immutable(*paths: str) -> Callable[[Object, Object], list[FieldError]]:
+    """Build a ``validate_update`` function that checks the metadata, and that the fields at the dotted ``paths`` are unchanged."""
+    return lambda new, old: metadata_update_errors(new, old) + immutable_fields_errors(new, old, *paths)
+
+
+immutable_spec_errors = update_with_immutable("spec")
 
 
 def immutable_data_errors(new: Object, old: Object, *data_fields: str) -> list[FieldError]:

@@ -68,8 +68,7 @@ def _node_term_errors(term: Object, path: str, *, is_required: bool = True) -> l
         errs += _node_expression_errors(expression, at)
         if is_required:
             errs += each_item_errors(expression.get("values"), f"{at}.values", syntax_errors, names.check_label_value)
-    errs += each_item_errors(term.get("matchFields"), f"{path}.matchFields", _node_field_errors)
-    return errs
+    return errs + each_item_errors(term.get("matchFields"), f"{path}.matchFields", _node_field_errors)
 
 
 def _node_expression_errors(expression: Object, path: str) -> list[FieldError]:

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from kubesim.api.conditions import get_condition, is_true
 from kubesim.api.kinds.contract import Column
+from kubesim.api.kinds.parts.cells import text_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.api.kinds.parts.table import NONE, human_duration
@@ -128,18 +129,6 @@ def _restarts_cell(pod: Object, now_ns: int) -> str:
     return f"{restarts} ({human_duration((now_ns - max(parse_time(end) for end in finish_times)) // 1_000_000_000)} ago)"
 
 
-def _ip_cell(pod: Object, now_ns: int) -> str:
-    return get_in(pod, "status", "podIP") or NONE
-
-
-def _node_cell(pod: Object, now_ns: int) -> str:
-    return get_in(pod, "spec", "nodeName") or NONE
-
-
-def _nominated_cell(pod: Object, now_ns: int) -> str:
-    return get_in(pod, "status", "nominatedNodeName") or NONE
-
-
 def _gates_cell(pod: Object, now_ns: int) -> str:
     gates = get_in(pod, "spec", "readinessGates")
     if not gates:
@@ -150,12 +139,12 @@ def _gates_cell(pod: Object, now_ns: int) -> str:
 
 COLUMNS = (
     NAME,
-    Column("Ready", "string", _ready_cell),
-    Column("Status", "string", _status_cell),
-    Column("Restarts", "string", _restarts_cell),
+    Column("Ready", _ready_cell),
+    Column("Status", _status_cell),
+    Column("Restarts", _restarts_cell),
     AGE,
-    Column("IP", "string", _ip_cell, priority=1),
-    Column("Node", "string", _node_cell, priority=1),
-    Column("Nominated Node", "string", _nominated_cell, priority=1),
-    Column("Readiness Gates", "string", _gates_cell, priority=1),
+    Column("IP", text_cell("status", "podIP"), priority=1),
+    Column("Node", text_cell("spec", "nodeName"), priority=1),
+    Column("Nominated Node", text_cell("status", "nominatedNodeName"), priority=1),
+    Column("Readiness Gates", _gates_cell, priority=1),
 )

@@ -15,7 +15,7 @@ from kubesim.api.kinds.parts.containers import (
     default_requests,
     default_template_container,
 )
-from kubesim.api.kinds.parts.copy_on_write import get_in, map_field, map_field_items, map_items, with_defaults, with_key
+from kubesim.api.kinds.parts.copy_on_write import Transform, get_in, map_field, map_field_items, map_items, with_defaults, with_key
 from kubesim.api.kinds.parts.volumes import default_volume
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.resources import container_requests, is_pod_level
@@ -117,32 +117,24 @@ def _with_host_port(port: Object) -> Object:
     return port if port.get("hostPort") or "containerPort" not in port else {**port, "hostPort": port["containerPort"]}
 
 
-class _CachedDefaulter:
-    """Caches a defaulting function by the identity of its argument. Defaulting a result again is also a cache hit."""
+def _cached_defaulter(function: Transform) -> Callable[[Object], Object]:
+    """Cache a defaulting function by the identity of its argument. Defaulting a result again is also a cache hit."""
 
-    __slots__ = ("_function", "_memo")
-
-    def __init__(self, function: Callable[[Object], Object]) -> None:
-        self._function = function
-        self._memo: IdentityMemo[Object] = IdentityMemo(self._compute)
-
-    def _compute(self, spec: Object) -> Object:
-        result = self._function(spec)
+    def compute(spec: Object) -> Object:
+        result: Object = function(spec)
         if result is not spec:
-            self._memo.remember(result, result)
+            memo.remember(result, result)
         return result
 
-    @property
-    def call(self) -> Callable[[Object], Object]:
-        """The cached function."""
-        return self._memo
+    memo: IdentityMemo[Object] = IdentityMemo(compute)
+    return memo
 
 
-default_template_spec = _CachedDefaulter(_default_template_spec_uncached).call  # applies the defaults to the spec of a Pod template
-default_pod_spec = _CachedDefaulter(_default_pod_spec_uncached).call  # applies the defaults to the spec of a Pod
+default_template_spec = _cached_defaulter(_default_template_spec_uncached)  # applies the defaults to the spec of a Pod template
+default_pod_spec = _cached_defaulter(_default_pod_spec_uncached)  # applies the defaults to the spec of a Pod
 # With the gate PodLevelResourcesFixDefaulting, these two take its place: one before admission, and one after it.
-default_before_admission = _CachedDefaulter(_default_without_pod_resources).call
-default_pod_resources = _CachedDefaulter(_default_pod_resources_uncached).call
+default_before_admission = _cached_defaulter(_default_without_pod_resources)
+default_pod_resources = _cached_defaulter(_default_pod_resources_uncached)
 
 
 def default_template(template: Object) -> Object:

@@ -48,7 +48,7 @@ def _condition_errors(status: Object) -> Iterator[FieldError]:
 
 def _claim_errors(status: Object, spec: Object) -> Iterator[FieldError]:
     declared = {claim.get("name") for claim in spec.get("resourceClaims") or ()}
-    seen = set()
+    seen: set[str] = set()
     for index, claim in enumerate(status.get("resourceClaimStatuses") or ()):
         name = claim.get("name", "")
         path = f"status.resourceClaimStatuses[{index}].name"

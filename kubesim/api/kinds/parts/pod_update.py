@@ -11,7 +11,9 @@ from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import POD_SPEC, as_struct, diff
 from kubesim.api.kinds.parts.checks import missing_fields_errors
 from kubesim.api.kinds.parts.container_validation import padded_image_errors
+from kubesim.api.kinds.parts.copy_on_write import without_key
 from kubesim.api.kinds.parts.placement_validation import toleration_errors
+from kubesim.api.meta import without_keys
 from kubesim.types import Object
 
 _NODE_SELECTOR_TERM_TYPE = "io.k8s.api.core.v1.NodeSelectorTerm"
@@ -68,7 +70,7 @@ def _with_mutable_fields_reset(new: Object, old: Object) -> Object:
 def _with_old_node_affinity(masked: Object, old: Object) -> Object:
     """Return the spec of a scheduling-gated Pod with its old node affinity restored."""
     before, after = old.get("affinity"), masked.get("affinity")
-    affinity = {name: value for name, value in (after or {}).items() if name != "nodeAffinity"}
+    affinity = without_keys(after or {}, "nodeAffinity")
     if before and "nodeAffinity" in before:
         affinity["nodeAffinity"] = before["nodeAffinity"]
     return {**masked, "affinity": affinity if affinity or before is not None else None}
@@ -99,14 +101,10 @@ def _toleration_errors(new: list[Object], old: list[Object]) -> list[FieldError]
     """Validate a change of tolerations. New ones may be added; in an existing one, only ``tolerationSeconds`` may change."""
     if new is old:
         return []
-    new_without_seconds = [_without_seconds(toleration) for toleration in new]
-    if all(_without_seconds(toleration) in new_without_seconds for toleration in old):
+    new_without_seconds = [without_key(toleration, "tolerationSeconds") for toleration in new]
+    if all(without_key(toleration, "tolerationSeconds") in new_without_seconds for toleration in old):
         return toleration_errors(new, "spec.tolerations")
     return [field.forbidden("spec.tolerations", "existing toleration can not be modified except its tolerationSeconds")]
-
-
-def _without_seconds(toleration: Object) -> Object:
-    return {name: value for name, value in toleration.items() if name != "tolerationSeconds"}
 
 
 def _gate_errors(new: list[Object], old: list[Object]) -> list[FieldError]:

@@ -23,6 +23,7 @@ from kubesim.api.kinds.parts.checks import (
     syntax_errors,
     too_many_errors,
 )
+from kubesim.api.meta import without_keys
 from kubesim.types import Object
 
 _FIELD_DECLARATIONS = {  # fields of the types available to every expression
@@ -169,7 +170,7 @@ def validation_errors(validation: Object, environment: Environment, path: str) -
     if message_text and not message_text.strip():
         errs.append(field.invalid(f"{path}.messageExpression", message_text, "must be non-empty if specified"))
     elif message_text:
-        names = {name: type_ for name, type_ in environment.names.items() if name != "authorizer"}
+        names = without_keys(environment.names, "authorizer")
         errs += environment.errors(message_text, f"{path}.messageExpression", (STRING,), names)
     if message and not message.strip():
         errs.append(field.invalid(f"{path}.message", message, "message must be non-empty if specified"))

@@ -5,11 +5,12 @@ Upstream: pkg/capabilities and pkg/apis/core/validation (ValidateSecurityContext
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from typing import Any
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Kind
+from kubesim.api.kinds.parts.copy_on_write import get_in
+from kubesim.api.kinds.parts.system_validation import each_container
 from kubesim.types import Object
 
 POD_SPEC_PATHS = {  # where each kind keeps the spec of its Pods
@@ -49,11 +50,7 @@ def _merge_errors(errors: Sequence[FieldError], privileged_errs: Sequence[FieldE
 
 
 def _privileged_errors(obj: Object, path: Sequence[str]) -> Iterator[FieldError]:
-    spec: Any = obj
-    for key in path:
-        spec = spec.get(key) or {}
-    at = ".".join(path)
-    for name in ("initContainers", "containers", "ephemeralContainers"):
-        for index, container in enumerate(spec.get(name) or ()):
-            if (container.get("securityContext") or {}).get("privileged"):
-                yield field.forbidden(f"{at}.{name}[{index}].securityContext.privileged", "disallowed by cluster policy")
+    spec = get_in(obj, *path) or {}
+    for container, at in each_container(spec, ".".join(path)):
+        if get_in(container, "securityContext", "privileged"):
+            yield field.forbidden(f"{at}.securityContext.privileged", "disallowed by cluster policy")

@@ -6,19 +6,25 @@ Upstream: pkg/apis/rbac/validation/validation.go and pkg/apis/rbac/v1/defaults.g
 from collections.abc import Sequence
 from typing import Any
 
-from kubesim.api import errors, field, names
+from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column
-from kubesim.api.kinds.parts.checks import each_item_errors, missing_fields_errors
+from kubesim.api.kinds.parts.checks import (
+    each_item_errors,
+    enum_errors,
+    missing_fields_errors,
+    optional_field_errors,
+    required_field_errors,
+)
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import map_field, map_field_items, with_defaults
-from kubesim.api.kinds.parts.go_struct import GoField, go_struct_json
+from kubesim.api.kinds.parts.go_struct import GoField, go_values
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.types import Object
 
 GROUP = "rbac.authorization.k8s.io"
-_ROLE_REF_LAYOUT = (GoField("apiGroup", "APIGroup"), GoField("kind", "Kind"), GoField("name", "Name"))
+_ROLE_REF_LAYOUT = (GoField("apiGroup", zero="", go_name="APIGroup"), GoField("kind", zero=""), GoField("name", zero=""))
 
 
 def role_errors(role: Object, *, namespaced: bool) -> Sequence[FieldError]:
@@ -68,24 +74,17 @@ def binding_errors(binding: Object, *, namespaced: bool) -> Sequence[FieldError]
     if reference.get("apiGroup") != GROUP:
         errs.append(field.not_supported("roleRef.apiGroup", reference.get("apiGroup", ""), (GROUP,)))
     kinds = ("Role", "ClusterRole") if namespaced else ("ClusterRole",)
-    if reference.get("kind") not in kinds:
-        errs.append(field.not_supported("roleRef.kind", reference.get("kind", ""), kinds))
-    name = reference.get("name", "")
-    if not name:
-        errs.append(field.required("roleRef.name"))
-    errs += [field.invalid("roleRef.name", name, message) for message in names.check_path_segment(name) if name]
-    errs += each_item_errors(binding.get("subjects"), "subjects", _subject_errors, namespaced)
-    return errs
+    errs += enum_errors(reference.get("kind", ""), "roleRef.kind", kinds)
+    errs += required_field_errors(reference, "roleRef", "name", names.check_path_segment)
+    return errs + each_item_errors(binding.get("subjects"), "subjects", _subject_errors, namespaced)
 
 
 def _subject_errors(subject: Object, path: str, namespaced: bool) -> list[FieldError]:
-    errs: list[FieldError] = []
-    name, group = subject.get("name", ""), subject.get("apiGroup", "")
-    if not name:
-        errs.append(field.required(f"{path}.name"))
+    errs = missing_fields_errors(subject, path, "name")
+    group = subject.get("apiGroup", "")
     kind = subject.get("kind", "")
     if kind == "ServiceAccount":
-        errs += [field.invalid(f"{path}.name", name, message) for message in names.check_dns_subdomain(name) if name]
+        errs += optional_field_errors(subject, path, "name", names.check_dns_subdomain)
         if group:
             errs.append(field.not_supported(f"{path}.apiGroup", group, ("",)))
         if not namespaced and not subject.get("namespace"):
@@ -102,8 +101,8 @@ def binding_update_errors(new: Object, old: Object) -> Sequence[FieldError]:
     """Validate an update of a binding. ``roleRef`` is immutable."""
     errs = metadata_update_errors(new, old)
     if new.get("roleRef") != old.get("roleRef"):
-        error_value = go_struct_json(new.get("roleRef") or {}, _ROLE_REF_LAYOUT)
-        errs.append(FieldError("roleRef", errors.INVALID, f"Invalid value: {error_value}: cannot change roleRef"))
+        error_value = go_values(new.get("roleRef") or {}, _ROLE_REF_LAYOUT)
+        errs.append(field.invalid("roleRef", error_value, "cannot change roleRef"))
     return errs
 
 
@@ -124,9 +123,9 @@ def _role_cell(binding: Object, now_ns: int) -> str:
 
 BINDING_COLUMNS = (
     NAME,
-    Column("Role", "string", _role_cell),
+    Column("Role", _role_cell),
     AGE,
-    Column("Users", "string", _subjects_cell("User"), priority=1),
-    Column("Groups", "string", _subjects_cell("Group"), priority=1),
-    Column("ServiceAccounts", "string", _subjects_cell("ServiceAccount"), priority=1),
+    Column("Users", _subjects_cell("User"), priority=1),
+    Column("Groups", _subjects_cell("Group"), priority=1),
+    Column("ServiceAccounts", _subjects_cell("ServiceAccount"), priority=1),
 )

@@ -60,7 +60,7 @@ def container_resource_name_errors(name: str, path: str) -> list[FieldError]:
         return []
     errs = resource_name_errors(name, path)
     if "/" not in name:
-        if name not in _CONTAINER_RESOURCES and not name.startswith("hugepages-"):
+        if not name.startswith("hugepages-"):
             errs.append(field.invalid(path, name, "must be a standard resource for containers"))
     elif not is_native(name) and not is_extended(name):  # neither under kubernetes.io nor a valid name like example.com/gpu
         errs.append(field.invalid(path, name, "doesn't follow extended resource name standard"))
@@ -175,7 +175,5 @@ def pod_resources_errors(spec: Object, path: str) -> list[FieldError]:
 
 def is_quota_resource(name: str) -> bool:
     """Return whether a resource name without a domain may be used in a ResourceQuota."""
-    if name.startswith("count/"):
-        return True
     bare = name.partition(".")[2] if name.startswith(("requests.", "limits.")) else name
     return (name in _STANDARD_RESOURCES and name != "storage") or bare.startswith("hugepages-")

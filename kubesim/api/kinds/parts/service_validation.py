@@ -7,11 +7,15 @@ from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import (
     check_endpoint_address,
+    check_host_name,
     duplicate_errors,
+    each_item_errors,
     enum_errors,
     enum_field_errors,
-    items_with_paths,
+    nullable_field_errors,
     optional_field_errors,
+    port_errors,
+    required_syntax_errors,
     syntax_errors,
 )
 from kubesim.api.kinds.parts.copy_on_write import get_in
@@ -45,8 +49,7 @@ def service_errors(service: Object) -> list[FieldError]:
     errs += _port_errors(spec)
     errs += names.label_errors(spec.get("selector"), "spec.selector")
     errs += _session_affinity_errors(spec)
-    for address, at in items_with_paths(spec.get("externalIPs"), "spec.externalIPs"):
-        errs += syntax_errors(address, at, check_endpoint_address)
+    errs += each_item_errors(spec.get("externalIPs"), "spec.externalIPs", syntax_errors, check_endpoint_address)
     errs += enum_field_errors(spec, "spec", "type", TYPES, is_required=True)
     errs += _forbidden_or_duplicate_port_errors(spec)
     return errs + _load_balancer_errors(spec) + _traffic_policy_errors(spec)
@@ -68,12 +71,9 @@ def topology_errors(annotations: Object) -> list[FieldError]:
 
 def _type_dependent_errors(spec: Object) -> list[FieldError]:
     type_ = spec.get("type", "")
-    errs: list[FieldError] = []
     if type_ in _NODE_PORT_TYPES and _is_headless(spec):
-        errs.append(field.invalid("spec.clusterIPs[0]", "None", f"may not be set to 'None' for {type_} services"))
-    if type_ == "ExternalName":
-        return errs + _external_name_errors(spec)
-    return errs
+        return [field.invalid("spec.clusterIPs[0]", "None", f"may not be set to 'None' for {type_} services")]
+    return _external_name_errors(spec) if type_ == "ExternalName" else []
 
 
 def _external_name_errors(spec: Object) -> list[FieldError]:
@@ -82,26 +82,21 @@ def _external_name_errors(spec: Object) -> list[FieldError]:
     detail = "may not be set for ExternalName services"
     errs = [field.forbidden(f"spec.{key}", detail) for key, value in ip_fields.items() if value is not None]
     name = (spec.get("externalName") or "").removesuffix(".")
-    if not name:
-        return [*errs, field.required("spec.externalName")]
-    return errs + syntax_errors(name, "spec.externalName", names.check_dns_subdomain)
+    return errs + required_syntax_errors(name, "spec.externalName", names.check_dns_subdomain)
 
 
 def _port_errors(spec: Object) -> list[FieldError]:
     ports = spec.get("ports") or ()
-    errs: list[FieldError] = []
+    needs_names = len(ports) > 1
     seen: set[str] = set()
-    for index, port in enumerate(ports):
-        errs += _one_port_errors(port, len(ports) > 1, seen, f"spec.ports[{index}]")
-    return errs
+    return each_item_errors(ports, "spec.ports", _one_port_errors, needs_names, seen)
 
 
-def _one_port_errors(port: Object, needs_name: bool, seen: set[str], path: str) -> list[FieldError]:
+def _one_port_errors(port: Object, path: str, needs_name: bool, seen: set[str]) -> list[FieldError]:
     """Validate one port (validateServicePort). ``seen`` collects the names of the ports validated so far."""
     errs: list[FieldError] = []
     name = port.get("name") or ""
     number = port.get("port", 0)
-    target = port.get("targetPort", 0)
     if needs_name and not name:
         errs.append(field.required(f"{path}.name"))
     elif name:
@@ -109,12 +104,8 @@ def _one_port_errors(port: Object, needs_name: bool, seen: set[str], path: str) 
         errs += duplicate_errors(name, f"{path}.name", seen)
     errs += syntax_errors(number, f"{path}.port", names.check_port_number)
     errs += enum_field_errors(port, path, "protocol", _PROTOCOLS, is_required=True)
-    check: Any = names.check_port_name if isinstance(target, str) else names.check_port_number
-    errs += syntax_errors(target, f"{path}.targetPort", check)
-    app_protocol = port.get("appProtocol")
-    if app_protocol is None:
-        return errs
-    return errs + syntax_errors(app_protocol, f"{path}.appProtocol", names.check_qualified_name)
+    errs += port_errors(port.get("targetPort"), f"{path}.targetPort")
+    return errs + nullable_field_errors(port, path, "appProtocol", names.check_qualified_name)
 
 
 def _forbidden_or_duplicate_port_errors(spec: Object) -> list[FieldError]:
@@ -318,8 +309,5 @@ def service_status_errors(service: Object) -> list[FieldError]:
             errs.append(field.forbidden(f"{at}[{index}].ipMode", "may not be specified when `ip` is not set"))
         elif mode is not None:
             errs += enum_errors(mode, f"{at}[{index}].ipMode", ("Proxy", "VIP"))
-        if name := entry.get("hostname"):
-            errs += syntax_errors(name, f"{at}[{index}].hostname", names.check_dns_subdomain)
-            if names.is_ip(name):
-                errs.append(field.invalid(f"{at}[{index}].hostname", name, "must be a DNS name, not an IP address"))
+        errs += optional_field_errors(entry, f"{at}[{index}]", "hostname", check_host_name)
     return errs

@@ -3,8 +3,6 @@
 Upstream: pkg/printers/internalversion/printers.go.
 """
 
-from collections.abc import Iterable
-
 from kubesim.kernel.time import parse_time
 from kubesim.types import Object
 
@@ -20,8 +18,12 @@ def name_cell(obj: Object, now_ns: int) -> str:
 
 def age_cell(obj: Object, now_ns: int) -> str:
     """Return the time since the object's creation, formatted as in ``kubectl get``."""
-    created = obj["metadata"].get("creationTimestamp")
-    return human_duration((now_ns - parse_time(created)) // 1_000_000_000) if created else UNKNOWN
+    return age_text(obj["metadata"].get("creationTimestamp"), now_ns)
+
+
+def age_text(time: str | None, now_ns: int, missing: str = UNKNOWN) -> str:
+    """Format the time since a timestamp, or return ``missing`` if there is none."""
+    return human_duration((now_ns - parse_time(time)) // 1_000_000_000) if time else missing
 
 
 def human_duration(seconds: int) -> str:
@@ -55,14 +57,9 @@ def _format_two_units(large: int, large_unit: str, small: int, small_unit: str) 
     return f"{large}{large_unit}{small}{small_unit}" if small else f"{large}{large_unit}"
 
 
-def _join_or_none(values: Iterable[str]) -> str:
-    """Join the values with commas, or return ``<none>`` if the result is empty."""
-    return ",".join(values) or NONE
-
-
 def labels_text(labels: Object | None) -> str:
     """Format a map as ``a=b,c=d``, sorted by key, or as ``<none>`` if it is empty."""
-    return _join_or_none(f"{key}={value}" for key, value in sorted((labels or {}).items()))
+    return ",".join(f"{key}={value}" for key, value in sorted((labels or {}).items())) or NONE
 
 
 def selector_text(selector: Object | None) -> str:
@@ -75,18 +72,3 @@ def selector_text(selector: Object | None) -> str:
         return str(selectors.from_object(selector)) or NONE
     except ValueError:
         return "<error>"
-
-
-def _template_containers(obj: Object) -> list[Object]:
-    template = (obj.get("spec") or {}).get("template") or {}
-    return (template.get("spec") or {}).get("containers") or []
-
-
-def container_names(obj: Object, now_ns: int) -> str:
-    """Return the container names of a workload's Pod template, joined by commas."""
-    return ",".join(container["name"] for container in _template_containers(obj))
-
-
-def container_images(obj: Object, now_ns: int) -> str:
-    """Return the images of a workload's Pod template, joined by commas."""
-    return ",".join(container.get("image", "") for container in _template_containers(obj))

@@ -10,7 +10,7 @@ from typing import Any
 
 from kubesim.api import names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.contract import ErrorGroup, Kind
+from kubesim.api.kinds.contract import ErrorGroup, Kind, Strategy
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.types import Object
 
@@ -88,6 +88,6 @@ def common_errors(kind: Kind, new: Object, old: Object) -> list[FieldError]:
     return errs + metadata_update_errors(new, old)
 
 
-def tolerating(kind: Kind, message: str) -> Kind:
-    """Return the kind of a release that lacks the rule with this message."""
-    return replace(kind, validate=lambda obj: [error for error in kind.validate(obj) if not error.message.endswith(message)])
+def tolerating(strategy: Strategy, message: str) -> Strategy:
+    """Return the strategy of a release that lacks the rule with this message."""
+    return replace(strategy, validate=lambda obj: [error for error in strategy.validate(obj) if not error.message.endswith(message)])

@@ -19,10 +19,13 @@ from kubesim.api.kinds.parts.checks import (
     items_with_paths,
     local_path_errors,
     missing_fields_errors,
+    optional_field_errors,
     path_backstep_errors,
+    present_field_errors,
     projected_path_errors,
     required_field_errors,
     required_syntax_errors,
+    token_lifetime_errors,
 )
 from kubesim.api.kinds.parts.claim import claim_template_errors
 from kubesim.api.kinds.parts.env_validation import FILE_PATHS, field_ref_errors, resource_ref_errors
@@ -83,7 +86,7 @@ def sources_errors(volume: Object, order: Sequence[str], path: str, *, is_persis
 
 def source_errors(name: str, source: Object, path: str, *, is_persistent: bool = False) -> list[FieldError]:
     """Validate the fields of the one source that ``sources_errors`` chose. ``name`` is its key in the volume, such as ``hostPath``."""
-    errs = [field.required(f"{path}.{field_name}") for field_name in _REQUIRED_FIELDS.get(name, ()) if not source.get(field_name)]
+    errs = missing_fields_errors(source, path, *_REQUIRED_FIELDS.get(name, ()))
     check = _PERSISTENT_VOLUME_CHECKS.get(name) if is_persistent else None
     check = check or _CHECKS.get(name)
     if check:
@@ -208,7 +211,7 @@ def _quobyte_errors(source: Object, path: str) -> list[FieldError]:
         errs.append(field.required(f"{path}.tenant", "must be a UUID and may not exceed a length of 64 characters"))
     else:
         errs += [field.invalid(f"{path}.registry", registry, detail) for pair in registry.split(",") if ":" not in pair]
-    return errs if source.get("volume") else [*errs, field.required(f"{path}.volume")]
+    return errs + missing_fields_errors(source, path, "volume")
 
 
 def _flex_errors(source: Object, path: str) -> list[FieldError]:
@@ -238,8 +241,7 @@ def _azure_disk_errors(source: Object, path: str) -> list[FieldError]:
 
 def _storageos_errors(source: Object, path: str) -> list[FieldError]:
     errs = required_field_errors(source, path, "volumeName", names.check_dns_label)
-    if source.get("volumeNamespace"):
-        errs += required_syntax_errors(source["volumeNamespace"], f"{path}.volumeNamespace", names.check_dns_label)
+    errs += optional_field_errors(source, path, "volumeNamespace", names.check_dns_label)
     return errs + _secret_ref_validator("secretRef", "name")(source, path)
 
 
@@ -296,14 +298,15 @@ def _projected_errors(source: Object, path: str) -> list[FieldError]:
 
 def _projection_errors(name: str, projection: Object, path: str, volume_path: str, used_paths: set[str]) -> list[FieldError]:
     if name == "serviceAccountToken":
-        return _token_errors(projection, path, volume_path)
+        errs = present_field_errors(projection, path, "expirationSeconds", token_lifetime_errors)
+        return errs + _file_errors(projection, volume_path)  # upstream reports errors in the file's path at the volume
     if name == "clusterTrustBundle":
         return _trust_bundle_errors(projection, path) + _duplicate_path_errors(
             projection, source_name=None, volume_path=volume_path, used_paths=used_paths
         )
     if name == "podCertificate":
         return _certificate_errors(projection, path, volume_path, used_paths)
-    errs: list[FieldError] = []
+    errs = []
     if name in ("secret", "configMap"):
         errs += missing_fields_errors(projection, path, "name")
         errs += _items_errors(projection, path)
@@ -327,21 +330,9 @@ def _duplicate_path_errors(item: Object, source_name: str | None, volume_path: s
     return []
 
 
-def _token_errors(token: Object, path: str, volume_path: str) -> list[FieldError]:
-    """Validate a token projection. Upstream reports path errors at the volume's field path."""
-    seconds = token.get("expirationSeconds", 3600)
-    errs = []
-    if seconds < 600:
-        errs.append(field.invalid(f"{path}.expirationSeconds", seconds, "may not specify a duration less than 10 minutes"))
-    elif seconds > 1 << 32:
-        errs.append(field.invalid(f"{path}.expirationSeconds", seconds, "may not specify a duration larger than 2^32 seconds"))
-    return errs + _file_errors(token, volume_path)
-
-
 def _certificate_errors(projection: Object, path: str, volume_path: str, used_paths: set[str]) -> list[FieldError]:
     errs = signer_errors(projection.get("signerName", ""), f"{path}.signerName")
-    if projection.get("keyType") not in _KEY_TYPES:
-        errs.append(field.not_supported(f"{path}.keyType", projection.get("keyType", ""), _KEY_TYPES))
+    errs += enum_errors(projection.get("keyType", ""), f"{path}.keyType", _KEY_TYPES)
     errs += lifetime_errors(projection, path)
     files = [name for name in ("credentialBundlePath", "keyPath", "certificateChainPath") if projection.get(name)]
     for name in files:
@@ -374,8 +365,7 @@ def _trust_bundle_errors(bundle: Object, path: str) -> list[FieldError]:
 
 
 def _ephemeral_errors(source: Object, path: str) -> list[FieldError]:
-    template = source.get("volumeClaimTemplate")
-    return [] if template is None else claim_template_errors(template, f"{path}.volumeClaimTemplate")
+    return present_field_errors(source, path, "volumeClaimTemplate", claim_template_errors)
 
 
 def _csi_errors(source: Object, path: str) -> list[FieldError]:

@@ -1,12 +1,14 @@
-"""Validation of a webhook's ``clientConfig``: a URL or a Service.
+"""Validation of a webhook's ``clientConfig``, which is a URL or a Service, and of the review versions that it accepts.
 
 Upstream: apiserver/pkg/util/webhook/validation.go.
 """
 
+from collections.abc import Sequence
 from urllib.parse import urlsplit
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
+from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.types import Object
 
 _FORMAT_HINT = "; desired format: https://host[/path]"
@@ -20,6 +22,21 @@ def client_config_errors(client: Object, path: str) -> list[FieldError]:
     if service is not None and url is None:
         return _service_errors(service, f"{path}.service")
     return [field.required(path, "exactly one of url or service is required")]
+
+
+def review_version_errors(versions: Sequence[str], path: str, when_empty: str = "") -> list[FieldError]:
+    """Validate the versions of AdmissionReview or ConversionReview that a webhook accepts."""
+    if not versions:
+        return [field.required(path, when_empty)]
+    errs: list[FieldError] = []
+    for index, version in enumerate(versions):
+        if version in versions[:index]:
+            errs.append(field.invalid(f"{path}[{index}]", version, "duplicate version"))
+        else:
+            errs += syntax_errors(version, f"{path}[{index}]", names.check_dns_1035_label)
+    if not any(version in ("v1", "v1beta1") for version in versions):
+        errs.append(field.invalid(path, list(versions), "must include at least one of v1, v1beta1"))
+    return errs
 
 
 def _url_errors(url: str, path: str) -> list[FieldError]:

@@ -5,16 +5,17 @@ Upstream: the defaults and validation of pkg/apis/admissionregistration.
 
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column
-from kubesim.api.kinds.parts.admission_rules import default_match, default_rules, review_version_errors, webhook_errors
+from kubesim.api.kinds.parts.admission_rules import default_match, default_rules, webhook_errors
 from kubesim.api.kinds.parts.cells import length_cell
 from kubesim.api.kinds.parts.checks import duplicate_errors, items_with_paths
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.copy_on_write import map_field, with_defaults, with_field_defaults
 from kubesim.api.kinds.parts.metadata import metadata_errors
+from kubesim.api.kinds.parts.webhook_clients import review_version_errors
 from kubesim.types import Object
 
 DEFAULTS: Object = {"failurePolicy": "Fail", "timeoutSeconds": 10}
-COLUMNS = (NAME, Column("Webhooks", "integer", length_cell("webhooks")), AGE)
+COLUMNS = (NAME, Column("Webhooks", length_cell("webhooks"), "integer"), AGE)
 
 
 def default_webhook(webhook: Object) -> Object:
@@ -30,7 +31,8 @@ def configuration_errors(configuration: Object) -> list[FieldError]:
     for webhook, path in items_with_paths(configuration.get("webhooks"), "webhooks"):
         name = webhook.get("name", "")
         errs += webhook_errors(webhook, path)
-        errs += review_version_errors(webhook.get("admissionReviewVersions") or (), f"{path}.admissionReviewVersions")
+        versions = webhook.get("admissionReviewVersions") or ()
+        errs += review_version_errors(versions, f"{path}.admissionReviewVersions", "must specify one of v1, v1beta1")
         if name:
             errs += duplicate_errors(name, f"{path}.name", seen)
     return errs

@@ -10,6 +10,7 @@ from typing import Any
 
 from kubesim.api import field
 from kubesim.api.errors import bad_request, invalid
+from kubesim.api.meta import without_keys
 from kubesim.apiserver.dynamic.operation import CREATE
 from kubesim.apiserver.metadata import check_namespace
 from kubesim.apiserver.server import ApiServer
@@ -82,7 +83,7 @@ class Reviews:
                 f'"{sent_api_version}" in scheme "k8s.io/kubernetes/pkg/api/legacyscheme/scheme.go:30"'
             )
         check_namespace(call.target.namespace, (body.get("metadata") or {}).get("namespace"))
-        return {"kind": kind, "apiVersion": api_version, **{key: value for key, value in body.items() if key not in ("kind", "apiVersion")}}
+        return {"kind": kind, "apiVersion": api_version, **without_keys(body, "kind", "apiVersion")}
 
     def _created_response(self, call: Call, obj: Object) -> Response:
         return Response(201, self._encoder.encode_object(obj, call.response_format.media), call.response_format.media)

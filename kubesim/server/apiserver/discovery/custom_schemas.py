@@ -4,6 +4,7 @@ Upstream: apiextensions-apiserver/pkg/controller/openapi (builder, v2/conversion
 """
 
 from kubesim.api import schema
+from kubesim.api.meta import without_keys
 from kubesim.types import Object
 
 REFERENCE = "#/components/schemas/"
@@ -40,9 +41,9 @@ def _with_standard_fields(source: Object, entry: Object, kind: str, metadata: st
 
 def _for_version_2(source: Object) -> Object:
     """Remove what OpenAPI v2 cannot express, and loosen the schema so that client-side validation rejects no valid object."""
-    result = {key: value for key, value in source.items() if key not in UNSUPPORTED_V2_KEYWORDS}
+    result = without_keys(source, *UNSUPPORTED_V2_KEYWORDS)
     if source.get("nullable") or source.get(PRESERVE_UNKNOWN) or source.get("x-kubernetes-embedded-resource"):
-        return {key: value for key, value in result.items() if key not in ("type", "items", "properties")}
+        return without_keys(result, "type", "items", "properties")
     for key in ("items", "additionalProperties"):
         if isinstance(source.get(key), dict):
             result[key] = _for_version_2(source[key])

@@ -17,6 +17,7 @@ import orjson
 
 from kubesim.api import schema
 from kubesim.api.gated_fields import is_unknown
+from kubesim.api.meta import without_keys
 from kubesim.api.release import Release
 from kubesim.api.schema import Definition, Field, definition
 from kubesim.server.apiserver.call import Call
@@ -191,9 +192,9 @@ class OpenApi:
 def _to_v2_schema(source: Object) -> Object:
     """Convert a definition to OpenAPI v2, where a reference may have a sibling description."""
     if "oneOf" in source:  # a quantity or an int-or-string
-        return {**{key: value for key, value in source.items() if key != "oneOf"}, "type": "string"}
+        return {**without_keys(source, "oneOf"), "type": "string"}
     properties = {
-        name: {**{key: value for key, value in each.items() if key != "allOf"}, **each["allOf"][0]} if "allOf" in each else each
+        name: {**without_keys(each, "allOf"), **each["allOf"][0]} if "allOf" in each else each
         for name, each in (source.get("properties") or {}).items()
     }
     return {**source, "properties": properties} if properties else source
@@ -201,13 +202,13 @@ def _to_v2_schema(source: Object) -> Object:
 
 def _to_v2_operation(operation: Object) -> Object:
     """Convert an operation from OpenAPI v3 to v2."""
-    parameters = [{**{key: value for key, value in each.items() if key != "schema"}, **each["schema"]} for each in operation["parameters"]]
+    parameters = [{**without_keys(each, "schema"), **each["schema"]} for each in operation["parameters"]]
     content = (operation.get("requestBody") or {}).get("content") or {}
     for body in content.values():  # v2 has one body schema for all media types, so take the first
         reference = orjson.loads(orjson.dumps(body["schema"]).replace(REFERENCE.encode(), b"#/definitions/"))
         parameters.append({"name": "body", "in": "body", "schema": reference})
         break
-    other_fields = {key: value for key, value in operation.items() if key not in ("parameters", "requestBody", "responses")}
+    other_fields = without_keys(operation, "parameters", "requestBody", "responses")
     return {
         **other_fields,
         "parameters": parameters,

@@ -39,15 +39,6 @@ def message_of(api_version: str, kind: str) -> str:
     raise BadProtobuf(f"no message is known for {api_version}, Kind={kind}")
 
 
-def can_encode(obj: Object) -> bool:
-    """Whether an object's kind has a protobuf message."""
-    try:
-        message_of(obj.get("apiVersion", ""), obj.get("kind", ""))
-    except BadProtobuf:
-        return False
-    return True
-
-
 def encode(obj: Object) -> bytes:
     """Encode an object as an HTTP body, with the magic prefix and the envelope."""
     kind = obj.get("kind", "")

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from kubesim.api import schema
 from kubesim.api.errors import ApiError, bad_request
 from kubesim.api.kinds.contract import Column, Kind
+from kubesim.api.meta import without_keys
 from kubesim.server.apiserver.encoding.media import PARTIAL, PARTIAL_LIST, TABLE, ResponseFormat
 from kubesim.types import Object
 
@@ -43,8 +44,8 @@ def _internal_metadata(metadata: Object, kind: Kind | None) -> Object:
     annotations = metadata.get("annotations")
     if kind is None or not kind.field_annotations or not annotations or annotations.keys().isdisjoint(kind.field_annotations):
         return metadata
-    other_annotations = {name: value for name, value in annotations.items() if name not in kind.field_annotations}
-    other_fields = {name: value for name, value in metadata.items() if name != "annotations"}
+    other_annotations = without_keys(annotations, *kind.field_annotations)
+    other_fields = without_keys(metadata, "annotations")
     return {**other_fields, "annotations": other_annotations} if other_annotations else other_fields
 
 
