@@ -27,7 +27,7 @@ from kubesim.studies import variant
 from kubesim.studies.contents import TIMEOUT, ClusterContents
 from kubesim.studies.fault_source import FaultSource
 from kubesim.studies.replay import dispatch
-from kubesim.studies.replay.batch.assembly import NodeInterference
+from kubesim.studies.replay.batch.capacity import NodeInterference
 from kubesim.studies.replay.decisions import DecisionLoop, Policy
 from kubesim.studies.replay.direct.player import DirectPlayer
 from kubesim.studies.replay.dispatch import Queues, ReplayConfig

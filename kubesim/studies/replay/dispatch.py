@@ -18,7 +18,8 @@ from kubesim.callables import check_sync_function
 from kubesim.cluster.config import ClusterConfig
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.studies.replay.batch.allocation import Allocator
-from kubesim.studies.replay.batch.assembly import AttachedQueue, NodeInterference, attach_allocator, attach_gate, attach_queue
+from kubesim.studies.replay.batch.assembly import AttachedQueue, attach_allocator, attach_gate, attach_queue
+from kubesim.studies.replay.batch.capacity import NodeInterference
 from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.studies.replay.batch.options import KUBERNETES, BatchQueue, bounded_duration_ns, read_queue
 from kubesim.studies.replay.batch.quotas import Quotas, compile_quotas, read_quotas

@@ -74,6 +74,11 @@ class ElasticTrace(Trace):
         """Return a number for a Pod's present attempt that stays valid when the Pod goes to another job."""
         return self.number_P.item(pod)
 
+    def lasting_numbers(self, pod_A: Ints) -> Ints:
+        """Return the lasting number of each attempt, given the Pods of all attempts in order. Each attempt of a spare Pod is one loan."""
+        is_loan_A = pod_A >= self.nominal.pod_count
+        return np.where(is_loan_A, self.nominal.pod_count + is_loan_A.cumsum() - 1, pod_A)
+
     def settle(self, number_A: Ints, times: Times) -> tuple[Trace, Ints, Times]:
         """Return a trace in which each job owns as many Pods as it ever had, with the attempts and the times translated to its Pods.
 

@@ -22,20 +22,17 @@ from numpy.typing import NDArray
 from kubesim._core.batch.allocating import AllocatingStrategy
 from kubesim._core.batch.dispatcher import Dispatcher
 from kubesim._core.batch.strategy import FitTest
-from kubesim._core.kernel.event_queue import PRIORITY_BACKGROUND
 from kubesim.errors import PluginError
 from kubesim.kernel.durations import Duration
-from kubesim.kernel.time import HOUR, SECOND
+from kubesim.kernel.time import SECOND
 from kubesim.report.units import duration
 from kubesim.scheduler import PodInfo
 from kubesim.scheduler.state import Bools, Ints
+from kubesim.studies.replay.batch.nodes import QueueNodes
 from kubesim.studies.replay.batch.state import QueuedJobs, QueueState
+from kubesim.studies.replay.batch.timing import Rounds, Timing
 from kubesim.studies.replay.elastic import ElasticTrace
 from kubesim.studies.replay.player import TIMEOUT_NS, Player
-
-# Rounds alone would keep a replay running forever. It ends after this many rounds, or this long, of being idle (see ``Allocations``).
-IDLE_ROUNDS_MAX = 10_000
-IDLE_NS_MAX = 30 * 24 * HOUR
 
 
 class Hold(NamedTuple):
@@ -129,20 +126,19 @@ class Allocator(NamedTuple):
 
 
 class Allocations:
-    """Calls the function of an allocator for each decision, and sets the timers of the rounds.
+    """Calls the function of an allocator for each decision.
 
-    The caller sets ``dispatcher``, which runs the strategy whenever it is woken. The strategy then calls ``_ask``. In a *stepped* replay,
-    which pauses at each decision, the function is not called: the user reads ``decision``, and calls ``plan``.
+    The ``dispatcher`` runs the strategy at each arrival, end and round, and the strategy then calls ``_ask``. In a *stepped* replay, which
+    pauses at each decision, the function is not called: the user reads ``decision``, and calls ``plan``.
 
-    Each round sets the timer of the next, so rounds alone would keep a replay running forever. The replay counts as *busy* whenever a
-    job of finite duration is running, or something other than a round causes a decision. Once it has not been busy for a long time,
-    ``player.has_idle_rounds`` is set, and rounds use a background timer, which lets the replay end. Being busy again undoes that.
+    ``checks_filters`` says whether the scheduler's filters must confirm the node that each Pod was given.
     """
 
-    dispatcher: Dispatcher
     decision: AllocationDecision
 
-    def __init__(self, player: Player, state: QueueState, fit: FitTest, allocator: Allocator, checks_filters: bool) -> None:
+    def __init__(
+        self, player: Player, state: QueueState, nodes: QueueNodes, fit: FitTest, allocator: Allocator, checks_filters: bool
+    ) -> None:
         assert allocator.allocate is not None
         assert isinstance(allocator.interval, int | None) and isinstance(allocator.start_cost, int)  # validated, and in nanoseconds
         assert isinstance(player.trace, ElasticTrace)
@@ -150,23 +146,21 @@ class Allocations:
         self._state = state
         self._checks_filters = checks_filters
         self._allocate = allocator.allocate
-        self._interval_ns = allocator.interval or 0
         self._name = getattr(allocator.allocate, "__name__", "function")
         self._table = player.engine.node_table()
-        self.strategy = AllocatingStrategy(fit, player.trace, self._table, allocator.start_cost, self._ask)
-        self._row_P = self.strategy.row_P.data  # indexing gives Python ints
-        self._round_ns = 0  # the time of the next round
-        self._timer = 0  # the handle of its timer
-        self._busy_ns = 0  # the last time at which the replay was busy
+        self._strategy = AllocatingStrategy(fit, player.trace, self._table, allocator.start_cost, self._ask)
+        self._row_P = self._strategy.row_P.data  # indexing gives Python ints
+        self.dispatcher = Dispatcher(player, self._strategy, None, nodes, Timing())
+        self._rounds = Rounds(player, self.dispatcher, self._strategy, allocator.interval) if allocator.interval else None
         # The scheduler must look up the node that each Pod was given. The compiled lookup is faster, but does not check the filters,
         # and needs the scheduler's record of a Pod to carry the Pod's index in the trace (``has_indexed_infos``).
         has_compiled_lookup = player.has_indexed_infos and not checks_filters
-        player.scheduler.use_chosen_nodes(self.strategy.node_of if has_compiled_lookup else self._node_of)
+        player.scheduler.use_chosen_nodes(self._strategy.node_of if has_compiled_lookup else self._node_of)
 
     def _ask(self, jobs_Q: Ints, now_ns: int) -> None:
         """Build the decision about these jobs, and call the allocator. In a stepped replay, only build the decision."""
-        is_round = self._advance_rounds(now_ns)
-        self.decision = decision = AllocationDecision(self._player, self.strategy, QueuedJobs(self._state, jobs_Q), now_ns, is_round)
+        is_round = self._rounds is not None and self._rounds.advance(now_ns)
+        self.decision = decision = AllocationDecision(self._player, self._strategy, QueuedJobs(self._state, jobs_Q), now_ns, is_round)
         if self.dispatcher.pauses:  # a stepped replay
             return
         try:
@@ -178,43 +172,17 @@ class Allocations:
         except ValueError as error:
             raise PluginError(f"the allocator {self._name} at {decision.time:g} s: {error}") from None
 
-    def _advance_rounds(self, now_ns: int) -> bool:
-        """Keep the next round scheduled. Return whether this decision is a round: the first one at a multiple of the interval."""
-        if not self._interval_ns:
-            return False
-        is_due = now_ns >= self._round_ns
-        is_round = is_due and now_ns % self._interval_ns == 0
-        if not is_round:
-            self._busy_ns = now_ns
-        # A background timer is replaced even before it is due, because the replay may be busy again.
-        if is_due or self._player.has_idle_rounds:
-            self._schedule_round(now_ns)
-        return is_round
-
-    def _schedule_round(self, now_ns: int) -> None:
-        """Set the timer for the next multiple of the interval. It is a background timer if the replay has long been idle."""
-        player = self._player
-        if now_ns < self._round_ns:  # the previous timer has not fired yet
-            player.kernel.cancel(self._timer)
-        if self.strategy.has_job_that_will_end():
-            self._busy_ns = now_ns
-        self._round_ns = (now_ns // self._interval_ns + 1) * self._interval_ns
-        idle_limit_ns = min(IDLE_ROUNDS_MAX * self._interval_ns, IDLE_NS_MAX)
-        player.has_idle_rounds = now_ns - self._busy_ns > max(idle_limit_ns, self._interval_ns)
-        priority = PRIORITY_BACKGROUND if player.has_idle_rounds else 0
-        self._timer = player.kernel.at(player.origin_ns + self._round_ns, self.dispatcher.wake, 0, priority=priority)
-
     def plan(self, answer: Answer) -> None:
         """Check the answer to ``decision``, and hand it to the strategy. Raises ValueError, and changes nothing, if it is impossible."""
         if answer is None:
             return
-        jobs, entries = self._pairs(answer)
-        # The compiled strategy does not import ``Hold``, so it is given the class and a function that reads one.
-        hold_ends_ns = self.strategy.plan(jobs, entries, Hold, self._hold_end_ns)
+        jobs, entries = self._read_answer(answer)
+        # The compiled strategy does not import ``Hold``, so it is given the class and a function that returns when a hold ends.
+        hold_ends_ns = self._strategy.plan(jobs, entries, Hold, self._hold_end_ns)
         for until_ns in hold_ends_ns.values():
             self.dispatcher.wake(until_ns - self._player.now_ns)
 
-    def _pairs(self, answer: object) -> tuple[list[int] | None, list[Entry]]:
+    def _read_answer(self, answer: object) -> tuple[list[int] | None, list[Entry]]:
         """Return the jobs that an answer is about, or None if it is about all, and the entry of each."""
         jobs_Q = self.decision.jobs.index
         entries = answer.tolist() if isinstance(answer, np.ndarray) else answer
@@ -230,6 +198,7 @@ class Allocations:
         return list(map(int, answer)), list(answer.values())
 
     def _hold_end_ns(self, job: int, hold: Hold) -> int:
+        """Return when a hold ends. Raises ValueError unless that is in the future."""
         if not isinstance(hold.until, Real) or not self.decision.time < hold.until < TIMEOUT_NS / SECOND:
             name = self._player.trace.job_name(job)
             raise ValueError(f"job {name} is held until {hold.until!r}; expected a later time, in seconds since the start of the trace")

@@ -26,15 +26,16 @@ from kubesim.cluster.config import ClusterConfig
 from kubesim.scheduler import GpuDevices
 from kubesim.scheduler.state import Bools, Ints
 from kubesim.studies.replay.batch.allocation import Allocations, Allocator
+from kubesim.studies.replay.batch.capacity import NodeInterference
 from kubesim.studies.replay.batch.demand import QueueDemand
 from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.studies.replay.batch.keys import SortKeys, fifo_positions
-from kubesim.studies.replay.batch.nodes import NodeInterference as NodeInterference  # noqa: PLC0414
 from kubesim.studies.replay.batch.nodes import QueueNodes
 from kubesim.studies.replay.batch.options import CONSERVATIVE, BatchQueue
 from kubesim.studies.replay.batch.pools import PoolRoom
 from kubesim.studies.replay.batch.stalls import Stalls
 from kubesim.studies.replay.batch.state import QueueState
+from kubesim.studies.replay.batch.timing import Timing
 from kubesim.studies.replay.batch.trials import SchedulerTrials
 from kubesim.studies.replay.player import Player
 from kubesim.types import Object
@@ -52,15 +53,6 @@ class AttachedQueue(NamedTuple):
     decider: Stalls | Allocations  # what decides about the jobs that stay in the queue, and warns of them
 
 
-class Timing(NamedTuple):
-    """The delays and options that determine when a ``Dispatcher`` acts."""
-
-    latency_ns: int  # until the scheduler sees a write
-    cycle_ns: int  # the duration of one scheduling cycle
-    interval_ns: int  # the time between passes over the queue; 0 means a pass at each arrival and completion
-    reorders_each_pass: bool  # the sort keys are recomputed for each pass, so the order can change as time passes
-
-
 def attach_gate(player: Player, columns: JobColumns, quota: Quota) -> None:
     """Delay jobs only until they fit their owner's quota. They are released by priority, and then by arrival."""
     no_sizes_JX = np.zeros((player.trace.job_count, 0), np.int64)  # only the quota counts, not whether a job fits the nodes
@@ -76,25 +68,22 @@ def attach_queue(
     """Put a batch queue in front of the scheduler. Raises ValueError if the queue suspends jobs and the trace has no durations."""
     if queue.suspend and player.trace.deletion_ns_P is not None:
         raise ValueError("suspend needs durations, and the Pods of this trace are deleted at recorded times; read it with read_trace")
-    # Whether a job may fit the free amounts and still be refused, so that only a trial (a dry run of the scheduler) can tell.
+    # Whether the scheduler may refuse a job that fits the free amounts.
     needs_scheduler = interference.has_other_pods or _has_other_filters(player, config)
 
-    # The model of the jobs and the nodes, and the test of whether a job fits. Merging interchangeable nodes into one is faster, but
-    # valid only if amounts alone decide.
+    # The model of the jobs and the nodes.
     jobs = Jobs(player.trace, player.progress, columns.priority_J)
     nodes = QueueNodes(player, jobs, interference, is_autoscaled=player.autoscaler is not None, may_merge_nodes=not needs_scheduler)
-    # ``trial_J`` says when each job needs a trial: always, never (0), or if it is tight. The last is for a gang of unequal Pods, and means
-    # that it would fit if all its Pods were like its smallest, but not if all were like its largest.
-    is_uneven_gang_J = nodes.has_unequal_pods_J & player.trace.gang_J
-    trial_J = np.where(needs_scheduler, TRIAL_ALWAYS, TRIAL_IF_TIGHT * is_uneven_gang_J).astype(np.uint8)
-    fit = FitTest(nodes.node_resources, SchedulerTrials(player), trial_J)
+    fit = _fit_test(player, nodes, needs_scheduler, is_uneven_gang_J=nodes.has_unequal_pods_J & player.trace.gang_J)
+
     # The order of the waiting jobs, and the dispatcher that starts them.
     state = QueueState(player, columns, jobs, nodes)
     keys = SortKeys(queue, columns, jobs, state)
-    order = _build_order(player, queue, keys, _job_sizes(queue, columns, nodes), nodes.smallest_pod_JR.shape[1], quota)
-    assert isinstance(queue.interval, int | None)
+    order = _build_order(player, queue, keys, nodes, quota)
+    assert isinstance(queue.interval, int | None)  # validated, and in nanoseconds
     timing = Timing(config.watch_latency_ns, player.cycle_ns, queue.interval or 0, reorders_each_pass=keys.rank_J is None)
     dispatcher = Dispatcher(player, _strategy(player, queue, nodes, fit, order, quota), quota, nodes, timing)
+
     # The handling of jobs that cannot start, of an autoscaler, and of changing nodes.
     pools = None if player.autoscaler is None else PoolRoom(player.autoscaler, nodes)
     # A blocked job holds up later ones even in a non-blocking queue, where it keeps them from preempting, unless that queue suspends.
@@ -114,16 +103,23 @@ def attach_allocator(
     has_filters = _has_other_filters(player, config)
     jobs = Jobs(player.trace, player.progress, columns.priority_J)
     nodes = QueueNodes(player, jobs, interference, is_autoscaled=False, may_merge_nodes=False)
-    trial_J = np.full(player.trace.job_count, TRIAL_ALWAYS * has_filters, np.uint8)  # 0 means that a job needs no trial
-    fit = FitTest(nodes.node_resources, SchedulerTrials(player), trial_J)
+    fit = _fit_test(player, nodes, has_filters, is_uneven_gang_J=np.zeros(player.trace.job_count, bool))
     state = QueueState(player, columns, jobs, nodes)
-    allocations = Allocations(player, state, fit, allocator, checks_filters=has_filters or interference.has_other_pods)
-    timing = Timing(latency_ns=0, cycle_ns=0, interval_ns=0, reorders_each_pass=False)
-    allocations.dispatcher = dispatcher = Dispatcher(player, allocations.strategy, None, nodes, timing)
+    allocations = Allocations(player, state, nodes, fit, allocator, checks_filters=has_filters or interference.has_other_pods)
     if nodes.may_change:
-        nodes.on_change.append(dispatcher.on_nodes_change)
+        nodes.on_change.append(allocations.dispatcher.on_nodes_change)
         _watch_nodes(player, nodes, latency_ns=0)
-    return AttachedQueue(dispatcher, state, allocations)
+    return AttachedQueue(allocations.dispatcher, state, allocations)
+
+
+def _fit_test(player: Player, nodes: QueueNodes, needs_scheduler: bool, is_uneven_gang_J: Bools) -> FitTest:
+    """Return the test of whether a job fits. It compares amounts, and with ``needs_scheduler`` it also makes a trial.
+
+    Otherwise only a gang of unequal Pods gets a trial, and only if it is *tight*: it would fit if all its Pods were like its smallest, but
+    not if all were like its largest.
+    """
+    trial_J = np.where(needs_scheduler, TRIAL_ALWAYS, TRIAL_IF_TIGHT * is_uneven_gang_J).astype(np.uint8)  # 0 means never
+    return FitTest(nodes.node_resources, SchedulerTrials(player), trial_J)
 
 
 def _is_strict(queue: BatchQueue) -> bool:
@@ -139,7 +135,7 @@ def _strategy(player: Player, queue: BatchQueue, nodes: QueueNodes, fit: FitTest
     return InOrderStrategy(fit, order, nodes.shape_J, queue.blocking, reservations, _may_preempt(player))
 
 
-def _job_sizes(queue: BatchQueue, columns: JobColumns, nodes: QueueNodes) -> Ints:
+def _job_sizes(player: Player, queue: BatchQueue, nodes: QueueNodes) -> Ints:
     """Return the size of each job, which the ``JobFilter`` uses to skip jobs that cannot start.
 
     The columns are the estimated run time, the requests of the job's smallest Pod and, if there are gangs, those requests times the gang's
@@ -147,7 +143,7 @@ def _job_sizes(queue: BatchQueue, columns: JobColumns, nodes: QueueNodes) -> Int
     """
     if queue.suspend or _is_strict(queue):
         return np.zeros((len(nodes.smallest_pod_JR), 0), np.int64)
-    trace = columns.trace
+    trace = player.trace
     longest_ns_J = np.maximum(trace.duration_ns_J, trace.time_limit_ns_J)  # only a first guess, which ``JobFilter.shorten`` corrects
     parts = [np.where(longest_ns_J == NEVER, ENDLESS_NS, longest_ns_J)[:, None], nodes.smallest_pod_JR]
     if (nodes.count_J > 1).any():  # ``count_J`` is the number of Pods of a gang, and 1 for any other job
@@ -156,8 +152,10 @@ def _job_sizes(queue: BatchQueue, columns: JobColumns, nodes: QueueNodes) -> Int
     return np.ascontiguousarray(np.hstack(parts))
 
 
-def _build_order(player: Player, queue: BatchQueue, keys: SortKeys, size_JX: Ints, resource_count: int, quota: Quota | None) -> Order:
+def _build_order(player: Player, queue: BatchQueue, keys: SortKeys, nodes: QueueNodes, quota: Quota | None) -> Order:
     """Return the ``Order`` of the waiting jobs: an index if the order is fixed and jobs can be skipped, or else a list that is sorted."""
+    size_JX = _job_sizes(player, queue, nodes)
+    resource_count = nodes.request_PR.shape[1]
     job_filter = JobFilter(size_JX, resource_count, None if queue.suspend else quota)
     lists_all_for_autoscaler = player.autoscaler is not None and not _is_strict(queue)
     visits_all_jobs = queue.suspend or queue.backfill == CONSERVATIVE or lists_all_for_autoscaler
@@ -211,11 +209,11 @@ def _may_preempt(player: Player) -> Bools:
 
 def _watch_nodes(player: Player, nodes: QueueNodes, latency_ns: int) -> None:
     """Refresh the queue's nodes after each change, once the scheduler has seen that change."""
-    due_ns = -1  # the time of the latest scheduled check, or -1; the changes of one instant share a check
+    due_ns: int | None = None  # the time of the latest check that is scheduled; the changes of one instant share a check
 
     def check() -> None:
         nonlocal due_ns
-        due_ns = -1
+        due_ns = None
         nodes.refresh()
 
     def changed() -> None:

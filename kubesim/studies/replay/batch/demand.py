@@ -98,5 +98,5 @@ def _kinds(nodes: QueueNodes, pools: PoolRoom) -> tuple[Ints, Floats]:
     smallest_SR = nodes.smallest_pod_JR[job_S]
     holds_by_pool = [(smallest_SR <= size_R).all(axis=1) for size_R in pools.size_LR]
     # A kind is a distinct row of: the number of the set of allowed nodes (the mask), then whether each pool's nodes are large enough.
-    kinds, kind_S = np.unique(np.column_stack([nodes.mask_J[job_S], *holds_by_pool]), axis=0, return_inverse=True)
+    kinds, kind_S = np.unique(np.column_stack([nodes.capacity.mask_J[job_S], *holds_by_pool]), axis=0, return_inverse=True)
     return np.ascontiguousarray(kind_S.ravel()[shape_J], np.int64), kinds[:, 1:].astype(float)

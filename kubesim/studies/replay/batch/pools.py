@@ -48,7 +48,7 @@ class PoolRoom:
         """How many more usable nodes each pool can have. A node that is starting, down or being removed is not usable."""
         if self._missing_L is None:
             known = self.autoscaler.view.nodes
-            offerings = (known[name].offering for name in self._nodes.open_names() if name in known)
+            offerings = (known[name].offering for name in self._nodes.capacity.open_names() if name in known)
             sizes = Counter(offering.pool.name for offering in offerings if offering)
             self._missing_L = np.array([max(pool.max - sizes[pool.name], 0) for pool in self._pools], np.int64)
         return self._missing_L

@@ -11,7 +11,7 @@ queue then does one of two things with it:
 would otherwise buy nodes for a part of its Pods.
 
 A unit is identified by the index of its first Pod. The suffix of an array's name gives its dimensions: J jobs, P Pods, R resources, L node
-pools.
+pools; N nodes and C their amounts.
 """
 
 from collections.abc import Iterator
@@ -23,7 +23,9 @@ from kubesim._core.batch.dispatcher import Dispatcher
 from kubesim._core.batch.strategy import FitTest
 from kubesim.kernel.time import MINUTE
 from kubesim.report.units import format_count
-from kubesim.studies.replay.batch.nodes import QueueNodes, pod_counts
+from kubesim.scheduler.state import Ints
+from kubesim.studies.replay.batch.capacity import pod_counts
+from kubesim.studies.replay.batch.nodes import QueueNodes
 from kubesim.studies.replay.batch.pools import PoolRoom
 from kubesim.studies.replay.player import Player
 
@@ -43,7 +45,7 @@ class Outlook(NamedTuple):
         """Whether the unit, which does not fit now, never will."""
         more = self.returning + self.new
         # ``present`` is only an upper bound, and may reach ``needed`` although the unit does not fit. So only more room can help.
-        return not more or self.present + more < self.needed
+        return more == 0 or self.present + more < self.needed
 
 
 class Parked(NamedTuple):
@@ -53,14 +55,20 @@ class Parked(NamedTuple):
     is_hopeless: bool
 
 
+class Wait(NamedTuple):
+    """The queue's wait for a stalled unit. It holds only until another unit starts."""
+
+    since_ns: int
+    start_count: int  # how many units the dispatcher had started by then
+
+
 class Stalls:
     """Handles the stalled units of ``dispatcher``, which calls ``on_too_large`` and ``on_blocked``.
 
     ``holds_up_others`` says whether a unit that cannot start delays later ones. If it does not, ``on_blocked`` does nothing.
 
-    The queue has one wait, and not one for each unit. ``on_blocked`` asks ``_waited_ns`` how long it has lasted, and has the dispatcher
-    decide again when it would run out. A unit that is blocked behind one that was just set aside continues the same wait, so that a row of
-    stalled units does not take one timeout each. Setting ``_since_start_count`` to -1 makes the next call begin a new wait.
+    The queue has one ``Wait``, and not one for each unit. A unit that is blocked behind one that was just set aside continues the same
+    wait, so that a row of stalled units does not take one timeout each.
     """
 
     def __init__(
@@ -73,9 +81,7 @@ class Stalls:
         self._pools = pools
         self._holds_up_others = holds_up_others
         self._parked: dict[int, Parked] = {}
-        self._since_ns = 0  # when the present wait for a stalled unit began
-        self._since_start_count = -1  # how many units the dispatcher had started by then; -1 restarts the wait
-        self._was_expecting = False  # whether nodes were starting or recovering at the previous call of ``_waited_ns``
+        self._wait: Wait | None = None
 
     def waiting_for_nodes(self) -> list[int]:
         """Return the parked units that new nodes can help."""
@@ -86,7 +92,7 @@ class Stalls:
         if not self._nodes.may_change:
             self._dispatcher.give_up(unit)
             return
-        outlook = self._outlook(unit, on_empty=True)
+        outlook = self._outlook(unit, self._nodes.capacity.size_NC)
         if outlook.is_hopeless:  # otherwise the unit stays in the queue, and waits for more nodes
             self._set_aside(unit, parks=outlook.new > 0, is_hopeless=True)
 
@@ -97,7 +103,7 @@ class Stalls:
         """
         if not self._holds_up_others:
             return
-        outlook = self._outlook(unit, on_empty=False)
+        outlook = self._outlook(unit, self._nodes.node_resources.free())
         may_get_nodes = not outlook.is_hopeless
         # Choose how long to wait. ``has_other_pods`` means that Pods from outside the trace use the nodes, and these may leave.
         if may_get_nodes or self._nodes.has_other_pods:
@@ -113,7 +119,7 @@ class Stalls:
         parks = outlook.new > 0 or (may_get_nodes and not self._nodes.has_other_pods)
         self._set_aside(unit, parks and not is_submitted, outlook.is_hopeless)
         if is_submitted or not self._dispatcher.jobs.queued_count:
-            self._since_start_count = -1  # the next blocked unit gets a wait of its own
+            self._wait = None  # the next blocked unit gets a wait of its own
         self._dispatcher.wake(0)
 
     def on_nodes_change(self) -> None:
@@ -126,7 +132,7 @@ class Stalls:
             if self._nodes.node_resources.fits_empty(unit) and (parked.was_too_large or self._fit.fits_now(unit)):
                 del self._parked[unit]
                 self._dispatcher.unpark(unit)
-                self._since_start_count = -1
+                self._wait = None
 
     def warnings(self) -> Iterator[str]:
         """Yield a warning about the jobs that are still parked."""
@@ -138,16 +144,15 @@ class Stalls:
     def _waited_ns(self, may_get_nodes: bool) -> int:
         """Return how long the queue has waited for its blocked unit.
 
-        The wait begins anew whenever a unit starts. It also does not begin for as long as nodes are starting or recovering: each call in
-        that time resets it, and so does the first call afterwards.
+        The wait begins anew whenever a unit starts. It does not begin for as long as nodes that may help are starting or recovering.
         """
         is_launching = self._pools is not None and self._pools.is_growing
-        is_expecting = may_get_nodes and (is_launching or self._player.awaits_recovery())
-        if self._since_start_count != self._dispatcher.start_count or is_expecting or self._was_expecting:
-            self._since_ns = self._player.now_ns
-            self._since_start_count = self._dispatcher.start_count
-        self._was_expecting = is_expecting
-        return self._player.now_ns - self._since_ns
+        if may_get_nodes and (is_launching or self._player.awaits_recovery()):
+            self._wait = None
+            return 0
+        if self._wait is None or self._wait.start_count != self._dispatcher.start_count:
+            self._wait = Wait(self._player.now_ns, self._dispatcher.start_count)
+        return self._player.now_ns - self._wait.since_ns
 
     def _set_aside(self, unit: int, parks: bool, is_hopeless: bool) -> None:
         """Stop waiting for a unit: park it if ``parks`` is true, and otherwise give it up."""
@@ -157,13 +162,14 @@ class Stalls:
         else:
             self._dispatcher.give_up(unit)
 
-    def _outlook(self, unit: int, on_empty: bool) -> Outlook:
-        """Estimate how many Pods of a unit fit now and later. With ``on_empty``, ignore the trace's Pods that are on the nodes."""
+    def _outlook(self, unit: int, room_NC: Ints) -> Outlook:
+        """Estimate how many Pods of a unit fit now and later. ``room_NC`` has the amounts that it may use now on each node."""
         nodes = self._nodes
         job = int(self._player.trace.job_P[unit])
         needed = int(nodes.count_J[job])
         request_R = nodes.request_PR[unit + needed - 1]  # a job's last Pod is its smallest, which makes the counts upper bounds
-        present, returning = nodes.room_for(job, request_R, on_empty)
+        present = nodes.capacity.count_fitting(job, request_R, room_NC)
+        returning = nodes.capacity.count_returning(job, request_R)
         # For each pool, the Pods that fit on one new node, times the nodes that the pool can still add.
         new = 0.0 if self._pools is None else np.dot(pod_counts(self._pools.size_LR, request_R), self._pools.missing_L.astype(float))
         return Outlook(needed, present, returning, int(min(new, needed)))

@@ -238,7 +238,7 @@ class QueueState:
             used_N = table.used_NR[:count, column]
         else:
             size_N = used_N = np.zeros(count, np.int64)
-        return size_N * self._nodes.is_open_N(count) / scale, used_N / scale
+        return size_N * self._nodes.capacity.is_open_N(count) / scale, used_N / scale
 
     def _usage_O(self, resource: str) -> Floats:
         """Return the sum of request times run time for each owner."""

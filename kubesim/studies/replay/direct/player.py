@@ -1,7 +1,10 @@
 """Replay a workload trace in *direct mode*: with only the scheduler and a virtual clock, which is much faster than simulating a cluster.
 
-``DirectPodStore`` stands in for the apiserver and the kubelets. Pods are identified by their index in the trace. A Pod that is preempted or
-evicted is created again, and each creation is recorded as an *attempt*. Arrays with the suffix ``_A`` have one entry per attempt.
+``DirectPodStore`` stands in for the apiserver. Pods are identified by their index in the trace. A Pod that is preempted or evicted is
+created again, and each creation is recorded as an *attempt*. Arrays with the suffix ``_A`` have one entry per attempt.
+
+The other compiled parts are ``Progress``, the work that each job has done; ``DirectKubelets``, which starts and ends the Pods; and
+``Steps``, through which all of them schedule their events on the kernel.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -9,8 +12,6 @@ from functools import partial
 from hashlib import blake2b
 from operator import attrgetter
 from typing import TYPE_CHECKING
-
-import numpy as np
 
 from kubesim._core.replay.kubelets import DirectKubelets
 from kubesim._core.replay.progress import Progress
@@ -67,35 +68,39 @@ class DirectPlayer(Player):
         progress = Progress(steps, trace)
         self.pods = TracePods(trace, origin_ns, progress)
         self._store = DirectPodStore(steps, self, trace.pod_count, config.watch_latency_ns)
-        self._log = self._store.log
+        self._attempt_log = self._store.log
         self._kubelets = DirectKubelets(self._store, progress)
         self._scheduler = DirectScheduler(steps, config, self._store, trace, self.pods)
         kernel.run_due(origin_ns)
-        # The states that each node has had. The names are sorted, as a cluster lists them.
-        self._node_history: dict[str, list[NodeState]] = {name: [] for name in sorted(map(name_of, config.nodes))}
-        for name in self._node_history:
-            self._log.add_node(name)
+
         nodes_change = faults is not None or config.autoscaler is not None
-        # Only a custom plugin, a selector for a beta label, a fault or an autoscaler can read the fields that a kubelet adds to its Node.
-        selects_beta = any("beta.kubernetes.io" in repr(template.spec) for template in trace.templates)
-        with_kubelet_fields = self.engine.has_custom_plugins or selects_beta or nodes_change
-        nodes = [self._add_node(node, with_kubelet_fields) for node in config.nodes]
+        nodes = self._add_first_nodes(config, are_read_whole=nodes_change or self._may_read_kubelet_fields(trace))
         self.autoscaler = None
-        self._target: DirectTarget | None = None
+        self._fault_target: DirectTarget | None = None
         if nodes_change:  # before the base class schedules the arrivals, so that a fault precedes those of the same instant
             self._start_changes(config, trace, nodes, faults)
+
         super().__init__(trace, progress, self._store, config.watch_latency_ns)
         self._scheduler.begin()
         self._stall_detector = None if self.autoscaler is None else StallDetector(self, self.autoscaler)
 
-    def _add_node(self, node: Object, with_kubelet_fields: bool) -> Object:
-        """Add one of the first nodes and return it. With ``with_kubelet_fields``, first add what a kubelet would add at registration."""
-        if with_kubelet_fields:
-            index = self._log.node_numbers[name_of(node)] % NODE_COUNT_MAX
-            node = complete_node(node, index, KUBELET.node_capacity, KUBELET.version, self._store.steps.kernel.now_ns)
-        self._node_history[name_of(node)].append(NodeState(0, node, ready=True))
-        self.engine.add_node(node)
-        return node
+    def _may_read_kubelet_fields(self, trace: Trace) -> bool:
+        """Return whether the scheduler may read what a kubelet adds to its Node: in a custom plugin, or to select by a beta label."""
+        return self.engine.has_custom_plugins or any("beta.kubernetes.io" in repr(template.spec) for template in trace.templates)
+
+    def _add_first_nodes(self, config: ClusterConfig, are_read_whole: bool) -> list[Object]:
+        """Add the configured nodes, and return them. What their kubelets would add is left out for speed, unless ``are_read_whole``."""
+        # The states that each node has had. The names are sorted, as a cluster lists them.
+        self._node_history: dict[str, list[NodeState]] = {name: [] for name in sorted(map(name_of, config.nodes))}
+        numbers = {name: self._attempt_log.add_node(name) % NODE_COUNT_MAX for name in self._node_history}  # they determine the addresses
+        nodes = list(config.nodes)
+        if are_read_whole:
+            now_ns = self._store.steps.kernel.now_ns
+            nodes = [complete_node(node, numbers[name_of(node)], KUBELET.node_capacity, KUBELET.version, now_ns) for node in nodes]
+        for node in nodes:
+            self._node_history[name_of(node)].append(NodeState(0, node, ready=True))
+            self.engine.add_node(node)
+        return nodes
 
     def _start_changes(self, config: ClusterConfig, trace: Trace, first_nodes: list[Object], faults: Scenario | None) -> None:
         """Start the autoscaler and the faults. Their modules are slow to import."""
@@ -111,9 +116,9 @@ class DirectPlayer(Player):
         if faults is not None:
             from kubesim.studies.replay.direct.faults import DirectTarget
 
-            self._target = DirectTarget(self.pods, self._store, nodes, self.autoscaler)
-            self._target.faults.on_begin.append(self._on_fault)
-            faults.schedule(self._target.faults)
+            self._fault_target = DirectTarget(self.pods, self._store, nodes, self.autoscaler)
+            self._fault_target.faults.on_begin.append(self._on_fault)
+            faults.schedule(self._fault_target.faults)
 
     @property
     def scheduler(self) -> DirectScheduler:
@@ -123,13 +128,13 @@ class DirectPlayer(Player):
     @property
     def faults(self) -> "Injector | None":
         """The injector of the replay's faults, if it has any."""
-        return None if self._target is None else self._target.faults
+        return None if self._fault_target is None else self._fault_target.faults
 
     @property
     def digest(self) -> str:
         """A hash of the times, nodes and states of all attempts, as 32 hexadecimal digits."""
         digest = blake2b("\n".join(self._node_history).encode(), digest_size=16)
-        for column_A in self._log.columns():
+        for column_A in self._attempt_log.columns():
             digest.update(column_A.astype("<i8"))
         return digest.hexdigest()
 
@@ -158,40 +163,41 @@ class DirectPlayer(Player):
 
     def tabulation(self, warnings: Iterable[object] = ()) -> Callable[[], Results]:
         """Return a function that builds the results of the run so far. It does not refer to the player, which can be freed first."""
-        trace, attempts, times = self._records()
-        fault_log = [entry._replace(time_ns=entry.time_ns - self.origin_ns) for entry in (self.faults.log if self.faults else ())]
-        if self.autoscaler is None or self._stall_detector is None:
-            notes = [*warnings, *(self._target.warnings if self._target else ())]
-            return partial(tabulate_replay, trace, attempts, times, self._node_history, self.now_ns - self.idle_ns, notes, fault_log)
-        history = self.autoscaler.history
-        notes = [*warnings, *self.autoscaler.warnings, *self._stall_detector.warnings()]
-        billed_nodes = history.states_for_billing(self._node_history, self.origin_ns)
-        tabulate = partial(tabulate_replay, trace, attempts, times, billed_nodes, self.now_ns, notes, fault_log)
-        return lambda: with_scaling(tabulate(), history)
-
-    def _records(self) -> tuple[Trace, Attempts, Times]:
-        """Return the trace, and the attempts and times of its Pods."""
-        *columns, shared_gpu_A = self._log.columns() if self.done else self._log.columns().copy()
-        # ``Attempts`` has the store's columns in the same order, with the list of wait reasons before the last one.
-        attempts = Attempts._make((*columns, list(self._scheduler.wait_reasons), shared_gpu_A))
         trace = self.trace
+        attempts = self._attempts()
         times = Times.of(self, self.idle_ns)
-        if isinstance(trace, ElasticTrace):
-            # Jobs that grew have borrowed spare Pods, and a spare Pod serves several jobs in turn. Number its attempts in the order
-            # of borrowing, from which ``settle`` makes a trace in which each Pod belongs to one job.
-            is_lent_A = attempts.pod_A >= trace.nominal.pod_count
-            number_A = np.where(is_lent_A, trace.nominal.pod_count + is_lent_A.cumsum() - 1, attempts.pod_A)
-            trace, pod_A, times = trace.settle(number_A, times)
+        if isinstance(trace, ElasticTrace):  # an allocator may have resized jobs, so give each job the Pods that it has had
+            trace, pod_A, times = trace.settle(trace.lasting_numbers(attempts.pod_A), times)
             attempts = attempts._replace(pod_A=pod_A)
-        return trace, attempts, times
+        fault_log = [entry._replace(time_ns=entry.time_ns - self.origin_ns) for entry in (self.faults.log if self.faults else ())]
+        tabulate = partial(tabulate_replay, trace, attempts, times, warnings=[*warnings, *self._node_warnings()], faults=fault_log)
+        if self.autoscaler is None:
+            return partial(tabulate, self._node_history, self.now_ns - self.idle_ns)
+        scaling = self.autoscaler.history
+        billed_nodes = scaling.states_for_billing(self._node_history, self.origin_ns)
+        end_ns = self.now_ns
+        return lambda: with_scaling(tabulate(billed_nodes, end_ns), scaling)
+
+    def _attempts(self) -> Attempts:
+        """Return all attempts so far. They are copied if the replay may still go on."""
+        columns = self._attempt_log.columns()
+        *leading, shared_gpu_A = columns if self.done else columns.copy()
+        # ``Attempts`` has the log's columns in the same order, with the list of wait reasons before the last one.
+        return Attempts._make((*leading, list(self._scheduler.wait_reasons), shared_gpu_A))
+
+    def _node_warnings(self) -> Iterable[object]:
+        """Return the warnings of the autoscaler and of the faults."""
+        if self.autoscaler is not None and self._stall_detector is not None:
+            return [*self.autoscaler.warnings, *self._stall_detector.warnings()]  # the faults add theirs to the autoscaler's
+        return self._fault_target.warnings if self._fault_target else ()
 
     def pods_of_node(self, node_name: str) -> list[int]:
         """Return the Pods on a node."""
-        return [attempt.pod for attempt in sorted(self._log.on_node(node_name), key=attrgetter("number"))]
+        return [attempt.pod for attempt in sorted(self._attempt_log.on_node(node_name), key=attrgetter("number"))]
 
     def pod_of(self, info: PodInfo) -> int | None:
         """Return the index in the trace of a Pod that the scheduler has a record of, or None."""
-        return self._log.attempt(info.uid).pod
+        return self._attempt_log.attempt(info.uid).pod
 
     def is_trace_pod(self, info: PodInfo) -> bool:
         """Return True, because direct mode has no other Pods."""

@@ -1,0 +1,165 @@
+"""Read from the scheduler's node table what the nodes offer to the Pods of a trace, for the batch queue of a replay.
+
+The table has one *row* per node. A *mask* is the set of nodes that one kind of Pod may use, going by selectors, taints and the like.
+
+The suffix of an array's name gives its dimensions: J jobs, P Pods, T Pod templates, N nodes, M masks; R the requested resources, followed
+by the Pod count; C the columns of R, followed by one column for each GPU of a node.
+"""
+
+from itertools import compress
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from kubesim.api.gpus import SHARE_RESOURCE, WHOLE
+from kubesim.scheduler import PodInfo
+from kubesim.scheduler.state import Bools, Ints
+from kubesim.studies.replay.player import Player
+from kubesim.workload.traces.tables.frame import combinations
+
+
+class NodeInterference(NamedTuple):
+    """Whether injected faults, or Pods that are not part of the trace, affect the nodes of a replay."""
+
+    has_faults: bool
+    has_other_pods: bool
+
+
+class NodeCapacity:
+    """The capacity of the nodes at the latest ``refresh``. The arrays never shrink, because a removed node may still have Pods.
+
+    Attributes:
+        size_NC: What each node can allocate, minus the requests of Pods from outside the trace; 0 if no job may use the node.
+        allowed_MN: Whether each mask has each node.
+        mask_J: The number of each job's mask.
+    """
+
+    def __init__(self, player: Player, resource_names: list[str], interference: NodeInterference) -> None:
+        self._player = player
+        self._resource_names = resource_names
+        self._interference = interference
+        self.table = player.engine.node_table()
+        # One sample Pod for each mask shows which nodes the scheduler's filters allow.
+        self.mask_J, sample_jobs = _assign_masks(player)
+        sample_pods = player.trace.first_pod_J[sample_jobs].tolist()
+        self._sample_pods = [player.engine.parse(player.pods.stored_object(pod, uid="sample")) for pod in sample_pods]
+        # The arrays start with one empty node, since the compiled queue needs at least one.
+        self.size_NC = np.zeros((1, len(resource_names) + 1), np.int64)
+        self.allowed_MN = np.zeros((len(sample_jobs), 1), bool)
+        # The most that each node has ever offered, and to whom. A fault or other Pods may have taken that away only for a while.
+        self._peak_NR = self.size_NC
+        self._ever_allowed_MN = self.allowed_MN
+        self.refresh()
+
+    def refresh(self) -> bool:
+        """Read the node table again, and return whether the capacity or the masks have changed."""
+        table = self.table
+        count = table.row_count
+        columns = [table.column(name) for name in self._resource_names]
+        allocatable_NR = np.column_stack((table.allocatable_NR[:count, columns], table.pod_count_max_N[:count]))
+        allowed_MN = np.array([self._allowed_N(pod) for pod in self._sample_pods], bool).reshape(len(self._sample_pods), count)
+        self._is_open_N: Bools = np.asarray(allowed_MN.any(axis=0))
+        size_NC = np.hstack((allocatable_NR - self._used_by_others(count), self._gpu_sizes(allocatable_NR)))
+        size_NC *= self._is_open_N[:, None]
+        if any(self._interference):
+            self._peak_NR = _maximum(self._peak_NR, allocatable_NR)
+            self._ever_allowed_MN = _maximum(self._ever_allowed_MN, allowed_MN)
+
+        size_NC = np.ascontiguousarray(_padded(size_NC, like=self.size_NC), np.int64)
+        allowed_MN = _padded(allowed_MN, like=self.allowed_MN)
+        if np.array_equal(size_NC, self.size_NC) and np.array_equal(allowed_MN, self.allowed_MN):
+            return False
+        self.size_NC = size_NC
+        self.allowed_MN = allowed_MN
+        return True
+
+    def merge_into_slots(self, request_PR: Ints) -> bool:
+        """Replace the nodes by one whose only resource is a number of Pods. Return False instead if it matters which Pod goes where."""
+        has_several_masks = (self.allowed_MN != self.allowed_MN[0]).any()
+        if SHARE_RESOURCE in self._resource_names or has_several_masks:
+            return False
+        # If a node holds as many of the largest Pod as of the smallest, it holds that many of any mix.
+        most_N = pod_counts(self.size_NC, request_PR.min(axis=0))
+        fewest_N = pod_counts(self.size_NC, request_PR.max(axis=0))
+        if not np.array_equal(most_N, fewest_N):
+            return False
+        self.size_NC = np.array([[most_N.sum()]], np.int64)
+        self.allowed_MN = np.ones((len(self.allowed_MN), 1), bool)
+        return True
+
+    def takes_pods(self, row: int) -> bool:
+        """Return whether the node at ``row`` is known, and has capacity for Pods."""
+        return row < len(self.size_NC) and self.size_NC.item(row, len(self._resource_names)) != 0
+
+    def open_names(self) -> list[str]:
+        """Return the names of the nodes that some job may use."""
+        return [name for name in compress(self.table.names, self._is_open_N) if name]
+
+    def is_open_N(self, count: int) -> Bools:
+        """Return whether some job may use each of the first ``count`` rows of the node table. Rows that are not read yet are False."""
+        return self._is_open_N if len(self._is_open_N) == count else np.append(self._is_open_N, np.zeros(count, bool))[:count]
+
+    def count_fitting(self, job: int, request_R: Ints, room_NC: Ints) -> int:
+        """Return how many Pods with a request fit into ``room_NC``, on the nodes that ``job`` may use."""
+        allowed_N = self.allowed_MN[self.mask_J[job]]
+        return int(pod_counts(room_NC[allowed_N], request_R).sum())
+
+    def count_returning(self, job: int, request_R: Ints) -> int:
+        """Return how many more such Pods the nodes would hold if their faults ended, and the Pods from outside the trace left."""
+        if not any(self._interference):
+            return 0
+        ever_allowed_N = self._ever_allowed_MN[self.mask_J[job]]
+        at_peak = int(pod_counts(self._peak_NR[ever_allowed_N], request_R).sum())
+        return at_peak - self.count_fitting(job, request_R, self.size_NC)
+
+    def _used_by_others(self, count: int) -> Ints:
+        """Return the requests of the Pods that are not part of the trace, on each of the first ``count`` rows."""
+        used_NR = np.zeros((count, len(self._resource_names) + 1), np.int64)
+        if not self._interference.has_other_pods:
+            return used_NR
+        for row in range(count):
+            for info in self.table.pods[row].values():
+                if not self._player.is_trace_pod(info):
+                    # Add the Pod's requests (``real``: without the scheduler's non-zero defaults), and 1 to the Pod count.
+                    used_NR[row] += [*(info.facts.requests.real.get(name, 0) for name in self._resource_names), 1]
+        return used_NR
+
+    def _gpu_sizes(self, size_NR: Ints) -> Ints:
+        """Return the capacity of each individual GPU in thousandths. There are no columns unless Pods request fractions of a GPU."""
+        if SHARE_RESOURCE not in self._resource_names:
+            return size_NR[:, :0]
+        count_N = size_NR[:, self._resource_names.index(SHARE_RESOURCE)] // WHOLE
+        return np.where(np.arange(count_N.max(initial=1)) < count_N[:, None], WHOLE, 0)
+
+    def _allowed_N(self, pod: PodInfo) -> Bools:
+        """Return which nodes a Pod may use, according to the built-in filter plugins that depend only on the node."""
+        engine = self._player.engine
+        if engine.has_profile(pod.facts.scheduler_name):
+            return engine.filters.allowed_when_empty_N(pod)
+        return np.asarray(self.table.alive_N[: engine.row_count] != 0)
+
+
+def pod_counts(amounts_NC: Ints, request_R: Ints) -> Ints:
+    """Return how many Pods with a request fit in each row of amounts."""
+    columns = np.flatnonzero(request_R)
+    return np.asarray(np.maximum(amounts_NC[:, columns] // request_R[columns], 0).min(axis=1))
+
+
+def _assign_masks(player: Player) -> tuple[Ints, list[int]]:
+    """Return a mask number for each job, and a sample job for each number. Jobs whose templates have equal specs share a number."""
+    numbers: dict[str, int] = {}
+    mask_T = np.array([numbers.setdefault(repr(template.spec), len(numbers)) for template in player.trace.templates], np.int64)
+    # ``combinations`` numbers the distinct rows of its columns. It returns each row's number, and the first row with each number.
+    return combinations([mask_T[player.trace.template_J]], player.trace.job_count)
+
+
+def _padded(array: Any, like: Any) -> Any:
+    """Append rows and columns of zeros to an array, until it has at least as many as the array ``like``."""
+    if array.shape == like.shape:
+        return array
+    return np.pad(array, [(0, max(wanted - size, 0)) for size, wanted in zip(array.shape, like.shape)])
+
+
+def _maximum(first: Any, second: Any) -> Any:
+    """Return the larger value in each cell of two arrays. A cell that one of them lacks counts as 0."""
+    return np.maximum(_padded(first, like=second), _padded(second, like=first))
