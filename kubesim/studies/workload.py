@@ -9,31 +9,27 @@ messages call a "dump"). A trace runs either in *direct mode* (only the schedule
 cluster). Other inputs need cluster mode.
 """
 
-import gc
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache, partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple, cast
+from typing import TYPE_CHECKING, Any
 
 from kubesim.api.meta import name_of
 from kubesim.cluster.config import DEFAULT_NODES, ClusterConfig, Duration, configure, duration_ns
 from kubesim.cluster.durations import unit_warning
 from kubesim.collector import long_call
-from kubesim.kernel.durations import Nanoseconds
 from kubesim.kubelet.config import KubeletConfig
-from kubesim.results import Results
 from kubesim.studies import variant
-from kubesim.studies.contents import TIMEOUT, ClusterContents
+from kubesim.studies.contents import ClusterContents
 from kubesim.studies.fault_source import FaultSource
+from kubesim.studies.prepared_run import Run
 from kubesim.studies.replay import dispatch
 from kubesim.studies.replay.batch.capacity import NodeInterference
-from kubesim.studies.replay.decisions import DecisionLoop, Policy
 from kubesim.studies.replay.direct.player import DirectPlayer
-from kubesim.studies.replay.dispatch import Queues, ReplayConfig
+from kubesim.studies.replay.dispatch import ReplayConfig
 from kubesim.studies.replay.external.options import ExternalScheduler
 from kubesim.studies.replay.modes import AUTO, CLUSTER, DIRECT, choose_mode, cluster_requirements
-from kubesim.studies.replay.player import Player
 from kubesim.studies.replay.saturation import saturating_trace
 from kubesim.types import Object
 from kubesim.workload.node_pool import price_of
@@ -42,120 +38,7 @@ from kubesim.workload.traces.reading import Trace, read_trace
 from kubesim.workload.traces.tables.headers import drop_ignored_column_warnings
 
 if TYPE_CHECKING:  # these import half of all modules, and direct mode needs none of them
-    from kubesim.cluster.cluster import Cluster
-    from kubesim.faults.injector import Injector
     from kubesim.snapshot import Snapshot
-    from kubesim.studies.recording.playback import Playback
-
-COLLECTED_PODS_MIN = 100_000  # in a smaller replay, a garbage collection is not worth its time
-
-
-class PendingResults(NamedTuple):
-    """The inputs of a run's results, without the run itself. A caller can drop the run, and so free its memory, before ``build``."""
-
-    tabulate: Callable[[], Results]
-    warnings: list[str]
-    fields: dict[str, Any]  # of ``Results``
-    pod_count: int
-
-    @long_call
-    def build(self) -> Results:
-        """Return the results."""
-        if self.pod_count >= COLLECTED_PODS_MIN:
-            gc.collect()  # the parts of a run refer to one another
-        results = self.tabulate()
-        return replace(results, warnings=[*self.warnings, *results.warnings], **self.fields)
-
-
-class Run(NamedTuple):
-    """A workload that is ready to run with one configuration and seed."""
-
-    cluster: "Cluster | None"  # None in direct mode
-    until_ns: int | None
-    player: Player | None  # submits the jobs of the trace; None without a trace
-    warnings: Sequence[str]
-    mode: str
-    mode_reason: str
-    policy: Policy | None = None  # a user's function that chooses nodes
-    queues: Queues | None = None  # the batch queue and quotas
-    playback: "Playback | None" = None  # replays the changes of a recording
-
-    @property
-    def digest(self) -> str:
-        """A hash of the run so far. Equal runs in one mode have equal digests."""
-        return self.player.digest if isinstance(self.player, DirectPlayer) else cast("Cluster", self.cluster).digest
-
-    @property
-    def faults(self) -> "Injector | None":
-        """The injector of the run's faults, if it has any."""
-        if self.cluster is None:
-            return cast(Player, self.player).faults
-        return self.cluster.faults if "faults" in vars(self.cluster) else None  # ``cluster.faults`` is created on first use
-
-    def fault_warnings(self) -> list[str]:
-        """Return warnings about the faults that have had no effect."""
-        return [] if self.faults is None else list(map(str, self.faults.no_effect_warnings()))
-
-    def finish(self, progress: Callable[[], object] | None = None) -> Results:
-        """Run to the end and return the results."""
-        return self.play(progress).build()
-
-    def play(self, progress: Callable[[], object] | None = None) -> PendingResults:
-        """Run to the end."""
-        if self.cluster is None:
-            self._run(progress)
-            return self._pending_results(self.fault_warnings())
-        from kubesim.cluster.cluster import NotConverged
-
-        warnings = []
-        try:
-            self._run(progress)
-        except NotConverged as error:
-            warnings.append(f"{str(error).splitlines()[0]}; set the length of the run with --until")
-        finally:
-            self.close()
-        warnings += self.fault_warnings()
-        warnings += map(str, self.playback.warnings() if self.playback else ())
-        return self._pending_results(warnings)
-
-    def close(self) -> None:
-        """Stop the process of an external scheduler, if there is one."""
-        if self.cluster is not None and self.cluster.supervisor.replaceable:  # the components that a program may replace
-            self.cluster.supervisor.close()
-
-    def results(self, warnings: Sequence[str] = ()) -> Results:
-        """Return the results of the run so far."""
-        return self._pending_results(warnings).build()
-
-    def _pending_results(self, warnings: Sequence[str]) -> PendingResults:
-        if isinstance(self.player, DirectPlayer):
-            tabulate = self.player.tabulation()
-        else:
-            tabulate = (self.player or cast("Cluster", self.cluster)).results
-        engine = self.player.engine if self.player else cast("Cluster", self.cluster).parts.scheduler.engine
-        run_warnings = [*warnings, *engine.plugin_warnings()]
-        if self.player:
-            run_warnings += self.player.warnings(self.until_ns)
-        input_warnings = self.warnings
-        if self.queues:  # a column of the trace was not ignored after all if the user's function that orders the batch queue read it
-            input_warnings = drop_ignored_column_warnings(self.warnings, self.queues.columns.read)
-            run_warnings += self.queues.queue.decider.warnings() if self.queues.queue else ()
-        fields = {"mode": self.mode, "mode_reason": self.mode_reason, "scheduler_routes": engine.routes()}
-        fields["kubernetes_version"] = engine.config.release.version
-        pod_count = self.player.trace.pod_count if self.player else 0
-        return PendingResults(tabulate, [*input_warnings, *run_warnings], fields, pod_count)
-
-    def _run(self, progress: Callable[[], object] | None) -> None:
-        if self.player is not None:
-            if self.policy is not None:
-                DecisionLoop(self.player, self.until_ns).run_policy(self.policy, progress)
-            self.player.run(self.until_ns, progress)
-        elif self.cluster is not None and self.until_ns is not None:
-            self.cluster.run_for(Nanoseconds(self.until_ns), progress)
-        elif self.cluster is not None:
-            if self.playback is not None:
-                self.playback.run(progress)
-            self.cluster.run_until_converged(TIMEOUT, progress)
 
 
 @dataclass
@@ -264,7 +147,7 @@ class Workload(ClusterContents):
         A generated workload is sized for ``reference_nodes``, if given, so that it is the same on different nodes. ``need`` names a
         feature for which the caller requires cluster mode.
         """
-        run = self._start(config, seed, reference_nodes, need)
+        run = self._start_without_queues(config, seed, reference_nodes, need)
         if run.player is None or not isinstance(config, ReplayConfig):
             return run
         warnings = drop_ignored_column_warnings(run.warnings, used=config.attach_progress(run.player))
@@ -274,7 +157,8 @@ class Workload(ClusterContents):
         queue_warnings = queues.warnings if queues else ()
         return run._replace(warnings=[*warnings, *queue_warnings], policy=config.policy, queues=queues)
 
-    def _start(self, config: ClusterConfig, seed: int, reference_nodes: Sequence[Object], need: str) -> Run:
+    def _start_without_queues(self, config: ClusterConfig, seed: int, reference_nodes: Sequence[Object], need: str) -> Run:
+        """Choose the mode, and build the player or the cluster."""
         mode, reason = choose_mode(self.mode, need or self.cluster_requirement(config))
         nodes = reference_nodes or config.all_nodes
         config = replace(config, seed=seed)
@@ -361,31 +245,37 @@ def read_workload(
     elif problem := unit_warning("until", until):
         workload.warnings.append(str(problem))
     if trace is not None:
-        target = nodes
-        if nodes is not None and not isinstance(nodes, int):
-            # Pass a function, so that the nodes are built only if the trace's format needs their size. The lambda discards warnings.
-            target = cache(partial(make_nodes, nodes, lambda _: None))
         needs_times = saturate is None or trace_options.get("window") is not None
-        try:
-            workload.trace = read_trace(
-                trace, warn=workload.warnings.append, limit=limit, target=target, needs_times=needs_times, status=status, **trace_options
-            )
-        except ValueError as error:
-            # Some errors end with command line options to copy, as in "... (columns= in Python): --column ...". If no nodes were given,
-            # the next attempt could fail for lack of them, so add an option for the nodes as well.
-            if "in Python): --" in str(error) and nodes is None:
-                raise ValueError(f"{error} --machine size=fit") from None
-            raise
+        workload.trace = _read_trace(
+            trace, nodes, warn=workload.warnings.append, limit=limit, needs_times=needs_times, status=status, **trace_options
+        )
         workload.has_generated_nodes = isinstance(trace, str | Path)
     else:
         _reject_trace_options(trace_options)
 
     if changes:
-        _add_snapshot(workload, workload.read_changes(_as_list(snapshot), changes, status or (lambda text: None)), reschedule=False)
+        prepared_dump = workload.read_changes(_as_list(snapshot), changes, status or (lambda text: None))
+        _add_snapshot(workload, prepared_dump, reschedule=False)
     elif snapshot:
         has_other_input = manifests or pods or faults or workload.demand
         _add_snapshot(workload, snapshot, reschedule or not has_other_input)  # a snapshot on its own is always rescheduled
     return workload
+
+
+def _read_trace(source: Any, nodes: Any, **options: Any) -> Trace:
+    """Call ``read_trace`` for a trace that is to run on ``nodes``. Raises ValueError."""
+    target = nodes
+    if nodes is not None and not isinstance(nodes, int):
+        # Pass a function, so that the nodes are built only if the trace's format needs their size. The lambda discards warnings.
+        target = cache(partial(make_nodes, nodes, lambda _: None))
+    try:
+        return read_trace(source, target=target, **options)
+    except ValueError as error:
+        # Some errors end with command line options to copy, as in "... (columns= in Python): --column ...". If no nodes were given,
+        # the next attempt could fail for lack of them, so add an option for the nodes as well.
+        if "in Python): --" in str(error) and nodes is None:
+            raise ValueError(f"{error} --machine size=fit") from None
+        raise
 
 
 def _as_list(dumps: Any) -> Sequence[Any]:

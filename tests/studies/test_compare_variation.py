@@ -9,7 +9,7 @@ from pytest import approx
 
 from kubesim import Comparison, compare, replay
 from kubesim.cli.main import main
-from kubesim.studies.compare.variants import WORKLOAD_OPTIONS
+from kubesim.studies.compare.preparation import WORKLOAD_OPTIONS
 from kubesim.studies.replay.dispatch import OPTIONS
 
 JOBS = [{"name": f"j{index}", "arrival": 20 * index, "duration": 10 + index * 37 % 90, "cpu": 8} for index in range(40)]

@@ -20,11 +20,14 @@ from kubesim.report import Report
 from kubesim.results import Table
 from kubesim.results.metrics import METRICS, describe
 from kubesim.studies.compare import figures
-from kubesim.studies.compare import report as comparison_report
 from kubesim.studies.compare.custom_metrics import DIRECTIONS, HIDDEN_COLUMNS, RESERVED_COLUMNS
+from kubesim.studies.compare.details import detail_sections
 from kubesim.studies.compare.likeness import Likeness
 from kubesim.studies.compare.paired import TOO_FEW_FAILURES, BySeed, summarise
 from kubesim.studies.compare.rare_failures import Rarity, rarity
+from kubesim.studies.compare.report import metrics_sections, owner_sections
+from kubesim.studies.compare.selection import rows_to_show
+from kubesim.studies.compare.sentences import summary_sentences
 from kubesim.studies.compare.totals import Run
 from kubesim.studies.compare.variants import Setting
 from kubesim.studies.recording.agreement import Agreement
@@ -115,8 +118,7 @@ class Comparison:
         if summary.pairs:
             row["verdict"] = self._likeness[name].fair_verdict(metric, summary.verdict, direction)
             if self._agreement is not None:
-                # The last argument stands for the baseline's mean.
-                row["verdict"] = self._agreement.limited(row["verdict"], row["mean"], row["mean"] - row["difference"])
+                row["verdict"] = self._agreement.limited(row["verdict"], row["mean"], baseline=row["mean"] - row["difference"])
         return row
 
     def _owner_rows(self, runs: Table) -> Iterator[dict[str, Any]]:
@@ -134,7 +136,7 @@ class Comparison:
         """Return a sentence per variant on how it differs from the baseline, followed by any caveats."""
         if self._agreement is not None:
             return self._agreement.answer()
-        sentences = comparison_report.sentences(self.table, self._settings)
+        sentences = summary_sentences(self.table, self._settings)
         for name, likeness in self._likeness.items():
             for shortfall in likeness.shortfalls():
                 sentences[name] += f" {shortfall}."
@@ -148,15 +150,15 @@ class Comparison:
 
     def report(self, title: str = "kubesim compare") -> Report:
         """Return the report; ``comparison.report().write("report.html")`` saves it."""
-        main_table, *other_tables = comparison_report.metrics_sections(self.table, self._settings, len(set(self.runs["seed"])))
+        main_table, *other_tables = metrics_sections(self.table, self._settings, len(set(self.runs["seed"])))
         note = "; slices that start empty" if self._is_sliced else ""
-        sweep = figures.sweep_sections(comparison_report.rows_to_show(self.table), self._settings, note)
+        sweep = figures.sweep_sections(rows_to_show(self.table), self._settings, note)
         distributions = figures.distribution_sections(self._all_runs, self._settings, note)
-        owners = comparison_report.owner_sections(self.owners, self.variants)
+        owners = owner_sections(self.owners, self.variants)
         # The charts over time show only the variants at the last varied value, since they would be unreadable with all.
         last_baseline = self._baselines[self.variants[-1]]
         details = {name: each for name, each in self._details.items() if self._baselines[name] == last_baseline}
-        charts = comparison_report.detail_sections(details, min(self.runs["seed"]))
+        charts = detail_sections(details, min(self.runs["seed"]))
         status = "bad" if any(self.runs["error"]) else ""  # sets the colour beside the answer
         recorded = [self._agreement.section()] if self._agreement else []
         sections = [*recorded, *sweep, main_table, *distributions, *other_tables, *owners, *charts]

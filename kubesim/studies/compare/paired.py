@@ -13,6 +13,7 @@ from kubesim.studies.compare.intervals import Interval, mean_interval, ratio_int
 BySeed = dict[int, float]  # the value of one metric for each seed
 WITHIN_NOISE = "within noise"
 TOO_FEW_FAILURES = "too few failures"
+CLEAR = ("better", "worse", "higher", "lower")  # the verdicts that find a difference
 POWER_FACTOR = 1.4  # a true difference of this many margins of error gets a verdict about four times in five
 
 

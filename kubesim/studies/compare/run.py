@@ -16,12 +16,13 @@ from kubesim.drive.progress import progress_display
 from kubesim.results import folder as folders
 from kubesim.studies.compare.comparison import Comparison
 from kubesim.studies.compare.custom_metrics import EXPECTED_FAILURES, CustomMetric, CustomMetrics, measure, read_metrics
+from kubesim.studies.compare.details import details_of
 from kubesim.studies.compare.figures import distributions_of
+from kubesim.studies.compare.preparation import WORKLOAD_OPTIONS, Variant, prepare
 from kubesim.studies.compare.rare_failures import expected_failures
 from kubesim.studies.compare.replicates import Draws
-from kubesim.studies.compare.report import details_of
 from kubesim.studies.compare.totals import Totals
-from kubesim.studies.compare.variants import WORKLOAD_OPTIONS, Variant, Vary, expand, expand_with_control, prepare
+from kubesim.studies.compare.variants import Vary, expand, expand_with_control
 from kubesim.studies.fault_source import FaultSource
 from kubesim.studies.recording.agreement import UNCHANGED
 from kubesim.studies.replay.options import VariantOptions
@@ -137,7 +138,7 @@ def _run(first_seed: int, custom_metrics: CustomMetrics, variant: Variant, seed:
     row["warnings"] = results.warnings
     row["details"] = details_of(results) if seed == first_seed else None
     row["setting"] = variant.setting
-    row["slice_share"] = variant.draws.share(variant.workload, variant.load)
+    row["slice_share"] = variant.slice_share()
     if len(results.owners):
         row["owners"] = results.owners[:OWNERS_MAX]
     row["distributions"] = distributions_of(results)

@@ -12,6 +12,7 @@ from kubesim.collector import long_creation
 from kubesim.drive.progress import progress_display
 from kubesim.results import Results
 from kubesim.studies.fault_source import FaultSource
+from kubesim.studies.prepared_run import PendingResults, Run
 from kubesim.studies.replay import dispatch
 from kubesim.studies.replay.batch.options import QueueSource
 from kubesim.studies.replay.batch.quotas import QuotaSource
@@ -20,7 +21,7 @@ from kubesim.studies.replay.external.options import SchedulerCommand
 from kubesim.studies.replay.options import Overcommit, WorkloadOptions
 from kubesim.studies.replay.restart_cost import RestartCost
 from kubesim.studies.replay.speeds import Speed
-from kubesim.studies.workload import PendingResults, Run, read_workload
+from kubesim.studies.workload import read_workload
 from kubesim.workload.traces.csv_rows import Source
 from kubesim.workload.traces.options import Pairs
 from kubesim.workload.traces.reading import Trace

@@ -1,0 +1,126 @@
+"""Read the workload and build the configuration of each variant of ``compare``, before any run starts.
+
+A *variant* is a named set of options. An option that affects how the workload is read, such as ``load``, gives the variant a workload of
+its own. The others configure its cluster.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+from inspect import signature
+from typing import Any, NamedTuple
+
+from kubesim.cluster.config import ClusterConfig
+from kubesim.drive.progress import Report
+from kubesim.studies.compare.replicates import Draws
+from kubesim.studies.compare.variants import Expanded, Options, Setting, is_same_value
+from kubesim.studies.prepared_run import Run
+from kubesim.studies.replay.run import replay
+from kubesim.studies.workload import Workload, read_workload
+from kubesim.types import Object
+from kubesim.workload.traces.reading import read_trace
+
+ADAPTIVE_PERCENTAGE = 0  # upstream's default for percentageOfNodesToScore, which then shrinks as the cluster grows
+# The options that affect how the workload is read are the parameters of the functions that read it.
+_TRACE_OPTIONS = signature(read_trace).parameters.keys() & signature(replay).parameters.keys()
+WORKLOAD_OPTIONS = (signature(read_workload).parameters.keys() | _TRACE_OPTIONS) - {"nodes", "status"}
+
+
+class Variant(NamedTuple):
+    """All that a worker needs to run one variant with any seed."""
+
+    workload: Workload
+    config: ClusterConfig
+    reference_nodes: Sequence[Object]  # the first variant's nodes, for which a generated workload is sized
+    load: float  # the factor by which the trace's arrivals were sped up
+    draws: Draws  # what each seed draws at random: a slice of the trace, an order of the nodes, both or neither
+    setting: Setting
+
+    def start(self, seed: int) -> Run:
+        """Prepare the run of a seed. Raises ValueError."""
+        workload = self.draws.workload(self.workload, self.load, seed)
+        return workload.start(self.draws.config(self.config, seed), seed, self.reference_nodes)
+
+    def slice_share(self) -> float:
+        """Return the share of the trace that a seed's slice covers, or 0 without slices. Raises ValueError if the trace is too short."""
+        return self.draws.share(self.workload, self.load)
+
+
+def prepare(expanded: Expanded, shared: Options, draws: Draws, seed: int, show: Report | None) -> dict[str, Variant]:
+    """Read each variant's inputs and build its cluster once, so that invalid input fails before any run starts. Raises ValueError.
+
+    ``shared`` has the options that apply to all variants, unless a variant sets its own.
+    """
+    shared = {name: list(value) if isinstance(value, Iterator) else value for name, value in shared.items()}  # may be read repeatedly
+    merged = {name: {**shared, **each.options} for name, each in expanded.items()}
+    reader = _WorkloadReader(_nodes_for_trace(merged.values()), show)
+    variants: dict[str, Variant] = {}
+    reference_nodes = None
+    for name, options in merged.items():
+        if WORKLOAD_OPTIONS.isdisjoint(expanded[name].options):
+            reader.read(options)  # an error in the shared workload must not be blamed on this variant
+        try:
+            workload, config = _configure(options, reader)
+            if reference_nodes is None:
+                reference_nodes = config.all_nodes
+            variant = variants[name] = Variant(workload, config, reference_nodes, options.get("load", 1), draws, expanded[name].setting)
+            # These two only check that a run can start.
+            variant.slice_share()
+            variant.start(seed).close()
+        except ValueError as error:
+            raise ValueError(f"variant {name}: {error}") from error
+    with_scheduler_config = [name for name, options in merged.items() if options.get("scheduler_config")]
+    return _with_equal_sampling(variants, with_scheduler_config)
+
+
+def _configure(options: Options, reader: "_WorkloadReader") -> tuple[Workload, ClusterConfig]:
+    """Return the workload that a variant's options describe, and the configuration that the rest of them give."""
+    if "seed" in options:
+        raise ValueError("expected a dict of arguments of Cluster, without a seed")
+    workload = reader.read(options)
+    return workload, workload.configure({name: value for name, value in options.items() if name not in WORKLOAD_OPTIONS})
+
+
+class _WorkloadReader:
+    """Reads a workload once for all variants that have the same options for it."""
+
+    def __init__(self, nodes: Any, show: Report | None) -> None:
+        self._read_workload = partial(read_workload, nodes=nodes, status=show)
+        self._read: list[tuple[Options, Workload]] = []
+
+    def read(self, options: Options) -> Workload:
+        given = {name: value for name, value in options.items() if name in WORKLOAD_OPTIONS}
+        for known, workload in self._read:
+            if known.keys() == given.keys() and all(is_same_value(known[name], given[name]) for name in given):
+                return workload
+        if given.get("trace") is None and not any(given.get(name) for name in ("manifests", "pods", "snapshot")):
+            raise ValueError("there is no workload; expected a trace, manifests, a dump or a number of Pods")
+        self._read.append((given, self._read_workload(**given)))
+        return self._read[-1][1]
+
+
+def _nodes_for_trace(variants: Iterable[Options]) -> Any:
+    """Return the ``nodes`` argument to read the trace with, since requests that are fractions of a machine depend on the node size.
+
+    If any variant gives None or a number, which select the trace's nodes, return that value. Otherwise return the first variant's.
+    """
+    given = [options.get("nodes") for options in variants]
+    return next((nodes for nodes in given if nodes is None or isinstance(nodes, int)), given[0])
+
+
+def _with_equal_sampling(variants: dict[str, Variant], with_scheduler_config: Sequence[str]) -> dict[str, Variant]:
+    """Make the variants without a scheduler configuration sample nodes as upstream does, if a variant with a configuration does so.
+
+    Without a configuration, kubesim scores every node. With one, it defaults to upstream's sample of the nodes. Above 100 nodes, that
+    difference would be mistaken for an effect of the configuration.
+    """
+    schedulers = (variants[name].config.scheduler for name in with_scheduler_config)
+    if not any(each is not None and each.percentage == ADAPTIVE_PERCENTAGE for each in schedulers):
+        return variants
+
+    def with_adaptive_sampling(variant: Variant) -> Variant:
+        config = variant.config
+        assert config.scheduler is not None
+        return variant._replace(config=replace(config, scheduler=replace(config.scheduler, percentage=ADAPTIVE_PERCENTAGE)))
+
+    return {name: variant if name in with_scheduler_config else with_adaptive_sampling(variant) for name, variant in variants.items()}

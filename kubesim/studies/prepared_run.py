@@ -1,0 +1,138 @@
+"""``Run``: one simulation of a ``Workload`` with one configuration and seed. It plays to the end, and collects the results and warnings.
+
+A run has one of three forms:
+
+- A trace (a recorded list of batch jobs) in *direct mode* has only a ``player``, which submits the jobs to a bare scheduler.
+- A trace in *cluster mode* has a ``player`` and a ``cluster``.
+- Any other input has only a ``cluster``, and perhaps the ``playback`` of a real cluster's recorded changes.
+"""
+
+import gc
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
+
+from kubesim.collector import long_call
+from kubesim.kernel.durations import Nanoseconds
+from kubesim.results import Results
+from kubesim.studies.contents import TIMEOUT
+from kubesim.studies.replay.decisions import DecisionLoop, Policy
+from kubesim.studies.replay.direct.player import DirectPlayer
+from kubesim.studies.replay.dispatch import Queues
+from kubesim.studies.replay.player import Player
+from kubesim.workload.traces.tables.headers import drop_ignored_column_warnings
+
+if TYPE_CHECKING:  # these import half of all modules, and direct mode needs none of them
+    from kubesim.cluster.cluster import Cluster
+    from kubesim.faults.injector import Injector
+    from kubesim.studies.recording.playback import Playback
+
+COLLECTED_PODS_MIN = 100_000  # in a smaller replay, a garbage collection is not worth its time
+
+
+class PendingResults(NamedTuple):
+    """The inputs of a run's results, without the run itself. A caller can drop the run, and so free its memory, before ``build``."""
+
+    tabulate: Callable[[], Results]
+    warnings: list[str]
+    fields: dict[str, Any]  # of ``Results``
+    pod_count: int
+
+    @long_call
+    def build(self) -> Results:
+        """Return the results."""
+        if self.pod_count >= COLLECTED_PODS_MIN:
+            gc.collect()  # the parts of a run refer to one another
+        results = self.tabulate()
+        return replace(results, warnings=[*self.warnings, *results.warnings], **self.fields)
+
+
+class Run(NamedTuple):
+    """A workload that is ready to run with one configuration and seed."""
+
+    cluster: "Cluster | None"  # None in direct mode
+    until_ns: int | None
+    player: Player | None  # submits the jobs of the trace; None without a trace
+    warnings: Sequence[str]
+    mode: str
+    mode_reason: str
+    policy: Policy | None = None  # a user's function that chooses nodes
+    queues: Queues | None = None  # the batch queue and quotas
+    playback: "Playback | None" = None  # replays the changes of a recording
+
+    @property
+    def digest(self) -> str:
+        """A hash of the run so far. Equal runs in one mode have equal digests."""
+        return self.player.digest if isinstance(self.player, DirectPlayer) else cast("Cluster", self.cluster).digest
+
+    @property
+    def faults(self) -> "Injector | None":
+        """The injector of the run's faults, if it has any."""
+        if self.cluster is None:
+            return cast(Player, self.player).faults
+        return self.cluster.faults if "faults" in vars(self.cluster) else None  # ``cluster.faults`` is created on first use
+
+    def fault_warnings(self) -> list[str]:
+        """Return warnings about the faults that have had no effect."""
+        return [] if self.faults is None else list(map(str, self.faults.no_effect_warnings()))
+
+    def finish(self, progress: Callable[[], object] | None = None) -> Results:
+        """Run to the end and return the results."""
+        return self.play(progress).build()
+
+    def play(self, progress: Callable[[], object] | None = None) -> PendingResults:
+        """Run to the end."""
+        if self.cluster is None:
+            self._run(progress)
+            return self._pending_results(self.fault_warnings())
+        from kubesim.cluster.cluster import NotConverged
+
+        warnings = []
+        try:
+            self._run(progress)
+        except NotConverged as error:
+            warnings.append(f"{str(error).splitlines()[0]}; set the length of the run with --until")
+        finally:
+            self.close()
+        warnings += self.fault_warnings()
+        warnings += map(str, self.playback.warnings() if self.playback else ())
+        return self._pending_results(warnings)
+
+    def close(self) -> None:
+        """Stop the process of an external scheduler, if there is one."""
+        if self.cluster is not None and self.cluster.supervisor.replaceable:  # the components that a program may replace
+            self.cluster.supervisor.close()
+
+    def results(self, warnings: Sequence[str] = ()) -> Results:
+        """Return the results of the run so far."""
+        return self._pending_results(warnings).build()
+
+    def _pending_results(self, warnings: Sequence[str]) -> PendingResults:
+        if isinstance(self.player, DirectPlayer):
+            tabulate = self.player.tabulation()
+        else:
+            tabulate = (self.player or cast("Cluster", self.cluster)).results
+        engine = self.player.engine if self.player else cast("Cluster", self.cluster).parts.scheduler.engine
+        run_warnings = [*warnings, *engine.plugin_warnings()]
+        if self.player:
+            run_warnings += self.player.warnings(self.until_ns)
+        input_warnings = self.warnings
+        if self.queues:  # a column of the trace was not ignored after all if the user's function that orders the batch queue read it
+            input_warnings = drop_ignored_column_warnings(self.warnings, self.queues.columns.read)
+            run_warnings += self.queues.queue.decider.warnings() if self.queues.queue else ()
+        fields = {"mode": self.mode, "mode_reason": self.mode_reason, "scheduler_routes": engine.routes()}
+        fields["kubernetes_version"] = engine.config.release.version
+        pod_count = self.player.trace.pod_count if self.player else 0
+        return PendingResults(tabulate, [*input_warnings, *run_warnings], fields, pod_count)
+
+    def _run(self, progress: Callable[[], object] | None) -> None:
+        if self.player is not None:
+            if self.policy is not None:
+                DecisionLoop(self.player, self.until_ns).run_policy(self.policy, progress)
+            self.player.run(self.until_ns, progress)
+        elif self.cluster is not None and self.until_ns is not None:
+            self.cluster.run_for(Nanoseconds(self.until_ns), progress)
+        elif self.cluster is not None:
+            if self.playback is not None:
+                self.playback.run(progress)
+            self.cluster.run_until_converged(TIMEOUT, progress)
