@@ -25,8 +25,7 @@ from kubesim.types import Object
 from kubesim.workload.nodes import CAPACITY, from_template
 from kubesim.workload.pools import Pool
 from kubesim.workload.traces.csv_rows import Warn
-from kubesim.workload.traces.reading import Trace
-from kubesim.workload.traces.trace import IMAGE
+from kubesim.workload.traces.trace import IMAGE, Trace
 
 DEFAULT_POD_IP_COUNT = 253  # the Pod IP addresses in a node's default podCIDR
 HOST_BITS_MAX = 17  # the host bits of the largest podCIDR

@@ -19,14 +19,13 @@ from typing import Any, Self
 from kubesim.report import Report
 from kubesim.results import Table
 from kubesim.results.metrics import METRICS, describe
-from kubesim.studies.compare import figures
+from kubesim.studies.compare import figures, selection
 from kubesim.studies.compare.custom_metrics import DIRECTIONS, HIDDEN_COLUMNS, RESERVED_COLUMNS
 from kubesim.studies.compare.details import detail_sections
 from kubesim.studies.compare.likeness import Likeness
 from kubesim.studies.compare.paired import TOO_FEW_FAILURES, BySeed, summarise
 from kubesim.studies.compare.rare_failures import Rarity, rarity
 from kubesim.studies.compare.report import metrics_sections, owner_sections
-from kubesim.studies.compare.selection import rows_to_show
 from kubesim.studies.compare.sentences import summary_sentences
 from kubesim.studies.compare.totals import Run
 from kubesim.studies.compare.variants import Setting
@@ -74,7 +73,7 @@ class Comparison:
         self.table = Table.from_rows(row for metric in metrics for row in self._rows(self.runs, metric))
         self.owners = Table.from_rows(self._owner_rows(runs))
 
-        self.warnings = _warnings(runs)
+        self.warnings = _study_warnings(runs)
         for likeness in self._likeness.values():
             self.warnings += likeness.warnings()
         self.warnings += self._rare_failure_advice()
@@ -152,7 +151,7 @@ class Comparison:
         """Return the report; ``comparison.report().write("report.html")`` saves it."""
         main_table, *other_tables = metrics_sections(self.table, self._settings, len(set(self.runs["seed"])))
         note = "; slices that start empty" if self._is_sliced else ""
-        sweep = figures.sweep_sections(rows_to_show(self.table), self._settings, note)
+        sweep = figures.sweep_sections(selection.rows_to_show(self.table), self._settings, note)
         distributions = figures.distribution_sections(self._all_runs, self._settings, note)
         owners = owner_sections(self.owners, self.variants)
         # The charts over time show only the variants at the last varied value, since they would be unreadable with all.
@@ -223,7 +222,7 @@ def _by_owner(runs: Table) -> dict[str, Table]:
     return {owner: Table.from_rows(owner_rows) for owner, owner_rows in rows.items()}
 
 
-def _warnings(runs: Table) -> list[str]:
+def _study_warnings(runs: Table) -> list[str]:
     """Return warnings about failed runs, Pods that were never scheduled, and slices that overlap."""
     failures: dict[tuple[str, str], list[str]] = {}  # (variant, error) -> seeds
     for run in runs:

@@ -75,6 +75,7 @@ class Likeness:
 
     def __init__(self, pairs: Sequence[tuple[Run, Run]]) -> None:
         self.variant, self.baseline = (Side(runs, list(map(Totals.read, runs))) for runs in zip(*pairs))
+        self._both_ways = (self.variant, self.baseline), (self.baseline, self.variant)
         self._name, self._baseline_name = (run["variant"] for run in pairs[0])
 
     def _positions_that_differ(self, field: str) -> list[int]:
@@ -114,7 +115,7 @@ class Likeness:
 
     def shortfalls(self) -> Iterator[str]:
         """Yield a clause for each of the two variants that has left more undone than the other, as by starving a service."""
-        for side, other in ((self.variant, self.baseline), (self.baseline, self.variant)):
+        for side, other in self._both_ways:
             if side.falls_short(other):
                 name = side.runs[0]["variant"]
                 other_name = other.runs[0]["variant"]
@@ -138,7 +139,7 @@ class Likeness:
         once.
         """
         text = ""
-        for side, other in ((self.variant, self.baseline), (self.baseline, self.variant)):
+        for side, other in self._both_ways:
             run = side.runs[position]
             causes = side.totals[position].unfinished
             other_causes = other.totals[position].unfinished

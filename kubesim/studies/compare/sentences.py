@@ -23,7 +23,7 @@ SUMMARY_ORDER = (  # the metrics that a summary sentence prefers to name, most i
     *(TOTAL_WAIT, "job_wait_mean_seconds", "wait_mean_seconds"),
     *("makespan_seconds", "cost", "cost_per_hour", "preemptions"),
 )
-# Each with its wording in a sentence.
+# The verdicts that find no difference, each with its wording in a sentence.
 UNCLEAR = {"same": "the same", WITHIN_NOISE: "within the noise", TOO_FEW_FAILURES: "undecided"}
 
 
@@ -95,10 +95,10 @@ def _with_verdict(pairs: list[Pair], *verdicts: str) -> list[Pair]:
 def _clauses(pairs: list[Pair]) -> Iterator[str]:
     """Yield a clause for each verdict that finds a difference, such as "better in makespan (2 h against 3 h) and 1 other metric"."""
     differing = sorted((pair for pair in pairs if _has_clear_difference(pair.row)), key=_importance)
-    own_metrics = [pair for pair in _with_verdict(differing, "higher", "lower") if not is_built_in(pair.row["metric"])]
+    custom = [pair for pair in _with_verdict(differing, "higher", "lower") if not is_built_in(pair.row["metric"])]
     judged = _with_verdict(differing, "better", "worse")
-    if judged or own_metrics:  # then leave out the built-in metrics that are only "higher" or "lower", to keep the sentence short
-        differing = judged + own_metrics
+    if judged or custom:  # then leave out the built-in metrics that are only "higher" or "lower", to keep the sentence short
+        differing = judged + custom
     for verdict in dict.fromkeys(row["verdict"] for row, _ in differing):
         yield f"{verdict} in {_first_and_count(_with_verdict(differing, verdict))}"
 

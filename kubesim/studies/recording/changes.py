@@ -13,7 +13,7 @@ from contextlib import suppress
 from kubesim.api.documents import value_at
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
-from kubesim.api.meta import controller_of, generation_of, key, labels_of, with_annotations
+from kubesim.api.meta import controller_of, generation_of, labels_of, with_annotations
 from kubesim.api.node_template import permanent_taints
 from kubesim.api.plain import copy
 from kubesim.snapshot.conforming import Conformer
@@ -53,7 +53,7 @@ class UnreplayedChanges:
         """Take the next write. Its resource is "" if the reader of the log has found that it needs no warning."""
         if write.resource in PLAYED:
             for change in self._unplayed(write):
-                self._notes.add(f"these changes of {write.resource} are not replayed ({change})", key(write.namespace, write.name))
+                self._notes.add(f"these changes of {write.resource} are not replayed ({change})", write.key)
         elif write.resource and not IGNORED.fullmatch(write.resource):
             self._notes.add("changes of these kinds are not replayed", write.resource)
 
@@ -77,17 +77,19 @@ class UnreplayedChanges:
         if write.subresource == "binding":  # by another scheduler
             return ["binding"]
         if write.verb == DELETE or write.subresource == "scale":
-            # A user has deleted or scaled an effect, such as a Deployment's ReplicaSet. For a Pod, ``causes.py`` replays that.
+            # A user has deleted or scaled an effect, such as a Deployment's ReplicaSet. For a Pod, ``finder.py`` replays that.
             is_left_out = write.is_by_user and is_effect(old) and write.resource != "pods"
             return [write.subresource or "deletion"] if is_left_out else []
         if not is_whole or value_at(write.obj, "metadata.uid") != old["metadata"].get("uid"):  # with another uid, the object is a new one
             return []
+        return [name for name in _unplayed_fields(old, completed(write)) if write.is_by_user or not COMPONENT_FIELDS.match(name)]
 
-        new = completed(write)
-        played = {} if is_effect(new) else _played_fields(new) | _played_fields(old)
-        differing = _differences(_all_fields(redacted(old)), _all_fields(redacted(new)))
-        names = [".".join(path) for path in differing if path not in played]
-        return [name for name in names if write.is_by_user or not COMPONENT_FIELDS.match(name)]
+
+def _unplayed_fields(old: Object, new: Object) -> list[str]:
+    """Return the paths of the fields that differ between two versions of an object, and are not played."""
+    played = {} if is_effect(new) else _played_fields(new) | _played_fields(old)
+    differing = _differences(_all_fields(redacted(old)), _all_fields(redacted(new)))
+    return [".".join(path) for path in differing if path not in played]
 
 
 def completed(write: Write) -> Object:

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from operator import attrgetter
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from kubesim.api.documents import value_at
 from kubesim.api.files import source_name, text_blocks
@@ -72,13 +72,18 @@ class Write:
 
     @property
     def identity(self) -> Identity:
-        """The key of the written object."""
+        """The resource, namespace and name of the written object."""
         return self.resource, self.namespace, self.name
+
+    @property
+    def key(self) -> str:
+        """The object's "namespace/name"."""
+        return key(self.namespace, self.name)
 
     @property
     def subject(self) -> str:
         """The object's name in a warning."""
-        return f"{self.resource} {key(self.namespace, self.name)}"
+        return f"{self.resource} {self.key}"
 
     @property
     def is_by_control_plane(self) -> bool:
@@ -139,6 +144,7 @@ class _Log:
         self.unversioned: list[Write] = []  # GKE's entries whose object has no resourceVersion; they are dry runs if ``has_versions``
         self.has_versions = False  # whether any audit Event has an object with a resourceVersion
         self.clusters: set[str] = set()  # an export from GKE has all clusters of a project, unless it is filtered
+        self._event_count = 0
         self._notes = notes
 
     def read(self, file: InputFile, is_named: bool) -> None:
@@ -147,29 +153,37 @@ class _Log:
         ``is_named`` is true if the user gave this file, and false if it was found in a folder or archive. A file in which nothing can be
         read raises ValueError in the first case, and is skipped in the second.
         """
-        has_events = False
-        first_problem = ""  # the place of the first malformed event
+        count_before = self._event_count
+        first_problem = ""
         try:
             for line, record in json_values(text_blocks(file.chunks, file.name, JSON_CUT)):
-                try:
-                    for event in events_in(record):
-                        if event is not None:
-                            self._on_event(event, file.name)
-                            has_events = True
-                        elif not first_problem:
-                            first_problem = f"{file.name}: line {line}"
-                except (LookupError, TypeError, AttributeError, ValueError) as error:
-                    first_problem = first_problem or f"{file.name}: line {line} ({describe(error)})"
+                problem = self._read_record(record, file.name, line)
+                first_problem = first_problem or problem
         except (Unreadable, ManifestError) as error:
-            if is_named and not has_events:
+            if is_named and self._event_count == count_before:
                 raise ValueError(f"{file.name}: {str(error).removeprefix(file.name + ': ')}") from None
             self._notes.add("the rest of a damaged file is left out", file.name)
+        has_events = self._event_count > count_before
         if first_problem and has_events:
             self._notes.add("events that are cut off or malformed are left out, the first at", first_problem)
         elif first_problem and is_named:
             raise ValueError(f"{first_problem}: this is not JSON, or no event; {EXPECTED}")
         elif not has_events:  # this includes an empty file, as a failed export leaves
             self._notes.add("files without events are skipped", file.name)
+
+    def _read_record(self, record: object, source: str, line: int) -> str:
+        """Take the events in one JSON value of the file ``source``. If one is malformed, return the place for a message, and else ""."""
+        problem = ""
+        try:
+            for event in events_in(record):
+                if event is None:
+                    problem = f"{source}: line {line}"
+                else:
+                    self._on_event(event, source)
+                    self._event_count += 1
+        except (LookupError, TypeError, AttributeError, ValueError) as error:
+            return problem or f"{source}: line {line} ({describe(error)})"
+        return problem
 
     def _on_event(self, event: Object, source: str) -> None:
         """Keep the writes of one audit or watch event from the file ``source``, or set them aside until all files are read."""
@@ -222,19 +236,11 @@ def _audited(event: Object) -> Iterator[Write]:
     resource = f"{target['resource']}.{target.get('apiGroup') or ''}".rstrip(".")
     subresource = target.get("subresource") or ""
 
-    # Find the written object, ``body``.
-    request = event.get("requestObject")
-    body = event.get("responseObject")
-    if body is None or body.get("kind") in ("Status", "PartialObjectMetadata"):
-        # The response does not have the object, so fall back on the request. That of a create or an update is the whole object, and that
-        # for a subresource is at least a part of it.
-        is_usable = event["verb"] in (CREATE, UPDATE) or (subresource and isinstance(request, dict))
-        body = request if is_usable else None
-        if body is None and "responseObject" in event and verb == UPDATE:  # only the metadata has changed
-            return
-
+    body = _written_object(event, subresource)
+    if body is None and verb == UPDATE and "responseObject" in event:  # only the metadata has changed
+        return
     actor = f"{value_at(event, 'user.username') or ''} {event.get('userAgent') or ''}"
-    options = (request or {}) if verb == DELETE else {}
+    options = (event.get("requestObject") or {}) if verb == DELETE else {}
     objects = [body]
     if body and event["verb"] == "deletecollection":
         objects = body.get("items") or []
@@ -246,6 +252,17 @@ def _audited(event: Object) -> Iterator[Write]:
             namespace = ""
         name = metadata.get("name") or target.get("name", "")
         yield Write(time_ns, verb, resource, namespace, name, obj, subresource, actor, options)
+
+
+def _written_object(event: Object, subresource: str) -> Any:
+    """Return the object that an audit Event has written, as far as the Event has it; or None."""
+    response = event.get("responseObject")
+    if response is not None and response.get("kind") not in ("Status", "PartialObjectMetadata"):
+        return response
+    # The request of a create or an update is the whole object, and that for a subresource is at least a part of it.
+    request = event.get("requestObject")
+    is_usable = event["verb"] in (CREATE, UPDATE) or (subresource and isinstance(request, dict))
+    return request if is_usable else None
 
 
 def _has_taken_effect(event: Object) -> bool:

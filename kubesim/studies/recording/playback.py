@@ -131,29 +131,19 @@ class Playback:
     def _create(self, cause: Cause, live: Object | None) -> None:
         """Create an object. If one of its name exists, a workload or a Pod is deleted first, and any other only gets the new labels."""
         cluster = self._cluster
-        obj = cause.obj
         if cause.resource == "nodes" and live is None:
-            cluster.add_nodes([_as_new_node(obj)])
+            cluster.add_nodes([_as_new_node(cause.obj)])
             return
         # The dump may have a placeholder of this name, or a simulated controller may have just made the object too.
         if live is not None and cause.resource not in ("jobs.batch", "pods", "deployments.apps", "statefulsets.apps", "daemonsets.apps"):
-            labels = {**labels_of(live), **labels_of(obj)}
+            labels = {**labels_of(live), **labels_of(cause.obj)}
             cluster.patch(cause.resource, cause.name, {"metadata": {"labels": labels}}, cause.namespace, "merge")
             return
         if live is not None:
             if cause.resource == "jobs.batch" and live["status"].get("active"):
                 self._notes.add("Jobs are cut short, since the recording uses their name again", key(cause.namespace, cause.name))
             cluster.delete(cause.resource, cause.name, cause.namespace, gracePeriodSeconds=0)
-        # Remove what the real cluster has assigned, such as the uid, the node and the volume. ``without(obj, SECTION, keys)`` drops keys
-        # from a section of an object, or from its top level if SECTION is "". The lambda says that no recorded node or volume exists here.
-        obj = without(without_assigned_fields(obj, lambda kind, name: False), "metadata", {*SERVER_FIELDS, "finalizers"})
-        if cause.resource == "pods":
-            spec = without_label_key_terms(without(obj["spec"], "", ASSIGNED_FIELDS))
-            # A Pod that has a node but no conditions yet got that node from its creator, and not from the scheduler.
-            if "nodeName" in cause.obj["spec"] and not cause.obj.get("status", {}).get("conditions"):
-                spec["nodeName"] = cause.obj["spec"]["nodeName"]
-            obj = {**obj, "spec": spec}
-        cluster._call("create", cause.resource, cause.namespace, obj=without(obj, "", ("status",)))
+        cluster._call("create", cause.resource, cause.namespace, obj=_as_submitted(cause))
 
     def _update(self, cause: Cause, live: Object) -> None:
         """Write the cause's fields into the object. A change of the status, which only nodes have, takes a second request."""
@@ -195,6 +185,22 @@ class Playback:
             self._cluster.delete("pods", name_of(pod), cause.namespace, **cause.delete_options)
         else:
             self._cluster.evict(name_of(pod), cause.namespace)
+
+
+def _as_submitted(cause: Cause) -> Object:
+    """Return a creation's object without what the real cluster has assigned, such as the uid, the node, the volume and the status.
+
+    ``without(obj, SECTION, keys)`` drops keys from a section of an object, or from its top level if SECTION is "".
+    """
+    obj = without_assigned_fields(cause.obj, lambda kind, name: False)  # no recorded node or volume exists here
+    obj = without(obj, "metadata", {*SERVER_FIELDS, "finalizers"})
+    if cause.resource == "pods":
+        spec = without_label_key_terms(without(obj["spec"], "", ASSIGNED_FIELDS))
+        # A Pod that has a node but no conditions yet got that node from its creator, and not from the scheduler.
+        if "nodeName" in cause.obj["spec"] and not cause.obj.get("status", {}).get("conditions"):
+            spec["nodeName"] = cause.obj["spec"]["nodeName"]
+        obj = {**obj, "spec": spec}
+    return without(obj, "", ("status",))
 
 
 def _as_new_node(node: Object) -> Object:

@@ -27,6 +27,9 @@ class PodRun(NamedTuple):
     stop_ns: int | None = None
 
 
+RunsByGroup = dict[TemplateKey | Workload, list[PodRun]]  # a group is the Pods of one template, or of one workload
+
+
 def run_of(pod: PodLifecycle) -> PodRun | None:
     """Return what a Pod did, or None if it never started."""
     if pod.bound_ns is None or pod.started_ns is None:
@@ -85,14 +88,14 @@ def _rest_of(run: PodRun, done_ns: int) -> PodRun:
     return run._replace(start_up=StartUp(0, 0), work_ns=max(run.work_ns - done_ns, 0))
 
 
-def _new_runs(history: History, notes: Notes) -> dict[TemplateKey | Workload, list[PodRun]]:
+def _new_runs(history: History, notes: Notes) -> RunsByGroup:
     """Return the runs of the Pods that were created during the recording, each listed under both its template and its workload.
 
     A run is *interrupted* if its Pod was deleted before it finished or got ready. Such runs are kept only for a template or workload that
     has no whole run.
     """
-    whole: dict[TemplateKey | Workload, list[PodRun]] = {}
-    interrupted: dict[TemplateKey | Workload, list[PodRun]] = {}
+    whole: RunsByGroup = {}
+    interrupted: RunsByGroup = {}
     for pod in history.new_pods():
         run = run_of(pod)
         name = "/".join(pod.template.workload)

@@ -23,8 +23,9 @@ from kubesim.kubelet.pod_state import NEVER_NS
 from kubesim.snapshot import Snapshot, read_snapshot
 from kubesim.snapshot.assumptions import AUTOSCALERS
 from kubesim.snapshot.references import PRIORITIES, RUNTIMES, add_for_spec, add_namespace
-from kubesim.studies.recording.causes import Cause, CauseFinder
+from kubesim.studies.recording.causes import Cause
 from kubesim.studies.recording.events import CREATE, DELETE, EXPECTED, PackedWrite, describe, read_writes
+from kubesim.studies.recording.finder import CauseFinder
 from kubesim.studies.recording.history import Measures, runs_to_completion
 from kubesim.studies.recording.notes import BODILESS, GAP, Notes
 from kubesim.studies.recording.pod_runs import RecordedRuns

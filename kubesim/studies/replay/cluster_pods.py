@@ -105,8 +105,8 @@ class ClusterPodStore(PodStore):
         rejected_amounts: dict[int, list[list[int]]] = {}  # template -> the resource requests of each Pod that was rejected again
         templates = trace.template_J[trace.job_P[waiting]].tolist()
         for pod, template, amounts in zip(waiting, templates, trace.requests_PR[waiting].tolist()):
-            # ``int.__ge__`` compares the two Pods' requests resource by resource.
-            if any(all(map(int.__ge__, amounts, rejected)) for rejected in rejected_amounts.get(template, ())):
+            is_too_large = any(all(map(int.__ge__, amounts, rejected)) for rejected in rejected_amounts.get(template, ()))
+            if is_too_large:  # it requests at least as much of each resource
                 self.quota_rejected.append(pod)
                 continue
             self.create(pod)

@@ -6,7 +6,6 @@ Trace replays use this to test whether a gang fits, and to let user code choose 
 
 from collections.abc import Sequence
 from contextlib import ExitStack
-from typing import Self
 
 import numpy as np
 
@@ -14,7 +13,7 @@ from kubesim.scheduler import PodInfo, SchedulingEngine
 from kubesim.scheduler.state import Bools, Ints
 
 
-class TrialPlacement:
+class TrialPlacement(ExitStack):
     """A tentative placement in progress. Each Pod sees the earlier ones on their nodes. ``close``, or leaving a ``with`` block, undoes it.
 
     Args:
@@ -27,24 +26,14 @@ class TrialPlacement:
     """
 
     def __init__(self, engine: SchedulingEngine, infos: Sequence[PodInfo], limit_N: Ints | None) -> None:
+        super().__init__()
         self._engine = engine
         self.infos = infos
         count = engine.row_count
         # How many more Pods each node may take. ``limit_N`` is padded with zeros, or cut, to the current number of nodes.
         self._remaining_N = None if limit_N is None else np.append(limit_N, np.zeros(count, np.int64))[:count]
         self.rows: list[int] = []
-        self._scope = ExitStack()  # a placement that is offered to user code outlives the call that began it
-        self.trial = self._scope.enter_context(engine.trial())  # the scheduler transaction
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *error: object) -> None:
-        self.close()
-
-    def close(self) -> None:
-        """Undo the placements."""
-        self._scope.close()
+        self.trial = self.enter_context(engine.trial())  # the scheduler transaction
 
     @property
     def is_complete(self) -> bool:

@@ -175,6 +175,10 @@ class Player(TraceFeed):
             if (pod := self.pod_of(info)) is not None:
                 yield pod, info
 
+    def placed_infos(self) -> dict[int, PodInfo]:
+        """Return the scheduler's record of each Pod of the trace that is bound to or assumed on any node."""
+        return {pod: info for row in range(self.engine.row_count) for pod, info in self.infos_on(row)}
+
     def node_labels(self, name: str) -> Mapping[str, str]:
         """Return the labels of a node that runs."""
         raise NotImplementedError
@@ -215,7 +219,7 @@ class Player(TraceFeed):
     def _jobs_without_power(self) -> set[int]:
         """Return the jobs that are meant to end and have all Pods of a unit on nodes, but do not work there."""
         progress = self.progress
-        placed = {pod for row in range(self.engine.row_count) for pod, _ in self.infos_on(row)}
+        placed = set(self.placed_infos())
         jobs = set()
         for unit in set(map(progress.unit_of, placed)):
             is_stuck = not progress.is_working(unit) and progress.remaining_ns(unit) < ENDLESS_NS

@@ -5,7 +5,7 @@ again whenever they change. The compiled ``Speeds`` decides when; this module wr
 """
 
 from collections.abc import Callable, Mapping
-from functools import cache
+from functools import cache, cached_property
 from math import inf
 from numbers import Real
 from typing import TYPE_CHECKING
@@ -30,14 +30,11 @@ class Placement:
         self.nodes = nodes
         self.labels = labels
         self._neighbours = neighbours
-        self._found: list[Job] | None = None
 
-    @property
+    @cached_property
     def neighbours(self) -> list[Job]:
         """The other jobs that run on these nodes, in order of arrival: a gang once, and any other job once for each of its Pods there."""
-        if self._found is None:
-            self._found = self._neighbours()
-        return self._found
+        return self._neighbours()
 
     def __repr__(self) -> str:
         return f"<Placement on {', '.join(self.nodes)}>"

@@ -1,7 +1,7 @@
 """Give the batch queue of a trace replay its own model of the nodes, so that it can check whether a job fits without the scheduler.
 
 The model has what each Pod requests, and what each node has free of its capacity (``NodeCapacity``). Nodes are identified by their *row* in
-the scheduler's node table.
+the scheduler's node table. Jobs with the same *mask* (``mask_J``) may use the same nodes.
 
 The suffix of an array's name gives its dimensions: J jobs, P Pods; R the requested resources, followed by the Pod count.
 """
@@ -52,11 +52,11 @@ class QueueNodes:
         is_requested_R = trace.requests_PR.any(axis=0)
         self.resource_names = list(compress(trace.resources, is_requested_R))
         self.capacity = capacity = NodeCapacity(player, self.resource_names, interference)
-        one_slot_PR = np.ones((trace.pod_count, 1), np.int64)  # each Pod counts as 1 against its node's limit of Pods
-        self.request_PR: Ints = np.ascontiguousarray(np.hstack((trace.requests_PR[:, is_requested_R], one_slot_PR)))
+        self.request_PR: Ints = np.ones((trace.pod_count, len(self.resource_names) + 1), np.int64)  # the last column counts Pods
+        self.request_PR[:, :-1] = trace.requests_PR[:, is_requested_R]
         # If only the number of Pods matters, as when each takes one processor, one big node gives the same results and is faster.
         if may_merge_nodes and not self.may_change and capacity.merge_into_slots(self.request_PR):
-            self.request_PR = one_slot_PR
+            self.request_PR = np.ones((trace.pod_count, 1), np.int64)  # each Pod requests one slot of that node
 
         self._group_jobs()
         self.node_resources = NodeResources(jobs, self.request_PR, self._gpu_milli_P(), capacity.mask_J)

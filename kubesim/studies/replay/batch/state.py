@@ -166,6 +166,7 @@ class QueueState:
 
     def __init__(self, player: Player, columns: JobColumns, jobs: Jobs, nodes: QueueNodes) -> None:
         self._player = player
+        self._trace = player.trace
         self._columns = columns
         self._jobs = jobs
         self._nodes = nodes
@@ -187,7 +188,7 @@ class QueueState:
     @property
     def running(self) -> QueuedJobs:
         """The jobs with a Pod on a node, in order of arrival."""
-        return QueuedJobs(self, np.unique(self._player.trace.job_P[self._nodes.node_resources.placed_pods()]))
+        return QueuedJobs(self, np.unique(self._trace.job_P[self._nodes.node_resources.placed_pods()]))
 
     @property
     def ended(self) -> QueuedJobs:
@@ -198,11 +199,11 @@ class QueueState:
 
     def usage(self, resource: str) -> dict[str, float]:
         """Return each owner's requests times the seconds that they have run so far, including costs and lost work."""
-        return dict(zip(self._player.trace.owners, self._usage_O(resource).tolist()))
+        return dict(zip(self._trace.owners, self._usage_O(resource).tolist()))
 
     def allocated(self, resource: str) -> dict[str, float]:
         """Return what the running Pods of each owner request now."""
-        return dict(zip(self._player.trace.owners, self._allocated_O(resource).tolist()))
+        return dict(zip(self._trace.owners, self._allocated_O(resource).tolist()))
 
     @property
     def node_names(self) -> list[str | None]:
@@ -227,7 +228,7 @@ class QueueState:
         scale = 1
         if resource == "gpu":
             resource = GPU
-            if SHARE_RESOURCE in self._player.trace.resources:  # it counts whole GPUs and fractions, in thousandths
+            if SHARE_RESOURCE in self._trace.resources:  # it counts whole GPUs and fractions, in thousandths
                 resource = SHARE_RESOURCE
                 scale = WHOLE
         if resource == PODS:
@@ -242,7 +243,7 @@ class QueueState:
 
     def _usage_O(self, resource: str) -> Floats:
         """Return the sum of request times run time for each owner."""
-        trace = self._player.trace
+        trace = self._trace
         # With an allocator, the same Pod index serves one job after another. ``OwnerUsage`` needs a fixed owner, so sum by job instead.
         if trace.inelastic is not None:  # the original trace, which is kept only if an allocator may resize the jobs
             arrived = np.arange(self._player.arrived_count)
@@ -251,7 +252,7 @@ class QueueState:
 
     def _allocated_O(self, resource: str) -> Floats:
         """Return what the running Pods of each owner request."""
-        trace = self._player.trace
+        trace = self._trace
         if trace.inelastic is None:  # there is no allocator; see ``_usage_O``
             held_O = self._usage_of(resource).held()
         else:
@@ -262,7 +263,7 @@ class QueueState:
     def _usage_of(self, resource: str) -> OwnerUsage:
         """Return the compiled counter of each owner's use of a resource. It is created on first use."""
         if resource not in self._usages:
-            trace = self._player.trace
+            trace = self._trace
             owner_P = np.ascontiguousarray(trace.owner_J[trace.job_P], np.int64)
             self._usages[resource] = OwnerUsage(self._nodes.node_resources, owner_P, self._request_P(resource), len(trace.owners))
             self._player.on_bind.append(self._usages[resource].on_bind)
@@ -270,7 +271,7 @@ class QueueState:
 
     def _request_P(self, resource: str) -> Ints:
         """Return each Pod's request, which for "gpu" is in thousandths."""
-        trace = self._player.trace
+        trace = self._trace
         if resource == "gpu":
             return np.maximum(self._request_P(GPU) * WHOLE, self._request_P(SHARE_RESOURCE))
         if resource in trace.resources:

@@ -32,7 +32,7 @@ class SchedulerTrials:
         self._engine = player.engine
         self.has_pods_below = player.engine.has_pods_below  # (priority) -> whether any Pod has a lower one; for preemption
         self._possible_rows_cache: dict[int, Bools] = {}  # by unit
-        self._cache_epoch = -1  # the engine's ``node_version`` for which that cache is valid
+        self._cached_node_version = -1  # the engine's ``node_version`` for which that cache is valid
 
     def fits(self, unit: int, limit_N: Ints | None) -> bool:
         """Return whether the scheduler can place a unit now."""
@@ -43,7 +43,7 @@ class SchedulerTrials:
 
         If ``unit`` fits now, ``limit_N`` is overwritten with the number of its Pods that the trial put on each node.
         """
-        running = self._running_pods()
+        running = self._player.placed_infos()
         with TrialPlacement(self._engine, self._parsed_pods(unit), limit_N) as placement:
             if not placement.complete():
                 return False
@@ -57,7 +57,7 @@ class SchedulerTrials:
         ``ends`` is a sorted list of (expected end time, Pod) pairs for the running Pods. If the unit never fits, the returned time is
         ``ENDLESS_NS``.
         """
-        running = self._running_pods()
+        running = self._player.placed_infos()
         with self._engine.trial() as trial:
             # Remove the running Pods in the order in which they end, until the unit fits.
             for end_ns, group in groupby(ends, itemgetter(0)):
@@ -70,11 +70,11 @@ class SchedulerTrials:
 
     def possible_rows(self, unit: int, row_count: int) -> Bools:
         """Return which nodes could take a unit's smallest Pod if no other Pod of the trace were running."""
-        if self._cache_epoch != self._engine.node_version:
-            self._cache_epoch = self._engine.node_version  # the nodes have changed
+        if self._cached_node_version != self._engine.node_version:
+            self._cached_node_version = self._engine.node_version  # the nodes have changed
             self._possible_rows_cache = {}
         if unit not in self._possible_rows_cache:
-            running = self._running_pods()
+            running = self._player.placed_infos()
             with self._engine.trial() as trial:
                 _remove_pods(trial, running, running)
                 smallest_pod = self._parsed_pods(unit)[-1]
@@ -91,9 +91,6 @@ class SchedulerTrials:
         """Return the parsed Pods of a unit, without their reference to a PodGroup."""
         objects = (self._player.pods.stored_object(pod, f"trial-{pod}") for pod in self._player.gang_pods(unit))
         return [self._engine.parse(without_field(obj, ("spec", "schedulingGroup"))) for obj in objects]
-
-    def _running_pods(self) -> dict[int, PodInfo]:
-        return {pod: info for row in range(self._engine.row_count) for pod, info in self._player.infos_on(row)}
 
 
 def _remove_pods(trial: Trial, running: dict[int, PodInfo], pods: Iterable[int]) -> None:

@@ -25,8 +25,7 @@ from kubesim.scheduler import ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE, POD_ADD, Ga
 from kubesim.scheduler.loop import SchedulingLoop
 from kubesim.studies.replay.trace_pods import TracePods, prerequisites, status_of
 from kubesim.types import Object
-from kubesim.workload.traces.reading import Trace
-from kubesim.workload.traces.trace import RUN_FOR
+from kubesim.workload.traces.trace import RUN_FOR, Trace
 
 MESSAGES_CACHED = 4096
 
@@ -51,7 +50,6 @@ class DirectScheduler(SchedulingLoop):
         super().__init__(steps.kernel, self, publisher, scheduler_config, plugins=config.scheduler_plugins, gangs_are_atomic=True)
         publisher.gpus = self.engine.core.gpus
         self._store = store
-        self._trace = trace
         self._pods = pods
         maintains_objects = self.engine.has_custom_plugins or trace.objects is not None
         self._specs = [] if trace.objects is None else _admitted_specs(trace)
