@@ -52,6 +52,7 @@ def kind_of(definition: Object, version: Object | None = None) -> Kind:
     version = version or storage_version(definition)
     spec, version_schema = definition["spec"], schema_of(version)
     names, subresources = spec["names"], version.get("subresources") or {}
+    singular = names.get("singular") or names["kind"].lower()
     namespaced = spec["scope"] == "Namespaced"
     schema = {**version_schema, "properties": {**IMPLICIT_PROPERTIES, **(version_schema.get("properties") or {})}}
     rules = compile_rules(version_schema)
@@ -66,7 +67,7 @@ def kind_of(definition: Object, version: Object | None = None) -> Kind:
         version=version["name"],
         kind=names["kind"],
         plural=names["plural"],
-        singular=names.get("singular") or "",  # if empty, ``Kind`` derives it
+        singular=singular,
         namespaced=namespaced,
         short_names=tuple(names.get("shortNames") or ()),
         categories=tuple(names.get("categories") or ()),
