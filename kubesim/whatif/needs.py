@@ -37,26 +37,29 @@ def needs_of(pods: Iterable[Object], options: Sequence[NodeSupply], fixed: Seque
 
     Totals are computed for all Pods, and for each group of Pods that selectors, affinity or taints confine to a subset of nodes.
     """
-    supplies = [*options, *fixed]
-    # A set of indices into ``supplies`` -> the total requests of the Pods that may use exactly those nodes.
-    demands: defaultdict[frozenset[int], Counter[str]] = defaultdict(Counter)
-    for group in _by_constraints(pods):
-        current_nodes = set(map(node_of, group))  # a running Pod may stay on a node that no longer matches it
-        sample = group[0]
-        usable = frozenset(index for index, each in enumerate(supplies) if name_of(each.node) in current_nodes or each.admits(sample))
-        demands[usable] += total_requests(group)
+    requests_by_nodes = _requests_by_usable_nodes(pods, [*options, *fixed])
+    all_usable = frozenset[str]().union(*requests_by_nodes)
     needs = []
-    all_usable = frozenset[int]().union(*demands)
-    for usable in dict.fromkeys([*demands, all_usable]):
-        # The requests of all Pods that are confined to these nodes, minus what the fixed nodes among them supply.
-        unmet = sum((demand for nodes, demand in demands.items() if nodes <= usable), Counter[str]())
-        for index in usable:
-            if index >= len(options):  # a fixed node
-                unmet -= supplies[index].free
-        for name, amount in unmet.items():
-            supply_by_option = tuple(each.free[name] if index in usable else 0 for index, each in enumerate(options))
+    for names in dict.fromkeys([*requests_by_nodes, all_usable]):
+        # Start with the requests of all Pods that can run only on the nodes ``names``, and subtract what the fixed ones supply.
+        unmet = sum((requests for usable, requests in requests_by_nodes.items() if usable <= names), Counter[str]())
+        for supply in fixed:
+            if name_of(supply.node) in names:
+                unmet -= supply.free
+        for resource, amount in unmet.items():
+            supply_by_option = tuple(each.free[resource] if name_of(each.node) in names else 0 for each in options)
             needs.append(Need(amount, supply_by_option))
     return needs
+
+
+def _requests_by_usable_nodes(pods: Iterable[Object], supplies: list[NodeSupply]) -> dict[frozenset[str], Counter[str]]:
+    """Map a set of node names to the total requests of the Pods that may use exactly those nodes."""
+    requests = defaultdict[frozenset[str], Counter[str]](Counter)
+    for group in _by_constraints(pods):
+        current_nodes = set(map(node_of, group))  # a running Pod may stay on a node that no longer matches it
+        usable = (name_of(each.node) for each in supplies if name_of(each.node) in current_nodes or each.admits(group[0]))
+        requests[frozenset(usable)] += total_requests(group)
+    return requests
 
 
 def _by_constraints(pods: Iterable[Object]) -> Iterable[list[Object]]:

@@ -12,6 +12,7 @@ from typing import NamedTuple
 from kubesim.api.node_template import NodeTemplate, NodeTemplates
 from kubesim.cluster.cluster import Cluster
 from kubesim.types import Object
+from kubesim.whatif.forecast import UnplacedPods
 from kubesim.whatif.needs import NodeSupply
 from kubesim.whatif.pods import total_requests
 from kubesim.whatif.search import Counts
@@ -54,22 +55,25 @@ class Outcome(NamedTuple):
     used: Counter[str]
     shortage: Shortage
 
+    @property
+    def incomplete(self) -> set[str]:
+        """The workloads that do not run completely."""
+        return set(self.reasons)
+
     def is_as_good_as(self, goal: "Outcome") -> bool:
-        """Whether it places at least as many Pods as ``goal``, and keeps at least as much spare capacity."""
-        if not self.reasons.keys() <= goal.reasons.keys():  # a workload that is complete in ``goal`` is incomplete here
-            return False
-        places_as_many = all(self.placed[name] >= goal.placed[name] for name in goal.reasons)
-        return places_as_many and self.shortage.is_within(goal.shortage)
+        """Whether it completes the same workloads as ``goal``, places as many Pods of the others, and keeps as much spare capacity."""
+        places_as_many = all(self.placed[name] >= goal.placed[name] for name in goal.incomplete)
+        return self.incomplete <= goal.incomplete and places_as_many and self.shortage.is_within(goal.shortage)
 
 
-def outcome_of(placed: Sequence[tuple[str, Object]], pending: Sequence[tuple[str, Object, str]], shortage: Shortage) -> Outcome:
-    """Build an outcome from (workload, Pod) for the placed Pods and (workload, Pod, reason) for the pending ones."""
+def outcome_of(placed: list[Object], unplaced: UnplacedPods, workload_of: Callable[[Object], str], shortage: Shortage) -> Outcome:
+    """Sum up the Pods by workload. Each of the ``unplaced`` ones comes with the reason."""
     return Outcome(
-        placed=Counter(name for name, _ in placed),
-        pending=Counter(name for name, _, _ in pending),
-        reasons={name: why for name, _, why in pending},
-        samples={name: pod for name, pod, _ in pending},
-        used=total_requests(pod for _, pod in placed),
+        placed=Counter(map(workload_of, placed)),
+        pending=Counter(workload_of(pod) for pod, _ in unplaced),
+        reasons={workload_of(pod): why for pod, why in unplaced},
+        samples={workload_of(pod): pod for pod, _ in unplaced},
+        used=total_requests(placed),
         shortage=shortage,
     )
 
@@ -118,23 +122,24 @@ class GreedyNodeChooser:
         def gain(after: Outcome) -> float:
             """Return the fraction of the pending requests that is now placed, summed over the resources."""
             share = sum((after.used[name] - before.used[name]) / amount for name, amount in pending_requests.items() if amount)
-            # Completing a workload always counts, even if usage does not grow: a finished rollout has also removed its old Pods.
-            if after.reasons.keys() < before.reasons.keys():  # the keys are the incomplete workloads
+            completes_more_workloads = after.incomplete < before.incomplete
+            if completes_more_workloads:  # always a gain, even if usage does not grow: a finished rollout has also removed its old Pods
                 return max(share, 1 / before.pending.total())
-            # Otherwise more Pods must be placed, or the usage of one resource must grow while none shrinks (``>`` of Counters).
-            return share if after.used["pods"] > before.used["pods"] or after.used > before.used else 0
+            places_more_pods = after.used["pods"] > before.used["pods"]
+            uses_more = after.used > before.used  # more of one resource, and less of none
+            return share if places_more_pods or uses_more else 0
 
         return self._best_step(counts, self._candidate_steps(counts, self._nodes_to_fill(before), step_min), gain)
 
     def _step_for_spare(self, counts: Counts, step_min: int) -> Counts | None:
         """Return the step that adds the most spare capacity for its price, or None if none is missing or no step helps."""
         before = self._outcome(counts)
-        if not any(before.shortage):
+        if not before.shortage.total:
             return None
 
         def gain(after: Outcome) -> float:
-            """Return by how much the measures of the shortage fall in sum, or 0 if another workload becomes incomplete."""
-            return sum(before.shortage) - sum(after.shortage) if after.reasons.keys() <= before.reasons.keys() else 0
+            """Return by how much the shortage falls, or 0 if another workload becomes incomplete."""
+            return before.shortage.total - after.shortage.total if after.incomplete <= before.incomplete else 0
 
         no_estimates = dict.fromkeys(range(len(counts)), 0)  # so every offer is tried, with the smallest step
         return self._best_step(counts, self._candidate_steps(counts, no_estimates, step_min), gain)
@@ -150,7 +155,7 @@ class GreedyNodeChooser:
         return best if best is not None and gain(self._outcome(best)) > EPSILON else None
 
     def _nodes_to_fill(self, before: Outcome) -> dict[int, int]:
-        """Return, for each offer that can take some of the pending Pods, how many of its nodes those Pods would fill."""
+        """Return, by the index of each offer that can take some of the pending Pods, how many of its nodes those Pods would fill."""
         node_counts = {}
         for index, supply in enumerate(self._supplies):
             fitting = {name for name, pod in before.samples.items() if supply.admits(pod) and total_requests([pod]) <= supply.free}
@@ -160,13 +165,18 @@ class GreedyNodeChooser:
                 node_counts[index] = max(amount // supply.free[name] for name, amount in demand.items())
         return node_counts
 
-    def _candidate_steps(self, counts: Counts, node_counts: dict[int, int], step_min: int) -> Iterator[Counts]:
-        """Yield the choices to try next: ``node_counts[i]`` more nodes of offer ``i``, in its zone or spread over its pool's zones."""
-        for index, nodes in node_counts.items():
+    def _candidate_steps(self, counts: Counts, estimates: dict[int, int], step_min: int) -> Iterator[Counts]:
+        """Yield two steps for each offer in ``estimates``, which has the number of nodes to add by the offer's index.
+
+        The first step spreads those nodes over all offers of the same pool that have an estimate, and the second takes only this offer.
+        """
+        for index, estimate in estimates.items():
             pool = self._offers[index].pool
-            pool_offers = [other for other, offer in enumerate(self._offers) if offer.pool is pool]
-            nodes_below_max = max(pool.max - self._pool_sizes[pool.name] - sum(counts[other] for other in pool_offers), 0)
-            for group in (sorted(node_counts.keys() & pool_offers), [index]):  # first all usable zones, then only this one
-                added_count = min(max(nodes, step_min * len(group)), nodes_below_max)
-                more = Counter(islice(cycle(group), added_count))  # deal the nodes out to the group's offers in turn
-                yield tuple(old + more[other] for other, old in enumerate(counts))
+            same_pool = [other for other, offer in enumerate(self._offers) if offer.pool is pool]
+            pool_size = self._pool_sizes[pool.name] + sum(counts[other] for other in same_pool)
+            room_in_pool = max(pool.max - pool_size, 0)
+            all_zones = sorted(estimates.keys() & same_pool)
+            for receivers in (all_zones, [index]):
+                wanted_count = max(estimate, step_min * len(receivers))
+                added = Counter(islice(cycle(receivers), min(wanted_count, room_in_pool)))  # deal the nodes out in turn
+                yield tuple(old + added[other] for other, old in enumerate(counts))

@@ -256,8 +256,8 @@ class _Planner:
             choices = zip(growth.offers, growth.supplies, search.best)
             self._answer.add = [_addition_row(offer, supply, count) for offer, supply, count in choices if count]
             self._record_costs(search, self._answer.cost_before)
-        growth.apply(search.best)
-        return growth.new_pods()
+        growth.expansion.apply(search.best)
+        return growth.expansion.new_pods()
 
     def _plan_removals(self) -> list[Object]:
         """Find the nodes that can go; return the Pods that the answer depends on."""

@@ -34,6 +34,14 @@ class Need(NamedTuple):
     supplies: tuple[float, ...]
 
 
+class _PartialChoice(NamedTuple):
+    """The counts of the first few options, the price that is left for the others, and the fraction of each need that is still unmet."""
+
+    counts: Counts
+    price_left: float
+    unmet: np.ndarray
+
+
 def prediction_budget(pod_count: int, failure_count: int) -> int:
     """Return how many predictions a search may make, if each places ``pod_count`` Pods and tests ``failure_count`` failures."""
     work = pod_count  # the cost of one prediction, in Pod placements
@@ -50,8 +58,9 @@ class Search:
     exist whatever the choice. ``passes_test`` is the expensive test, which is called only for choices that meet all ``needs``.
 
     Attributes:
-        best: The cheapest choice so far that passes the test; empty before ``run``.
+        best: The cheapest choice so far that passes the test. Before ``run``, it is ``limits``.
         lower_bound: No choice that meets the needs within the limits costs less.
+        exhaustive: Whether every cheaper choice has been ruled out.
     """
 
     def __init__(
@@ -75,9 +84,9 @@ class Search:
         self._shares = np.array([np.divide(need.supplies, need.amount) for need in needs], dtype=float).reshape(len(needs), len(pools))
         self._passes_test = cache(passes_test)
         self.budget = budget
-        self.best: Counts = ()
+        self.best = limits
         self.lower_bound = 0.0
-        self.exhaustive = False  # whether every cheaper choice has been ruled out
+        self.exhaustive = False
 
     def cost(self, counts: Counts) -> float:
         """The price of a choice."""
@@ -95,12 +104,8 @@ class Search:
             self.lower_bound = self._fractional_lower_bound()
         else:
             self.lower_bound = min(map(self.cost, [*cheaper, self.best]))
-            # Many choices take the same number of nodes from each pool, and differ only in the zones or nodes. The budget may not cover
-            # them all, so first try just the earliest, most evenly spread one of each such group.
-            # In a dict the last entry of a key wins, hence the reversal.
-            earliest_by_pool_sizes = {tuple(self._counts_by_pool(each)): each for each in reversed(cheaper)}
-            self._try_in_order(list(earliest_by_pool_sizes.values())[::-1])
-            self.exhaustive = self._try_in_order(cheaper)
+            self._try_all_if_affordable(self._one_per_pool_mix(cheaper))  # in case the budget does not cover the next line
+            self.exhaustive = self._try_all_if_affordable(cheaper)
         while not self.exhaustive and self._swap_one_node():
             self._drop_nodes()  # the swap may have made other nodes unnecessary
         self.lower_bound = min(self.lower_bound, self.cost(self.best))
@@ -115,12 +120,17 @@ class Search:
         """Return how many nodes a choice takes from each pool."""
         return np.bincount(self._pool_numbers, counts)
 
+    def _one_per_pool_mix(self, choices: list[Counts]) -> list[Counts]:
+        """Of the choices that take the same number of nodes from each pool, and differ only in the zones or nodes, keep the first."""
+        first_by_mix = {tuple(self._counts_by_pool(each)): each for each in reversed(choices)}  # an earlier one overwrites a later one
+        return list(reversed(first_by_mix.values()))
+
     def is_possible(self, counts: Counts) -> bool:
         """Whether a choice supplies enough, and grows no pool beyond its maximum."""
         if (self._shares @ counts < 1 - EPSILON).any():
             return False
-        # A pool that is already above its maximum may stay at that size: the one in ``best``, or before ``run`` the one in the limits.
-        allowed_by_pool = np.maximum(self._pool_limits, self._counts_by_pool(self.best or self._limits))
+        # A pool that is already above its maximum may stay at the size that it has in ``best``.
+        allowed_by_pool = np.maximum(self._pool_limits, self._counts_by_pool(self.best))
         return bool((self._counts_by_pool(counts) <= allowed_by_pool).all())
 
     def _try_choice(self, counts: Counts) -> bool:
@@ -165,10 +175,8 @@ class Search:
                     choice[added] += added_count
                     yield tuple(choice)
 
-    def _try_in_order(self, choices: list[Counts]) -> bool:
-        """Accept the cheapest choice that passes. Return False, without testing any, if the budget does not cover them all.
-
-        So True does not mean that one has passed, but that none of ``choices`` is left that could improve on ``best``.
+    def _try_all_if_affordable(self, choices: list[Counts]) -> bool:
+        """Return whether the budget suffices to test all ``choices`` that cost less than ``best``. If so, accept the cheapest that passes.
         """
         choices = sorted((each for each in choices if self.cost(each) < self.cost(self.best) - EPSILON), key=self.cost)
         if len(choices) > self.calls_left:
@@ -184,18 +192,16 @@ class Search:
         This is a depth-first search that fixes the count of one option after the other. It abandons a partial choice when the
         remaining options cannot meet the needs, either at all or for the price that is left.
         """
-        # Both arrays are indexed by [need, i], and are about option i and all later ones; ``[:, ::-1]`` accumulates from the last option
-        # backwards. The first has the most that these options can supply together, and the second their best supply per price.
-        supply_max = np.cumsum((self._shares * self._limits)[:, ::-1], axis=1)[:, ::-1]
-        supply_per_price = np.maximum.accumulate((self._shares / self._prices)[:, ::-1], axis=1)[:, ::-1]
+        # [need, i]: what option i and all later ones can supply at most, and their best supply per price.
+        supply_max = _accumulate_backwards(np.add, self._shares * self._limits)
+        supply_per_price = _accumulate_backwards(np.maximum, self._shares / self._prices)
         found: list[Counts] = []
-        # An entry is (the counts of the first options, the price that is left to spend, the unmet fraction of each need).
-        stack: list[tuple[Counts, float, np.ndarray]] = [((), self.cost(self.best) - EPSILON, np.full(len(self._shares), 1 - EPSILON))]
+        stack = [_PartialChoice(counts=(), price_left=self.cost(self.best) - EPSILON, unmet=np.full(len(self._shares), 1 - EPSILON))]
         visits = 0
         visits_max = VISITS_MAX if len(self._pools) <= OPTIONS_MAX else VISITS_MAX // 25
         while stack and visits < visits_max:
             counts, price_left, unmet = stack.pop()
-            option = len(counts)
+            option = len(counts)  # the next one to decide on
             if option == len(self._pools):  # a complete choice
                 if price_left > 0 and self.is_possible(counts):
                     found.append(counts)
@@ -206,7 +212,7 @@ class Search:
             price = self._prices[option]
             count_max = min(self._limits[option], int(price_left // price))
             for count in range(count_max + 1):
-                stack.append(((*counts, count), price_left - count * price, unmet - count * self._shares[:, option]))
+                stack.append(_PartialChoice((*counts, count), price_left - count * price, unmet - count * self._shares[:, option]))
                 visits += 1
         if stack:
             return None
@@ -228,3 +234,8 @@ class Search:
         if len(set(self._prices)) == 1:  # with a single price, round up to whole nodes
             return float(np.ceil(max(costs) / self._prices[0] - EPSILON) * self._prices[0])
         return max(costs)
+
+
+def _accumulate_backwards(operation: np.ufunc, table: np.ndarray) -> np.ndarray:
+    """Combine each entry with all those to its right. With ``np.add``, the row [1, 2, 3] becomes [6, 5, 3]."""
+    return operation.accumulate(table[:, ::-1], axis=1)[:, ::-1]

@@ -15,40 +15,26 @@ survive the loss of a node or zone.
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from itertools import count
-from typing import NamedTuple
 
-from kubesim.api.meta import key_of
 from kubesim.api.node_labels import zone_of
 from kubesim.cluster.cluster import Cluster
-from kubesim.types import Object
-from kubesim.whatif.findings import HARMS
 from kubesim.whatif.forecast import Forecast
-from kubesim.whatif.impact import Impact, ImpactTracker
-from kubesim.whatif.isolation import SimulationRunner, run_until_idle
+from kubesim.whatif.isolation import SimulationRunner
 from kubesim.whatif.keeping import reasons_to_keep_nodes
 from kubesim.whatif.needs import NodeSupply, needs_of
-from kubesim.whatif.pods import free_resources, is_replaceable, node_of, total_requests, workload_of
+from kubesim.whatif.pods import free_resources, total_requests, workload_of
+from kubesim.whatif.removal_check import NEEDED_AS_SPARE, Failure, RemovalCheck
 from kubesim.whatif.search import Counts, Need, Search, prediction_budget
 from kubesim.whatif.spare import SpareCapacity
-from kubesim.whatif.upgrades import STALL_TIMEOUT_NS, drain_until_stalled
 from kubesim.workload.pools import Pool
 
 SWEEPS = 2  # the number of greedy passes over the candidates in ``_initial_removal``
-NEEDED_AS_SPARE = "it is part of the spare capacity"
-
-
-class Failure(NamedTuple):
-    """A failed removal. ``reasons`` is keyed by the nodes to blame. If ``lacks_capacity``, keeping only some of them may be enough."""
-
-    reasons: dict[str, str]
-    lacks_capacity: bool
 
 
 class NodeRemovalSearch:
     """The search for nodes to remove. ``candidates`` maps each removable node to its pool, lowest CPU requests per price first.
 
-    Predictions use ``_forecast``, and undo their changes. Simulations run in forks, each of which inherits ``_impact_tracker`` as it was
-    before any drain. So the cluster itself never changes.
+    Predictions undo their changes, and simulations run in forks. So the cluster itself never changes.
     """
 
     def __init__(self, cluster: Cluster, pools: Sequence[Pool], spare: SpareCapacity, runner: SimulationRunner) -> None:
@@ -57,19 +43,18 @@ class NodeRemovalSearch:
         self._spare = spare
         self._runner = runner
         self._forecast = Forecast(cluster)
-        self._impact_tracker = ImpactTracker(cluster)
         self._nodes = self._forecast.nodes
         self.movable = {name: self._forecast.movable(name) for name in self._nodes}  # node -> the Pods that a drain evicts
+
         members = self._pool_members()
         without_pool = self._nodes.keys() - dict(members).keys()
-        self._unremovable = dict.fromkeys(without_pool, "it is in no pool")  # node -> reason
-        self._unremovable |= reasons_to_keep_nodes(cluster, self.movable)
+        self._unremovable = dict.fromkeys(without_pool, "it is in no pool") | reasons_to_keep_nodes(cluster, self.movable)  # node -> why
         self.candidates = {name: pool for name, pool in self._balanced_over_zones(members) if name not in self._unremovable}
         self._unremovable_by_pool = Counter(pool.name for name, pool in members if name in self._unremovable)
         self._needs = self._resource_needs() + self._pool_minimum_needs()  # the totals that the kept nodes must supply
-        # The spare capacity that is already missing. A removal must not increase it.
-        self._predicted_shortage = spare.predicted(self._forecast)
-        self._simulated_shortage = spare.simulated(cluster)
+
+        self._initial_shortage = spare.predicted(self._forecast)  # the spare capacity that is already missing; it must not increase
+        self._check = RemovalCheck(cluster, self.movable, spare)
         self._failure_reasons: dict[str, str] = {}  # node -> why a simulated removal of it has failed
 
     def _pool_members(self) -> list[tuple[str, Pool]]:
@@ -144,7 +129,7 @@ class NodeRemovalSearch:
     def _is_predicted_to_fit(self, names: list[str]) -> bool:
         with self._forecast.trial():
             is_drained = len(self._drain_in_forecast(names)) == len(names)
-            return is_drained and self._spare.predicted(self._forecast).is_within(self._predicted_shortage)
+            return is_drained and self._spare.predicted(self._forecast).is_within(self._initial_shortage)
 
     def _initial_removal(self, search: Search) -> list[str]:
         """Return a first set of nodes to remove.
@@ -155,18 +140,23 @@ class NodeRemovalSearch:
         best: list[str] = []
         tried: set[str] = set()
         for _ in range(SWEEPS):
-            keep = list(self._choice_without(best))
-            for index, name in enumerate(self.candidates):
-                if keep[index] and name not in tried:
-                    keep[index] = 0
-                    if not search.is_possible(tuple(keep)):  # the resource totals no longer suffice
-                        keep[index] = 1
-            proposed = self.removed(tuple(keep))
+            proposed = self._extend_by_totals(search, best, tried)
             tried.update(proposed)
             drainable = self._drainable_subset(proposed)
             # Keep whichever removal leaves the cheaper nodes.
             best = min(best, drainable, key=lambda names: search.cost(self._choice_without(names)))
-        return self._prefix_keeping_spare([name for name in self.candidates if name in best])
+        in_candidate_order = [name for name in self.candidates if name in best]
+        return self._prefix_keeping_spare(in_candidate_order) if self._spare.is_requested else in_candidate_order
+
+    def _extend_by_totals(self, search: Search, names: list[str], tried: set[str]) -> list[str]:
+        """Return the nodes ``names``, and each further candidate that is not in ``tried`` and can go as far as the resource totals tell."""
+        keep = list(self._choice_without(names))
+        for index, name in enumerate(self.candidates):
+            if keep[index] and name not in tried:
+                keep[index] = 0
+                if not search.is_possible(tuple(keep)):
+                    keep[index] = 1
+        return self.removed(tuple(keep))
 
     def _drainable_subset(self, names: list[str]) -> list[str]:
         """Leave out the nodes that cannot be emptied, until the forecast can empty all remaining ones together."""
@@ -179,8 +169,8 @@ class NodeRemovalSearch:
 
     def _prefix_keeping_spare(self, names: list[str]) -> list[str]:
         """Return the longest prefix of ``names`` whose removal keeps the spare capacity, found by bisection."""
+        low = 0
         high = len(names)
-        low = 0 if self._spare.is_requested else high  # if no spare capacity is requested, all nodes can be removed
         while low < high:
             middle = (low + high + 1) // 2
             if self._is_predicted_to_fit(names[:middle]):
@@ -206,57 +196,10 @@ class NodeRemovalSearch:
 
     def _simulate(self, names: list[str]) -> Failure | None:
         """Remove nodes in a copy of the cluster. Return the failure, whose reasons are kept for the answer, or None if all goes well."""
-        failure = self._runner.run(f"removing {len(names):,} nodes", lambda: self._remove_and_check(names))
+        failure = self._runner.run(f"removing {len(names):,} nodes", lambda: self._check.remove(names))
         if failure is not None:
             self._failure_reasons |= failure.reasons
         return failure
-
-    def _remove_and_check(self, names: list[str]) -> Failure | None:
-        """Drain and delete the nodes in the simulated cluster. Return the harm that this does, or None if there is none."""
-        cluster = self._cluster
-        blocked = drain_until_stalled(cluster, names).blocked  # Pod key -> the PodDisruptionBudgets that refuse its eviction
-        if not blocked:
-            for name in names:
-                cluster.remove_node(name)
-            run_until_idle(cluster, STALL_TIMEOUT_NS)
-        impact = self._impact_tracker.impact()
-        pods = [pod for name in names for pod in self.movable[name]]
-        # If Pods are pending, the budgets may only be waiting for those. That is a lack of capacity, and is reported below.
-        if blocked and not impact.pending:
-            reasons = {}
-            for pod in pods:
-                if key_of(pod) in blocked:
-                    budgets = ", ".join(blocked[key_of(pod)])
-                    reasons[node_of(pod)] = f"{budgets} refuses to evict {key_of(pod)}"
-            return Failure(reasons, lacks_capacity=False)
-        # Only lasting harm counts, and not an interruption while Pods move. ``harms`` has a message for each workload or Service.
-        harms = {each.subject: f"{each.subject}: {each.message}" for each in impact.findings if HARMS[each.kind].lasts}
-        harms |= self._preempted_work(impact, names)
-        if harms:
-            return self._blame(harms, pods, names, has_pending_pods=bool(impact.pending))
-        has_spare = self._spare.simulated(cluster).is_within(self._simulated_shortage)
-        return None if has_spare else Failure(dict.fromkeys(names, NEEDED_AS_SPARE), lacks_capacity=True)
-
-    def _preempted_work(self, impact: Impact, removed: Collection[str]) -> dict[str, str]:
-        """Return the workloads that lose work on the nodes that stay, each with the reason."""
-        victims = {}
-        for name in impact.readiness:
-            for pod in self._impact_tracker.comparison.workloads[name].gone():
-                if node_of(pod) not in removed and not is_replaceable(pod):
-                    victims[name] = f"Pod {key_of(pod)} would be preempted"
-        return victims
-
-    def _blame(self, harms: dict[str, str], pods: list[Object], names: list[str], has_pending_pods: bool) -> Failure:
-        """Blame the nodes whose ``pods`` belong to a harmed workload or Service. If there are none, all ``names`` share the blame."""
-        tracker = self._impact_tracker
-        reasons: dict[str, str] = {}
-        for pod in pods:
-            for subject in (tracker.comparison.name_of(pod), *tracker.services.selecting(pod)):
-                if subject in harms:
-                    reasons.setdefault(node_of(pod), harms[subject])
-        if reasons:
-            return Failure(reasons, lacks_capacity=has_pending_pods)
-        return Failure(dict.fromkeys(names, next(iter(harms.values()))), lacks_capacity=True)
 
     # Bounds and reasons
 

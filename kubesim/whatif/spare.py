@@ -36,6 +36,11 @@ class Shortage(NamedTuple):
     headroom: float = 0
     pods: int = 0
 
+    @property
+    def total(self) -> float:
+        """Both measures in one number, which is 0 if nothing is missing."""
+        return self.headroom + self.pods
+
     def is_within(self, other: "Shortage") -> bool:
         """Whether this shortage is no larger than ``other`` in both measures."""
         return self.headroom <= other.headroom + EPSILON and self.pods <= other.pods

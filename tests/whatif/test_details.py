@@ -8,8 +8,8 @@ from kubesim import Cluster, whatif
 from kubesim.whatif import demand, remedies, spare
 from kubesim.whatif.comparison import Readiness
 from kubesim.whatif.drains import _compare_zones
+from kubesim.whatif.expansion import _later_stateful_pods
 from kubesim.whatif.forecast import Forecast
-from kubesim.whatif.growing import _later_stateful_pods
 from kubesim.whatif.isolation import SimulationRunner
 from kubesim.whatif.planning import NO_EXCHANGE, Plan
 from kubesim.whatif.quorum import stops_control_plane
@@ -153,7 +153,7 @@ def test_a_removal_that_fails_in_the_simulation_keeps_the_node_to_blame():
     cluster = running("a", unready, budget("web", minAvailable=1))
     cluster.add_nodes([node(name, labels={"pool": "main"}) for name in "bc"])
     [name] = [each["metadata"]["name"] for each in cluster.run_until_converged().list("Pod")]
-    failure = cluster.branch(lambda copy: removal_search(copy)._remove_and_check(["a", "b"]))
+    failure = cluster.branch(lambda copy: removal_search(copy)._check.remove(["a", "b"]))
     assert failure == ({"a": f"default/web refuses to evict default/{name}"}, False)
 
 
