@@ -4,7 +4,7 @@ The real cluster's mutating webhooks cannot be called. Instead, this plugin infe
 Pods and their templates, and applies the same mutations to new Pods.
 
 A ``DumpedWorkload`` is a workload of the dump with its Pods. ``workload.newest`` is the newest Pod of its current template, and
-``workload.changes(pod)`` returns the mutations that turned the template into that Pod.
+``workload.mutations_for(pod)`` returns the mutations for the replacement of that Pod.
 """
 
 from collections import Counter, defaultdict
@@ -61,7 +61,7 @@ class LearnedAdmission:
             return pod
         workload = self._workloads_by_uid.get(owner_uid) or self._find_workload_by_name(pod, attributes.namespace, cluster)
         if workload:
-            return workload.changes(_pod_being_replaced(workload, pod, cluster)).apply_to(pod)
+            return workload.mutations_for(_pod_being_replaced(workload, pod, cluster)).apply_to(pod)
         if attributes.namespace not in self._mutations_by_namespace:
             self._mutations_by_namespace[attributes.namespace] = self._namespace_mutations(attributes.namespace, cluster)
         mutations = self._mutations_by_namespace[attributes.namespace]
@@ -78,7 +78,7 @@ class LearnedAdmission:
     def _namespace_mutations(self, name: str, cluster: ClusterReader) -> PodMutations | None:
         """Return the mutations for a new workload: those common to the namespace's workloads, and its node selector annotation."""
         workloads = list(self._workloads_by_namespace[name].values())
-        mutations = [workload.changes(workload.newest) for workload in workloads if workload.object["kind"] != "DaemonSet"]
+        mutations = [workload.mutations_for(workload.newest) for workload in workloads if workload.object["kind"] != "DaemonSet"]
         # With a single workload, there is no telling whether its mutations apply to the whole namespace or only to that workload.
         spec = _common_additions(mutations) if len(mutations) > 1 else {}
         namespace = cluster.peek("namespaces", "", name)
@@ -117,9 +117,8 @@ def _pod_being_replaced(workload: DumpedWorkload, new: Object, cluster: ClusterR
     In a StatefulSet this is the Pod of the same name. Otherwise it is a Pod whose set of labels is now rarer than in the dump. The fallback
     is the newest Pod with the most common labels.
     """
-    fallback = workload.pods_by_label_set[0][-1]  # the largest group comes first, and the newest Pod of a group comes last
     if workload.object["kind"] == "StatefulSet":
-        return next((pod for pod in workload.pods if name_of(pod) == name_of(new)), fallback)
+        return next((pod for pod in workload.pods if name_of(pod) == name_of(new)), workload.typical_pod)
     # The Pods have different labels, as a leader and its followers may. The new Pod takes the role that is now short of a Pod.
     # This applies only under the dumped controller itself, and not under a new ReplicaSet or Job that was matched by name.
     if len(workload.pods_by_label_set) > 1 and controller_of(new) == controller_of(workload.newest):
@@ -128,7 +127,7 @@ def _pod_being_replaced(workload: DumpedWorkload, new: Object, cluster: ClusterR
         for group in workload.pods_by_label_set:
             if counts_now[shared_labels(group[0])] < len(group):
                 return group[-1]
-    return fallback
+    return workload.typical_pod
 
 
 def _common_additions(mutations: Sequence[PodMutations]) -> Object:
@@ -139,10 +138,10 @@ def _common_additions(mutations: Sequence[PodMutations]) -> Object:
     added = [_additions(each) for each in mutations]
     common = {key: value for key, value in added[-1].items() if all(key in other for other in added)}
     spec: Object = {}
-    for (field, *_), value in common.items():
+    for (field, _), value in common.items():
         if field == "nodeSelector":
             spec.setdefault(field, {}).update(value)
-        elif isinstance(value, dict):  # an item of a list: a container or a toleration
+        elif field in ("containers", "initContainers", "tolerations"):
             spec.setdefault(field, []).append(value)
         else:
             spec[field] = value
@@ -155,15 +154,16 @@ def _common_additions(mutations: Sequence[PodMutations]) -> Object:
     return spec
 
 
-def _additions(mutations: PodMutations) -> dict[tuple[str, ...], object]:
-    """Return what admission added to a Pod spec, under keys that are equal for equal additions to different workloads.
+def _additions(mutations: PodMutations) -> dict[tuple[str, str], object]:
+    """Return each value that admission added to a Pod spec, by (field, identity). Equal additions to different workloads have equal keys.
 
-    A key is the field followed by what identifies the addition, as in ("containers", "istio-proxy") or ("nodeSelector", "disk", "ssd").
+    For example, a sidecar container is under ("containers", "istio-proxy"), and {"disk": "ssd"} under ("nodeSelector", "disk=ssd").
     """
     before = mutations.template["spec"]
     after = mutations.pod["spec"]
-    found: dict[tuple[str, ...], object] = {}
-    for field in ("containers", "initContainers") if before else ():  # without a template, added containers cannot be identified
+    found: dict[tuple[str, str], object] = {}
+    has_template = bool(before)  # without one, added containers and a changed scheduler cannot be identified
+    for field in ("containers", "initContainers") if has_template else ():
         names = {each["name"] for each in before.get(field, ())}
         found |= {(field, each["name"]): each for each in after.get(field, ()) if each["name"] not in names}
     for toleration in after.get("tolerations", ()):
@@ -171,8 +171,8 @@ def _additions(mutations: PodMutations) -> dict[tuple[str, ...], object]:
             found["tolerations", repr(toleration)] = toleration
     for key, value in after.get("nodeSelector", {}).items():
         if key not in before.get("nodeSelector", ()):
-            found["nodeSelector", key, value] = {key: value}
-    if before and after["schedulerName"] != before["schedulerName"]:
+            found["nodeSelector", f"{key}={value}"] = {key: value}
+    if has_template and after["schedulerName"] != before["schedulerName"]:
         found["schedulerName", after["schedulerName"]] = after["schedulerName"]
     for field, value in after.items():
         if field in ("priorityClassName", "runtimeClassName") and field not in before:

@@ -13,7 +13,7 @@ from kubesim.kubelet.admission import matches_node, tolerates
 from kubesim.scheduler.state import host_ports
 from kubesim.snapshot.model import Snapshot
 from kubesim.snapshot.owners import filter_active
-from kubesim.snapshot.pod_mutations import NO_TEMPLATE, DumpedWorkload, dumped_workloads, was_changed
+from kubesim.snapshot.pod_mutations import NO_TEMPLATE, DumpedWorkload, dumped_workloads, has_changed_since_admission
 from kubesim.snapshot.replacer import without_label_key_terms
 from kubesim.types import Object
 
@@ -32,33 +32,33 @@ def check(snapshot: Snapshot) -> None:
     snapshot.warn("Pods run on a node that their selector, affinity or tolerations would not get them today", _misplaced_pods(snapshot))
 
 
-def _findings(owner: DumpedWorkload) -> Iterator[tuple[str, str]]:
-    """Yield (warning, name of the affected object) for one workload.
-
-    First check whether admission changed how its Pods are scheduled. Then compare each dumped Pod with the replacement that it would get.
-    ``owner.newest`` is the newest Pod of the current template, and ``owner.changes(pod)`` has the mutations for the replacement of a Pod.
-    """
-    if owner.object["kind"] == "DaemonSet":  # their Pods do not move
+def _findings(workload: DumpedWorkload) -> Iterator[tuple[str, str]]:
+    """Yield (warning, name of the affected object) for one workload. Its ``newest`` is the newest Pod of the current template."""
+    owner = workload.object
+    if owner["kind"] == "DaemonSet":  # their Pods do not move
         return
-    if "readinessGates" in owner.newest["spec"]:
-        yield "replacements have no readiness gates, because no controller would set them", key_of(owner.object)
-    mutations = owner.changes(owner.newest)
-    knows_template = mutations.template is not NO_TEMPLATE  # False if the dump lacks the revision from which the Pod was made
-    template = mutations.template if knows_template else owner.object["spec"]["template"]
-    unmutated_pod = {"metadata": {}, "spec": template["spec"]}
-    mutated_constraints = _scheduling_constraints(mutations.apply_to(unmutated_pod)["spec"])
-    if fields := _differences(_scheduling_constraints(template["spec"]), mutated_constraints):
-        yield MUTATED_WARNING.format(fields), key_of(owner.object)
+    if "readinessGates" in workload.newest["spec"]:
+        yield "replacements have no readiness gates, because no controller would set them", key_of(owner)
+    template = workload.mutations_for(workload.newest).template
+    knows_template = template is not NO_TEMPLATE  # False if the dump lacks the revision from which the Pod was made
+    template_spec = (template if knows_template else owner["spec"]["template"])["spec"]
+
+    def constraints_of_replacement(pod: Object) -> Object:
+        unmutated_pod = {"metadata": {}, "spec": template_spec}
+        return _scheduling_constraints(workload.mutations_for(pod).apply_to(unmutated_pod)["spec"])
+
+    # Has admission changed how the Pods are scheduled?
+    usual_constraints = constraints_of_replacement(workload.newest)
+    if fields := _differences(_scheduling_constraints(template_spec), usual_constraints):
+        yield MUTATED_WARNING.format(fields), key_of(owner)
         # "What all got" means the mutations that the namespace's dumped Pods have in common.
-        yield "admission changed the Pods of a namespace, and a new workload there gets only what all got", namespace_of(owner.object)
-    for pod in owner.pods:
-        # ``was_changed`` means that the Pod's spec has changed since its admission, as by a resize, which a replacement does not inherit.
-        if knows_template and _has_same_constraints(pod, owner.newest) and not was_changed(pod):
+        yield "admission changed the Pods of a namespace, and a new workload there gets only what all got", namespace_of(owner)
+
+    # Does each Pod equal the replacement that it would get? Only in a StatefulSet does each have mutations of its own.
+    for pod in workload.pods:
+        if knows_template and _has_same_constraints(pod, workload.newest) and not has_changed_since_admission(pod):
             continue  # the mutations were read from an equal Pod, so they reproduce this one
-        if owner.object["kind"] == "StatefulSet":  # each of its Pods has separate mutations
-            replacement = _scheduling_constraints(owner.changes(pod).apply_to(unmutated_pod)["spec"])
-        else:
-            replacement = mutated_constraints
+        replacement = constraints_of_replacement(pod) if owner["kind"] == "StatefulSet" else usual_constraints
         if fields := _differences(_scheduling_constraints(pod["spec"]), replacement):
             yield MISMATCH_WARNING.format(fields), key_of(pod)
 

@@ -86,7 +86,7 @@ class Dumper:
 
     def _get_raw(self, path: str) -> Object:
         """Return a document of the apiserver, or an empty one. If the cluster cannot be reached, the lists that follow say why."""
-        _, output, _ = self._run_kubectl([*self._command, "get", *_timeout(), f"--raw={path}"])
+        _, output, _ = self._kubectl_get(*_timeout(), f"--raw={path}")
         try:
             return dict(orjson.loads(output))
         except (TypeError, ValueError):
@@ -98,7 +98,7 @@ class Dumper:
         Any other failure raises SnapshotError. A default resource that was not forbidden is recorded as listed, so that a reader knows that
         the cluster has no other objects of that kind.
         """
-        status, output, lines = self._run_kubectl([*self._command, "get", "--all-namespaces", "--output=json", *_timeout(), "--", resource])
+        status, output, lines = self._kubectl_get("--all-namespaces", "--output=json", *_timeout(), "--", resource)
         if status and any(FORBIDDEN in line for line in lines):
             if resource not in OPTIONAL:
                 self.warnings.append(f"listing {resource} was forbidden, so the dump lacks them")
@@ -114,8 +114,9 @@ class Dumper:
             self._kinds.append(next(kind.kind for kind in known_kinds().values() if kind.resource == resource))
         return output
 
-    def _run_kubectl(self, command: Sequence[str]) -> tuple[int, bytes, list[str]]:
+    def _kubectl_get(self, *arguments: str) -> tuple[int, bytes, list[str]]:
         """Return kubectl's exit status, stdout and stderr lines. Stderr is also forwarded live, since it may hold a login prompt."""
+        command = [*self._command, "get", *arguments]
         lines = []
         with TemporaryFile() as output:
             try:

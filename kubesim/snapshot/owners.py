@@ -18,6 +18,8 @@ from kubesim.api.meta import (
     owner_references_of,
     uid_of,
     with_labels,
+    with_metadata,
+    without_field,
 )
 from kubesim.client.owners import controller_uid_of
 from kubesim.controllers.daemonset.template import REQUIRED, TEMPLATE_GENERATION_LABEL, Template, target_node
@@ -157,25 +159,29 @@ def _guess_node_selection(snapshot: Snapshot, owner: Object, pods: list[Object],
     The controller overwrites each Pod's node affinity, so the original is guessed from the labels of the nodes that have a Pod.
     """
     spec = template["spec"]
-    affinity = {key: value for key, value in spec.pop("affinity", {}).items() if key != "nodeAffinity"}
+    affinity = without_field(spec.pop("affinity", {}), ("nodeAffinity",))
     # Parse the template as the DaemonSet controller does. The first result of its ``fits`` says whether a node should get a Pod.
     stand_in_daemon_set = {**owner, "metadata": {**owner, "namespace": ""}, "spec": {"template": template}}
     parsed_template = Template(stand_in_daemon_set, hash_="")
     node_names = set(map(target_node, pods))
-    # The nodes that have a Pod, and the nodes that have none although the template would put one there.
     with_pod = [node for node in snapshot.all("nodes") if name_of(node) in node_names]
-    without_pod = [node for node in snapshot.all("nodes") if name_of(node) not in node_names and parsed_template.fits(node)[0]]
-    shared_node_labels = _common_labels(with_pod) if with_pod else {}
-    # Prefer one label that separates the two sets of nodes, trying the hostname last. Otherwise exclude nodes by name.
-    for key in sorted(shared_node_labels, key=lambda key: key == "kubernetes.io/hostname"):
-        if without_pod and all(labels_of(node).get(key) != shared_node_labels[key] for node in without_pod):
-            spec["nodeSelector"] = {**spec.get("nodeSelector", {}), key: shared_node_labels[key]}
-            without_pod = []
-    if without_pod:
-        fields = [{"key": "metadata.name", "operator": "NotIn", "values": [name_of(node)]} for node in without_pod]
-        affinity["nodeAffinity"] = {REQUIRED: {"nodeSelectorTerms": [{"matchFields": fields}]}}
+    to_exclude = [node for node in snapshot.all("nodes") if name_of(node) not in node_names and parsed_template.fits(node)[0]]
+    if label := _separating_label(with_pod, to_exclude):
+        spec["nodeSelector"] = {**spec.get("nodeSelector", {}), **label}
+    elif to_exclude:
+        by_name = [{"key": "metadata.name", "operator": "NotIn", "values": [name_of(node)]} for node in to_exclude]
+        affinity = {**affinity, "nodeAffinity": {REQUIRED: {"nodeSelectorTerms": [{"matchFields": by_name}]}}}
     if affinity:
         spec["affinity"] = affinity
+
+
+def _separating_label(included: list[Object], excluded: list[Object]) -> dict[str, str]:
+    """Return one label that all ``included`` nodes have and no ``excluded`` one has, or no label. The hostname is tried last."""
+    shared = _common_labels(included) if included and excluded else {}
+    for key in sorted(shared, key=lambda key: key == "kubernetes.io/hostname"):
+        if all(labels_of(node).get(key) != shared[key] for node in excluded):
+            return {key: shared[key]}
+    return {}
 
 
 _BUILDERS = {"ReplicaSet": _rebuild_replica_set, "DaemonSet": _rebuild_daemon_set}
@@ -187,36 +193,39 @@ def _link_to_deployments(snapshot: Snapshot) -> None:
     If a Deployment has no up-to-date ReplicaSet, the newest rebuilt one gets the Deployment's template, so that no rollout starts.
     """
     newest_first = sorted(snapshot.all(REPLICA_SETS), key=creation_time, reverse=True)
-    up_to_date = set()  # the uids of the Deployments that have a ReplicaSet with their current template
-    # The dump's own ReplicaSets, which have a controller, come first. They only fill ``up_to_date``, which the rebuilt ones then read.
+    up_to_date: set[str] = set()  # the uids of the Deployments that have a ReplicaSet with their current template
+    # The dump's own ReplicaSets, which have a controller, come first, so that ``up_to_date`` is filled before the rebuilt ones read it.
     for replica_set in sorted(newest_first, key=lambda each: controller_of(each) is None):
-        metadata = replica_set["metadata"]
-        template_hash = labels_of(replica_set).get(HASH_LABEL)  # a Deployment names its ReplicaSets "NAME-HASH"
-        is_rebuilt = template_hash is not None and is_placeholder(replica_set) and "ownerReferences" not in metadata
-        deployment_name = metadata["name"].removesuffix(f"-{template_hash}")
-        deployment = snapshot.get(DEPLOYMENTS, metadata["namespace"], deployment_name)
-        if not is_rebuilt:
-            if deployment and equal_ignoring_hash(replica_set["spec"]["template"], deployment["spec"]["template"]):
-                up_to_date.add(uid_of(deployment))
-            continue
-        spec = replica_set["spec"]
-        if deployment is None or not selectors.from_object(deployment["spec"]["selector"]).matches(metadata["labels"]):
-            # The dump has no matching Deployment. Make up one with a uid, only to build the owner reference from it.
-            # ``with_identity`` derives the uid from its first argument and the object's key.
-            absent_metadata = {"name": deployment_name, "namespace": metadata["namespace"]}
-            deployment = snapshot.with_identity("absent", {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": absent_metadata})
-        elif uid_of(deployment) not in up_to_date:
+        deployment = snapshot.get(DEPLOYMENTS, namespace_of(replica_set), _deployment_name(replica_set))
+        is_rebuilt = HASH_LABEL in labels_of(replica_set) and is_placeholder(replica_set) and not owner_references_of(replica_set)
+        if is_rebuilt:
+            _link(snapshot, replica_set, deployment, up_to_date)
+        elif deployment and equal_ignoring_hash(replica_set["spec"]["template"], deployment["spec"]["template"]):
             up_to_date.add(uid_of(deployment))
-            spec = {**spec, **_selector_and_template_with(deployment["spec"], {HASH_LABEL: template_hash})}
-        owned = {**metadata, "ownerReferences": [controller_reference(deployment)]}
-        snapshot.put(REPLICA_SETS, {**replica_set, "metadata": owned, "spec": spec})
 
 
-def _selector_and_template_with(spec: Object, label: Object) -> Object:
-    """Return the selector and the Pod template of a Deployment's spec, with ``label`` added to both."""
-    selector = spec["selector"]
-    template = spec["template"]
-    return {
-        "selector": {**selector, "matchLabels": {**selector.get("matchLabels", {}), **label}},
-        "template": with_labels(template, label),
-    }
+def _deployment_name(replica_set: Object) -> str:
+    """A Deployment names its ReplicaSets "NAME-HASH"."""
+    return name_of(replica_set).removesuffix(f"-{labels_of(replica_set).get(HASH_LABEL)}")
+
+
+def _link(snapshot: Snapshot, replica_set: Object, deployment: Object | None, up_to_date: set[str]) -> None:
+    """Give a rebuilt ReplicaSet its owner. If ``deployment`` is None or does not select it, the reference is to an absent Deployment."""
+    labels = labels_of(replica_set)
+    if deployment is None or not selectors.from_object(deployment["spec"]["selector"]).matches(labels):
+        metadata = {"name": _deployment_name(replica_set), "namespace": namespace_of(replica_set)}
+        # ``with_identity`` makes up the uid that the reference needs.
+        deployment = snapshot.with_identity("absent", {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata})
+    elif uid_of(deployment) not in up_to_date:
+        up_to_date.add(uid_of(deployment))
+        replica_set = _with_template_of(deployment, replica_set)
+    snapshot.put(REPLICA_SETS, with_metadata(replica_set, ownerReferences=[controller_reference(deployment)]))
+
+
+def _with_template_of(deployment: Object, replica_set: Object) -> Object:
+    """Return a ReplicaSet with the selector and the Pod template of a Deployment, and its own hash label in both."""
+    hash_label = {HASH_LABEL: labels_of(replica_set)[HASH_LABEL]}
+    selector = deployment["spec"]["selector"]
+    selector = {**selector, "matchLabels": selector.get("matchLabels", {}) | hash_label}
+    template = with_labels(deployment["spec"]["template"], hash_label)
+    return {**replica_set, "spec": {**replica_set["spec"], "selector": selector, "template": template}}

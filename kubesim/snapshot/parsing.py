@@ -131,7 +131,7 @@ def _json_batches(content: bytes) -> Generator[Any, None, bytes]:
         return content
     item_opening = found[1]  # the first item's brace and first key, with their indentation
     separator = re.compile(b", ?" + re.escape(item_opening))
-    position = found.start(1)
+    position = found.start(1)  # of the first item that has not been yielded
     search_from = position + BATCH_BYTES
     failed_splits = 0
     while failed_splits < FAILED_SPLITS_MAX and (cut := separator.search(content, search_from)):
@@ -161,7 +161,7 @@ def _yaml_batches(content: bytes) -> Generator[Any, None, bytes]:
     found = _YAML_ITEMS.search(content, 0, HEAD_BYTES)
     if found is None or len(content) < BATCH_BYTES:
         return content
-    position = found.end()
+    position = found.end()  # of the first item that has not been yielded
     after = _YAML_END.search(content, position)
     end = len(content) if after is None else after.start()
     envelope = content[:position] + content[end : end + HEAD_BYTES]  # the List's own fields, before and after the items
@@ -169,13 +169,13 @@ def _yaml_batches(content: bytes) -> Generator[Any, None, bytes]:
     version = _YAML_VERSION.search(envelope)
     header = {"kind": kind[1].decode() if kind else "List", "apiVersion": version[1].decode() if version else "v1"}
     item_dash = found[1]  # with its indentation
-    while True:
-        cut = content.find(b"\n" + item_dash, position + BATCH_BYTES, end) + 1  # the start of the next item, or 0 if there is none
-        items = _yaml_items(content[position:cut]) if cut else None
+    while (line_end := content.find(b"\n" + item_dash, position + BATCH_BYTES, end)) >= 0:
+        next_item = line_end + 1
+        items = _yaml_items(content[position:next_item])
         if not items:
             break
         yield {**header, "items": items}
-        position = cut
+        position = next_item
     return content[: found.end()] + content[position:]
 
 

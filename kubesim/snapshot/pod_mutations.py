@@ -3,13 +3,13 @@
 The differences come from admission webhooks, such as sidecar injectors, and from other controllers. ``admission.py`` repeats them on new
 Pods in the simulation.
 
-``DumpedWorkload.changes`` picks a sample Pod, and removes what is particular to that one Pod, such as its node and its token volume. What
-then still differs from the template is a *mutation*. ``PodMutations`` keeps the template and the cleaned Pod, and repeats their difference
-on a new Pod with a three-way merge.
+``DumpedWorkload.mutations_for`` picks a sample Pod, and removes what is particular to that one Pod, such as its node and its token volume.
+What then still differs from the template is a *mutation*. ``PodMutations`` keeps the template and the cleaned Pod, and repeats their
+difference on a new Pod with a three-way merge.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import cached_property
 from itertools import filterfalse
 
@@ -18,6 +18,7 @@ from kubesim.api.kinds.parts.pod_spec import default_pod_spec
 from kubesim.api.meta import (
     annotations_of,
     controller_of,
+    generation_of,
     labels_of,
     name_of,
     namespace_of,
@@ -84,7 +85,7 @@ class DumpedWorkload:
         self._revisions = revisions
         # Prefer the Pods of the current template, and among them those that have not been resized since their admission.
         current = list(filter(self._is_current, pods)) or pods
-        as_admitted = list(filterfalse(was_changed, current)) or current
+        as_admitted = list(filterfalse(has_changed_since_admission, current)) or current
         self.newest = as_admitted[-1]
         self._mutations: dict[tuple[str, str], PodMutations] = {}  # by the uids of the Pods that supply the spec and the labels
 
@@ -105,24 +106,33 @@ class DumpedWorkload:
             groups[shared_labels(pod)].append(pod)
         return sorted(groups.values(), key=len, reverse=True)
 
-    def changes(self, replaced: Object) -> PodMutations:
+    @property
+    def typical_pod(self) -> Object:
+        """The newest Pod with the most common labels."""
+        return self.pods_by_label_set[0][-1]
+
+    def mutations_for(self, replaced: Object) -> PodMutations:
         """Return the mutations to apply to the Pod that replaces ``replaced``.
 
         They are read from a sample Pod: in a StatefulSet the replaced Pod itself, and otherwise the newest Pod. The labels come from the
         replaced Pod, unless it was created from an older template.
         """
         sample = replaced if self.object["kind"] == "StatefulSet" else self.newest
-        has_other_labels = shared_labels(replaced) != shared_labels(sample)
-        key = (uid_of(sample), uid_of(replaced) if has_other_labels else "")  # Pods with the sample's labels share one entry
+        has_own_labels = shared_labels(replaced) != shared_labels(sample) and self._is_current(replaced)
+        label_source = replaced if has_own_labels else sample
+        key = uid_of(sample), uid_of(label_source)
         if key not in self._mutations:
-            template = self._template_of(sample)
-            label_source = replaced if has_other_labels and self._is_current(replaced) else sample
-            metadata = {}
-            for field, values in (("labels", labels_of(label_source)), ("annotations", annotations_of(sample))):
-                # Drop the per-Pod keys, and lay the rest over the template's labels or annotations.
-                metadata[field] = template["metadata"].get(field, {}) | _reset_keys(values, {}, PER_POD_KEYS)
-            self._mutations[key] = PodMutations(template, {"metadata": metadata, "spec": self._spec_of(sample, template["spec"])})
+            self._mutations[key] = self._read_mutations(sample, label_source)
         return self._mutations[key]
+
+    def _read_mutations(self, sample: Object, label_source: Object) -> PodMutations:
+        """Compare the spec and the annotations of ``sample``, and the labels of ``label_source``, with the sample's template."""
+        template = self._template_of(sample)
+        metadata = {}
+        for field, values in (("labels", labels_of(label_source)), ("annotations", annotations_of(sample))):
+            shared_values = {key: value for key, value in values.items() if key not in PER_POD_KEYS}
+            metadata[field] = template["metadata"].get(field, {}) | shared_values
+        return PodMutations(template, {"metadata": metadata, "spec": self._spec_of(sample, template["spec"])})
 
     def _template_of(self, pod: Object) -> Object:
         """Return the template that a Pod was created from, or ``NO_TEMPLATE`` if the dump lacks that revision.
@@ -143,7 +153,8 @@ class DumpedWorkload:
 
         ``template`` is the spec of the Pod's template. Where it has such a field, the result has the template's value.
         """
-        spec = _reset_keys(pod["spec"], template, PER_POD_FIELDS)
+        spec = {name: value for name, value in pod["spec"].items() if name not in PER_POD_FIELDS}
+        spec |= {name: value for name, value in template.items() if name in PER_POD_FIELDS}
         spec.pop("readinessGates", None)  # in the simulation, no controller would set their conditions
         if gates := [each for each in spec.pop("schedulingGates", ()) if each != GATE]:
             spec["schedulingGates"] = gates
@@ -153,9 +164,12 @@ class DumpedWorkload:
             spec[name] = template[name] if declared == without_label_key_terms(template.get(name)) else declared
         if self.object["kind"] == "DaemonSet":
             spec = _with_template_node_affinity(spec, template)
-        if was_changed(pod):  # a replacement does not inherit a resize
+        if has_changed_since_admission(pod):  # a replacement does not inherit a resize
             spec = _with_template_resources(spec, template)
-        # A StatefulSet adds the volumes of its claim templates to each Pod, and admission adds the service account's token.
+        return self._without_added_volumes(spec)
+
+    def _without_added_volumes(self, spec: Object) -> Object:
+        """Remove the volumes of a StatefulSet's claim templates, and the service account's token that admission adds. Changes ``spec``."""
         claim_names = {name_of(claim) for claim in self.object["spec"].get("volumeClaimTemplates", ())}
         volumes = [each for each in spec.pop("volumes", ()) if each["name"] not in claim_names]
         volumes = [each for each in volumes if not each["name"].startswith(TOKEN_VOLUME_PREFIX)]
@@ -188,13 +202,6 @@ def shared_labels(pod: Object) -> frozenset[tuple[str, str]]:
     return frozenset(pair for pair in labels_of(pod).items() if pair[0] not in PER_POD_KEYS)
 
 
-def _reset_keys(values: Mapping[str, object], template: Object, keys: Iterable[str]) -> Object:
-    """Return ``values`` with ``keys`` reset to the template's values, or removed where the template lacks them."""
-    kept = {key: value for key, value in values.items() if key not in keys}
-    reset = {key: value for key, value in template.items() if key in keys}
-    return kept | reset
-
-
 def _with_template_node_affinity(spec: Object, template: Object) -> Object:
     """Reset the required node affinity to the template's. The DaemonSet controller overwrites it to pin each Pod to a node."""
     if required := value_at(template, ".".join(REQUIRED_AFFINITY_PATH)):
@@ -206,9 +213,9 @@ def _with_template_node_affinity(spec: Object, template: Object) -> Object:
     return spec
 
 
-def was_changed(pod: Object) -> bool:
-    """Whether a Pod's spec has changed since its admission, as by a resize."""
-    return bool(pod["metadata"].get("generation", 1) > 1)
+def has_changed_since_admission(pod: Object) -> bool:
+    """Whether a Pod's spec was updated, as by a resize."""
+    return generation_of(pod) > 1
 
 
 def _with_template_resources(spec: Object, template: Object) -> Object:

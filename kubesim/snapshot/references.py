@@ -11,7 +11,7 @@ from typing import Any
 from kubesim.api.csi import ATTACHMENTS, attachment_name, csi_volume
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.priorityclass import SYSTEM_CLASSES
-from kubesim.api.meta import key_of, name_of, namespace_of, uid_of, with_metadata
+from kubesim.api.meta import is_terminating, key_of, name_of, namespace_of, uid_of, with_metadata
 from kubesim.controllers.deployment.rollout import DEPLOYMENTS, REPLICA_SETS
 from kubesim.controllers.root_ca_publisher import NAME as ROOT_CA
 from kubesim.controllers.volume import CLAIMS, CLASSES, VOLUMES, claims_of_pod
@@ -165,5 +165,5 @@ def _rename_attachments(snapshot: Snapshot) -> None:
         spec = attachment["spec"]
         volume = snapshot.get(VOLUMES, "", spec["source"].get("persistentVolumeName", ""))
         found = csi_volume(volume["spec"]) if volume else None
-        if found is not None and "deletionTimestamp" not in attachment["metadata"]:
+        if found is not None and not is_terminating(attachment):
             snapshot.put(ATTACHMENTS, with_metadata(attachment, name=attachment_name(found, spec["nodeName"]), finalizers=None))

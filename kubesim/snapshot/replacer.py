@@ -6,7 +6,7 @@ When one of these Pods is deleted, ``PodReplacer`` creates a copy of it.
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any
 
-from kubesim.api.meta import controller_of, is_terminating, key, key_of, labels_of, name_of, namespace_of, uid_of
+from kubesim.api.meta import annotations_of, controller_of, is_terminating, key, key_of, labels_of, name_of, namespace_of, uid_of
 from kubesim.apiserver.requests import create
 from kubesim.client.informer import reads_fields
 from kubesim.client.owners import controller_uid_of
@@ -27,7 +27,7 @@ def template_from(pod: Object) -> Object:
         spec[name] = without_label_key_terms(spec[name])
     # The run time of a run-to-completion Pod is unknown, so its copy runs forever.
     defaults = {} if spec.get("restartPolicy", "Always") == "Always" else RUN_FOREVER_ANNOTATION
-    annotations = {**defaults, **pod["metadata"].get("annotations", {})}
+    annotations = {**defaults, **annotations_of(pod)}
     metadata = {"labels": dict(labels_of(pod))}
     if annotations:
         metadata["annotations"] = annotations

@@ -12,7 +12,7 @@ from kubesim._core.store.records import record_of
 from kubesim.api.crd.custom_kind import kind_of
 from kubesim.api.documents import value_at
 from kubesim.api.kinds.contract import Kind
-from kubesim.api.meta import key_of, name_of, uid_of
+from kubesim.api.meta import key_of, name_of, uid_of, with_metadata
 from kubesim.apiserver.allocators import PORTS_KEY
 from kubesim.apiserver.event_leases import EVENT_TTL_SECONDS
 from kubesim.apiserver.frozen import freeze
@@ -74,7 +74,7 @@ def _load_objects(snapshot: Snapshot, etcd: LocalEtcd, kinds: Iterable[Kind], fr
         resource = registry.by_name[name]
         for _, obj in sorted(snapshot.objects[name].items()):
             revision = int(obj["metadata"]["resourceVersion"]) if is_saved_cluster else len(records) + 1
-            obj = {**obj, "metadata": {**obj["metadata"], "resourceVersion": str(revision)}}
+            obj = with_metadata(obj, resourceVersion=str(revision))
             key = resource.key_of(obj)
             # The Events of a saved cluster expire on time. Those of a dump stay, as the rest of it does.
             lease = _event_lease(obj, key, etcd, leases, now_ns) if name == EVENTS and is_saved_cluster else 0

@@ -3,7 +3,7 @@
 Redaction, newer defaults or missing ControllerRevisions could otherwise make a workload look as if its template had changed.
 """
 
-from kubesim.api.meta import annotations_of, key_of, labels_of, name_of, namespace_of, uid_of, with_annotations, with_field
+from kubesim.api.meta import annotations_of, generation_of, key_of, labels_of, name_of, namespace_of, uid_of, with_annotations, with_field
 from kubesim.controllers.deployment.revisions import revision_of
 from kubesim.controllers.deployment.rollout import DEPLOYMENTS, REPLICA_SETS, equal_ignoring_hash
 from kubesim.controllers.revision_history import RESOURCE as REVISIONS
@@ -66,7 +66,7 @@ def _align_revisions(snapshot: Snapshot, pods: PodsByOwner) -> None:
             for hash_label in filter(None, dict.fromkeys(hashes)):
                 history.append(_add_revision(snapshot, owner, hash_label, next_number(history)))
                 rebuilt.append(key_of(owner))
-        elif status.get("observedGeneration", 0) >= owner["metadata"].get("generation", 0):
+        elif status.get("observedGeneration", 0) >= generation_of(owner):
             # The controller has seen the present template, so its newest revision was made from that template.
             snapshot.put(REVISIONS, {**history[-1], "data": patch_of(owner)})
     snapshot.warn("absent ControllerRevisions are rebuilt from the present templates", rebuilt)

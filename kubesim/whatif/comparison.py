@@ -71,8 +71,8 @@ class TrackedWorkload:
         ready: The alive Pods that are ready.
         owners: Its controllers, such as a Deployment and its ReplicaSets.
         history: (time in nanoseconds, number of ready Pods), at the start and after each change of that number.
-        absent: How many of the wanted Pods had no node at the start.
-        unready: The Pods that had a node at the start, but were not ready.
+        initially_absent: How many of the wanted Pods had no node at the start.
+        initially_unready: The Pods that had a node at the start, but were not ready.
         extra: How many more Pods it should get than its controllers ask for, such as the copies that ``capacity`` creates.
     """
 
@@ -82,8 +82,8 @@ class TrackedWorkload:
     ready: dict[str, Object] = field(default_factory=dict)
     owners: dict[str, Object] = field(default_factory=dict)
     history: list[tuple[int, int]] = field(default_factory=list)
-    absent: int = 0
-    unready: set[str] = field(default_factory=set)
+    initially_absent: int = 0
+    initially_unready: set[str] = field(default_factory=set)
     extra: int = 0
 
     @property
@@ -145,7 +145,7 @@ class Comparison:
     """Follows the workloads of a cluster from the time of construction. They are named ``namespace/Kind/name``.
 
     Each write updates the present state of a workload. ``start_over`` copies that state into the fields that describe the *start*
-    (``initial``, ``absent``, ``unready`` and the first entry of ``history``), and ``result`` compares the two.
+    (``initial``, ``initially_*`` and the first entry of ``history``), and ``result`` compares the two.
     """
 
     def __init__(self, cluster: Cluster) -> None:
@@ -176,13 +176,13 @@ class Comparison:
             bound = {uid for uid, pod in workload.alive.items() if node_of(pod)}
             workload.initial = dict(workload.alive)
             workload.history = [(self._cluster.kernel.now_ns, len(workload.ready))]
-            workload.absent = workload.wanted() - len(bound)
-            workload.unready = bound - workload.ready.keys()
+            workload.initially_absent = workload.wanted() - len(bound)
+            workload.initially_unready = bound - workload.ready.keys()
 
     def expect(self, name: str, extra: int = 0) -> None:
         """Require that a workload also gets the Pods that had no node at the start, and ``extra`` more."""
         self._changed.add(name)
-        self.workloads[name].absent = 0
+        self.workloads[name].initially_absent = 0
         self.workloads[name].extra += extra
 
     def mark_nodes_down(self, nodes: Iterable[str]) -> None:
@@ -229,12 +229,12 @@ class Comparison:
             workload.initial.pop(uid, None)
         if not exists:
             self.last_to_leave[node] = pod
-        _keep(self._pods_by_node[node], pod, exists and bool(node))
-        _keep(workload.alive, pod, is_alive)
-        _keep(workload.leaving, pod, exists and not is_alive and not is_terminal(pod))
+        _store_or_remove(self._pods_by_node[node], pod, exists and bool(node))
+        _store_or_remove(workload.alive, pod, is_alive)
+        _store_or_remove(workload.leaving, pod, exists and not is_alive and not is_terminal(pod))
         is_ready = is_alive and is_true(pod, "Ready")
         if is_ready != (uid in workload.ready):
-            _keep(workload.ready, pod, is_ready)
+            _store_or_remove(workload.ready, pod, is_ready)
             workload.history.append((self._cluster.kernel.now_ns, len(workload.ready)))
 
     def result(self, *names: str) -> dict[str, Readiness]:
@@ -251,9 +251,9 @@ class Comparison:
         return result
 
 
-def _keep(pods: dict[str, Object], pod: Object, is_kept: bool) -> None:
-    """Store a Pod under its uid, or else remove it."""
-    if is_kept:
+def _store_or_remove(pods: dict[str, Object], pod: Object, belongs: bool) -> None:
+    """Store a Pod under its uid if it ``belongs`` to ``pods``, and otherwise remove it."""
+    if belongs:
         pods[uid_of(pod)] = pod
     else:
         pods.pop(uid_of(pod), None)
@@ -263,14 +263,14 @@ def _compare(workload: TrackedWorkload, now_ns: int) -> Readiness:
     """Sum up the history of a workload. The reasons for missing Pods are left to ``_explain``."""
     wanted = workload.wanted()
     counts = [ready for _, ready in workload.history]
-    # The change is not to blame for the Pods that had no node at the start (``absent``), or that have been unready ever since.
-    still_unready = (workload.unready & workload.alive.keys()) - workload.ready.keys()
+    # The change is not to blame for the Pods that had no node at the start, or that have been unready ever since.
+    still_unready = (workload.initially_unready & workload.alive.keys()) - workload.ready.keys()
     return Readiness(
         wanted=wanted,
         before=counts[0],
         least=min(counts),
         after=counts[-1],
-        missing=max(wanted - counts[-1] - workload.absent - len(still_unready), 0),
+        missing=max(wanted - counts[-1] - workload.initially_absent - len(still_unready), 0),
         down_seconds=workload.seconds_below(1, now_ns),
         minority_seconds=workload.seconds_below(counts[0] // 2 + 1, now_ns),  # below a majority of the initial number
     )
@@ -279,7 +279,7 @@ def _compare(workload: TrackedWorkload, now_ns: int) -> Readiness:
 def _explain(readiness: Readiness, workload: TrackedWorkload, warnings: dict[str, Object]) -> None:
     """Fill in why Pods are missing. ``warnings`` has the last warning Event about each object, by its uid."""
     # Leave out the Pods that were unready at the start, since they do not count as missing.
-    not_ready = [pod for uid, pod in workload.alive.items() if uid not in workload.ready and uid not in workload.unready]
+    not_ready = [pod for uid, pod in workload.alive.items() if uid not in workload.ready and uid not in workload.initially_unready]
     pending = [pod for pod in not_ready if not node_of(pod)]
     events = [warnings[uid] for uid in workload.owners if uid in warnings]
     refusals = [event for event in events if event.get("reason") == "FailedCreate"]

@@ -64,7 +64,7 @@ class Filler:
         is_cut_by_limit = is_set and any(template.replicas > limit for template in templates)
         units = []
         while len(self._copies) < limit:
-            is_placed = self.place(unit, keeps_copies=is_set)
+            is_placed = self.place(unit, protects_earlier=is_set)
             if not is_placed or is_cut_by_limit:
                 break
             units.append(self._copies[-len(unit) :])
@@ -74,8 +74,8 @@ class Filler:
                 return units[:index]
         return units
 
-    def place(self, templates: Iterable[WorkloadTemplate], keeps_copies: bool = False) -> bool:
-        """Create a copy of each template, and return whether all got a node. With ``keeps_copies``, none may preempt an earlier one."""
+    def place(self, templates: Iterable[WorkloadTemplate], protects_earlier: bool = False) -> bool:
+        """Create a copy of each template, and return whether all got a node. With ``protects_earlier``, none may preempt a copy."""
         for template in templates:
             try:
                 pod, preempts = self._await_scheduling(self._create(template))
@@ -85,7 +85,7 @@ class Filler:
                 return self._stop(template.workload, error.message)
             if not node_of(pod):
                 return self._stop(template.workload, why_pending(pod))
-            if preempts and keeps_copies and any(self._is_gone(copy.pod) for copy in self._copies):
+            if preempts and protects_earlier and any(self._is_gone(copy.pod) for copy in self._copies):
                 return self._stop(template.workload, "the Pod fits only by preempting another Pod of the mix")
             self._has_preempted |= preempts
             self._copies.append(Copy(template.workload, pod, self._has_preempted))

@@ -129,29 +129,28 @@ def capacity(
     manifest = read_manifest(*sources)
 
     def experiment(show_progress: Progress) -> Capacity:
-        outsiders = Outsiders(cluster, trust)
+        outsiders = Outsiders(cluster, trust)  # notes the webhooks, policies and operators that could change the result
         demand = schedulable_demand(cluster, manifest)  # the manifest, rewritten so that all its Pods get created and scheduled
         # Without ``at_least``, the verdict comes from applying the manifests. ``branch`` does that on a second copy of the cluster.
         findings = cluster.branch(partial(_apply_and_compare, manifest, demand, limit)) if at_least is None else []
+
         templates = prepare_templates(cluster, demand.manifest)
         run_until_idle(cluster, SETTLE_TIMEOUT)  # let the work in progress finish first
         involved_keys = competing_pod_keys(cluster)  # the cluster's warnings about these objects are added to the answer
         running = _running_replicas(cluster, templates, demand)
         filler = Filler(cluster, show_progress)
         answer = _count(filler, templates, limit)
+
         if at_least is None:
             answer.running = running
             answer.required = _required(answer, templates, findings)
         else:
             answer.required = at_least
-            if answer.fits < at_least:
-                findings = [Finding("no-room", answer.stopped_at, f"{answer.fits:,} of {at_least:,} fit: {answer.message}")]
+            findings = _too_few(answer)
         answer.findings = judged(findings, strict=True)
         answer.unchecked = outsiders.unchecked
         answer.warnings = [*demand.warnings, *outsiders.warnings]
-        if answer.harmful:
-            answer.warnings += autoscaler_caveat(cluster)
-        _add_dump_warnings(answer, cluster, filler, templates, involved_keys)
+        _add_caveats(answer, cluster, filler, templates, involved_keys)
         return answer
 
     return run_on_copy(cluster, experiment, progress)
@@ -212,9 +211,10 @@ def _apply_and_compare(manifest: Manifest, demand: Demand, limit: int, cluster: 
     run_until_idle(cluster, STALL_TIMEOUT_NS)
     filler = Filler(cluster, lambda text: None)
     for template in templates:
-        is_new = template.workload not in running
-        comparison.expect(template.workload, extra=template.replicas if is_new else 0)
-        if is_new:
+        if template.workload in running:
+            comparison.expect(template.workload)
+        else:
+            comparison.expect(template.workload, extra=template.replicas)
             filler.place([template] * min(template.replicas, limit))
     run_until_idle(cluster, STALL_TIMEOUT_NS)
     readiness = comparison.result()
@@ -223,32 +223,35 @@ def _apply_and_compare(manifest: Manifest, demand: Demand, limit: int, cluster: 
     return list(shortfalls(readiness))
 
 
+def _too_few(answer: Capacity) -> list[Finding]:
+    """Return a finding if fewer fit than are required."""
+    if answer.fits >= answer.required:
+        return []
+    return [Finding("no-room", answer.stopped_at, f"{answer.fits:,} of {answer.required:,} fit: {answer.message}")]
+
+
 def _required(answer: Capacity, templates: Sequence[WorkloadTemplate], findings: Sequence[Finding]) -> int:
-    """Return how many more Pods or sets the manifests need.
-
-    If all their workloads got ready when the manifests were applied, the result is at most ``answer.fits``, so that the count and the
-    verdict agree. Otherwise it is at least the number that did not get ready. For example, a Deployment whose replicas all run asks for
-    no new Pod, but requires one if the extra Pod of its rollout stays pending.
-    """
-    own = {template.workload for template in templates}
-    lacking = sum(each.count for each in findings if each.subject in own)  # each pending Pod, and 1 for any other finding
-    # ``new`` is how many Pods or sets the manifests ask for beyond those that run already.
+    """Return how many more Pods or sets the manifests need. ``findings`` is what went wrong when they were applied."""
+    workloads = {template.workload for template in templates}
+    unready_count = sum(each.count for each in findings if each.subject in workloads)  # each pending Pod, and 1 for any other finding
     if answer.unit == "set":
-        new = 0 if answer.running else 1
-        lacking = min(lacking, 1)
+        unready_count = min(unready_count, 1)
+        new_count = 0 if answer.running else 1
     else:
-        new = max(templates[0].replicas - sum(answer.running.values()), 0)
-    if lacking:
-        return max(new, lacking)
-    return min(new, answer.fits)
+        new_count = max(templates[0].replicas - sum(answer.running.values()), 0)
+    if unready_count:  # even a Deployment without new replicas requires one more Pod, if the extra Pod of its rollout stays pending
+        return max(new_count, unready_count)
+    return min(new_count, answer.fits)  # everything got ready, so the count must not say that too few fit
 
 
-def _add_dump_warnings(answer: Capacity, cluster: Cluster, filler: Filler, templates: Sequence[WorkloadTemplate], keys: list[str]) -> None:
+def _add_caveats(answer: Capacity, cluster: Cluster, filler: Filler, templates: Sequence[WorkloadTemplate], keys: list[str]) -> None:
     """Add the warnings about the assumptions that were made when the dump was loaded, as far as they concern this answer.
 
     Those are the warnings about the objects in ``keys``, about the nodes, and about one existing Pod of each workload. For a workload
     without an existing Pod, its namespace is taken instead.
     """
+    if answer.harmful:
+        answer.warnings += autoscaler_caveat(cluster)  # a node autoscaler that is not simulated might make room
     samples = {workload_of(cluster, pod): pod for pod in filler.existing}
     pods = list(filler.last_copies.values())
     for template in templates:

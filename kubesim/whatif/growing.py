@@ -48,7 +48,7 @@ class NodeAdditionSearch:
         self._pool_sizes = Counter(pool.name for pool in pools for node in cluster.objects("nodes") if pool.contains_node(node))
         self.offers = offers_of(cluster, pools)
         self.expansion = Expansion(cluster, manifest, self.offers)
-        self.no_nodes = (0,) * len(self.offers)
+        self._no_nodes = (0,) * len(self.offers)
         self.outcome = cache(self._simulate_on_copy)
 
     def _simulate_on_copy(self, counts: Counts) -> Outcome:
@@ -76,14 +76,14 @@ class NodeAdditionSearch:
 
     def _needs(self, pods: list[Object], goal: Outcome) -> list[Need]:
         """Return what new nodes must supply for ``pods``. A workload that stays incomplete even in ``goal`` does not raise the needs."""
-        runnable_pods = [pod for pod in pods if workload_of(self._cluster, pod) not in goal.reasons]
+        runnable_pods = [pod for pod in pods if workload_of(self._cluster, pod) not in goal.incomplete]
         return self.expansion.needs(runnable_pods, self.supplies)
 
     def _sufficient_counts(self, budget: Callable[[int], int]) -> Counts:
         """Return a simulated choice to which adding more nodes is not expected to help. It may not be the cheapest one."""
-        baseline = self.outcome(self.no_nodes)
+        baseline = self.outcome(self._no_nodes)
         if not baseline.pending and not baseline.shortage.total:  # everything runs, and no requested spare capacity is missing
-            return self.no_nodes
+            return self._no_nodes
         # This first use of ``supplies`` caches them in this process, so that the copies below inherit them.
         greedy = GreedyNodeChooser(self.offers, self.supplies, self._pool_sizes, self.outcome)
         counts, predicted = self._runner.run("searching for nodes to add", self._predict)
@@ -95,7 +95,7 @@ class NodeAdditionSearch:
         if falls_short and (has_budget or not is_as_predicted):
             counts = greedy.grow(counts)  # guided by simulations
         if baseline.is_as_good_as(self.outcome(counts)):
-            return self.no_nodes  # the new nodes do not help
+            return self._no_nodes  # the new nodes do not help
         return counts
 
     def _search_cheaper(self, start: Counts, outcome: Callable[[Counts], Outcome], needs: list[Need], budget: int) -> Search:
@@ -112,7 +112,7 @@ class NodeAdditionSearch:
         forecast, pods = self.expansion.forecast_and_new_pods()
         workloads = {uid_of(pod): workload_of(self._cluster, pod) for pod in pods}
         outcome = cache(partial(self._predict_outcome, forecast, pods, workloads))
-        start = GreedyNodeChooser(self.offers, self.supplies, self._pool_sizes, outcome).grow(self.no_nodes)
+        start = GreedyNodeChooser(self.offers, self.supplies, self._pool_sizes, outcome).grow(self._no_nodes)
         needs = self._needs(pods, outcome(start))
         best = self._search_cheaper(start, outcome, needs, self._prediction_budget(forecast, len(pods))).best
         return best, outcome(best)

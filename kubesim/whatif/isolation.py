@@ -108,8 +108,7 @@ def _fill_pod_caches(cluster: Cluster) -> None:
     snapshot = cluster.config.snapshot
     if snapshot and snapshot.kinds is not None:  # a dump, from which new Pods learn their mutations and their start-up times
         for workload in snapshot.derived(dumped_workloads).values():
-            typical_pod = workload.pods_by_label_set[0][-1]
-            workload.changes(typical_pod)
+            workload.mutations_for(workload.typical_pod)
             snapshot.derived(DumpedStartUps).is_unknown(workload.newest)
 
 

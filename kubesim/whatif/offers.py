@@ -5,7 +5,7 @@ more nodes than the current one. ``Shortage`` measures how much of the spare cap
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, KeysView, Sequence
 from itertools import count, cycle, islice
 from typing import NamedTuple
 
@@ -56,9 +56,9 @@ class Outcome(NamedTuple):
     shortage: Shortage
 
     @property
-    def incomplete(self) -> set[str]:
+    def incomplete(self) -> KeysView[str]:
         """The workloads that do not run completely."""
-        return set(self.reasons)
+        return self.reasons.keys()
 
     def is_as_good_as(self, goal: "Outcome") -> bool:
         """Whether it completes the same workloads as ``goal``, places as many Pods of the others, and keeps as much spare capacity."""

@@ -14,68 +14,28 @@ An *operator* is here a controller that is not simulated, such as that of a cust
 ``Snapshot.replaced_owners`` has the uids of their owners. An operator becomes a condition once the answer depends on what it would do.
 """
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from functools import partial
-from typing import NamedTuple
+from collections.abc import Collection, Iterable, Sequence
 
-from kubesim.api.documents import value_at
 from kubesim.api.errors import ApiError
-from kubesim.api.meta import controller_of, name_of, namespace_of, without_field
-from kubesim.apiserver.dynamic.dispatcher import GROUP, VALIDATING_HOOKS
-from kubesim.apiserver.dynamic.matching import matched_version
-from kubesim.apiserver.dynamic.operation import Operation
+from kubesim.api.meta import controller_of, namespace_of, owner_references_of
+from kubesim.apiserver.dynamic.dispatcher import VALIDATING_HOOKS
 from kubesim.apiserver.requests import Request, create
 from kubesim.cluster.cluster import USER, Cluster
 from kubesim.cluster.draining import BUDGETS
 from kubesim.observe.listener import WriteListener
-from kubesim.observe.replicas import SERVICE, WORKLOAD_KINDS, Key
+from kubesim.observe.replicas import WORKLOAD_KINDS, Key
 from kubesim.snapshot.model import UNREAD, Snapshot, list_briefly
 from kubesim.snapshot.owners import creation_time
 from kubesim.snapshot.start_ups import workload_key
 from kubesim.types import Object
-
-MATCH_FIELDS = ("rules", "namespaceSelector", "objectSelector", "matchPolicy", "failurePolicy")
-USER_VARIABLES = ("userInfo", "authorizer")  # a match condition on these is taken as true, since simulated components have other names
-
-
-class Admitter(NamedTuple):
-    """A webhook or a policy of the dump.
-
-    Attributes:
-        name: "webhook NAME" after its configuration, or "policy NAME".
-        source: The webhook configuration, or the policy's binding.
-        hook: Its rules, in the form of a webhook.
-    """
-
-    name: str
-    source: Object
-    hook: Object
-
-    @property
-    def object_name(self) -> str:
-        """The name of its webhook configuration or policy."""
-        return self.name.partition(" ")[2]
-
-    @property
-    def names(self) -> set[str]:
-        """The names by which a user can vouch for it."""
-        return {self.name, self.object_name, self.hook.get("name", self.name)}
-
-    @property
-    def service(self) -> Key:
-        """The Service that answers its calls."""
-        reference = value_at(self.hook, "clientConfig.service") or {}
-        return reference.get("namespace", ""), SERVICE, reference.get("name", "")
-
-
-Review = Callable[[Admitter, Object], None]  # takes the request of an AdmissionReview, and raises ApiError to fail it
+from kubesim.whatif.admitters import Admitter, policies_of, webhooks_of
 
 
 class Outsiders:
     """Registers the stand-ins in a cluster, and collects the conditions that arise from then on.
 
-    ``trust`` names the webhooks and policies that the user vouches for. ``more`` has the webhook configurations and policy bindings of the
-    user's manifests, which are treated like those of the dump.
+    ``trust`` names the webhooks and policies that the user vouches for. ``from_manifests`` has further webhook configurations and policy
+    bindings, which are treated like those of the dump.
 
     Attributes:
         exist: Whether there is any webhook, policy or operator.
@@ -83,26 +43,24 @@ class Outsiders:
         configurations: The ``Kind/name`` of the configuration of each webhook, by the webhook's name.
     """
 
-    def __init__(self, cluster: Cluster, trust: str | Collection[str] = (), more: Sequence[Object] = ()) -> None:
+    def __init__(self, cluster: Cluster, trust: str | Collection[str] = (), from_manifests: Sequence[Object] = ()) -> None:
         self._cluster = cluster
         self._snapshot = cluster.config.snapshot or Snapshot("")
-        self._sources = [*self._snapshot.external_admission, *more]
         self._trusted = {trust} if isinstance(trust, str) else set(trust)
         self._failed_evictions: dict[str, Admitter] = {}  # the webhook that failed each Pod's eviction, by the Pod's key
         self._with_new_pods: set[str] = set()  # the names of the admitters that matched a Pod of a workload that the dump lacks
-        self.exist = bool(self._sources or self._snapshot.replaced_owners)
+        sources = [*self._snapshot.external_admission, *from_manifests]
+        webhooks = list(webhooks_of(sources))
+        self.exist = bool(sources or self._snapshot.replaced_owners)
         self.unchecked: dict[str, str] = {}
-        self.configurations: dict[str, str] = {}
+        self.configurations = {each.hook.get("name", ""): f"{each.source['kind']}/{each.object_name}" for each in webhooks}
         # The loader of the dump begins a warning with ``UNREAD`` if it could not read something that may matter.
         if any(text.startswith(UNREAD) for text in self._snapshot.warnings):
             self.unchecked["objects that kubesim cannot read"] = "the scheduler or a controller may depend on them"
-        admitters = [*self._webhooks(), *self._policies()]
-        self._check_trust([admitter for admitter, _ in admitters])
-        for number, (admitter, review) in enumerate(admitters):
-            self._register(f"dumped-{number}.kubesim.dev", admitter, review)
+        self._register_all(webhooks, list(policies_of(sources, self._snapshot)))
         if self._snapshot.replaced_owners:
             cluster.apiserver.audit.append(WriteListener(self._on_pod_write, "pods"))
-        self._follow_autoscaler()
+        _tie_autoscaler_to_its_pods(cluster)
 
     @property
     def warnings(self) -> list[str]:
@@ -122,7 +80,7 @@ class Outsiders:
         """
         for key in budgets:
             budget = self._cluster.apiserver.peek(BUDGETS, *key.split("/")) or {"metadata": {}}
-            references = [*budget["metadata"].get("ownerReferences", ()), *pod["metadata"].get("ownerReferences", ())]
+            references = [*owner_references_of(budget), *owner_references_of(pod)]
             custom_owners = [each for each in references if each["kind"] not in (*WORKLOAD_KINDS, "Job")]
             if custom_owners:
                 effect = f"it is not simulated, and may lift the budget {key} once the node is cordoned"
@@ -130,63 +88,36 @@ class Outsiders:
 
     # Registration
 
-    def _webhooks(self) -> Iterator[tuple[Admitter, Review]]:
-        for configuration in self._sources:
-            for hook in configuration.get("webhooks") or ():
-                self.configurations[hook.get("name", "")] = f"{configuration['kind']}/{name_of(configuration)}"
-                yield Admitter(f"webhook {name_of(configuration)}", configuration, hook), self._review_as_webhook
-
-    def _policies(self) -> Iterator[tuple[Admitter, Review]]:
-        """Yield the admission policies that can deny or change a request.
-
-        A webhook cannot express all the constraints of a policy and its binding. So the stand-in matches only the policy's resources and
-        match conditions, and ``_review_as_policy`` checks the other constraints on each request.
-        """
-        for binding in self._sources:
-            spec = binding.get("spec")  # the sources also include webhook configurations, which have no spec and are skipped
-            if spec is None or "Deny" not in spec.get("validationActions", ["Deny"]):  # a mutating policy has no actions
-                continue
-            is_mutating = binding["kind"].startswith("Mutating")
-            plural = "mutatingadmissionpolicies" if is_mutating else "validatingadmissionpolicies"
-            policy = self._snapshot.get(f"{plural}.{GROUP}", "", spec.get("policyName", ""))
-            conditions = value_at(policy, "spec.matchConditions") or ()
-            constraints = value_at(policy, "spec.matchConstraints") or {}
-            # The rules of a webhook have no ``resourceNames``.
-            rules = [without_field(rule, ("resourceNames",)) for rule in constraints.get("resourceRules", ())]
-            hook = {"rules": rules, "failurePolicy": "Ignore", "matchConditions": conditions}
-            admitter = Admitter(f"policy {spec.get('policyName')}", binding, hook)
-            if not constraints:
-                self._add_condition(admitter, "the dump has its binding, but not its rules")
-            yield admitter, partial(self._review_as_policy, [constraints, spec.get("matchResources") or {}])
+    def _register_all(self, webhooks: list[Admitter], policies: list[Admitter]) -> None:
+        self._check_trust(webhooks + policies)
+        for policy in policies:
+            if not policy.constraints:
+                self._add_condition(policy, "the dump has its binding, but not its rules")
+        for number, admitter in enumerate(webhooks + policies):
+            self._register(f"dumped-{number}.kubesim.dev", admitter)
 
     def _check_trust(self, admitters: list[Admitter]) -> None:
         """Raise ValueError if the user vouches for a name that no admitter has."""
-        unknown = self._trusted.difference(*(each.names for each in admitters))
+        unknown = self._trusted.difference(*(each.trust_names for each in admitters))
         if unknown:
             names = ", ".join(sorted({each.object_name for each in admitters})) or "none"
             raise ValueError(f"trust names {min(unknown)!r}; expected a webhook or policy of the dump, which has {names}")
 
-    def _register(self, address: str, admitter: Admitter, review: Review) -> None:
-        """Create the stand-in of an admitter: a validating webhook at a made-up address, which calls ``review``."""
+    def _register(self, address: str, admitter: Admitter) -> None:
+        """Create the stand-in of an admitter, and answer its calls."""
+        review = self._review_as_policy if admitter.kind == "policy" else self._review_as_webhook
 
         def respond(document: Object) -> Object:
             review(admitter, document["request"])
             return {**document, "request": None, "response": {"uid": document["request"]["uid"], "allowed": True}}
 
-        hook = admitter.hook
-        url = f"https://{address}/"
-        # A request must meet all match conditions, so leaving one out takes it as true.
-        conditions = [each for each in hook.get("matchConditions", ()) if not _is_about_user(each["expression"])]
-        stand_in = {field: hook[field] for field in MATCH_FIELDS if field in hook}
-        stand_in |= {"name": hook.get("name", address), "clientConfig": {"url": url}, "matchConditions": conditions}
-        stand_in |= {"sideEffects": "None", "admissionReviewVersions": ["v1"]}
         try:
-            self._cluster.parts.send(create(VALIDATING_HOOKS, "", {"metadata": {"name": address}, "webhooks": [stand_in]}))
-            self._cluster.webhooks.register(url, respond)
+            self._cluster.parts.send(create(VALIDATING_HOOKS, "", admitter.stand_in(address)))
+            self._cluster.webhooks.register(f"https://{address}/", respond)
         except ApiError as error:
             self._add_condition(admitter, f"its rules cannot be read: {error.message}")
 
-    # Requests
+    # Requests, each of which is the field ``request`` of an AdmissionReview
 
     def _is_down(self, webhook: Admitter) -> bool:
         """Whether a webhook's Service has no ready Pod. A Service that the dump lacks, or that has no selector, counts as up."""
@@ -209,44 +140,34 @@ class Outsiders:
         _, _, service = webhook.service
         raise ApiError(503, "ServiceUnavailable", f'no endpoints available for service "{service}"')
 
-    def _review_as_policy(self, matches: list[Object], policy: Admitter, request: Object) -> None:
-        """Note a request about a Pod if it meets all ``matches``: the constraints of the policy, and those of its binding."""
-        apiserver = self._cluster.apiserver
-        if request["resource"]["resource"] != "pods":  # ``_note`` would ignore it
-            return
-        # Convert the AdmissionReview's request back into the apiserver's own form, to reuse its matching of policies.
-        sent = Request("", "pods", request["namespace"], request.get("name", ""), subresource=request.get("subResource", ""))
-        operation = Operation(request["operation"], apiserver.registry.by_name["pods"], sent, request["object"], request["oldObject"])
-        get_namespace = partial(apiserver.peek, "namespaces", "")
-        if all(matched_version(each, operation, ["v1"], get_namespace) for each in matches):
+    def _review_as_policy(self, policy: Admitter, request: Object) -> None:
+        if _creates_or_evicts_pod(request) and policy.policy_matches(self._cluster, request):
             self._note(policy, request)
 
     def _note(self, admitter: Admitter, request: Object) -> None:
-        """Note a request that an admitter would have seen. It becomes a condition, unless the dump shows that such requests pass.
-
-        Only evictions and new Pods can become conditions. Both are CREATE requests for ``pods``, an eviction with a subresource. A Pod of a
-        workload that the dump lacks gives just a warning.
-        """
-        if request["resource"]["resource"] != "pods" or request["operation"] != "CREATE" or admitter.names & self._trusted:
+        """Note a request that an admitter would have seen. Only evictions and new Pods can become conditions."""
+        if not _creates_or_evicts_pod(request) or admitter.trust_names & self._trusted:
             return
         if request.get("subResource") == "eviction":
             self._add_condition(admitter, f"it may refuse a request to create pods/eviction; {_how_to_trust(admitter)}")
-        if request.get("subResource"):
-            return
-        workload = workload_key(request["object"])  # (namespace, kind, name)
+        else:
+            self._note_new_pod(admitter, request["object"])
+
+    def _note_new_pod(self, admitter: Admitter, pod: Object) -> None:
+        """Add a condition if the admitter has never seen a Pod of this workload. A workload that the dump lacks gives just a warning."""
+        workload = workload_key(pod)  # (namespace, kind, name)
         last_created = self._snapshot.derived(_last_creations).get(workload)  # ``derived`` calls the function once, and caches it
         if last_created is None:
             self._with_new_pods.add(admitter.name)
-        # If the workload's newest Pod is not younger than the admitter, then the admitter has never seen such a Pod.
         elif last_created <= (admitter.source["metadata"].get("creationTimestamp") or ""):
             effect = f"it is no older than the Pods of {'/'.join(workload)}, and may refuse or change their replacements"
             self._add_condition(admitter, f"{effect}; {_how_to_trust(admitter)}")
 
     def _add_condition(self, admitter: Admitter, effect: str) -> None:
-        if not admitter.names & self._trusted:
+        if not admitter.trust_names & self._trusted:
             self.unchecked.setdefault(admitter.name, effect)
 
-    # Controllers
+    # Operators
 
     def _on_pod_write(self, time_ns: int, request: Request, pod: Object, revision: int) -> None:
         """Make an operator a condition as soon as one of its Pods is replaced by a copy."""
@@ -256,33 +177,35 @@ class Outsiders:
         if owner is not None and owner["uid"] in self._snapshot.replaced_owners:
             self.unchecked.setdefault(_operator_name(owner, pod), "it is not simulated, and its deleted Pods were replaced by copies")
 
-    def _follow_autoscaler(self) -> None:
-        """Let a simulated node autoscaler launch nodes only while its own Deployment, if the cluster has one, has a ready Pod."""
-        autoscaler = self._cluster.autoscaler
-        if autoscaler is None or not autoscaler.adds_nodes:
-            return
-        groups = self._cluster._replicas.groups
-        # The Pod counts of the autoscaler's own Deployments, which are recognised by their names.
-        deployments = [group for (_, kind, name), group in groups.items() if kind == "Deployment" and name.endswith(autoscaler.name)]
 
-        def on_change(pod: Object, serves: bool) -> None:
-            """React when one of the autoscaler's Pods becomes ready (``serves``) or stops being so."""
-            autoscaler.adds_nodes = any(group.ready for group in deployments)
-            # An autoscaler that is back treats the waiting Pods as if they had just become unschedulable.
-            autoscaler.wake(has_new_pod=serves)
+def _tie_autoscaler_to_its_pods(cluster: Cluster) -> None:
+    """Let a simulated node autoscaler launch nodes only while its own Deployment, if the cluster has one, has a ready Pod."""
+    autoscaler = cluster.autoscaler
+    if autoscaler is None or not autoscaler.adds_nodes:
+        return
+    groups = cluster._replicas.groups
+    # The Pod counts of the autoscaler's own Deployments, which are recognised by their names.
+    deployments = [group for (_, kind, name), group in groups.items() if kind == "Deployment" and name.endswith(autoscaler.name)]
 
-        for group in deployments:
-            group.listeners += (on_change,)
+    def on_change(pod: Object, serves: bool) -> None:
+        """React when one of the autoscaler's Pods becomes ready (``serves``) or stops being so."""
+        autoscaler.adds_nodes = any(group.ready for group in deployments)
+        # An autoscaler that is back treats the waiting Pods as if they had just become unschedulable.
+        autoscaler.wake(has_new_pod=serves)
+
+    for group in deployments:
+        group.listeners += (on_change,)
+
+
+def _creates_or_evicts_pod(request: Object) -> bool:
+    is_pod_create = request["resource"]["resource"] == "pods" and request["operation"] == "CREATE"
+    return is_pod_create and request.get("subResource", "") in ("", "eviction")
 
 
 def _last_creations(snapshot: Snapshot) -> dict[Key, str]:
     """Return the creation time of the newest dumped Pod of each workload."""
     pods = sorted(snapshot.all("pods"), key=creation_time)
     return {workload_key(pod): creation_time(pod) for pod in pods}
-
-
-def _is_about_user(expression: str) -> bool:
-    return any(word in expression for word in USER_VARIABLES)
 
 
 def _how_to_trust(admitter: Admitter) -> str:

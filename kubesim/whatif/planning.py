@@ -191,40 +191,42 @@ class _Planner:
         """Add nodes if the Pods need them, and otherwise look for nodes to remove. Then check the result, and collect the warnings."""
         cluster = self._cluster
         answer = self._answer
-        involved_keys = competing_pod_keys(cluster)  # the objects that the plan depends on; they determine which warnings are relevant
-        outsiders = Outsiders(cluster, trust)
+        competing_keys = competing_pod_keys(cluster)  # the pending, terminating and finished Pods, before anything changes
+        outsiders = Outsiders(cluster, trust)  # notes the webhooks, policies and operators that could change the result
         # Rewrite the manifests so that all their Pods exist at once. With ``is_applied``, Jobs and bare Pods never finish.
         demand = schedulable_demand(cluster, manifest, is_applied=True)
         add_prerequisites(cluster, demand.manifest)
 
-        # Add nodes, or else remove some.
-        pods = self._plan_additions(demand)
-        involved_keys += sorted({namespace_of(pod) for pod in pods})
+        new_pods = self._plan_additions(demand)
         answer.uncounted = demand.uncounted | deferred_workloads(cluster)
         answer.warnings += replace(demand, uncounted=answer.uncounted).warnings  # one for each uncounted or rewritten workload
+        movable_pods = []
         if answer.add:
             self._note_aftermath(Forecast(cluster))
         elif reason := self._why_no_removals(demand):
             answer.kept = {name_of(node): reason for node in cluster.objects("nodes")}
         else:
-            pods += self._plan_removals()
+            movable_pods = self._plan_removals()
 
-        # Carry out the removals, if a check needs that.
+        # So far, nodes were removed only in further copies. The check of the spare capacity and ``outsiders`` need to see it happen here.
+        if self._spare.is_requested or outsiders.exist:
+            self._remove_nodes()
         if self._spare.is_requested:
             self._check_spare()
-        elif outsiders.exist:  # the search has removed the nodes only in copies, so ``outsiders`` has not seen those evictions yet
-            self._remove_nodes()
-
-        # Collect the findings and the warnings.
         answer.unchecked |= outsiders.unchecked
         answer.warnings += outsiders.warnings
-        short = [Finding("unready", name, why) for name, why in answer.unplaceable.items()]
+        return self._finish(new_pods + movable_pods, [*competing_keys, *map(namespace_of, new_pods)])
+
+    def _finish(self, pods: list[Object], keys: list[str]) -> Plan:
+        """Add the findings, and the dump's warnings about ``pods``, the objects with these ``keys``, the nodes and the CronJobs."""
+        answer = self._answer
+        unready = [Finding("unready", name, why) for name, why in answer.unplaceable.items()]
         without_spare = [Finding("no-room", name, why) for name, why in answer.spare_lacking.items()]
-        answer.findings = judged([*short, *without_spare], strict=False)
-        involved_keys += (key_of(each) for resource in ("nodes", "cronjobs.batch") for each in cluster.objects(resource))
+        answer.findings = judged([*unready, *without_spare], strict=False)
+        keys += (key_of(each) for resource in ("nodes", "cronjobs.batch") for each in self._cluster.objects(resource))
         # The user is warned if the cluster was loaded from a dump that lacks one of these kinds.
         needed_kinds = ("ResourceQuota" if answer.add else "PodDisruptionBudget", "PersistentVolume")
-        add_warnings(answer, cluster, pods, needed_kinds, involved_keys)
+        add_warnings(answer, self._cluster, pods, needed_kinds, keys)
         answer.simulations = self._runner.count
         return answer
 
@@ -260,7 +262,7 @@ class _Planner:
         return growth.expansion.new_pods()
 
     def _plan_removals(self) -> list[Object]:
-        """Find the nodes that can go; return the Pods that the answer depends on."""
+        """Find the nodes that can go; return the Pods that a drain of any node would move."""
         cluster = self._cluster
         answer = self._answer
         shrinkage = NodeRemovalSearch(cluster, self._pools, self._spare, self._runner)
@@ -289,24 +291,21 @@ class _Planner:
         answer.lower_bound = round(base + search.lower_bound, COST_DECIMALS)
         answer.exhaustive = search.exhaustive
         # Warn only if the user's own limit has stopped the search, and not a lower one from ``_simulation_budget``.
-        if search.budget == self._simulations and search.calls_left <= 0 and not search.exhaustive:
+        if search.budget == self._simulations and search.tests_left <= 0 and not search.exhaustive:
             answer.warnings.append(f"the search stopped at its limit of {self._simulations:,} simulations")
 
     def _remove_nodes(self) -> None:
         """Drain and delete the nodes that the plan removes."""
-        cluster = self._cluster
         if names := [each["node"] for each in self._answer.remove]:
-            drain_until_stalled(cluster, names)
+            drain_until_stalled(self._cluster, names)
             for name in names:
-                cluster.remove_node(name)
-            run_until_idle(cluster, SETTLE_TIMEOUT)
+                self._cluster.remove_node(name)
+            run_until_idle(self._cluster, SETTLE_TIMEOUT)
 
     def _check_spare(self) -> None:
-        """Carry out the plan, and report the spare capacity that is still missing."""
-        cluster = self._cluster
+        """Report the spare capacity that is still missing, now that the plan is carried out."""
         answer = self._answer
-        self._remove_nodes()
-        answer.spare_lacking, answer.tied = self._spare.unmet(cluster)
+        answer.spare_lacking, answer.tied = self._spare.unmet(self._cluster)
         if answer.tied:
             answer.warnings.append(
                 f"no spare capacity lets workloads survive the loss of their {self._spare.survive}: {list_briefly(answer.tied)}"

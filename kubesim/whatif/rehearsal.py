@@ -152,7 +152,7 @@ class Rehearsal:
             name = workload_key(obj)
             self._show(f"rollout {number:,} of {len(workloads):,}: {name}")
             is_manual = obj["spec"].get("paused") or value_at(obj, "spec.updateStrategy.type") == "OnDelete"
-            lacks_pods = self._comparison.workloads[name].absent  # how many of its wanted Pods have no node
+            lacks_pods = self._comparison.workloads[name].initially_absent  # how many of its wanted Pods have no node
             if is_manual or lacks_pods or not self._restart(obj, "true"):
                 self.skipped.append(name)
                 continue

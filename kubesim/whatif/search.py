@@ -112,7 +112,7 @@ class Search:
         self.exhaustive |= self.cost(self.best) <= self.lower_bound + EPSILON
 
     @property
-    def calls_left(self) -> int:
+    def tests_left(self) -> int:
         """How many more tests the budget allows."""
         return self.budget - self._passes_test.cache_info().misses  # a cached result costs nothing
 
@@ -135,7 +135,7 @@ class Search:
 
     def _try_choice(self, counts: Counts) -> bool:
         """Make ``counts`` the best choice if the budget allows a test and it passes. Return whether it is the best choice now."""
-        if self.calls_left > 0 and self.is_possible(counts) and self._passes_test(counts):
+        if self.tests_left > 0 and self.is_possible(counts) and self._passes_test(counts):
             self.best = counts
         return self.best == counts
 
@@ -146,7 +146,7 @@ class Search:
         ranked_nodes = sorted((-position, option) for option, count in enumerate(self.best) for position in range(count))
         droppable = [option for _, option in ranked_nodes]
         batch_size = len(droppable)
-        while droppable and self.calls_left > 0:
+        while droppable and self.tests_left > 0:
             dropped = Counter(droppable[:batch_size])
             if self._try_choice(tuple(count - dropped[option] for option, count in enumerate(self.best))):
                 droppable = droppable[batch_size:]
@@ -163,7 +163,7 @@ class Search:
     def _swaps(self) -> Iterator[Counts]:
         """Yield choices in which one node is replaced by as many nodes of a cheaper option as together still cost less."""
         for removed, count in enumerate(self.best):
-            if not count or self.calls_left <= 0:
+            if not count or self.tests_left <= 0:
                 continue
             # ``removed`` and ``added`` are indices of options. The new nodes together may cost up to ``price_max``.
             price_max = self._prices[removed] - EPSILON
@@ -179,7 +179,7 @@ class Search:
         """Return whether the budget suffices to test all ``choices`` that cost less than ``best``. If so, accept the cheapest that passes.
         """
         choices = sorted((each for each in choices if self.cost(each) < self.cost(self.best) - EPSILON), key=self.cost)
-        if len(choices) > self.calls_left:
+        if len(choices) > self.tests_left:
             return False
         for choice in choices:
             if self._try_choice(choice):

@@ -229,7 +229,7 @@ class ObjectCauses:
         del self._new_templates[workload]
         sample = redacted(completed(write))
         owner = {"kind": cause.obj["kind"], "metadata": {}, "spec": cause.obj["spec"]}
-        spec = DumpedWorkload(owner, [sample], {}).changes(sample).pod["spec"]  # the Pod's spec without its per-Pod fields
+        spec = DumpedWorkload(owner, [sample], {}).mutations_for(sample).pod["spec"]  # the Pod's spec without its per-Pod fields
         cause.obj = with_field(cause.obj, (*TEMPLATE, "spec"), spec)
         if TEMPLATE in cause.fields:
             cause.fields[TEMPLATE] = {**cause.fields[TEMPLATE], "spec": spec}  # type: ignore[dict-item]
