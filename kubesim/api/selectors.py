@@ -14,8 +14,8 @@ from typing import Any, NamedTuple
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.memo import IdentityMemo
+from kubesim.types import Labels
 
-Labels = Mapping[str, str]
 Matcher = Callable[[Labels], bool]
 IN, NOT_IN, EQUALS, DOUBLE_EQUALS, NOT_EQUALS = "in", "notin", "=", "==", "!="
 EXISTS, DOES_NOT_EXIST, GREATER, LESS = "exists", "!", "gt", "lt"

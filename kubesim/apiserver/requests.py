@@ -76,6 +76,11 @@ def update(resource: str, obj: Object, subresource: str = "", **options: Any) ->
     return Request("update", resource, metadata.get("namespace", ""), metadata["name"], obj, subresource, options)
 
 
+def update_status(resource: str, obj: Object, status: Object) -> Request:
+    """Give an object this status, through its status subresource; 409 when its resourceVersion is stale."""
+    return update(resource, {**obj, "status": status}, "status")
+
+
 def patch(resource: str, namespace: str, name: str, body: Any, patch_type: str = "merge", subresource: str = "", **options: Any) -> Request:
     """Patch an object; ``patch_type`` is json, merge, strategic or apply."""
     return Request("patch", resource, namespace, name, body, subresource, {"patchType": patch_type, **options})

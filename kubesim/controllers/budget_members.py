@@ -12,7 +12,7 @@ from kubesim.client.informer import reads_fields
 from kubesim.client.owners import controller_uid_of
 from kubesim.controllers.owned_pods import is_ready
 from kubesim.controllers.view import BUDGET_MEMBERS, Caches
-from kubesim.types import Object
+from kubesim.types import Object, OrderedSet
 
 BUDGETS = "poddisruptionbudgets.policy"
 
@@ -24,7 +24,7 @@ class Members:
 
     def __init__(self) -> None:
         self.owners: dict[str, str] = {}  # Pod key -> its controller's uid, "" for none
-        self.by_owner: dict[str, dict[str, None]] = {}  # controller uid -> Pod keys
+        self.by_owner: dict[str, OrderedSet] = {}  # controller uid -> Pod keys
         self.healthy: set[str] = set()  # ready and not terminating; unordered, so never iterated
 
     def put(self, key: str, pod: Object) -> None:
@@ -54,8 +54,6 @@ class BudgetMembers:
     ``affected_keys`` lists the PDBs that the latest Pod event affected. If there are any, ``on_pod`` sets the bit BUDGET_MEMBERS on the
     event, which makes the informer call the disruption controller's event handler next.
     """
-
-    __slots__ = ("_budgets_of", "_caches", "_pods", "_selectors", "affected_keys", "members")
 
     def __init__(self, caches: Caches) -> None:
         self.members: dict[str, Members] = {}

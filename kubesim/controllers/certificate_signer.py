@@ -7,7 +7,7 @@ Upstream: pkg/controller/certificates/signer/signer.go.
 
 from collections.abc import Collection
 
-from kubesim.apiserver.requests import update
+from kubesim.apiserver.requests import update_status
 from kubesim.controllers.certificate_requests import (
     CLIENT,
     KUBELET_CLIENT,
@@ -53,7 +53,7 @@ class CertificateSigner(CertificateController):
             seconds = spec.get("expirationSeconds")
             duration_ns = DURATION_NS_MAX if seconds is None else min(max(seconds * SECOND, DURATION_NS_MIN), DURATION_NS_MAX)
             new_status = {**status, "certificate": self.authority.sign(spec["request"], usages, duration_ns, now_ns)}
-        return Result([update(REQUESTS, {**request, "status": new_status}, "status")])
+        return Result([update_status(REQUESTS, request, new_status)])
 
 
 def _validation_error(signer: str, subject: CsrSubject, usages: Collection[str]) -> str:

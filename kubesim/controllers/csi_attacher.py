@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 
 from kubesim.api.csi import ATTACHMENTS
 from kubesim.api.storage_driver import DRIVERS, storage_driver
-from kubesim.apiserver.requests import update
+from kubesim.apiserver.requests import update_status
 from kubesim.controllers.attach_detach import volume_of_attachment
 from kubesim.controllers.contract import DONE, ControllerBase, Indexes, Mapper, Result, View
 from kubesim.controllers.volume import VOLUMES
@@ -64,7 +64,7 @@ class CsiAttacher(ControllerBase):
             if ((attachment.get("status") or {}).get("attachError") or {}).get("message") == message:
                 return DONE
             status = {"attached": False, "attachError": {"message": message, "time": format_time(now_ns)}}
-        return Result([update(ATTACHMENTS, {**attachment, "status": status}, "status").trusted()])
+        return Result([update_status(ATTACHMENTS, attachment, status).trusted()])
 
 
 CONTROLLER = CsiAttacher

@@ -49,6 +49,7 @@ from kubesim.controllers.volume import (
     SELECTED_NODE,
     STORAGE_PROVISIONER,
     VOLUMES,
+    claim_reference,
     class_of,
     size_of,
     waits_for_consumer,
@@ -207,7 +208,7 @@ def _class_to_serve(claim: Object | None, view: View) -> Object | None:
     provisioner = annotations_of(claim).get(STORAGE_PROVISIONER)
     if storage_class is None or provisioner != storage_class["provisioner"] or provisioner == NO_PROVISIONER:
         return None
-    return None if waits_for_consumer(claim, storage_class) and SELECTED_NODE not in annotations_of(claim) else storage_class
+    return None if waits_for_consumer(storage_class) and SELECTED_NODE not in annotations_of(claim) else storage_class
 
 
 def _driver_settings(claim: Object, storage_class: Object, view: View) -> StorageDriver:
@@ -310,7 +311,6 @@ def new_volume(claim: Object, storage_class: Object, segment: str = "", topology
     """Build the PersistentVolume for a PVC: named after its uid, pre-bound to it, with node affinity for the segment."""
     metadata, spec = claim["metadata"], claim["spec"]
     name = f"pvc-{metadata['uid']}"
-    reference = {"kind": "PersistentVolumeClaim", "namespace": metadata["namespace"], "name": metadata["name"], "uid": metadata["uid"]}
     node = annotations_of(claim).get(SELECTED_NODE)
     volume: Object = {
         "kind": "PersistentVolume",
@@ -319,7 +319,7 @@ def new_volume(claim: Object, storage_class: Object, segment: str = "", topology
         "spec": {
             "capacity": {"storage": spec["resources"]["requests"]["storage"]},
             "accessModes": spec["accessModes"],
-            "claimRef": {**reference, "apiVersion": "v1", "resourceVersion": metadata["resourceVersion"]},
+            "claimRef": claim_reference(claim),
             "persistentVolumeReclaimPolicy": storage_class.get("reclaimPolicy", "Delete"),
             "storageClassName": class_of(claim),
             "volumeMode": spec.get("volumeMode", "Filesystem"),

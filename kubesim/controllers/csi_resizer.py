@@ -15,7 +15,7 @@ from kubesim.api import quantity
 from kubesim.api.csi import csi_volume
 from kubesim.api.meta import with_field
 from kubesim.api.storage_driver import DRIVERS, StorageDriver, storage_driver
-from kubesim.apiserver.requests import update
+from kubesim.apiserver.requests import update, update_status
 from kubesim.client.informer import reads_fields
 from kubesim.controllers import persistentvolume_expander
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_nothing
@@ -109,7 +109,7 @@ def _expand_volume(claim: Object, volume: Object, requested_size: str, now_ns: i
             others = [each for each in claim["status"].get("conditions") or () if each["type"] not in (RESIZING, FS_RESIZE_PENDING)]
             status |= {"capacity": {**status["capacity"], "storage": requested_size}, **({"conditions": others} if others else {})}
             success_event = RecordEvent(claim, "Normal", "VolumeResizeSuccessful", "Resize volume succeeded")
-            return [update(CLAIMS, {**claim, "status": status}, "status"), success_event]
+            return [update_status(CLAIMS, claim, status), success_event]
         pending = _with_resize_status(
             claim, "NodeResizePending", FS_RESIZE_PENDING, RESIZE_PENDING_MESSAGE, now_ns, allocatedResources={"storage": requested_size}
         )

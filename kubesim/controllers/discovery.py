@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from kubesim.api import conditions
 from kubesim.api.kinds import KindRegistry, kinds_of
 from kubesim.api.memo import RELEASES_CACHED
-from kubesim.types import Object
+from kubesim.types import Object, OrderedSet
 
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 SCALABLE_RESOURCES = {  # the built-in kinds with a scale subresource
@@ -67,13 +67,11 @@ class Discovery:
         on_new: Callbacks that are called once with the name of each new custom resource.
     """
 
-    __slots__ = ("_announced", "_by_type", "built_in", "custom", "on_new")
-
     def __init__(self, caches: Any) -> None:
         self.built_in = kinds_of(caches.release)
         self.custom: dict[str, ServedKind] = {}
         self.on_new: list[Callable[[str], object]] = []
-        self._announced: dict[str, None] = {}  # the resources for which the ``on_new`` callbacks have run
+        self._announced: OrderedSet = {}  # the resources for which the ``on_new`` callbacks have run
         self._by_type = dict(_built_in(self.built_in))  # by (apiVersion, kind)
         caches.informer(DEFINITIONS).add_keyed_handler(self._on_change)
 

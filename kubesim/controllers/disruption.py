@@ -16,7 +16,7 @@ from kubesim.api.crd import paths
 from kubesim.api.meta import controller_of, generation_of, is_terminating, key_of
 from kubesim.api.quantity import scaled_value
 from kubesim.api.selectors import as_go_prints
-from kubesim.apiserver.requests import update
+from kubesim.apiserver.requests import update_status
 from kubesim.client.informer import triggered_by
 from kubesim.controllers.budget_members import BUDGETS, BudgetMembers, Members
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, Result, View, enqueue_nothing, enqueue_own_key
@@ -206,7 +206,7 @@ def _conditions_with(budget: Object, condition: Object, now_ns: int) -> list[Obj
 
 
 def _status_update(budget: Object, status: Object) -> list[Action]:
-    return [] if status == budget.get("status") else [update(BUDGETS, {**budget, "status": status}, "status").trusted()]
+    return [] if status == budget.get("status") else [update_status(BUDGETS, budget, status).trusted()]
 
 
 def _unmanaged_text(budget: Object) -> str:

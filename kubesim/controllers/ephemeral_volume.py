@@ -4,13 +4,12 @@ Upstream: pkg/controller/volume/ephemeral/controller.go.
 """
 
 from collections.abc import Iterable, Mapping
-from functools import partial
 
-from kubesim.api.errors import ApiError
 from kubesim.api.meta import controller_reference, is_controlled_by, is_terminating, key_of
 from kubesim.apiserver.requests import Request, create
 from kubesim.client.informer import reads_fields, requires_spec_field
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Indexes, Mapper, RecordEvent, RequestBatch, Result, View
+from kubesim.controllers.ownership import failure_callback
 from kubesim.controllers.volume import CLAIMS, claims_of_pod
 from kubesim.types import Object
 
@@ -52,16 +51,13 @@ class EphemeralVolumeController(ControllerBase):
             existing = view.get(CLAIMS, f"{namespace}/{name}")
             if existing is None:
                 request = _create_claim_request(pod, name, volume["ephemeral"]["volumeClaimTemplate"])
-                actions.append(RequestBatch([request], on_failure=partial(_creation_failed_events, pod, volume["name"], name)))
+                on_failure = failure_callback(pod, "FailedBinding", f"ephemeral volume {volume['name']}: create PVC {name}")
+                actions.append(RequestBatch([request], on_failure=on_failure))
             elif not is_controlled_by(existing, pod):
                 text = f"PVC {namespace}/{name} was not created for pod {key} (pod is not owner)"
                 actions.append(RecordEvent(pod, "Warning", "FailedBinding", f"ephemeral volume {volume['name']}: {text}"))
                 break  # the deletion of that claim enqueues the Pod again
         return Result(actions)
-
-
-def _creation_failed_events(pod: Object, volume: str, claim: str, error: ApiError) -> list[Action]:
-    return [RecordEvent(pod, "Warning", "FailedBinding", f"ephemeral volume {volume}: create PVC {claim}: {error.message}")]
 
 
 def _create_claim_request(pod: Object, name: str, template: Object) -> Request:

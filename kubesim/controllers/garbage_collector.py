@@ -74,7 +74,7 @@ class GarbageCollector(ControllerBase):
         if task == "orphan":
             return _orphan(resource, obj, graph, view)
         if is_waiting_for_dependents(obj):
-            return _wait_for_dependents(resource, obj, graph, view)
+            return _wait_for_dependents(resource, obj, graph)
         if is_terminating(obj):
             return DONE
         return self._collect(resource, obj, graph, view)
@@ -103,12 +103,8 @@ class GarbageCollector(ControllerBase):
             else:
                 unknown.append(identity)
         if unknown:
-            return Result([action for each in unknown for action in self._check_owner(each)])
+            return Result([if_gone(*owner, then=partial(self._mark_absent, owner)) for owner in unknown])
         return Result(_collection_requests(resource, obj, live, waiting, dangling, graph, view))
-
-    def _check_owner(self, owner: Owner) -> Sequence[Action]:
-        """GET an owner that is missing from the cache."""
-        return [if_gone(*owner, then=partial(self._mark_absent, owner))]
 
     def _mark_absent(self, owner: Owner) -> Sequence[Action]:
         """Note that an owner is gone, and requeue the dependent."""
@@ -180,7 +176,7 @@ def _remove_finalizer_patch(resource: str, obj: Object, finalizer: str) -> Reque
     return _metadata_patch(resource, obj, finalizers=kept)
 
 
-def _wait_for_dependents(resource: str, obj: Object, graph: OwnerGraph, view: View) -> Result:
+def _wait_for_dependents(resource: str, obj: Object, graph: OwnerGraph) -> Result:
     """Remove the foregroundDeletion finalizer once no dependent blocks it. The dependents were enqueued when the deletion began."""
     if graph.blocking(obj["metadata"]["uid"]):
         return DONE

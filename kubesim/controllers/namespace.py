@@ -15,7 +15,7 @@ from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.meta import finalizers_of, is_terminating, phase_of
-from kubesim.apiserver.requests import Request, list_, update
+from kubesim.apiserver.requests import Request, list_, update, update_status
 from kubesim.controllers.contract import DONE, Action, Attempt, ControllerBase, Mapper, RequestBatch, Requeue, Result, View, enqueue_own_key
 from kubesim.controllers.discovery import Discovery, ServedKind
 from kubesim.controllers.owned_pods import TERMINAL_PHASES
@@ -155,7 +155,7 @@ class _DeletionPass:
             requeue_actions.append(self.schedule_next_pass(delay_ns))
         if status == self.namespace.get("status"):
             return [_finalize(self.namespace)] if done else requeue_actions
-        write = update("namespaces", {**self.namespace, "status": status}, "status")
+        write = update_status("namespaces", self.namespace, status)
 
         def finalize(request: Request, outcome: Object | ApiError) -> Sequence[Action]:
             """Finalize the namespace even if its conditions were refused."""

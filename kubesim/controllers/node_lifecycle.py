@@ -18,7 +18,7 @@ from kubesim.api.errors import ApiError
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.meta import annotations_of, labels_of
 from kubesim.api.node_labels import BETA_LABELS
-from kubesim.apiserver.requests import Request, patch, update
+from kubesim.apiserver.requests import Request, patch, update_status
 from kubesim.client.informer import reads_fields
 from kubesim.client.link import LAZY_RENEWAL_ANNOTATION
 from kubesim.client.workqueue import RETRY_NS_MIN
@@ -35,9 +35,10 @@ from kubesim.controllers.contract import (
     View,
     enqueue_own_key,
 )
+from kubesim.controllers.ownership import cached_pods
 from kubesim.controllers.pods_by_node import PodsByNode
 from kubesim.kernel.time import SECOND, format_time, parse_time
-from kubesim.types import Object
+from kubesim.types import Object, OrderedSet
 
 LEASES, LEASE_NAMESPACE = "leases.coordination.k8s.io", "kube-node-lease"
 MONITOR_PERIOD_NS = 5 * SECOND
@@ -137,8 +138,8 @@ class NodeLifecycleController(ControllerBase):
         self._ready: dict[str, str] = {}  # node -> last observed status of Ready
         self._unmarked: set[str] = set()  # nodes that are not Ready, with a Pod that could not be marked unready
         self._last_seen: dict[str, Object] = {}  # node -> last observed object
-        self._halted: dict[str, None] = {}  # nodes in zones where evictions have stopped; any node event enqueues them again
-        self._tainted: dict[str, None] = {}  # nodes with a NoExecute taint, which they lose when the last ready node fails
+        self._halted: OrderedSet = {}  # nodes in zones where evictions have stopped; any node event enqueues them again
+        self._tainted: OrderedSet = {}  # nodes with a NoExecute taint, which they lose when the last ready node fails
         self.watches: Mapping[str, Mapper] = {"nodes": self._node_to_keys, LEASES: lease_to_node}
 
     @reads_fields("metadata.labels", "spec", "status.conditions")  # the informer skips updates that change none of these fields
@@ -202,10 +203,9 @@ class NodeLifecycleController(ControllerBase):
         if status == "True" or not must_mark:
             return actions
         requests = []
-        for pod_key in view.derived(PodsByNode).on(key):
-            pod = view.get("pods", pod_key)
-            request = _mark_unready_request(pod, now_ns) if pod is not None else None
-            if pod is not None and request is not None:
+        for pod in cached_pods(view, view.derived(PodsByNode).on(key)):
+            request = _mark_unready_request(pod, now_ns)
+            if request is not None:
                 requests.append(request)
                 actions.append(RecordEvent(pod, "Warning", "NodeNotReady", "Node is not ready"))
 
@@ -270,7 +270,7 @@ def _mark_unknown_request(node: Object, condition_types: Sequence[str], now_ns: 
         if type_ not in present_types:
             new = {"type": type_, "status": "Unknown", "lastHeartbeatTime": created, "lastTransitionTime": now}
             conditions.append({**new, "reason": "NodeStatusNeverUpdated", "message": "Kubelet never posted node status."})
-    return update("nodes", {**node, "status": {**(node.get("status") or {}), "conditions": conditions}}, "status")
+    return update_status("nodes", node, {**(node.get("status") or {}), "conditions": conditions})
 
 
 def _mark_unready_request(pod: Object, now_ns: int) -> Request | None:
@@ -280,7 +280,7 @@ def _mark_unready_request(pod: Object, now_ns: int) -> Request | None:
         if condition["type"] == "Ready" and condition["status"] == "True":
             changed = {**condition, "status": "False", "lastTransitionTime": format_time(now_ns)}
             status = {**pod["status"], "conditions": [*conditions[:index], changed, *conditions[index + 1 :]]}
-            return update("pods", {**pod, "status": status}, "status").trusted()
+            return update_status("pods", pod, status).trusted()
     return None
 
 

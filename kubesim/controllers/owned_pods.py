@@ -21,7 +21,7 @@ from kubesim.api.selectors import Selector
 from kubesim.client.informer import reads_fields
 from kubesim.controllers.view import OWNED_PODS, Caches
 from kubesim.kernel.time import parse_time
-from kubesim.types import Object
+from kubesim.types import Object, OrderedSet
 
 ACTIVE = (WAITING, READY)
 TERMINAL_PHASES = ("Succeeded", "Failed")
@@ -64,7 +64,7 @@ class PodGroup(PodCounts):
         self.event_flag = OWNED_PODS.get(owner["kind"], 0)  # triggers the owner's controller
         self._pods = pods  # the whole Pod cache
         self.pod_index: Any = None
-        self.changes: dict[str, None] | None = None  # keys of changed Pods; None until the first ``take_changes``
+        self.changes: OrderedSet | None = None  # keys of changed Pods; None until the first ``take_changes``
         self.matched: tuple[object, frozenset[Labels]] = (None, frozenset())  # a selector, and label sets that it is known to match
 
     def all_match(self, selector: Selector) -> bool:
@@ -146,7 +146,7 @@ class OwnedPods:
 
     def __init__(self, caches: Caches) -> None:
         self.groups: dict[str, PodGroup] = {}
-        self.orphans: dict[str, dict[Labels, dict[str, None]]] = {}
+        self.orphans: dict[str, dict[Labels, OrderedSet]] = {}
         self.changed: tuple[PodGroup, ...] = ()
         self.orphan: Object | None = None
         self._group_of: dict[str, PodGroup] = {}

@@ -50,8 +50,6 @@ def is_waiting_for_dependents(obj: Object) -> bool:
 class OwnerGraph:
     """An index over the informer caches. ``dependents[owner uid]`` maps each dependent's (resource, key) to its blockOwnerDeletion."""
 
-    __slots__ = ("_caches", "_deleted_owners", "_discovery", "_live_owners", "affected_keys", "dependents")
-
     def __init__(self, caches: Caches) -> None:
         self.dependents: dict[str, dict[Location, bool]] = {}
         self.affected_keys: list[str] = []
@@ -114,10 +112,10 @@ class OwnerGraph:
         current_uids = {reference["uid"] for reference in after} if before else ()
         for reference in before:
             uid = reference["uid"]
-            if uid not in current_uids or new is None:
+            if uid not in current_uids:
                 self._remove_edge(uid, dependent)
-            if reference.get("blockOwnerDeletion") and (uid not in current_uids or new is None):
-                self._enqueue_waiting_owner(reference, namespace)
+                if reference.get("blockOwnerDeletion"):
+                    self._enqueue_waiting_owner(reference, namespace)
         needs_check = False  # whether some owner is missing from the cache or is in foreground deletion
         for reference in after:
             uid = reference["uid"]

@@ -3,11 +3,12 @@
 Upstream: pkg/controller/controller_ref_manager.go.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
+from kubesim.api.errors import ApiError
 from kubesim.api.meta import controller_reference
 from kubesim.apiserver.requests import Request, delete, get
-from kubesim.controllers.contract import Action, Attempt, RequestBatch, View
+from kubesim.controllers.contract import Action, Attempt, RecordEvent, RequestBatch, View
 from kubesim.types import Object
 
 
@@ -45,3 +46,8 @@ def pod_metadata(owner: Object, template_metadata: Object, *fields: str) -> Obje
         **{field: template_metadata[field] for field in fields if template_metadata.get(field)},
         "ownerReferences": [controller_reference(owner)],
     }
+
+
+def failure_callback(owner: Object, reason: str, prefix: str) -> Callable[[ApiError], Sequence[Action]]:
+    """Return an ``on_failure`` callback that records the error in a warning Event about ``owner``."""
+    return lambda error: [RecordEvent(owner, "Warning", reason, f"{prefix}: {error.message}")]

@@ -14,13 +14,13 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 
 from kubesim.api.conditions import is_true
-from kubesim.api.errors import ApiError
 from kubesim.api.kinds.storageclass import default_storage_class, is_default
 from kubesim.api.meta import annotations_of, key_of, phase_of
-from kubesim.apiserver.requests import Request, delete, update
+from kubesim.apiserver.requests import Request, delete, update, update_status
 from kubesim.client.workqueue import RETRY_NS_MIN
 from kubesim.controllers.confirm import if_gone
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Indexes, Mapper, RecordEvent, RequestBatch, Result, View
+from kubesim.controllers.ownership import failure_callback
 from kubesim.controllers.volume import (
     BETA_CLASS,
     BETA_PROVISIONER,
@@ -34,6 +34,7 @@ from kubesim.controllers.volume import (
     STORAGE_PROVISIONER,
     VOLUMES,
     best_match,
+    claim_reference,
     claims_of_pod,
     class_of,
     is_bound_to,
@@ -134,24 +135,24 @@ def sync_unbound_claim(claim: Object, view: View) -> Sequence[Action]:
         return _find_volume(claim, view)
     volume = view.get(VOLUMES, name)
     if volume is None:
-        return _set_claim_phase(claim, "Pending", None)
+        return _set_claim_phase(claim, "Pending")
     if volume["spec"].get("claimRef") is None:
         problem = mismatch(volume, claim)
         if problem:
             text = f'Cannot bind to requested volume "{name}": {problem}'
-            return [RecordEvent(claim, "Warning", "VolumeMismatch", text), *_set_claim_phase(claim, "Pending", None)]
+            return [RecordEvent(claim, "Warning", "VolumeMismatch", text), *_set_claim_phase(claim, "Pending")]
         return bind(volume, claim)
     if is_bound_to(volume, claim):
         return bind(volume, claim)
     text = f'volume "{name}" already bound to a different claim.'
-    return [RecordEvent(claim, "Warning", "FailedBinding", text), *_set_claim_phase(claim, "Pending", None)]
+    return [RecordEvent(claim, "Warning", "FailedBinding", text), *_set_claim_phase(claim, "Pending")]
 
 
 def _find_volume(claim: Object, view: View) -> Sequence[Action]:
     """Handle a PVC that names no PV: bind the best match, or assign the default class, or wait for a consumer, or provision."""
     class_name = class_of(claim)
     storage_class = view.get(CLASSES, class_name) if class_name else None
-    delayed = waits_for_consumer(claim, storage_class)
+    delayed = waits_for_consumer(storage_class)
     free = {} if delayed else view.indexed(VOLUMES, "class", class_name)
     volumes = {**view.indexed(VOLUMES, "claim", key_of(claim)), **free}
     volume = best_match(claim, volumes.values(), delayed)
@@ -161,7 +162,7 @@ def _find_volume(claim: Object, view: View) -> Sequence[Action]:
         default = default_storage_class(view.list(CLASSES))
         if default is not None:
             return [update(CLAIMS, {**claim, "spec": {**claim["spec"], "storageClassName": default["metadata"]["name"]}})]
-    pending = _set_claim_phase(claim, "Pending", None)
+    pending = _set_claim_phase(claim, "Pending")
     if delayed and SELECTED_NODE not in annotations_of(claim):
         return [_waiting_event(claim, view), *pending]
     if not class_name:
@@ -201,10 +202,7 @@ def _provision(claim: Object, provisioner: str) -> Sequence[Action]:
     if new_annotations.items() <= annotations.items():
         return [event]
     metadata = {**claim["metadata"], "annotations": {**annotations, **new_annotations}}
-
-    def on_failure(error: ApiError) -> Sequence[Action]:
-        return [RecordEvent(claim, "Warning", "ProvisioningFailed", f"Error saving claim: {error.message}")]
-
+    on_failure = failure_callback(claim, "ProvisioningFailed", "Error saving claim")
     # If the request in a ``RequestBatch`` fails, the actions after it are dropped, so the Event is recorded only on success.
     return [RequestBatch([update(CLAIMS, {**claim, "metadata": metadata})], on_failure=on_failure), event]
 
@@ -224,7 +222,7 @@ def sync_bound_claim(claim: Object, view: View) -> Sequence[Action]:
 
 
 def _mark_lost(claim: Object, reason: str, message: str) -> Sequence[Action]:
-    writes = _set_claim_phase(claim, "Lost", None)
+    writes = _set_claim_phase(claim, "Lost")
     return [*writes, RecordEvent(claim, "Warning", reason, message)] if writes else ()
 
 
@@ -240,7 +238,7 @@ def bind(volume: Object, claim: Object) -> Sequence[Action]:
         return write_claim_status(claim) if updated is claim else [RequestBatch([update(CLAIMS, updated)], on_success=write_claim_status)]
 
     def write_volume_status(stored: Object) -> Sequence[Action]:
-        writes = _set_volume_phase(stored, "Bound", "")
+        writes = _set_volume_phase(stored, "Bound")
         return [RequestBatch(writes, on_success=write_claim_spec)] if writes else write_claim_spec(stored)
 
     updated = _with_claim(volume, claim)
@@ -251,16 +249,13 @@ def bind(volume: Object, claim: Object) -> Sequence[Action]:
 
 def _with_claim(volume: Object, claim: Object) -> Object:
     """Return the PV with its ``claimRef`` set to the claim. If it is set already, return the same object."""
-    metadata = claim["metadata"]
     reference = volume["spec"].get("claimRef")
-    if reference is not None and reference.get("uid") == metadata["uid"]:
+    if reference is not None and reference.get("uid") == claim["metadata"]["uid"]:
         return volume
     volume_metadata = volume["metadata"]
     if not is_bound_to(volume, claim):
         volume_metadata = {**volume_metadata, "annotations": {**annotations_of(volume), BOUND_BY_CONTROLLER: "yes"}}
-    claim_ref = {"kind": "PersistentVolumeClaim", "namespace": metadata["namespace"], "name": metadata["name"], "uid": metadata["uid"]}
-    claim_ref |= {"apiVersion": "v1", "resourceVersion": metadata["resourceVersion"]}
-    return {**volume, "metadata": volume_metadata, "spec": {**volume["spec"], "claimRef": claim_ref}}
+    return {**volume, "metadata": volume_metadata, "spec": {**volume["spec"], "claimRef": claim_reference(claim)}}
 
 
 def _with_volume(claim: Object, volume: Object) -> Object:
@@ -275,7 +270,7 @@ def _with_volume(claim: Object, volume: Object) -> Object:
     return {**claim, "metadata": {**claim["metadata"], "annotations": new_annotations}, "spec": {**claim["spec"], "volumeName": name}}
 
 
-def _set_claim_phase(claim: Object, phase: str, volume: Object | None) -> list[Action]:
+def _set_claim_phase(claim: Object, phase: str, volume: Object | None = None) -> list[Action]:
     """Return the PVC's status update, if the status changed. ``volume`` is the PV that it is bound to, or None if it has none."""
     status = {**(claim.get("status") or {}), "phase": phase}
     if volume is None:
@@ -287,7 +282,7 @@ def _set_claim_phase(claim: Object, phase: str, volume: Object | None) -> list[A
             status["capacity"] = volume["spec"].get("capacity")
             if volume["spec"].get("volumeAttributesClassName"):
                 status["currentVolumeAttributesClassName"] = volume["spec"]["volumeAttributesClassName"]
-    return [] if status == claim.get("status") else [update(CLAIMS, {**claim, "status": status}, "status")]
+    return [] if status == claim.get("status") else [update_status(CLAIMS, claim, status)]
 
 
 # Volumes
@@ -297,23 +292,22 @@ def sync_volume(volume: Object, view: View) -> Sequence[Action]:
     """Sync a PV: mark it Available, Bound or Released, and reclaim a released one."""
     reference = volume["spec"].get("claimRef")
     if reference is None or not reference.get("uid"):
-        return _set_volume_phase(volume, "Available", "")
+        return _set_volume_phase(volume, "Available")
     (claim_key,) = claim_of_volume(volume)
     claim = view.get(CLAIMS, claim_key)
     if claim is not None and claim["metadata"]["uid"] != reference["uid"]:
         claim = None
     if claim is None:
-        phase = (volume.get("status") or {}).get("phase")
-        if phase not in ("Released", "Failed"):
-            return [if_gone(CLAIMS, claim_key, reference["uid"], lambda: _set_volume_phase(volume, "Released", ""))]
+        if phase_of(volume) not in ("Released", "Failed"):
+            return [if_gone(CLAIMS, claim_key, reference["uid"], lambda: _set_volume_phase(volume, "Released"))]
         return _reclaim(volume)
     name = claim["spec"].get("volumeName")
     if not name:
         return _volume_mode_events(volume, claim)  # otherwise the claim's sync completes the binding
     if name == volume["metadata"]["name"]:
-        return _set_volume_phase(volume, "Bound", "")
+        return _set_volume_phase(volume, "Bound")
     if PROVISIONED_BY in annotations_of(volume) and volume["spec"].get("persistentVolumeReclaimPolicy") == "Delete":
-        return _set_volume_phase(volume, "Released", "") or _reclaim(volume)
+        return _set_volume_phase(volume, "Released") or _reclaim(volume)
     return _unbind(volume)
 
 
@@ -361,14 +355,14 @@ def _reclaim(volume: Object) -> Sequence[Action]:
     return [*writes, RecordEvent(volume, "Warning", "VolumeFailedDelete", message)] if writes else ()
 
 
-def _set_volume_phase(volume: Object, phase: str, message: str) -> list[Request]:
+def _set_volume_phase(volume: Object, phase: str, message: str = "") -> list[Request]:
     """Return the PV's status update, if the phase changed."""
     status = {key: value for key, value in (volume.get("status") or {}).items() if key != "message"}
     if status.get("phase") == phase:
         return []
     status.pop("lastPhaseTransitionTime", None)
     status = {"phase": phase, **({"message": message} if message else {}), **{k: v for k, v in status.items() if k != "phase"}}
-    return [update(VOLUMES, {**volume, "status": status}, "status")]
+    return [update_status(VOLUMES, volume, status)]
 
 
 CONTROLLER = PersistentVolumeBinder  # the controller manager finds each module's controller under this name

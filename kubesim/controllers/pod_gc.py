@@ -16,6 +16,7 @@ from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import delete, get
 from kubesim.client.informer import reads_fields, triggered_by
 from kubesim.controllers.contract import DONE, Action, Attempt, ControllerBase, Mapper, RequestBatch, Requeue, Result, View
+from kubesim.controllers.ownership import cached_pods
 from kubesim.controllers.pod_disruption import disruption_requests
 from kubesim.controllers.pods_by_node import TERMINAL_PODS_MAX, PodsByNode
 from kubesim.controllers.view import PODS_BY_NODE
@@ -41,7 +42,7 @@ def node_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[
     if old is not None and new is not None:
         return (f"service {new['metadata']['name']}",) if is_out_of_service(new) else ()
     name = (new or old or {})["metadata"]["name"]
-    return (f"node {name}",) if new is None or old is None else ()
+    return (f"node {name}",)
 
 
 @triggered_by(PODS_BY_NODE)  # called only for the few Pod events that ``PodsByNode``, the index of Pods by node, flags as relevant
@@ -110,13 +111,9 @@ class PodGarbageCollector(ControllerBase):
             if error.reason != "NotFound":
                 return ()
             self._missing_since_ns.pop(node, None)  # if more Pods are bound to this node later, the quarantine starts again
-            actions: list[Action] = []
-            for key in view.derived(PodsByNode).on(node):
-                pod = view.get("pods", key)
-                if pod is not None:
-                    message = "PodGC: node no longer exists"
-                    actions.append(Attempt(disruption_requests(pod, "DeletionByPodGC", message, now_ns, fail=True, gracePeriodSeconds=0)))
-            return actions
+            pods = cached_pods(view, view.derived(PodsByNode).on(node))
+            message = "PodGC: node no longer exists"
+            return [Attempt(disruption_requests(pod, "DeletionByPodGC", message, now_ns, fail=True, gracePeriodSeconds=0)) for pod in pods]
 
         def on_found(_: Object) -> Sequence[Action]:
             self._missing_since_ns.pop(node, None)
@@ -132,7 +129,7 @@ def _deletion_order(pod: Object) -> tuple[bool, str, str]:
 
 def _collect_terminal(view: View) -> list[Action]:
     """Delete the terminal Pods above the threshold: evicted ones first, then the oldest."""
-    pods = [pod for key in view.derived(PodsByNode).terminal_pod_keys if (pod := view.get("pods", key)) is not None]
+    pods = cached_pods(view, view.derived(PodsByNode).terminal_pod_keys)
     chosen = sorted(pods, key=_deletion_order)[: max(len(pods) - TERMINAL_PODS_MAX, 0)]
     deletes = [delete("pods", pod["metadata"]["namespace"], pod["metadata"]["name"], gracePeriodSeconds=0) for pod in chosen]
     return [RequestBatch(deletes, slow_start=False)]
@@ -150,8 +147,8 @@ def _collect_out_of_service(node: str, view: View, now_ns: int) -> list[Action]:
     """Fail and force-delete the terminating Pods of an out-of-service node."""
     if not is_out_of_service(view.get("nodes", node)):
         return []
-    pods = [view.get("pods", key) for key in view.derived(PodsByNode).on(node)]
-    terminating = [pod for pod in pods if pod is not None and pod["metadata"].get("deletionTimestamp")]
+    pods = cached_pods(view, view.derived(PodsByNode).on(node))
+    terminating = [pod for pod in pods if pod["metadata"].get("deletionTimestamp")]
     return [
         Attempt(disruption_requests(pod, reason="", message="", now_ns=now_ns, fail=True, gracePeriodSeconds=0))
         for pod in sorted(terminating, key=_deletion_order)

@@ -10,10 +10,10 @@ from collections.abc import Iterable
 from kubesim.client.informer import reads_fields
 from kubesim.controllers.owned_pods import TERMINAL_PHASES
 from kubesim.controllers.view import PODS_BY_NODE, Caches
-from kubesim.types import Object
+from kubesim.types import Object, OrderedSet
 
 TERMINAL_PODS_MAX = 12_500  # terminal Pods beyond this number are garbage collected (--terminated-pod-gc-threshold)
-EMPTY: dict[str, None] = {}
+EMPTY: OrderedSet = {}
 
 
 class PodsByNode:
@@ -27,8 +27,8 @@ class PodsByNode:
     __slots__ = ("_by_node", "_nodes", "_pods", "terminal_pod_keys")
 
     def __init__(self, caches: Caches) -> None:
-        self._by_node: dict[str, dict[str, None]] = {}
-        self.terminal_pod_keys: dict[str, None] = {}
+        self._by_node: dict[str, OrderedSet] = {}
+        self.terminal_pod_keys: OrderedSet = {}
         self._pods = caches.informer("pods")
         self._nodes = caches.informer("nodes").objects
         self._pods.add_keyed_handler(self.on_pod)

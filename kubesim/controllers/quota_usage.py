@@ -21,8 +21,6 @@ from kubesim.types import Object
 class ResourceUsage:
     """The usage that the objects of one resource contribute to one quota."""
 
-    __slots__ = ("_amounts", "_by_object", "dirty_keys", "expiries")
-
     def __init__(self, keys: Iterable[str]) -> None:
         self.dirty_keys = dict.fromkeys(keys)  # the keys of the objects whose usage must be recomputed
         self.expiries: list[tuple[int, str]] = []  # a heap of (when a terminating Pod stops counting, its key)
@@ -60,8 +58,6 @@ class ResourceUsage:
 
 class QuotaUsage:
     """The usage of all quotas, with one ``ResourceUsage`` per quota and resource. Informer events mark the objects that changed."""
-
-    __slots__ = ("_caches", "_usages")
 
     def __init__(self, caches: Caches) -> None:
         self._caches = caches

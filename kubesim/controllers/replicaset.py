@@ -17,9 +17,9 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from kubesim._core.controllers.owned_pods import state_of
 from kubesim.api.errors import ApiError
 from kubesim.api.memo import evict_if_full
-from kubesim.api.meta import controller_reference, generation_of, is_terminating, key_of, labels_of
+from kubesim.api.meta import generation_of, is_terminating, key_of, labels_of
 from kubesim.api.selectors import Selector, from_object
-from kubesim.apiserver.requests import Request, create, delete, update
+from kubesim.apiserver.requests import Request, create, delete, update_status
 from kubesim.client.informer import reads_fields, triggered_by
 from kubesim.client.owners import adopt_request, controller_uid_of, release_request
 from kubesim.controllers.contract import (
@@ -36,7 +36,7 @@ from kubesim.controllers.contract import (
 )
 from kubesim.controllers.deletion_order import pods_to_delete
 from kubesim.controllers.owned_pods import ACTIVE, OwnedPods, PodGroup
-from kubesim.controllers.ownership import ownership_actions
+from kubesim.controllers.ownership import failure_callback, ownership_actions, pod_metadata
 from kubesim.controllers.scale_down_order import ScaleDownOrders
 from kubesim.controllers.view import OWNED_PODS
 from kubesim.kernel.time import format_time
@@ -121,12 +121,12 @@ class ReplicaSetController(ControllerBase):
         if surplus < 0:
             requests: Sequence[Request] = [self._create_request(replica_set)] * min(-surplus, BURST_REPLICAS)
             event = RecordEvent(replica_set, "Normal", "SuccessfulCreate", "Created pod: ")  # the batch appends each Pod's name
-            on_failure = _failure_callback(replica_set, "FailedCreate", "Error creating")
+            on_failure = failure_callback(replica_set, "FailedCreate", "Error creating")
         else:
             assert group is not None
             requests = _delete_requests(replica_set, group, view, min(surplus, BURST_REPLICAS), now_ns)
             event = RecordEvent(replica_set, "Normal", "SuccessfulDelete", "Deleted pod: ")
-            on_failure = _failure_callback(replica_set, "FailedDelete", "Error deleting")
+            on_failure = failure_callback(replica_set, "FailedDelete", "Error deleting")
 
         def after(error: ApiError | None) -> Sequence[Action]:
             return _status_update(self.resource, replica_set, status, error, surplus, now_ns)
@@ -139,21 +139,11 @@ class ReplicaSetController(ControllerBase):
         uid = replica_set["metadata"]["uid"]
         cached = self._create_requests.get(uid)
         if cached is None or cached[0] is not template:
-            pod = pod_of_template(replica_set, template)
+            metadata = pod_metadata(replica_set, template.get("metadata") or {}, "labels", "annotations", "finalizers")
+            pod = {"kind": "Pod", "apiVersion": "v1", "metadata": metadata, "spec": template["spec"]}
             evict_if_full(self._create_requests, REQUEST_CACHE_SIZE)
-            cached = self._create_requests[uid] = (template, create("pods", replica_set["metadata"]["namespace"], pod))
+            cached = self._create_requests[uid] = (template, create("pods", metadata["namespace"], pod))
         return cached[1]
-
-
-def pod_of_template(owner: Object, template: Object) -> Object:
-    """Build a Pod from its owner's template, with a generated name and a controller reference to the owner."""
-    metadata: Object = {"generateName": f"{owner['metadata']['name']}-", "namespace": owner["metadata"]["namespace"]}
-    for field in ("labels", "annotations", "finalizers"):
-        value = (template.get("metadata") or {}).get(field)
-        if value:
-            metadata[field] = value
-    metadata["ownerReferences"] = [controller_reference(owner)]
-    return {"kind": "Pod", "apiVersion": "v1", "metadata": metadata, "spec": template["spec"]}
 
 
 def _adopt_and_release(
@@ -195,10 +185,6 @@ def _pods_per_node(uids: Iterable[str], view: View) -> dict[str, int]:
                 node = pod["spec"].get("nodeName", "")
                 on_node[node] = on_node.get(node, 0) + 1
     return on_node
-
-
-def _failure_callback(replica_set: Object, reason: str, prefix: str) -> Callable[[ApiError], Sequence[Action]]:
-    return lambda error: (RecordEvent(replica_set, "Warning", reason, f"{prefix}: {error.message}"),)
 
 
 def status_counts(replica_set: Object, group: PodGroup | None, now_ns: int) -> tuple[Object, int | None]:
@@ -243,7 +229,7 @@ def _status_update(
         new["conditions"] = conditions
     if new == old:
         return ()
-    return (update(resource, {**replica_set, "status": new}, "status").trusted(),)
+    return (update_status(resource, replica_set, new).trusted(),)
 
 
 CONTROLLER = ReplicaSetController

@@ -7,13 +7,12 @@ Upstream: pkg/controller/resourceclaim/controller.go (syncPod, handleClaim).
 """
 
 from collections.abc import Iterable, Mapping
-from functools import partial
 
-from kubesim.api.errors import ApiError
 from kubesim.api.meta import annotations_of, controller_reference, is_controlled_by, is_terminating, key_of, owner_references_of, phase_of
-from kubesim.apiserver.requests import Request, create, update
+from kubesim.apiserver.requests import Request, create, update_status
 from kubesim.client.informer import reads_fields, requires_spec_field
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Indexes, Mapper, RecordEvent, RequestBatch, Result, View
+from kubesim.controllers.ownership import failure_callback
 from kubesim.types import Object
 
 CLAIMS, TEMPLATES = "resourceclaims.resource.k8s.io", "resourceclaimtemplates.resource.k8s.io"
@@ -100,17 +99,14 @@ class ResourceClaimController(ControllerBase):
                 actions.append(RecordEvent(pod, "Warning", "FailedResourceClaimCreation", text))
                 statuses = recorded  # as upstream, the first error ends the sync
                 break
-            creations.append(
-                RequestBatch(
-                    [_create_claim_request(pod, pod_claim["name"], template)],
-                    on_failure=partial(_creation_failed_events, pod, pod_claim["name"]),
-                )
-            )
+            prefix = f"PodResourceClaim {pod_claim['name']}: create ResourceClaim "
+            on_failure = failure_callback(pod, "FailedResourceClaimCreation", prefix)
+            creations.append(RequestBatch([_create_claim_request(pod, pod_claim["name"], template)], on_failure=on_failure))
         if creations:
             return Result([*actions, *creations])
         if statuses != recorded:
-            body = {**pod, "status": {**status, "resourceClaimStatuses": [statuses[name] for name in sorted(statuses)]}}
-            actions.append(update("pods", body, "status"))
+            entries = [statuses[name] for name in sorted(statuses)]
+            actions.append(update_status("pods", pod, {**status, "resourceClaimStatuses": entries}))
         return Result(actions)
 
 
@@ -120,11 +116,6 @@ def _is_recorded(entry: Object | None, pod: Object, view: View) -> bool:
         return entry is not None
     claim = view.get(CLAIMS, f"{pod['metadata']['namespace']}/{entry['resourceClaimName']}")
     return claim is not None and is_controlled_by(claim, pod)
-
-
-def _creation_failed_events(pod: Object, name: str, error: ApiError) -> list[Action]:
-    text = f"PodResourceClaim {name}: create ResourceClaim : {error.message}"  # upstream prints the name before it is generated
-    return [RecordEvent(pod, "Warning", "FailedResourceClaimCreation", text)]
 
 
 def _create_claim_request(pod: Object, name: str, template: Object) -> Request:

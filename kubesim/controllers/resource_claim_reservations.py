@@ -13,12 +13,12 @@ from functools import partial
 
 from kubesim.api.memo import evict_if_full
 from kubesim.api.meta import is_terminating, key_of, phase_of
-from kubesim.apiserver.requests import delete, update
+from kubesim.apiserver.requests import delete, update, update_status
 from kubesim.client.informer import reads_fields
 from kubesim.controllers.confirm import if_gone
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Indexes, Mapper, RequestBatch, Requeue, Result, View, enqueue_own_key
 from kubesim.controllers.resource_claim import CLAIMS, TERMINAL_PHASES, pod_of_claim
-from kubesim.types import Object
+from kubesim.types import Object, OrderedSet
 
 FINALIZER = "resource.kubernetes.io/delete-protection"
 GONE_PODS_MAX = 4096
@@ -60,7 +60,7 @@ class ResourceClaimReservations(ControllerBase):
     indexes: Mapping[str, Indexes] = {CLAIMS: {"reserved": reserved_for, "pod": pod_of_claim}}
 
     def __init__(self) -> None:
-        self._gone_pod_uids: dict[str, None] = {}  # as an uncached GET has confirmed
+        self._gone_pod_uids: OrderedSet = {}  # as an uncached GET has confirmed
         self._deallocated: set[str] = set()  # the keys of the claims that have lost their last reservation, but not yet their finalizer
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
@@ -86,7 +86,7 @@ class ResourceClaimReservations(ControllerBase):
         if kept != reservations or (must_deallocate and status.get("allocation")):
             dropped = ("reservedFor", "allocation", "devices") if must_deallocate else ("reservedFor",)
             new_status = {**status, "reservedFor": kept} if kept else {name: value for name, value in status.items() if name not in dropped}
-            return Result([update(CLAIMS, {**claim, "status": new_status}, "status")])
+            return Result([update_status(CLAIMS, claim, new_status)])
         if must_deallocate:
             other_finalizers = [each for each in finalizers if each != FINALIZER]
             return Result([update(CLAIMS, {**claim, "metadata": {**metadata, "finalizers": other_finalizers}})])

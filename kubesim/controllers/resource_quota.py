@@ -30,7 +30,7 @@ from kubesim.apiserver.quota import (
     attributes_classes,
     count_name,
 )
-from kubesim.apiserver.requests import update
+from kubesim.apiserver.requests import update_status
 from kubesim.client.informer import only_while_any, reads_fields
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Requeue, Result, View, enqueue_own_key
 from kubesim.controllers.discovery import Discovery
@@ -126,7 +126,7 @@ class ResourceQuotaController(ControllerBase):
         used = view.derived(QuotaUsage).used(quota, _limited_resources(resources, tuple(hard)), now_ns)
         status = quota.get("status") or {}
         if status.get("hard", {}) != hard or status.get("used", {}) != used:
-            return Result([update(RESOURCE, {**quota, "status": {"hard": hard, "used": used}}, "status")])
+            return Result([update_status(RESOURCE, quota, {"hard": hard, "used": used})])
         if key.startswith(DELAYED_PREFIX) and view.derived(QuotaUsage).has_terminating_pods(quota):
             self._due_ns[key] = now_ns + RESYNC_NS
             return Result((), RESYNC_NS, is_background=True)

@@ -18,7 +18,7 @@ from kubesim.api.always import complete
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import controller_reference, is_terminating, labels_of
 from kubesim.api.selectors import Selector
-from kubesim.apiserver.requests import Request, create, get, update
+from kubesim.apiserver.requests import Request, create, get, update_status
 from kubesim.client.informer import reads_fields
 from kubesim.client.owners import adopt_request, controller_uid_of
 from kubesim.controllers.contract import Action, RequestBatch, Requeue, View
@@ -95,7 +95,7 @@ def create_revision(resource: str, owner: Object, revision: Object, status: Obje
     def on_existing(existing: Object) -> Sequence[Action]:
         if controller_uid_of(existing) == owner["metadata"]["uid"] and with_equal_data([existing], revision["data"]):
             return [Requeue()]  # an earlier request created it, and the cache does not show it yet
-        return [update(resource, {**owner, "status": {**status, "collisionCount": (status.get("collisionCount") or 0) + 1}}, "status")]
+        return [update_status(resource, owner, {**status, "collisionCount": (status.get("collisionCount") or 0) + 1})]
 
     def on_error(error: ApiError) -> Sequence[Action]:
         return [RequestBatch([get(RESOURCE, namespace, name)], on_existing)] if error.reason == "AlreadyExists" else ()
@@ -112,8 +112,6 @@ def with_equal_data(revisions: Iterable[Object], data: Object) -> list[Object]:
 
 class CurrentRevisionCache:
     """Caches each owner's current revision, so that an unchanged template is compared with the revisions only once."""
-
-    __slots__ = ("_cache",)
 
     def __init__(self) -> None:
         # Owner uid -> (its template, its revisions, its current revision).

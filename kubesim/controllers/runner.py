@@ -22,7 +22,7 @@ from kubesim.controllers.rate_limiter import RateLimiter
 from kubesim.controllers.view import Caches
 from kubesim.controllers.worker import AddKey, Worker
 from kubesim.kernel import MILLISECOND, Kernel
-from kubesim.types import Object
+from kubesim.types import Object, OrderedSet
 
 BUSY_NS = 10 * MILLISECOND  # after a reconcile that writes, its key counts as being processed for this long and is not reconciled again
 # Each controller's rate limit for updates. These are --kube-api-qps and --kube-api-burst as upstream's scalability tests set them.
@@ -65,7 +65,7 @@ class ControllerManager:
         self.workers = [Worker(self, controller) for controller in controllers]
         # By watched resource: each (controller, key) that waits for its cache to change, with the function that requeues it.
         self.blocked: dict[str, dict[tuple[str, str], AddKey]] = {}
-        self._watched_resources: dict[str, None] = {}  # of all controllers, as an ordered set
+        self._watched_resources: OrderedSet = {}  # of all controllers, as an ordered set
         self._is_started = False
         names = [controller.name for controller in controllers]
         if len(set(names)) < len(names):

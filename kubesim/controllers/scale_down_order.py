@@ -18,7 +18,7 @@ from kubesim.controllers.deletion_order import criteria_of, pods_to_delete
 from kubesim.controllers.owned_pods import ACTIVE, OwnedPods
 from kubesim.controllers.view import Caches
 from kubesim.kernel.time import DURATION_NS_MAX
-from kubesim.types import Object
+from kubesim.types import Object, OrderedSet
 
 SortKey = tuple[Any, ...]  # ends in the Pod's key
 
@@ -32,7 +32,7 @@ class ScaleDownOrder:
         self.changed = dict.fromkeys(pod_keys)  # the keys of the Pods to read again
         self.node_of: dict[str, str] = {}  # by key, for the active Pods of this and the related ReplicaSets
         self._count_by_node: dict[str, int] = {}
-        self._own_by_node: dict[str, dict[str, None]] = {}
+        self._own_by_node: dict[str, OrderedSet] = {}
         self._by_uid: list[SortKey] = []
         self._by_restarts: list[SortKey] = []
         self._entries: dict[str, tuple[SortKey, SortKey, int]] = {}  # by Pod key: its places in both orders, and when they expire

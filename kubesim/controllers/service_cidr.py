@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from ipaddress import ip_address, ip_network
 
 from kubesim.api.conditions import set_condition
-from kubesim.apiserver.requests import update
+from kubesim.apiserver.requests import update, update_status
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View
 from kubesim.controllers.volume_protection import with_finalizer
 from kubesim.kernel.time import SECOND, format_time, parse_time
@@ -68,7 +68,7 @@ def _set_ready_condition(service_cidr: Object, status: str, reason: str, message
     conditions = set_condition(before, condition, format_time(now_ns))
     if conditions is before:
         return DONE
-    return Result([update(SERVICE_CIDRS, {**service_cidr, "status": {"conditions": conditions}}, "status")])
+    return Result([update_status(SERVICE_CIDRS, service_cidr, {"conditions": conditions})])
 
 
 def _is_needed(service_cidr: Object, view: View) -> bool:

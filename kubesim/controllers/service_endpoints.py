@@ -23,7 +23,7 @@ from kubesim.client.informer import reads_fields
 from kubesim.controllers.owned_pods import TERMINAL_PHASES, is_ready
 from kubesim.controllers.pods_by_node import PodsByNode
 from kubesim.controllers.view import SERVICE_ENDPOINTS, Caches
-from kubesim.types import Object
+from kubesim.types import Object, OrderedSet
 
 SLICES = "endpointslices.discovery.k8s.io"
 MANAGER = "endpointslice-controller.k8s.io"
@@ -122,11 +122,11 @@ class FamilyEndpoints:
         self.desired: dict[str, Endpoint] = {}
         self.count_by_ports: dict[PortsKey, int] = {}  # how many desired endpoints have these ports
         self.actual: dict[str, tuple[str, Endpoint]] = {}  # Pod key -> (slice key, the endpoint in that slice)
-        self.out_of_sync: dict[str, None] = {}  # keys of Pods whose two endpoints differ, in the order in which they diverged
-        self.changes: dict[str, None] | None = None  # the Pod keys for the next ``take_changes``; None until its first call
+        self.out_of_sync: OrderedSet = {}  # keys of Pods whose two endpoints differ, in the order in which they diverged
+        self.changes: OrderedSet | None = None  # the Pod keys for the next ``take_changes``; None until its first call
         self.slices: dict[str, Object] = {}  # by slice key
         self.slice_ports: dict[str, PortsKey] = {}  # by slice key
-        self.irregular_slices: dict[str, None] = {}  # keys of slices that have a duplicate endpoint, or one that is not a Pod
+        self.irregular_slices: OrderedSet = {}  # keys of slices that have a duplicate endpoint, or one that is not a Pod
 
     def set_desired(self, key: str, endpoint: Endpoint | None) -> bool:
         """Set a Pod's desired endpoint, or remove it with None. Return whether that is a change."""
@@ -195,7 +195,7 @@ class FamilyEndpoints:
     def _reindex(self, slice_key: str, old_slice: Object | None) -> None:
         """Replace the actual endpoints of a slice's old version by those of its current one, if any. O(endpoints of the slice)."""
         self.irregular_slices.pop(slice_key, None)
-        affected: dict[str, None] = {}
+        affected: OrderedSet = {}
         for endpoint in (old_slice.get("endpoints") or ()) if old_slice is not None else ():
             key = pod_key_of(endpoint)
             existing = self.actual.get(key)
@@ -209,7 +209,7 @@ class FamilyEndpoints:
         for key in affected:
             self.compare(key)
 
-    def _index_slice(self, slice_key: str, affected: dict[str, None]) -> None:
+    def _index_slice(self, slice_key: str, affected: OrderedSet) -> None:
         """Record the slice's endpoints that no other slice has. Mark it as irregular if it has duplicates or non-Pod endpoints.
 
         The keys of the Pods whose actual endpoint is set are added to ``affected``.
@@ -249,7 +249,7 @@ class ServiceState:
         self.service = service
         self.selector: Selector = from_labels(service["spec"]["selector"])
         self.families = {type_: FamilyEndpoints(type_) for type_ in service["spec"].get("ipFamilies") or ["IPv4"]}
-        self.unsupported_slice_keys: dict[str, None] = {}  # keys of its slices whose address type is none of its IP families
+        self.unsupported_slice_keys: OrderedSet = {}  # keys of its slices whose address type is none of its IP families
         # False once a Pod has had an address that the apiserver refuses in an endpoint, such as a loopback address.
         self.has_valid_addresses = True
         has_named_port = any(isinstance(port.get("targetPort"), str) for port in service["spec"].get("ports") or ())
@@ -277,11 +277,11 @@ class ServiceEndpoints:
 
     def __init__(self, caches: Caches) -> None:
         self.by_key: dict[str, ServiceState] = {}
-        self.affected_keys: dict[str, None] = {}
+        self.affected_keys: OrderedSet = {}
         self._caches = caches
         self._selected_pods: dict[str, SelectedPod] = {}  # by key, the Pods that some Service selects
         self._selectors: SelectorIndex[str] = SelectorIndex()  # by Service key
-        self._pods_without_node: dict[str, dict[str, None]] = {}  # missing Node -> keys of the Pods bound to it
+        self._pods_without_node: dict[str, OrderedSet] = {}  # missing Node -> keys of the Pods bound to it
         self._pods = caches.informer("pods")
         for resource, handler in (("nodes", self.on_node), ("services", self.on_service), ("pods", self.on_pod), (SLICES, self.on_slice)):
             # With ``while_any``, Pod events are skipped as long as there is no Service with a selector.

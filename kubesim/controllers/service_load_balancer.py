@@ -9,12 +9,12 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from kubesim.api.meta import finalizers_of, key_of
 from kubesim.api.names import network_of
-from kubesim.apiserver.requests import update
+from kubesim.apiserver.requests import update, update_status
 from kubesim.client.informer import reads_fields
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View
 from kubesim.controllers.volume_protection import with_finalizer
 from kubesim.kernel.time import MINUTE, SECOND
-from kubesim.types import Object
+from kubesim.types import Object, OrderedSet
 
 FINALIZER = "service.kubernetes.io/load-balancer-cleanup"
 LOAD_BALANCER_CIDR = "198.18.0.0/15"
@@ -50,7 +50,7 @@ class ServiceLoadBalancer(ControllerBase):
         self._next_address_index = 1  # where in the pool the search for a free address starts
         self._service_by_address: dict[str, str] | None = None  # address -> Service key, initialized from the cache
         self._address_by_service: dict[str, str] = {}  # Service key -> address
-        self._waiting: dict[str, None] = {}  # the Services whose address was not free, as an ordered set
+        self._waiting: OrderedSet = {}  # the Services whose address was not free, as an ordered set
         self.watches: Mapping[str, Mapper] = {"services": self._service_to_keys}
 
     @reads_fields("spec", "status", "metadata.deletionTimestamp", "metadata.finalizers")
@@ -90,7 +90,7 @@ class ServiceLoadBalancer(ControllerBase):
 
         def write_status(stored: Object) -> Sequence[Action]:
             ingress = {"loadBalancer": {"ingress": [{"ip": address, "ipMode": "VIP"}]}}
-            return [update("services", {**stored, "status": {**(stored.get("status") or {}), **ingress}}, "status"), done_event]
+            return [update_status("services", stored, {**(stored.get("status") or {}), **ingress}), done_event]
 
         with_cleanup_finalizer = with_finalizer(service, FINALIZER, present=True)
         if with_cleanup_finalizer is None:  # the Service has the finalizer already

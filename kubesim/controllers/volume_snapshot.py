@@ -16,7 +16,7 @@ from kubesim.api import quantity
 from kubesim.api.csi import csi_volume
 from kubesim.api.meta import annotations_of, finalizers_of, is_terminating, key_of, phase_of
 from kubesim.api.storage_driver import DRIVERS, storage_driver
-from kubesim.apiserver.requests import create, delete, update
+from kubesim.apiserver.requests import create, delete, update, update_status
 from kubesim.client.informer import reads_fields
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View, enqueue_nothing
 from kubesim.controllers.discovery import Discovery
@@ -119,7 +119,7 @@ class SnapshotController(ControllerBase):
             if (status.get("error") or {}).get("message") == message:
                 return DONE
             error = {"error": {"message": message, "time": format_time(now_ns)}, "readyToUse": False}
-            return Result([update(CONTENTS, {**content, "status": error}, "status")])
+            return Result([update_status(CONTENTS, content, error)])
         # The simulated driver takes a while. The first call starts the operation, and later calls return the time that remains.
         left_ns = self._operations.left_ns(key, now_ns, driver.times_ns["snapshot"])
         if left_ns:
@@ -128,7 +128,7 @@ class SnapshotController(ControllerBase):
         handle = source.get("snapshotHandle") or f"snapshot-{content['metadata']['uid']}"
         size = _size_of(source.get("volumeHandle", ""), view)
         ready_status = {"creationTime": now_ns, "readyToUse": True, "restoreSize": size, "snapshotHandle": handle}
-        return Result([update(CONTENTS, {**content, "status": ready_status}, "status")])
+        return Result([update_status(CONTENTS, content, ready_status)])
 
 
 def _size_of(handle: str, view: View) -> int:
@@ -192,7 +192,7 @@ def _report_error(snapshot: Object, reason: str, message: str, now_ns: int) -> l
     if (status.get("error") or {}).get("message") == message:
         return []
     error_status = {**status, "error": {"message": message, "time": format_time(now_ns)}, "readyToUse": False}
-    return [update(SNAPSHOTS, {**snapshot, "status": error_status}, "status"), RecordEvent(snapshot, "Warning", reason, message)]
+    return [update_status(SNAPSHOTS, snapshot, error_status), RecordEvent(snapshot, "Warning", reason, message)]
 
 
 def _sync_snapshot_status(snapshot: Object, content: Object, now_ns: int) -> Sequence[Action]:
@@ -208,7 +208,7 @@ def _sync_snapshot_status(snapshot: Object, content: Object, now_ns: int) -> Seq
         }
     if new_status == old_status:
         return ()
-    actions: list[Action] = [update(SNAPSHOTS, {**snapshot, "status": new_status}, "status")]
+    actions: list[Action] = [update_status(SNAPSHOTS, snapshot, new_status)]
     if new_status["readyToUse"]:
         name = key_of(snapshot)
         actions.append(RecordEvent(snapshot, "Normal", "SnapshotCreated", f"Snapshot {name} was successfully created by the CSI driver."))

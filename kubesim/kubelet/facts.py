@@ -8,6 +8,7 @@ Upstream: pkg/apis/core/v1/helper/qos, k8s.io/component-helpers/resource (PodReq
 """
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from operator import attrgetter
 from typing import Any, NamedTuple
 
@@ -72,19 +73,17 @@ class ParsedProbe:
         self.grace_ns: int | None = None if grace is None else grace * SECOND
 
 
+@dataclass(slots=True, eq=False)
 class ObjectRef:
     """A reference to a ConfigMap or Secret that must exist before a volume can be mounted or a container can start.
 
     ``key`` is empty if no particular key is required. ``volume`` is empty for a reference from an environment variable.
     """
 
-    __slots__ = ("key", "name", "resource", "volume")
-
-    def __init__(self, resource: str, name: str, key: str = "", volume: str = "") -> None:
-        self.resource = resource
-        self.name = name
-        self.key = key
-        self.volume = volume
+    resource: str
+    name: str
+    key: str = ""
+    volume: str = ""
 
 
 _INITIALIZING, _CREATING = {"waiting": {"reason": "PodInitializing"}}, {"waiting": {"reason": "ContainerCreating"}}

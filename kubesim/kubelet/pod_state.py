@@ -11,6 +11,7 @@ Invariants: a terminal ``phase`` never changes; a container's ``restarts`` only 
 is set from a SYNC_POD call until its last SYNC event.
 """
 
+from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from kubesim.kubelet.backoff import Backoff
@@ -60,18 +61,16 @@ WAITING, RUNNING, EXITED = 0, 1, 2  # the values of ``Container.status``
 PENDING, PHASE_RUNNING, SUCCEEDED, FAILED = "Pending", "Running", "Succeeded", "Failed"  # the values of ``PodState.phase``
 
 
+@dataclass(slots=True, eq=False)
 class Probe:
     """The state of one probe of a running container."""
 
-    __slots__ = ("base_ns", "confirmed_result", "count", "is_suspended", "last", "parsed")
-
-    def __init__(self, parsed: ParsedProbe, base_ns: int) -> None:
-        self.parsed = parsed
-        self.base_ns = base_ns  # the time of the first probe; the others follow at multiples of the period
-        self.last: bool | None = None  # the latest result
-        self.count = 0  # how many times in a row that result was seen
-        self.confirmed_result: bool | None = None  # the latest result that has reached its success or failure threshold
-        self.is_suspended = False  # no probe is scheduled, because the result is not going to change
+    parsed: ParsedProbe
+    base_ns: int  # the time of the first probe; the others follow at multiples of the period
+    last: bool | None = None  # the latest result
+    count: int = 0  # how many times in a row that result was seen
+    confirmed_result: bool | None = None  # the latest result that has reached its success or failure threshold
+    is_suspended: bool = False  # no probe is scheduled, because the result is not going to change
 
 
 Inputs = dict[tuple[str, str], Object | None]  # by resource and name, the objects that a container has started with
@@ -86,41 +85,24 @@ class Run(NamedTuple):
     command_run: CommandRun | None = None
 
 
+@dataclass(slots=True, eq=False)
 class History:
     """The exits, waiting reason and back-offs of a container. It is created on demand, since most containers never need one."""
 
-    __slots__ = (
-        "backoff",
-        "due_ns",
-        "exit_code",
-        "exit_message",
-        "exit_reason",
-        "finished_ns",
-        "force_restart",
-        "last",
-        "last_run",
-        "message",
-        "pull_backoff",
-        "reason",
-        "show_backoff_ns",
-        "stopping",
-    )  # fmt: skip
-
-    def __init__(self) -> None:
-        self.reason = ""  # the reason and message of the waiting state
-        self.message = ""
-        self.exit_code = 0
-        self.exit_reason = ""
-        self.exit_message = ""
-        self.finished_ns = 0
-        self.last: Object | None = None  # lastState.terminated
-        self.last_run: Run | None = None  # the run that ``last`` describes
-        self.backoff: Backoff | None = None  # for restarts
-        self.pull_backoff: Backoff | None = None  # for image pulls
-        self.due_ns = 0  # the earliest time of the next start
-        self.show_backoff_ns = 0  # when the waiting reason changes to CrashLoopBackOff or ImagePullBackOff
-        self.stopping = False  # a STOP call is in progress
-        self.force_restart = False  # restart it regardless of the restart policy
+    reason: str = ""  # the reason and message of the waiting state
+    message: str = ""
+    exit_code: int = 0
+    exit_reason: str = ""
+    exit_message: str = ""
+    finished_ns: int = 0
+    last: Object | None = None  # lastState.terminated
+    last_run: Run | None = None  # the run that ``last`` describes
+    backoff: Backoff | None = None  # for restarts
+    pull_backoff: Backoff | None = None  # for image pulls
+    due_ns: int = 0  # the earliest time of the next start
+    show_backoff_ns: int = 0  # when the waiting reason changes to CrashLoopBackOff or ImagePullBackOff
+    stopping: bool = False  # a STOP call is in progress
+    force_restart: bool = False  # restart it regardless of the restart policy
 
     def reset_backoffs(self) -> None:
         """Reset the back-offs, so that the container may start now."""

@@ -10,7 +10,7 @@ from typing import Any
 from kubesim.api.resources import pod_requests
 from kubesim.apiserver.requests import Request
 from kubesim.observe.picture import Panel, draw
-from kubesim.types import Object
+from kubesim.types import Object, OrderedSet
 
 Amounts = Mapping[str, int]
 
@@ -27,7 +27,7 @@ class Allocation:
         self._amounts_of = amounts_of or (lambda pod: pod_requests(pod["spec"]))
         self._columns = tuple(columns)  # only the resource columns
         self._bound: dict[str, Amounts] = {}  # by Pod uid
-        self._pending: dict[str, None] = {}  # the uids of unscheduled Pods
+        self._pending: OrderedSet = {}  # the uids of unscheduled Pods
         self._sums = dict.fromkeys(columns, 0)
         self.times_ns: list[int] = []
         self.rows: list[tuple[int, ...]] = []

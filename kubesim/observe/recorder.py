@@ -15,7 +15,7 @@ from kubesim._core.observe.tally import is_removal
 from kubesim.apiserver.requests import Request
 from kubesim.observe.pod_outcome import PodOutcome, outcome_of
 from kubesim.observe.summary import condition_is_true
-from kubesim.types import Object
+from kubesim.types import Object, OrderedSet
 
 ARCHIVE_BATCH_SIZE = 256  # the records of removed Pods are compressed in batches of this size
 _history_of = attrgetter("created_ns", "initial", "bound_ns", "ready_ns", "ended_ns", "resizes", "number")  # in the constructor's order
@@ -51,7 +51,7 @@ class Recorder(PodHistories):
         self.nodes: dict[str, list[NodeState]] = {}
         self.on_pod_end: list[Callable[[PodOutcome], object]] = []
         self._objects = objects
-        self._removed: dict[str, None] = {}  # the uids of removed Pods that are still in ``pods``, oldest first
+        self._removed: OrderedSet = {}  # the uids of removed Pods that are still in ``pods``, oldest first
         self._archives: list[bytes] = []  # compressed batches of the records of Pods that were removed earlier
         self.resync(start_ns)
         for record in self.pods.values():

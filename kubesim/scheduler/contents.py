@@ -1,6 +1,6 @@
 """The base class of ``SchedulingEngine``: it stores nodes, Pods and other objects. The subclass adds the scheduling decisions."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 import numpy as np
@@ -16,7 +16,7 @@ from kubesim.scheduler.placement.sampling import Sampler
 from kubesim.scheduler.runtime.framework import Framework
 from kubesim.scheduler.runtime.undo import UndoRecorder, reserve_again
 from kubesim.scheduler.state import DEVICES, RESOURCES, Gangs, NodeTable, Objects, PodFacts, PodFactsCache, PodInfo, WaitingPod, WaitingPods
-from kubesim.types import Object
+from kubesim.types import Labels, Object
 
 if TYPE_CHECKING:
     from kubesim.scheduler.trial import Trial
@@ -224,7 +224,7 @@ class EngineState:
         exceeds_pod_limit = table.pod_count_N[:count] > table.pod_count_max_N[:count]
         return [str(table.names[row]) for row in np.flatnonzero(exceeds_resources | exceeds_pod_limit)]
 
-    def _save_node(self, name: str, labels: Mapping[str, str] | None) -> None:
+    def _save_node(self, name: str, labels: Labels | None) -> None:
         """Record a node's state so that the open trial can restore it. ``labels`` are its new labels, or None for a removal."""
         if self._samples_nodes:
             self._sampler.save_node(name, labels)

@@ -18,7 +18,7 @@ from kubesim.scheduler.state import (
     as_incoming_term,
     required_incoming_terms,
 )
-from kubesim.types import ReadOnlyObject
+from kubesim.types import Labels, ReadOnlyObject
 
 # If a plugin of a profile has one of these arguments, comparing all resource requests may not give the filters' result.
 NON_DEFAULT_ARGUMENTS = frozenset(("ignoredResources", "ignoredResourceGroups", "defaultConstraints"))
@@ -77,7 +77,7 @@ class FilterQueries:
         selecting = index.terms_selecting(pod.namespace, pod.labels, self._objects.namespace_labels(pod.namespace))
         return any(counts.size and counts.term.kind == REQUIRED_ANTI_AFFINITY for counts in selecting)
 
-    def namespace_labels(self, namespace: str) -> Mapping[str, str]:
+    def namespace_labels(self, namespace: str) -> Labels:
         """Return the labels that namespace selectors see."""
         return self._objects.namespace_labels(namespace)
 

@@ -12,6 +12,7 @@ from kubesim.autoscaler.ca.groups import Group
 from kubesim.autoscaler.cloud import capacity_of
 from kubesim.autoscaler.options import CaOptions
 from kubesim.autoscaler.view import View
+from kubesim.types import Labels
 from kubesim.workload.node_pool import POOL_LABEL
 
 MEMORY_TOLERANCE = 0.015  # the relative difference that is allowed in memory capacity
@@ -62,12 +63,12 @@ def difference(view: View, one: Group, other: Group, options: CaOptions) -> str:
     )
 
 
-def _provider_of(labels: Mapping[str, str]) -> str:
+def _provider_of(labels: Labels) -> str:
     """Infer the cloud provider from a node's labels, or return "". Keys without a prefix, such as ``lifecycle``, are too generic."""
     return next((name for name, keys in IGNORED_LABELS_BY_PROVIDER.items() if any("/" in key and key in labels for key in keys)), "")
 
 
-def _label_difference(key: str, labels: Mapping[str, str], other_labels: Mapping[str, str]) -> str:
+def _label_difference(key: str, labels: Labels, other_labels: Labels) -> str:
     """Describe how the label ``key`` differs, or return "" if ``key`` is empty."""
     return key and f"the label {key} ({labels.get(key, 'none')} and {other_labels.get(key, 'none')})"
 

@@ -31,7 +31,7 @@ from kubesim.autoscaler.records import PROBE, Pod
 from kubesim.autoscaler.view import View
 from kubesim.scheduler.state import PREFER_NO_SCHEDULE, Requirement
 from kubesim.snapshot.model import list_briefly
-from kubesim.types import Object
+from kubesim.types import Labels, Object, OrderedSet
 from kubesim.workload import instance_types
 from kubesim.workload.node_pool import POOL_LABEL
 from kubesim.workload.pools import SPOT, Pool
@@ -241,7 +241,7 @@ def select(
     known_keys = {key for node in nodes for key in labels_of(node)} | {NODE_POOL_LABEL, *pool.labels}
     custom_requirements = [each for each in pool.requirements if each.key not in known_keys and not each.key.startswith(PROVIDER_LABELS)]
     choices, excluded = [], {}
-    types_lacking_label: dict[str, dict[str, None]] = {}  # by label key: an ordered set of instance types
+    types_lacking_label: dict[str, OrderedSet] = {}  # by label key: an ordered set of instance types
     custom_label_sets = islice(_label_sets(custom_requirements, requested_values), LABEL_SETS_MAX)
     for custom_labels, (offering, node) in product(custom_label_sets, zip(offerings, nodes)):
         labels = {**custom_labels, **pool.labels, **labels_of(node), NODE_POOL_LABEL: pool.name}
@@ -264,7 +264,7 @@ def select(
     return Selection(choices, always_excluded, list(map(labels_of, nodes)))
 
 
-def _check_requirements(pool: NodePool, labels: Mapping[str, str], known_keys: Collection[str]) -> tuple[str | None, list[str]]:
+def _check_requirements(pool: NodePool, labels: Labels, known_keys: Collection[str]) -> tuple[str | None, list[str]]:
     """Return the key of the first requirement that a node's labels violate (or None), and the keys of those that cannot be verified.
 
     A requirement cannot be verified if it is on a provider label that the node lacks.
@@ -277,7 +277,7 @@ def _check_requirements(pool: NodePool, labels: Mapping[str, str], known_keys: C
     return None, [each.key for each in on_missing_labels if not (_is_optional(each.key, known_keys) and each.matches(None))]
 
 
-def _registered_node(pool: NodePool, base: Object, labels: Mapping[str, str]) -> Object:
+def _registered_node(pool: NodePool, base: Object, labels: Labels) -> Object:
     """Return the node as it registers, with Karpenter's labels and the deprecated label keys that the cloud also sets."""
     registered = registered_labels(labels) | LIFECYCLE_LABELS | {old: labels[key] for key, old in OLD_KEYS.items() if key in labels}
     metadata = {"labels": registered, "annotations": {**pool.annotations, **annotations_of(base)}}

@@ -20,7 +20,7 @@ from kubesim.autoscaler.karpenter.requirements import current_key  # translates 
 from kubesim.controllers.cronjob.schedule import next_time
 from kubesim.kernel.time import HOUR, SECOND, read_duration
 from kubesim.scheduler.state import Requirement, Taint, as_int64
-from kubesim.types import Object
+from kubesim.types import Labels, Object
 
 NODE_POOLS, NODE_POOL_LABEL = "nodepools.karpenter.sh", "karpenter.sh/nodepool"
 NODE_COUNT = "nodes"  # the key in ``spec.limits`` that limits the number of nodes
@@ -64,7 +64,7 @@ class NodePool:
 
     name: str
     weight: int = 0
-    labels: Mapping[str, str] = field(default_factory=dict)
+    labels: Labels = field(default_factory=dict)
     annotations: Mapping[str, str] = field(default_factory=dict)
     taints: Sequence[Object] = ()
     startup_taints: Sequence[Object] = ()

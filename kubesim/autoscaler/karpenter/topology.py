@@ -12,7 +12,7 @@ Upstream: provisioning/scheduling/topology.go.
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cached_property
 from typing import NamedTuple
 
@@ -41,7 +41,7 @@ from kubesim.scheduler.state import (
     compile_constraints,
     namespace_set,
 )
-from kubesim.types import Object
+from kubesim.types import Labels, Object
 
 
 class Constraint(NamedTuple):
@@ -56,7 +56,7 @@ class _Alike:
 
     __slots__ = ("constraints", "inverse_groups", "key", "labels", "own_groups", "pods", "selecting_groups")
 
-    def __init__(self, key: GroupKey, labels: Mapping[str, str]) -> None:
+    def __init__(self, key: GroupKey, labels: Labels) -> None:
         self.key, self.labels = key, labels  # the key is (namespace, label pairs, is terminating)
         self.pods: list[Pod] = []
         self.selecting_groups: list[Group] = []

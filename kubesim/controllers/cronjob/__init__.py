@@ -17,7 +17,7 @@ from kubesim.api.errors import ApiError
 from kubesim.api.kinds.parts.cron import Schedule, parse
 from kubesim.api.meta import controller_of, controller_reference, is_controlled_by, is_terminating
 from kubesim.api.zones import Zone, rfc1123, rfc3339, zone
-from kubesim.apiserver.requests import Request, create, delete, get, update
+from kubesim.apiserver.requests import Request, create, delete, get, update_status
 from kubesim.client.informer import reads_fields
 from kubesim.controllers.contract import (
     DONE,
@@ -146,7 +146,7 @@ class _Sync:
         """Return the status update, if the status changed. Fields are in upstream's order."""
         fields = {"active": self.active, **{name: self.status.get(name) for name in ("lastScheduleTime", "lastSuccessfulTime")}}
         status = {name: value for name, value in fields.items() if value}
-        return [] if status == (self.cronjob.get("status") or {}) else [update(RESOURCE, {**self.cronjob, "status": status}, "status")]
+        return [] if status == (self.cronjob.get("status") or {}) else [update_status(RESOURCE, self.cronjob, status)]
 
     # -- active Jobs --
 

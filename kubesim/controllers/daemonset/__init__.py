@@ -25,7 +25,7 @@ from typing import cast
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import controller_reference, generation_of, is_terminating, key_of, labels_of, phase_of
 from kubesim.api.quantity import scaled_value
-from kubesim.apiserver.requests import Request, create, delete, update
+from kubesim.apiserver.requests import Request, create, delete, update, update_status
 from kubesim.client.informer import DELETED, only_while_any, triggered_by
 from kubesim.client.owners import adopt_request, claim, release_request
 from kubesim.controllers.contract import (
@@ -61,7 +61,7 @@ from kubesim.controllers.daemonset.state import (
 )
 from kubesim.controllers.daemonset.template import TEMPLATE_GENERATION_LABEL, Template
 from kubesim.controllers.owned_pods import OwnedPods, is_ready, ready_since_ns
-from kubesim.controllers.ownership import cached_pods, delete_pod_request, ownership_actions
+from kubesim.controllers.ownership import cached_pods, delete_pod_request, failure_callback, ownership_actions
 from kubesim.controllers.replicaset import by_controller, pod_mapper, selector_of
 from kubesim.controllers.revision_history import RESOURCE as REVISIONS
 from kubesim.controllers.revision_history import (
@@ -454,7 +454,7 @@ class _Sync:
 
         return RequestBatch(
             list(node_by_request),
-            on_failure=lambda error: [RecordEvent(self.daemon_set, "Warning", f"Failed{verb}", f"Error {gerund}: {error.message}")],
+            on_failure=failure_callback(self.daemon_set, f"Failed{verb}", f"Error {gerund}"),
             event=RecordEvent(self.daemon_set, "Normal", f"Successful{verb}", f"{past_tense} pod: "),
             slow_start=verb == "Create",
             on_response=on_response,
@@ -471,7 +471,7 @@ class _Sync:
         for field in ("collisionCount", "conditions"):
             if old.get(field) is not None:
                 status[field] = old[field]
-        return [] if status == old else [update(RESOURCE, {**self.daemon_set, "status": status}, "status").trusted()]
+        return [] if status == old else [update_status(RESOURCE, self.daemon_set, status).trusted()]
 
     def trim_history(self) -> list[Action]:
         """Delete the oldest revisions beyond ``revisionHistoryLimit`` that no Pod uses."""

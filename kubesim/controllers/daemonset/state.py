@@ -11,7 +11,7 @@ from kubesim.api.meta import controller_of
 from kubesim.client.informer import Informer, reads_fields
 from kubesim.controllers.daemonset.template import target_node
 from kubesim.controllers.view import DAEMON_NODES, Caches
-from kubesim.types import Object
+from kubesim.types import Object, OrderedSet
 
 # The state of a rolling update on one node. An "old" Pod has an outdated template, and a "new" Pod has the current one.
 NONE = 0  # there is nothing to update
@@ -54,17 +54,15 @@ READY = NodeState(desired=True, scheduled=True, ready=True, available=True, upda
 class DaemonState:
     """The per-node states of one DaemonSet, with their totals."""
 
-    __slots__ = ("counts", "create", "delete", "dirty", "node_states", "nodes_by_update_state", "pods_on", "recheck_times", "signature")
-
     def __init__(self) -> None:
-        self.pods_on: dict[str, dict[str, None]] = {}  # node -> Pod keys
-        self.dirty: dict[str, None] = {}  # the nodes to recompute
+        self.pods_on: dict[str, OrderedSet] = {}  # node -> Pod keys
+        self.dirty: OrderedSet = {}  # the nodes to recompute
         self.signature: object = None  # the template and strategy for which ``node_states`` was computed
         self.node_states: dict[str, NodeState] = {}
         self.counts = [0] * 6  # desired, scheduled, misscheduled, ready, available, updated
-        self.create: dict[str, None] = {}  # the nodes that need a Pod
+        self.create: OrderedSet = {}  # the nodes that need a Pod
         self.delete: dict[str, tuple[str, ...]] = {}  # node -> keys of the Pods to delete
-        self.nodes_by_update_state: list[dict[str, None]] = [{} for _ in range(MISPLACED + 1)]  # rolling update state -> nodes
+        self.nodes_by_update_state: list[OrderedSet] = [{} for _ in range(MISPLACED + 1)]  # rolling update state -> nodes
         self.recheck_times: dict[str, int] = {}  # node -> when to recompute it even without an event
 
     def set(self, node: str, new: NodeState) -> None:
@@ -109,8 +107,6 @@ class DaemonPods:
     ``states`` is keyed by the DaemonSet's uid. An informer has a bit mask, ``changed``, in which one handler can flag the current event for
     later handlers. ``on_node`` sets its DAEMON_NODES bit if the event can affect a DaemonSet, and only then is the controller notified.
     """
-
-    __slots__ = ("_nodes", "_owner_and_node_of", "_pods", "states")
 
     def __init__(self, caches: Caches) -> None:
         self.states: dict[str, DaemonState] = {}

@@ -35,10 +35,6 @@ REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 class Template:
     """The Pod template of one revision, with its node constraints parsed once."""
 
-    __slots__ = (
-        "_affinity", "_metadata", "_node_name", "_node_terms", "_selector", "_shared_spec", "_spec", "generation", "hash", "tolerations",
-    )  # fmt: skip
-
     def __init__(self, daemon_set: Object, hash_: str) -> None:
         template = daemon_set["spec"]["template"]
         spec = template["spec"]

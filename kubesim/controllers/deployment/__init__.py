@@ -17,7 +17,7 @@ from kubesim.api.conditions import get_condition
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import annotations_of, controller_of, generation_of, is_controlled_by, is_terminating, key_of, labels_of
 from kubesim.api.selectors import from_object
-from kubesim.apiserver.requests import create, update
+from kubesim.apiserver.requests import create, update, update_status
 from kubesim.client.owners import adopt_request, claim, release_request
 from kubesim.controllers.contract import (
     DONE,
@@ -209,7 +209,7 @@ def _build_rollout(deployment: Object, owned: Sequence[Object], new: Object | No
 def _result_with_status(deployment: Object, actions: Sequence[Action], status_change: StatusChange) -> Result:
     """Append the status update, if one is needed, to the actions."""
     if status_change.status is not None:
-        actions = [*actions, update(DEPLOYMENTS, {**deployment, "status": status_change.status}, "status").trusted()]
+        actions = [*actions, update_status(DEPLOYMENTS, deployment, status_change.status).trusted()]
     return Result(actions, status_change.requeue_after_ns)
 
 
@@ -281,7 +281,7 @@ def _handle_name_collision(deployment: Object, existing: Object | None) -> Seque
         return ()
     status = deployment.get("status") or {}
     status = {**status, "collisionCount": (status.get("collisionCount") or 0) + 1}
-    return [update(DEPLOYMENTS, {**deployment, "status": status}, "status")]
+    return [update_status(DEPLOYMENTS, deployment, status)]
 
 
 def _sync_revision(rollout: Rollout) -> list[Action]:
@@ -318,7 +318,7 @@ def _revision_update(deployment: Object, revision: str, new_condition: Object | 
 def _condition_update(deployment: Object, new_condition: Object) -> Action:
     status = deployment.get("status") or {}
     conditions = with_condition(status.get("conditions") or [], new_condition)
-    return update(DEPLOYMENTS, {**deployment, "status": {**status, "conditions": conditions}}, "status").trusted()
+    return update_status(DEPLOYMENTS, deployment, {**status, "conditions": conditions}).trusted()
 
 
 def _adopt_and_release(deployment: Object, candidates: Sequence[Object]) -> list[Action]:
@@ -338,7 +338,7 @@ def _reject_empty_selector(deployment: Object) -> Result:
     generation = generation_of(deployment)
     if status_of(deployment, "observedGeneration") < generation:
         status = {**(deployment.get("status") or {}), "observedGeneration": generation}
-        actions.append(update(DEPLOYMENTS, {**deployment, "status": status}, "status"))
+        actions.append(update_status(DEPLOYMENTS, deployment, status))
     return Result(actions)
 
 

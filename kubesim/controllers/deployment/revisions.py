@@ -8,7 +8,7 @@ cleanupDeployment), kubectl's rollback.go.
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from kubesim.api.meta import controller_reference, generation_of
+from kubesim.api.meta import annotations_of, controller_reference, generation_of
 from kubesim.apiserver.requests import Request, delete
 from kubesim.controllers.deployment.rollout import (
     HASH_LABEL,
@@ -29,11 +29,6 @@ ROLLBACK_TO = "deprecated.deployment.rollback.to"
 UNCOPIED_ANNOTATIONS = frozenset(("kubectl.kubernetes.io/last-applied-configuration", REVISION, HISTORY, DESIRED, MAX, ROLLBACK_TO))
 HISTORY_LENGTH_MAX = 2000
 NAME_LENGTH_MAX = 253
-
-
-def annotations_of(obj: Object) -> dict[str, str]:
-    """Return an object's annotations. The caller must not modify them."""
-    return obj["metadata"].get("annotations") or {}
 
 
 def revision_of(obj: Object) -> int:

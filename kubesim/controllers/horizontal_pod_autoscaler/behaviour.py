@@ -66,7 +66,7 @@ class History:
 
     def record_scale_event(self, change: int) -> None:
         """Record a scale event of ``change`` replicas."""
-        self._scale_events = [*self._recent(self._scale_events, PERIOD_SECONDS_MAX), (self.now_ns, change)]
+        self._scale_events = [*self._recent_scale_events(PERIOD_SECONDS_MAX), (self.now_ns, change)]
 
     def stabilize(self, spec: Object, current: int, proposed: int) -> tuple[int, str]:
         """Record a recommendation. Return the stabilized count and the reason for the AbleToScale condition."""
@@ -103,7 +103,7 @@ class History:
     def has_recent_scale_events(self, spec: Object) -> bool:
         """Whether a scale event is still within a policy's period, so that the limit will change with time."""
         policies = [policy for direction in (UP, DOWN) for policy in _rules(spec, direction).get("policies", ())]
-        return any(self._recent(self._scale_events, policy["periodSeconds"]) for policy in policies)
+        return any(self._recent_scale_events(policy["periodSeconds"]) for policy in policies)
 
     def _rate_limit(self, rules: Object, current: int, sign: int) -> int:
         """Return the furthest replica count that one direction's policies allow now. ``sign`` is 1 for up and -1 for down."""
@@ -118,12 +118,12 @@ class History:
         A Pods policy adds or subtracts its value. A Percent policy multiplies by (1 ± value / 100) in float64 and rounds away from the
         start.
         """
-        start = current - sum(change for _, change in self._recent(self._scale_events, policy["periodSeconds"]))
+        start = current - sum(change for _, change in self._recent_scale_events(policy["periodSeconds"]))
         step: int = sign * policy["value"]
         if policy["type"] == "Pods":
             return start + step
         return ceil(start * (1 + step / 100)) if sign > 0 else int(start * (1 + step / 100))
 
-    def _recent(self, entries: list[tuple[int, int]], seconds: int) -> list[tuple[int, int]]:
+    def _recent_scale_events(self, seconds: int) -> list[tuple[int, int]]:
         """Return the (time, value) entries of the last ``seconds``."""
-        return [entry for entry in entries if entry[0] > self.now_ns - seconds * SECOND]
+        return [entry for entry in self._scale_events if entry[0] > self.now_ns - seconds * SECOND]

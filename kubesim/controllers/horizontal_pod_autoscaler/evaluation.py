@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from kubesim.api.conditions import is_true, set_condition
 from kubesim.api.errors import ApiError
 from kubesim.api.selectors import Selector, as_go_prints, parse
-from kubesim.apiserver.requests import Request, update
+from kubesim.apiserver.requests import Request, update_status
 from kubesim.controllers.contract import Action, RecordEvent, RequestBatch, Result, View
 from kubesim.controllers.horizontal_pod_autoscaler.behaviour import MESSAGES, PERIOD_NS, History, tolerances
 from kubesim.controllers.horizontal_pod_autoscaler.metric_errors import (
@@ -323,7 +323,7 @@ class Evaluation:
         status = {field: self.status[field] for field in fields if field in self.status}
         status.setdefault("currentMetrics", None)
         status["conditions"] = list(self.conditions)
-        return [] if status == self.autoscaler.get("status") else [update(RESOURCE, {**self.autoscaler, "status": status}, "status")]
+        return [] if status == self.autoscaler.get("status") else [update_status(RESOURCE, self.autoscaler, status)]
 
 
 def _has_ended(pod: Object) -> bool:

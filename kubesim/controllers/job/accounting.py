@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 
 from kubesim.api.conditions import conditions_of
 from kubesim.api.errors import ApiError
-from kubesim.apiserver.requests import Request, patch, update
+from kubesim.apiserver.requests import Request, patch, update_status
 from kubesim.controllers.contract import Action, RecordEvent, RequestBatch
 from kubesim.controllers.job import indexes as index_sets
 from kubesim.controllers.job.indexes import UNKNOWN, index_of
@@ -141,7 +141,7 @@ class Accounting:
             return [RequestBatch(requests, after=finish, expected=NOT_FOUND, slow_start=False, on_response=on_released)]
 
         if self.needs_flush and status != (job.get("status") or {}):
-            return [RequestBatch([update(RESOURCE, {**job, "status": status}, "status").trusted()], on_success=on_status_written)]
+            return [RequestBatch([update_status(RESOURCE, job, status).trusted()], on_success=on_status_written)]
         return list(on_status_written({**job, "status": status}))
 
     def move_to_counters(self, status: Object, removed: Collection[str]) -> None:
@@ -250,7 +250,7 @@ class Accounting:
         status = self.canonical_status(status)
         if status == updated_job.get("status"):
             return events
-        return [update(RESOURCE, {**updated_job, "status": status}, "status").trusted(), *events]
+        return [update_status(RESOURCE, updated_job, status).trusted(), *events]
 
     def has_valid_index(self, pod: Object) -> bool:
         """Whether a Pod's completion index is in range. This is always true if the Job is not indexed."""

@@ -12,7 +12,7 @@ from kubesim.controllers.contract import View
 from kubesim.controllers.job.indexes import index_of
 from kubesim.controllers.job.pods import is_tracked, restarts_of
 from kubesim.controllers.owned_pods import TERMINAL_PHASES, is_ready
-from kubesim.types import Object
+from kubesim.types import Object, OrderedSet
 
 
 class PodIndex:
@@ -36,7 +36,7 @@ class PodIndex:
         self.ready = 0  # number of active Pods that are ready
         self.terminating_or_uncounted: dict[str, Object] = {}  # terminating Pods, and terminal ones that still have the finalizer
         self.mismatched: dict[str, Object] = {}  # owned Pods that no longer match the (immutable) selector
-        self.tracked_uids: dict[str, None] = {}  # of the Pods with the tracking finalizer
+        self.tracked_uids: OrderedSet = {}  # of the Pods with the tracking finalizer
         self.restarts: dict[str, int] = {}  # container restarts of each Running or Pending Pod that has any
 
     def update(self, keys: Iterable[str], view: View) -> None:

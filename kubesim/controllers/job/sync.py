@@ -36,6 +36,7 @@ from kubesim.controllers.job.pods import (
 )
 from kubesim.controllers.job.policies import match_failure_policy, success_message
 from kubesim.controllers.owned_pods import is_ready
+from kubesim.controllers.ownership import failure_callback
 from kubesim.kernel.time import SECOND, format_time, parse_time
 from kubesim.types import Object
 
@@ -333,7 +334,7 @@ class Sync(Accounting):
             self.pending_creations -= 1
             return [RecordEvent(self.job, "Normal", "SuccessfulCreate", f"Created pod: {outcome['metadata']['name']}")]
 
-        on_failure = self.failure_callback("FailedCreate", "Error creating")
+        on_failure = failure_callback(self.job, "FailedCreate", "Error creating")
         self.pod_actions.append(RequestBatch(requests, on_success=created, on_failure=on_failure))
 
     def indexes_past_backoff(self, indexes: Sequence[int]) -> list[int]:
@@ -385,15 +386,11 @@ class Sync(Accounting):
 
         def send_deletes(error: ApiError | None) -> Sequence[Action]:
             event = RecordEvent(self.job, "Normal", "SuccessfulDelete", "Deleted pod: ")
-            on_failure = self.failure_callback("FailedDelete", "Error deleting")
+            on_failure = failure_callback(self.job, "FailedDelete", "Error deleting")
             return [RequestBatch(list(deletes.values()), on_failure=on_failure, event=event, slow_start=False, on_response=on_deleted)]
 
         releases = [self.remove_finalizer_request(pod) for pod in pods if remove_finalizers and is_tracked(pod)]
         self.pod_actions.append(RequestBatch(releases, after=send_deletes, expected=NOT_FOUND, slow_start=False, on_response=on_released))
-
-    def failure_callback(self, reason: str, prefix: str) -> Callable[[ApiError], Sequence[Action]]:
-        """Return the callback that records the Event for a failed request."""
-        return lambda error: [RecordEvent(self.job, "Warning", reason, f"{prefix}: {error.message}")]
 
     def requeue_after(self, delay_ns: int) -> None:
         """Requeue the Job after a delay. The shortest delay wins."""

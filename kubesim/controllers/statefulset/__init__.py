@@ -22,7 +22,7 @@ from itertools import groupby
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import generation_of, is_terminating
 from kubesim.api.release import Release
-from kubesim.apiserver.requests import Request, create, delete, patch, update
+from kubesim.apiserver.requests import Request, create, delete, patch, update, update_status
 from kubesim.client.owners import adopt_request, release_request
 from kubesim.client.owners import claim as plan_ownership
 from kubesim.controllers.contract import (
@@ -373,7 +373,7 @@ class _Sync:
         status = {field: value for field, value in status.items() if value or field not in OMITTED_ZEROS}
         if status == self.stateful_set.get("status"):
             return []
-        return [update(RESOURCE, {**self.stateful_set, "status": status}, "status").trusted()]
+        return [update_status(RESOURCE, self.stateful_set, status).trusted()]
 
     def trim_history(self, status: Object) -> list[Action]:
         """Delete the oldest unused revisions beyond ``revisionHistoryLimit``. A negative limit keeps all."""

@@ -14,7 +14,7 @@ from kubesim.controllers.owned_pods import ready_since_ns
 from kubesim.controllers.statefulset.claims import claim_rules
 from kubesim.controllers.statefulset.pods import TERMINAL_PHASES, PodState, pod_state_of, split_pod_name
 from kubesim.kernel.time import SECOND
-from kubesim.types import Object
+from kubesim.types import Object, OrderedSet
 
 NEVER = 1 << 63
 
@@ -43,7 +43,7 @@ class PodIndex:
         self._set_name: str = stateful_set["metadata"]["name"]
         self._uid: str = stateful_set["metadata"]["uid"]
         self._selector = from_object(stateful_set["spec"]["selector"])
-        self.mismatched: dict[str, None] = {}  # keys of owned Pods that no longer match the (immutable) selector
+        self.mismatched: OrderedSet = {}  # keys of owned Pods that no longer match the (immutable) selector
         self.pods: dict[int, Object] = {}
         self.ordinals: list[int] = []  # of all Pods
         self.unhealthy: list[int] = []  # not running and ready, or terminating

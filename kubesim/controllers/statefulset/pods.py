@@ -3,7 +3,6 @@
 Upstream: pkg/controller/statefulset/stateful_set_utils.go.
 """
 
-from collections.abc import Mapping
 
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.meta import phase_of
@@ -11,7 +10,7 @@ from kubesim.controllers.owned_pods import is_ready, ready_since_ns
 from kubesim.controllers.ownership import pod_metadata
 from kubesim.controllers.revision_history import REVISION_HASH_LABEL
 from kubesim.kernel.time import SECOND
-from kubesim.types import Object
+from kubesim.types import Labels, Object
 
 POD_STATE_CACHE_SIZE = 16_384
 ORDINAL_DIGITS_MAX = 10
@@ -114,6 +113,6 @@ def available_in_ns(pod: Object, min_ready_seconds: int, now_ns: int) -> int | N
     return max(since_ns + min_ready_seconds * SECOND - now_ns + 1, 0) if since_ns else None
 
 
-def selector_labels(stateful_set: Object) -> Mapping[str, str]:
+def selector_labels(stateful_set: Object) -> Labels:
     """Return the ``matchLabels`` of the selector, which the set's PVCs get as labels."""
     return stateful_set["spec"]["selector"].get("matchLabels") or {}

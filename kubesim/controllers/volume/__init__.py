@@ -29,7 +29,7 @@ def class_of(obj: Object) -> str:
     return annotations_of(obj).get(BETA_CLASS) or obj["spec"].get("storageClassName") or ""
 
 
-def waits_for_consumer(claim: Object, storage_class: Object | None) -> bool:
+def waits_for_consumer(storage_class: Object | None) -> bool:
     """Whether a claim is bound only once a Pod that uses it has a node. This depends only on its ``storage_class``."""
     return storage_class is not None and storage_class.get("volumeBindingMode") == "WaitForFirstConsumer"
 
@@ -125,3 +125,10 @@ def claims_of_pod(pod: Object) -> tuple[str, ...]:
 def volume_of(claim: Object | None, view: View) -> Object | None:
     """Return the PersistentVolume that a claim names, or None if there is no such claim or volume."""
     return None if claim is None else view.get(VOLUMES, claim["spec"].get("volumeName") or "")
+
+
+def claim_reference(claim: Object) -> Object:
+    """Return the ``claimRef`` of a PersistentVolume that is bound to this claim."""
+    metadata = claim["metadata"]
+    reference = {"kind": "PersistentVolumeClaim", "namespace": metadata["namespace"], "name": metadata["name"], "uid": metadata["uid"]}
+    return {**reference, "apiVersion": "v1", "resourceVersion": metadata["resourceVersion"]}

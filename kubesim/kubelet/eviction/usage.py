@@ -6,6 +6,7 @@ Images, writable layers and emptyDir volumes share one file system.
 """
 
 from collections.abc import Iterator
+from dataclasses import dataclass
 
 from kubesim.api.curve import Curve, first_at_least
 from kubesim.kubelet.contract import Worker
@@ -14,20 +15,18 @@ MEMORY, DISK = "memory", "ephemeral-storage"
 PAGE_BYTES = 4096  # usage is rounded down to whole pages
 
 
+@dataclass(slots=True, eq=False)
 class TrackedContainer:
     """A running container with usage curves: ``curves`` by resource, and ``volumes`` by the name of an emptyDir.
 
     ``worker`` is the kubelet's worker for its Pod, and ``index`` is its position among the Pod's containers.
     """
 
-    __slots__ = ("curves", "index", "started_ns", "volumes", "worker")
-
-    def __init__(self, worker: Worker, index: int, started_ns: int, curves: dict[str, Curve], volumes: dict[str, Curve]) -> None:
-        self.worker = worker
-        self.index = index
-        self.started_ns = started_ns
-        self.curves = curves
-        self.volumes = volumes
+    worker: Worker
+    index: int
+    started_ns: int
+    curves: dict[str, Curve]
+    volumes: dict[str, Curve]
 
     def used(self, resource: str, time_ns: int) -> int:
         """Return the bytes of a resource that the container uses at a time, not counting its volumes."""

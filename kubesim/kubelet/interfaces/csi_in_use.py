@@ -13,7 +13,7 @@ from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import patch
 from kubesim.client.informer import InformerFactory, reads_fields
 from kubesim.kubelet.worker.status_writer import SYNC_PERIOD_NS
-from kubesim.types import Object
+from kubesim.types import Object, OrderedSet
 
 if TYPE_CHECKING:
     from kubesim.kubelet.node_agent import NodeAgent
@@ -27,8 +27,8 @@ class VolumesInUse:
     def __init__(self, factory: InformerFactory, agents: KubeletLookup) -> None:
         self._factory = factory
         self._agents = agents
-        self._pods_by_volume: dict[str, dict[str, dict[str, None]]] = {}  # node -> volume -> the uids of its Pods, as an ordered set
-        self._unreported: dict[str, None] = {}  # nodes with a change that they could not report yet
+        self._pods_by_volume: dict[str, dict[str, OrderedSet]] = {}  # node -> volume -> the uids of its Pods, as an ordered set
+        self._unreported: OrderedSet = {}  # nodes with a change that they could not report yet
         self._is_watching_nodes = False  # the Node informer's handler is added when a report first has to wait
 
     def add_user(self, node: str, volume: str, uid: str, is_reported: bool = False) -> None:

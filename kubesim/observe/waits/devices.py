@@ -143,7 +143,7 @@ def _matching(devices: list[Device], body: Object) -> list[Device]:
     def matches(device: Device) -> bool:
         try:
             # Without a ``cel_value``, one is built from the device. ``owner`` appears only in the error message, which is dropped.
-            return matches_selectors(device, cel_value=None, selectors=body.get("selectors") or (), owner="")
+            return matches_selectors(device, body.get("selectors") or (), owner="")
         except DeviceError:  # a selector may fail on a device that the scheduler never evaluated
             return False
 

@@ -70,8 +70,6 @@ class _Commit(NamedTuple):
 class _LastStep:
     """The Raft state of one member after its previous step, which is compared to find what the next step has changed."""
 
-    __slots__ = ("commit", "epoch", "log_position", "role", "term", "voters")
-
     def __init__(self, epoch: int, commit: int) -> None:
         self.epoch = epoch  # the count of the member's starts
         self.commit = commit

@@ -14,20 +14,17 @@ Upstream: pkg/scheduler/framework/interface.go.
 from collections.abc import Callable, Generator, Hashable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
+from typing import Any, ClassVar, NamedTuple
 
 import numpy as np
 
 from kubesim._core.scheduler.availability import AvailabilityCache
+from kubesim._core.scheduler.nominator import Nominator
 from kubesim._core.scheduler.placement import FitKernel
 from kubesim._core.scheduler.scan import Step
 from kubesim.api.release import DEFAULT_RELEASE, Release
 from kubesim.apiserver.requests import Request
-from kubesim.scheduler.state import Gangs, Ints, Objects, RowsOrAll, WaitingPods
-
-if TYPE_CHECKING:
-    from kubesim._core.scheduler.nominator import Nominator
-    from kubesim.scheduler.state import DomainCache, NodeTable, PodInfo
+from kubesim.scheduler.state import DomainCache, Gangs, Ints, NodeTable, Objects, PodInfo, RowsOrAll, WaitingPods
 
 SCORE_MAX = 100
 UNSCHEDULABLE = "Unschedulable"
@@ -171,10 +168,10 @@ CLASS_ADD, CLASS_UPDATE = ClusterEvent("storageclasses", "Add"), ClusterEvent("s
 CSI_NODE_ADD, CSI_NODE_UPDATE = ClusterEvent("csinodes", "Add"), ClusterEvent("csinodes", "Update")
 
 # (waiting Pod, object before, object after) -> whether the Pod may be schedulable now; before or after is None for add, delete
-Hint = Callable[["PodInfo", Any, Any], bool]
+Hint = Callable[[PodInfo, Any, Any], bool]
 
 
-def always(_pod: "PodInfo", _old: Any, _new: Any) -> bool:
+def always(_pod: PodInfo, _old: Any, _new: Any) -> bool:
     """A queueing hint that requeues the Pod on every occurrence of the event."""
     return True
 
@@ -183,7 +180,7 @@ def always(_pod: "PodInfo", _old: Any, _new: Any) -> bool:
 class Handle:
     """The scheduler's state, as plugins can read it."""
 
-    table: "NodeTable"  # the nodes and the Pods on them
+    table: NodeTable  # the nodes and the Pods on them
     objects: Objects = field(default_factory=Objects)  # other API objects, such as volumes and namespaces
     nominated: "Nominator | None" = None  # the Pods that preemption has nominated to nodes
     tries_all_nodes: bool = True  # preemption tries every node where it may help, not only upstream's 10 %
@@ -240,11 +237,11 @@ class Plugin:
     def __repr__(self) -> str:
         return f"<Plugin {self.name}: {', '.join(sorted(self.extends))}>"
 
-    def signature(self, pod: "PodInfo") -> Hashable:
+    def signature(self, pod: PodInfo) -> Hashable:
         """Return the parts of the Pod that the plugin reads. Pods with equal signatures share results; ``UNSIGNABLE`` prevents that."""
         return None
 
-    def state_for(self, state: Any, pod: "PodInfo") -> Any:
+    def state_for(self, state: Any, pod: PodInfo) -> Any:
         """Return the state with which to go on for a Pod, given that of an earlier Pod with the same signature."""
         return state
 
@@ -252,19 +249,19 @@ class Plugin:
         """Return a token that changes whenever a PreFilter or ``CLUSTER``-scoped result may change. None recomputes it for each Pod."""
         return None
 
-    def skip_version(self, pod: "PodInfo") -> Hashable:
+    def skip_version(self, pod: PodInfo) -> Hashable:
         """Return a token that changes whenever a ``CLUSTER``-scoped plugin that returned ``SKIP`` for this Pod may no longer do so."""
         return None
 
-    def pre_enqueue(self, pod: "PodInfo") -> str | None:
+    def pre_enqueue(self, pod: PodInfo) -> str | None:
         """Return a message to keep the Pod out of the queue, or None to admit it."""
         return None
 
-    def sort_key(self, pod: "PodInfo", timestamp_ns: int) -> Any:
+    def sort_key(self, pod: PodInfo, timestamp_ns: int) -> Any:
         """Return the Pod's sort key in the queue, smallest first. ``timestamp_ns`` is when it was queued."""
         raise NotImplementedError(f"{self.name}: sort_key")
 
-    def pre_filter(self, pod: "PodInfo") -> Prepared | Rejection | Skip:
+    def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
         """Compute the state for ``filter``, reject the Pod, or return ``SKIP`` to skip this plugin's filter."""
         return Prepared(None)
 
@@ -291,7 +288,7 @@ class Plugin:
         """Return the filter as a compiled check of a node's resource totals (``ROW`` scope only), or None."""
         return None
 
-    def group_filters(self, pod: "PodInfo", domains: "DomainCache") -> Sequence[Step] | None:
+    def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step] | None:
         """Return PreFilter and Filter as compiled steps, or None to use the numpy methods for this Pod.
 
         A ``Step`` is a filter or score in Cython, which the scheduler runs in its pass over the nodes. It is unrelated to ``Steps``.
@@ -305,7 +302,7 @@ class Plugin:
         """Return the rejection for a non-zero reason code."""
         raise NotImplementedError(f"{self.name}: rejection")
 
-    def pre_score(self, pod: "PodInfo", feasible_rows: Ints) -> Any:
+    def pre_score(self, pod: PodInfo, feasible_rows: Ints) -> Any:
         """Return the state for ``score``, or ``SKIP``. Only a ``CLUSTER``-scoped score may read ``feasible_rows``."""
         return None
 
@@ -320,7 +317,7 @@ class Plugin:
     def score_kernel(self, state: Any) -> None:
         """Not called; kept for plugins written against 0.1.0."""
 
-    def group_scores(self, pod: "PodInfo", domains: "DomainCache", weight: int) -> Sequence[Step] | None:
+    def group_scores(self, pod: PodInfo, domains: DomainCache, weight: int) -> Sequence[Step] | None:
         """Return the normalized and weighted score as compiled steps. The rules of ``group_filters`` apply."""
         return None
 
@@ -328,37 +325,37 @@ class Plugin:
         """Scale the raw scores of the feasible rows to 0 to 100. Called only with ``Normalization.CUSTOM``."""
         raise NotImplementedError(f"{self.name}: normalize")
 
-    def post_filter(self, pod: "PodInfo", diagnosis: Any, state: Any) -> "PostFilterResult":
+    def post_filter(self, pod: PodInfo, diagnosis: Any, state: Any) -> "PostFilterResult":
         """Handle a Pod that fits on no node, for example by nominating it to one.
 
         ``diagnosis`` says which filter rejected each node. ``state`` is the ``SignatureState``, which caches the Pod's plugin results.
         """
         raise NotImplementedError(f"{self.name}: post_filter")
 
-    def concerns(self, pod: "PodInfo") -> bool:
+    def concerns(self, pod: PodInfo) -> bool:
         """Return whether Reserve, Permit and PreBind apply to this Pod. A Pod that concerns no plugin is bound directly."""
         return True
 
-    def reserve(self, pod: "PodInfo", row: int) -> Rejection | None:
+    def reserve(self, pod: PodInfo, row: int) -> Rejection | None:
         """Reserve plugin state for the Pod on the chosen node. A rejection undoes the placement."""
         return None
 
-    def unreserve(self, pod: "PodInfo", row: int) -> None:
+    def unreserve(self, pod: PodInfo, row: int) -> None:
         """Undo ``reserve``. May be called for a Pod that was never reserved."""
 
-    def permit(self, pod: "PodInfo", row: int) -> Rejection | Wait | None:
+    def permit(self, pod: PodInfo, row: int) -> Rejection | Wait | None:
         """Return None to allow the binding, a rejection to deny it, or ``Wait(timeout_ns)`` to delay it."""
         return None
 
-    def pre_bind(self, pod: "PodInfo", row: int) -> Steps | None:
+    def pre_bind(self, pod: PodInfo, row: int) -> Steps | None:
         """Return a generator of the requests to send and the ``Until`` conditions to await before binding, or None."""
         return None
 
-    def bind(self, pod: "PodInfo", row: int) -> Request | None:
+    def bind(self, pod: PodInfo, row: int) -> Request | None:
         """Return the request that binds the Pod, or None to leave the binding to the next plugin."""
         return None
 
-    def post_bind(self, pod: "PodInfo", row: int) -> None:
+    def post_bind(self, pod: PodInfo, row: int) -> None:
         """Called after the Pod is bound."""
 
     def events(self) -> Mapping[ClusterEvent, Hint]:

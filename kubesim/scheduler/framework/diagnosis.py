@@ -7,16 +7,13 @@ Upstream: pkg/scheduler/framework/types.go (Diagnosis, FitError).
 """
 
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import numpy as np
 
 from kubesim._core.scheduler.verdicts import record_rejections
 from kubesim.scheduler.framework.contract import ERROR, UNRESOLVABLE, CycleError, Plugin, Rejection
-from kubesim.scheduler.state import Ints
-
-if TYPE_CHECKING:
-    from kubesim.scheduler.state import NodeTable
+from kubesim.scheduler.state import Ints, NodeTable
 
 # Values of ``Diagnosis.filter_N`` other than a filter's index.
 FITS = -1  # the node passed all filters
@@ -59,7 +56,7 @@ class Diagnosis:
 
     def __init__(
         self,
-        table: "NodeTable",
+        table: NodeTable,
         filters: list[tuple[Plugin, Any]],
         node_names: frozenset[str] | None,
         restricting_plugins: tuple[str, ...],

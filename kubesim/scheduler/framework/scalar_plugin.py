@@ -31,7 +31,7 @@ from kubesim.scheduler.framework.contract import (
 )
 from kubesim.scheduler.framework.pod_reads import Reads, View
 from kubesim.scheduler.state import Ints, NodeTable, PodInfo, RowsOrAll
-from kubesim.types import Object
+from kubesim.types import Labels, Object
 
 EXTENSION_POINTS_OF = {  # a method name -> the extension points that a subclass enables by defining it
     "pre_enqueue": ("preEnqueue",),
@@ -73,7 +73,7 @@ class NodeView:
         return self._table.names[self._row] or ""
 
     @property
-    def labels(self) -> Mapping[str, str]:
+    def labels(self) -> Labels:
         """The node's labels."""
         return self._table.labels[self._row]
 

@@ -8,12 +8,12 @@ A row is a node's index in the scheduler's node table.
 Upstream: pkg/scheduler/schedule_one.go (findNodesThatPassFilters, numFeasibleNodesToFind), backend/cache/node_tree.go.
 """
 
-from collections.abc import Mapping
 
 import numpy as np
 
 from kubesim._core.scheduler.steps import Sample
 from kubesim.scheduler.state import Ints, NodeTable
+from kubesim.types import Labels, OrderedSet
 
 ALL = 100  # the percentage that disables sampling
 FEASIBLE_NODES_MIN = 100  # a search looks for at least this many feasible nodes, so smaller clusters are not sampled
@@ -40,11 +40,11 @@ class NodeOrder:
     """The search order: round-robin over the zones. Zones, and the nodes within a zone, are in order of arrival."""
 
     def __init__(self) -> None:
-        self._zones: dict[tuple[str, str], dict[str, None]] = {}
+        self._zones: dict[tuple[str, str], OrderedSet] = {}
         self._zone_of: dict[str, tuple[str, str]] = {}
         self._names: list[str] | None = None
 
-    def set(self, name: str, labels: Mapping[str, str]) -> None:
+    def set(self, name: str, labels: Labels) -> None:
         """Add a node, or update its labels. A node that changes its zone goes to the end of the new one."""
         zone = _zone(labels)
         if self._zone_of.get(name) == zone:
@@ -70,7 +70,7 @@ class NodeOrder:
         other._zone_of = dict(self._zone_of)
         return other
 
-    def is_reordered_by(self, name: str, labels: Mapping[str, str] | None) -> bool:
+    def is_reordered_by(self, name: str, labels: Labels | None) -> bool:
         """Return whether giving a known node these labels, or removing it (None), moves other nodes in the order."""
         return name in self._zone_of and (labels is None or self._zone_of[name] != _zone(labels))
 
@@ -83,11 +83,11 @@ class NodeOrder:
         return self._names
 
 
-def _zone(labels: Mapping[str, str]) -> tuple[str, str]:
+def _zone(labels: Labels) -> tuple[str, str]:
     return _first_label(labels, REGION_LABELS), _first_label(labels, ZONE_LABELS)
 
 
-def _first_label(labels: Mapping[str, str], keys: tuple[str, ...]) -> str:
+def _first_label(labels: Labels, keys: tuple[str, ...]) -> str:
     return next((labels[key] for key in keys if key in labels), "")
 
 
@@ -109,7 +109,7 @@ class Sampler:
     def next_start(self, start: int) -> None:
         self._sample_filter.start = start
 
-    def save_node(self, name: str, labels: Mapping[str, str] | None) -> None:
+    def save_node(self, name: str, labels: Labels | None) -> None:
         """Call this before a node gets these labels or is removed (None). It records in the table's undo log how to restore the order."""
         log = self._table.undo_log
         if self.order.is_reordered_by(name, labels):

@@ -23,7 +23,7 @@ import numpy as np
 
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import finalizers_of, is_terminating, owner_references_of, with_metadata, without_field
-from kubesim.apiserver.requests import create, patch, update
+from kubesim.apiserver.requests import create, patch, update, update_status
 from kubesim.scheduler.framework.contract import (
     ERROR,
     NODE_ADD,
@@ -323,7 +323,7 @@ class DynamicResources(Plugin):
             has_no_other_consumer = not reserved or (len(reserved) == 1 and _is_reserved(claim, pod))
             if _allocation(claim) and self._is_unavailable_on_some_node(claim) and has_no_other_consumer:
                 status = {name: value for name, value in claim["status"].items() if name not in ("allocation", "reservedFor")}
-                request = update("resourceclaims.resource.k8s.io", {**claim, "status": status}, "status")
+                request = update_status("resourceclaims.resource.k8s.io", claim, status)
                 return PostFilterResult("deallocation of ResourceClaim completed", requests=(request,))
         return PostFilterResult("still not schedulable")
 
@@ -403,7 +403,7 @@ class DynamicResources(Plugin):
                 status["allocation"] = allocation
             consumer = {"resource": "pods", "name": pod.obj["metadata"]["name"], "uid": pod.uid}
             status["reservedFor"] = [*(status.get("reservedFor") or ()), consumer]
-            outcome = yield update("resourceclaims.resource.k8s.io", {**current, "status": status}, "status")
+            outcome = yield update_status("resourceclaims.resource.k8s.io", current, status)
             if isinstance(outcome, ApiError):
                 what = "allocation and reservation" if allocation is not None else "reservation"
                 return Rejection(ERROR, (f"add {what} to claim {key}: {outcome.message}",))

@@ -58,7 +58,7 @@ from kubesim.scheduler.state import (
     affinity_terms_of,
     as_incoming_term,
 )
-from kubesim.types import ReadOnlyObject
+from kubesim.types import Labels, ReadOnlyObject
 
 AFFINITY_UNMET, ANTI_AFFINITY_VIOLATED, EXISTING_ANTI_AFFINITY_VIOLATED = 1, 2, 3  # the filter's reason codes
 REJECTIONS = {
@@ -232,7 +232,7 @@ class InterPodAffinity(Plugin):
 
     def filter(self, state: FilterState, rows: RowsOrAll) -> Ints:
         """Return a reason code for each row, or 0 if it passes. Where several checks fail, the last one below gives the reason."""
-        codes = np.zeros(len(self.table.index(rows)), np.int64)
+        codes = self.table.zeros(rows)
         for existing in state.existing_anti_affinity:
             codes[self._domain_has_match(existing.term.topology_key, existing, rows)] = EXISTING_ANTI_AFFINITY_VIOLATED
         for term, counter in state.anti:
@@ -283,7 +283,7 @@ class InterPodAffinity(Plugin):
             return EXISTING_ANTI_AFFINITY_VIOLATED
         return 0
 
-    def _satisfies_affinity_row(self, state: FilterState, labels: Mapping[str, str]) -> bool:
+    def _satisfies_affinity_row(self, state: FilterState, labels: Labels) -> bool:
         if any(term.topology_key not in labels for term in state.affinity):
             return False
         if all(self._reference_match_count(state.affinity, t.topology_key, labels[t.topology_key]) for t in state.affinity):
@@ -304,7 +304,7 @@ class InterPodAffinity(Plugin):
             for pod in self.table.pods[row].values()
         )
 
-    def _reference_existing_terms(self, pod: PodInfo, labels: Mapping[str, str]) -> list[AffinityTerm]:
+    def _reference_existing_terms(self, pod: PodInfo, labels: Labels) -> list[AffinityTerm]:
         """Return the terms of existing Pods that select this Pod on a node with these labels, once per existing Pod."""
         namespace_labels = self.objects.namespace_labels(pod.namespace)
         return [
@@ -344,7 +344,7 @@ class InterPodAffinity(Plugin):
         return score_terms
 
     def score(self, state: ScoreState, rows: RowsOrAll) -> Ints:
-        scores = np.zeros(len(self.table.index(rows)), np.int64)
+        scores = self.table.zeros(rows)
         for key, weight, counts in state.score_terms:
             scores += weight * self._domain_counts(key, counts)[self._domain_ids(key, rows)]
         return scores

@@ -93,7 +93,7 @@ class NodeAffinity(Plugin):
         return (*self._added_preferred, *pod.facts.node_rules.preferred) or SKIP
 
     def score(self, state: Preferred, rows: RowsOrAll) -> Ints:
-        scores = np.zeros(len(self.table.index(rows)), np.int64)
+        scores = self.table.zeros(rows)
         for weight, term in state:
             scores += weight * term_matches_rows(term, self.table, rows)
         return scores

@@ -49,7 +49,7 @@ class NodePorts(Plugin):
         return Prepared(pod.facts.host_ports) if pod.facts.host_ports else SKIP
 
     def filter(self, state: Ports, rows: RowsOrAll) -> Ints:
-        conflict_counts = np.zeros(len(self.table.index(rows)), np.int64)
+        conflict_counts = self.table.zeros(rows)
         for sparse_counts in self.table.ports.conflicts(state):  # for each conflicting port: how many Pods use it on each node
             conflict_counts += self.table.take(sparse_counts.dense(self.table.row_count), rows)
         return np.minimum(conflict_counts, 1)

@@ -43,6 +43,7 @@ from kubesim.scheduler.plugins.volumes.claims import (
     uses_claim,
 )
 from kubesim.scheduler.state import NO_OBJECTS, Bools, DomainCache, Ints, PodInfo, RowsOrAll
+from kubesim.types import ReadOnlyObject
 
 ATTACHMENT_DELETE = ClusterEvent("volumeattachments", "Delete")
 NO_LIMIT = 2**62
@@ -162,23 +163,23 @@ class NodeVolumeLimits(StoragePlugin):
         }
 
 
-def _node_of(attachment: Mapping[str, Any]) -> Hashable:
+def _node_of(attachment: ReadOnlyObject) -> Hashable:
     return attachment["spec"].get("nodeName")
 
 
-def limits_of(csi_node: Mapping[str, Any] | None) -> dict[str, int]:
+def limits_of(csi_node: ReadOnlyObject | None) -> dict[str, int]:
     """Driver -> how many of its volumes a node may have; drivers without a limit are left out."""
     drivers = ((csi_node or {}).get("spec") or {}).get("drivers") or ()
     counts = ((driver["name"], (driver.get("allocatable") or {}).get("count")) for driver in drivers)
     return {name: count for name, count in counts if count is not None}
 
 
-def _has_higher_limit(pod: PodInfo, old: Mapping[str, Any], new: Mapping[str, Any]) -> bool:
+def _has_higher_limit(pod: PodInfo, old: ReadOnlyObject, new: ReadOnlyObject) -> bool:
     before = limits_of(old)
     return any(count > before.get(driver, 0) for driver, count in limits_of(new).items())
 
 
-def _has_attachable_volume(spec: Mapping[str, Any]) -> bool:
+def _has_attachable_volume(spec: ReadOnlyObject) -> bool:
     """Whether any volume of a Pod is one that a driver attaches."""
     volumes = spec.get("volumes") or ()
     return any(
@@ -186,7 +187,7 @@ def _has_attachable_volume(spec: Mapping[str, Any]) -> bool:
     )
 
 
-def _hint_for_attachment_delete(pod: PodInfo, old: Mapping[str, Any], new: None) -> bool:
+def _hint_for_attachment_delete(pod: PodInfo, old: ReadOnlyObject, new: None) -> bool:
     """Queueing hint: the deleted VolumeAttachment may be of a driver that the Pod needs. A claim's driver is not looked up."""
     drivers = [found[0] for volume in pod.facts.spec.get("volumes") or () if (found := migrated_driver_and_handle(volume)) is not None]
     return bool(pod.facts.claims) or (old.get("spec") or {}).get("attacher") in drivers

@@ -222,7 +222,7 @@ class PodTopologySpread(Plugin):
 
     def filter(self, state: HardState, rows: RowsOrAll) -> Ints:
         """Return a reason code for each row, or 0 if it passes."""
-        codes = np.zeros(len(self.table.index(rows)), np.int64)
+        codes = self.table.zeros(rows)
         for domains in state.domains:
             constraint = domains.constraint
             domain_ids = self._domain_ids(constraint.key, rows)

@@ -68,7 +68,7 @@ from kubesim.scheduler.plugins.volumes.claims import (
 from kubesim.scheduler.plugins.volumes.scores import volume_scores
 from kubesim.scheduler.plugins.volumes.writes import VolumeWrites
 from kubesim.scheduler.state import Bools, DomainCache, Ints, PodInfo, RowsOrAll, requirements_match_rows
-from kubesim.types import Object
+from kubesim.types import Labels, Object, OrderedSet
 
 AFFINITY_CONFLICT, NO_VOLUME, NO_SPACE, VOLUME_MISSING = 1, 2, 4, 8  # the bits of the filter's reason code
 MESSAGES = {
@@ -159,14 +159,14 @@ class VolumeBinding(StoragePlugin):
 
     def _in_reach(self, reach: Reach, rows: RowsOrAll) -> Bools:
         """Return whether each row is in a reach: bool (K,)."""
-        reached_K = np.zeros(len(self.table.index(rows)), bool)
+        reached_K = self.table.zeros(rows, bool)
         for term in reach:
             reached_K |= requirements_match_rows(term, self.table, rows)
         return reached_K
 
     def _bound_codes(self, state: Claims, rows: RowsOrAll) -> Ints:
         """Return each row's reason code for the bound claims, as ``_bound_code`` does for one row. The first failing claim decides."""
-        codes_K = np.zeros(len(self.table.index(rows)), np.int64)
+        codes_K = self.table.zeros(rows)
         for claim in reversed(state.bound):
             volume = self.objects.get("persistentvolumes", claim["spec"]["volumeName"])
             if volume is None:
@@ -219,7 +219,7 @@ class VolumeBinding(StoragePlugin):
         if any(selected and selected != name for _, selected in claims_with_node):
             return Bindings((), (), NO_VOLUME)
         provisioned = [claim for claim, selected in claims_with_node if selected]
-        matched_volumes: dict[str, None] = {}
+        matched_volumes: OrderedSet = {}
         for claim, selected in claims_with_node:
             if selected:
                 continue
@@ -232,7 +232,7 @@ class VolumeBinding(StoragePlugin):
                 matched.append((claim, volume))
         return Bindings(tuple(matched), tuple(provisioned), self._provision_code(provisioned, labels))
 
-    def _provision_code(self, claims: Sequence[Object], labels: Mapping[str, str]) -> int:
+    def _provision_code(self, claims: Sequence[Object], labels: Labels) -> int:
         for claim in claims:
             if not reaches(provisioning_reach(class_of(self.objects, claim)), labels):
                 return NO_VOLUME

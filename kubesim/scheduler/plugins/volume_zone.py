@@ -90,7 +90,7 @@ class VolumeZone(StoragePlugin):
         def matching_rows(key: str, operator: str, values: Iterable[str] = ()) -> Any:
             return requirements_match_rows((Requirement(key, operator, tuple(sorted(values))),), self.table, rows)
 
-        mismatch_K = np.zeros(len(self.table.index(rows)), bool)
+        mismatch_K = self.table.zeros(rows, bool)
         for key, values in state:
             stable_key = STABLE_KEY_OF.get(key, key)  # a node without the beta label is checked by its stable equivalent
             has_key_K = matching_rows(key, "Exists")

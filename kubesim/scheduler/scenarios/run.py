@@ -198,7 +198,7 @@ class ScenarioRun:
         record: Object = {"pod": info.key, "result": decision.result}
         self._describe_filters(record, info)
         if decision.result == SCHEDULED:
-            self._describe_scores(record, info, decision)
+            self._describe_scores(record, decision)
             self._bind(record, info, decision.node_name)
         else:
             self._describe_failure(record, decision)
@@ -239,7 +239,7 @@ class ScenarioRun:
         if rejected:
             record["rejected"] = rejected
 
-    def _describe_scores(self, record: Object, info: PodInfo, decision: ScheduleResult) -> None:
+    def _describe_scores(self, record: Object, decision: ScheduleResult) -> None:
         state, table = self._state, self.engine.table
         feasible = [table.names[row] for row in state.diagnosis().feasible_rows()]
         record["feasible"] = feasible

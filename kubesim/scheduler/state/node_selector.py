@@ -13,6 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from kubesim.scheduler.state.arrays import Bools, Ints, RowsOrAll, Scalar
+from kubesim.types import Labels
 
 NAME_FIELD = "metadata.name"
 INT64_MAX = 2**63 - 1
@@ -94,17 +95,17 @@ def compile_terms(selector: Mapping[str, Any] | None) -> tuple[Term, ...] | None
     return None if selector is None else tuple(compile_term(term) for term in selector.get("nodeSelectorTerms") or ())
 
 
-def compile_labels(labels: Mapping[str, str] | None) -> Term:
+def compile_labels(labels: Labels | None) -> Term:
     """Parse a ``nodeSelector`` into a term that requires each label with its value."""
     return tuple(Requirement(key, "In", (value,)) for key, value in sorted(labels.items())) if labels else ()
 
 
-def term_matches(term: Term, labels: Mapping[str, str], name: str) -> bool:
+def term_matches(term: Term, labels: Labels, name: str) -> bool:
     """Whether a term matches one node."""
     return bool(term) and requirements_match(term, labels, name)
 
 
-def requirements_match(requirements: Term, labels: Mapping[str, str], name: str) -> bool:
+def requirements_match(requirements: Term, labels: Labels, name: str) -> bool:
     """Return whether all requirements match one node; an empty list matches."""
     for requirement in requirements:
         if requirement.is_field:

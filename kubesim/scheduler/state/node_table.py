@@ -14,6 +14,7 @@ Upstream: pkg/scheduler/framework/types.go (NodeInfo), backend/cache/cache.go.
 import heapq
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -37,14 +38,14 @@ from kubesim.scheduler.state.pod_facts import PodFacts, PodInfo
 from kubesim.scheduler.state.pod_index import PodIndex
 from kubesim.scheduler.state.requests import CPU, EPHEMERAL_STORAGE, MEMORY, PODS
 from kubesim.scheduler.state.table_check import check_rows
-from kubesim.types import Object
+from kubesim.types import Labels, Object
 
 Taint = tuple[str, str, str]  # (key, value, effect)
 INITIAL_CAPACITY = 64
 SIZES_MAX = 256  # how many parsed node sizes are kept
 GROWTH_DIVISOR = 8  # a full table grows by only 1/8, because every cached mask and score array is as long as the table
 INITIAL_COLUMNS = 8
-NO_LABELS: Mapping[str, str] = {}
+NO_LABELS: Labels = {}
 FIXED_COLUMNS = (CPU, MEMORY, EPHEMERAL_STORAGE)
 _NO_TAINTS: tuple[Taint, ...] = ()
 
@@ -143,6 +144,10 @@ class NodeTable:
         if len(self._index) != self.row_count:
             self._index = np.arange(self.row_count, dtype=np.int64)
         return self._index
+
+    def zeros(self, rows: RowsOrAll, dtype: type = np.int64) -> NDArray[Any]:
+        """Return a new array with a zero for each of ``rows``."""
+        return np.zeros(len(self.index(rows)), dtype)
 
     def gpu_free(self, rows: RowsOrAll = None) -> Ints:
         """Return the free thousandths of each GPU of these K rows: (K, G), with 0 where a node has fewer than G GPUs."""

@@ -17,13 +17,13 @@ from kubesim.scheduler.state.affinity_terms import NO_TERMS, affinity_terms_of, 
 from kubesim.scheduler.state.node_rules import NO_RULES, NodeRules, rules_of
 from kubesim.scheduler.state.pod_index import AffinityTerm
 from kubesim.scheduler.state.requests import PodRequests, is_sidecar, requests_of
-from kubesim.types import Object
+from kubesim.types import Labels, Object
 
 PortKey = tuple[str, str, int]  # (ip, protocol, port)
 
 DEFAULT_SCHEDULER_NAME = "default-scheduler"
 ANY_ADDRESS = "0.0.0.0"
-NO_LABELS: Mapping[str, str] = {}
+NO_LABELS: Labels = {}
 SPEC_CACHE_ENTRIES_MAX = 16384  # the most entries in a cache of parsed specs
 NODE_LOCAL_VOLUME_TYPES = frozenset(("configMap", "downwardAPI", "emptyDir", "hostPath", "projected", "secret"))
 # The bits of ``PodFacts.features``, which say what a Pod uses. The scheduler skips a built-in plugin for Pods without that plugin's bit.

@@ -10,14 +10,13 @@ Counts are stored sparsely (``_core/scheduler/counts``), and their ``size`` is 0
 computes in each PreFilter.
 """
 
-from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any, NamedTuple
 
 from kubesim._core.scheduler.pod_counts import PodCounts
 from kubesim.api.selectors import Requirement, selector_of
+from kubesim.types import Labels
 
-Labels = Mapping[str, str]
 Requirements = tuple[Requirement, ...] | None  # None matches nothing
 SWEEP_MIN = 2048  # ``sweep`` does nothing while there are fewer counters and term counts than this
 Pair = tuple[str, str]  # a label and its value

@@ -4,18 +4,19 @@ Upstream: plugins/podtopologyspread/common.go, plugins/helper/spread.go (Default
 """
 
 from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from kubesim.api import selectors
 from kubesim.api.selectors import EQUALS, IN, Requirement, selector_of
 from kubesim.scheduler.state.objects import Objects
 from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.scheduler.state.pod_index import PodQuery, PodSelector, Requirements, namespace_set
+from kubesim.types import ReadOnlyObject
 
 HARD, SOFT = "DoNotSchedule", "ScheduleAnyway"
 HONOR = "Honor"
 OWNERS = {"ReplicationController": "replicationcontrollers", "ReplicaSet": "replicasets", "StatefulSet": "statefulsets"}
-SYSTEM_DEFAULTS: tuple[Mapping[str, Any], ...] = (
+SYSTEM_DEFAULTS: tuple[ReadOnlyObject, ...] = (
     {"topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": SOFT, "maxSkew": 3},
     {"topologyKey": "topology.kubernetes.io/zone", "whenUnsatisfiable": SOFT, "maxSkew": 5},
 )
@@ -39,7 +40,7 @@ class Constraint(NamedTuple):
         return PodQuery((PodSelector(namespace_set(namespace), self.requirements),), counts_terminating=False)
 
 
-def compile_constraints(constraints: Sequence[Mapping[str, Any]], action: str, labels: Mapping[str, str]) -> tuple[Constraint, ...]:
+def compile_constraints(constraints: Sequence[ReadOnlyObject], action: str, labels: Mapping[str, str]) -> tuple[Constraint, ...]:
     """Parse the constraints whose ``whenUnsatisfiable`` is ``action``."""
     found = []
     for constraint in constraints:
@@ -49,7 +50,7 @@ def compile_constraints(constraints: Sequence[Mapping[str, Any]], action: str, l
     return tuple(found)
 
 
-def constraint_requirements(constraint: Mapping[str, Any], labels: Mapping[str, str]) -> Requirements:
+def constraint_requirements(constraint: ReadOnlyObject, labels: Mapping[str, str]) -> Requirements:
     """Return a constraint's selector with ``matchLabelKeys`` merged in. That changes nothing if the apiserver has already merged it."""
     requirements = selectors.from_object(constraint.get("labelSelector")).requirements
     keys = constraint.get("matchLabelKeys") or ()
@@ -59,7 +60,7 @@ def constraint_requirements(constraint: Mapping[str, Any], labels: Mapping[str, 
     return requirements
 
 
-def _compile(constraint: Mapping[str, Any], requirements: Requirements, is_self_matched: bool) -> Constraint:
+def _compile(constraint: ReadOnlyObject, requirements: Requirements, is_self_matched: bool) -> Constraint:
     return Constraint(
         key=constraint["topologyKey"],
         max_skew=constraint["maxSkew"],
@@ -71,7 +72,7 @@ def _compile(constraint: Mapping[str, Any], requirements: Requirements, is_self_
     )
 
 
-def default_constraints(constraints: Sequence[Mapping[str, Any]], action: str, pod: PodInfo, objects: Objects) -> tuple[Constraint, ...]:
+def default_constraints(constraints: Sequence[ReadOnlyObject], action: str, pod: PodInfo, objects: Objects) -> tuple[Constraint, ...]:
     """Return the default constraints whose ``whenUnsatisfiable`` is ``action``; none if no Service or owner selects the Pod."""
     wanted = [constraint for constraint in constraints if constraint["whenUnsatisfiable"] == action]
     requirements = default_selector(pod, objects) if wanted else ()

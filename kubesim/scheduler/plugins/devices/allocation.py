@@ -27,7 +27,7 @@ from kubesim.scheduler.plugins.devices.slices import (
     is_tolerated,
     matches_selectors,
 )
-from kubesim.types import Object
+from kubesim.types import Object, ReadOnlyObject
 
 RESULTS_MAX = 32  # devices per claim
 TRIES_MAX = 100_000  # the most devices that are tried on one node; this replaces upstream's filterTimeout
@@ -40,7 +40,7 @@ class DeviceRequest:
 
     name: str  # "request", or "request/sub-request"
     parent_name: str  # the name of the top-level request
-    body: Mapping[str, Any]  # the request's ``exactly``, or the entry of ``firstAvailable``
+    body: ReadOnlyObject  # the request's ``exactly``, or the entry of ``firstAvailable``
     device_class: Object
     count: int
     matching_devices: list[Device] = field(default_factory=list)
@@ -78,13 +78,13 @@ class Constraint:
     ``body`` is entry number ``index`` of the constraints of the claim ``owner`` (namespace/name).
     """
 
-    def __init__(self, body: Mapping[str, Any], owner: str, index: int) -> None:
+    def __init__(self, body: ReadOnlyObject, owner: str, index: int) -> None:
         self.requests = body.get("requests") or ()
         self.is_match = bool(body.get("matchAttribute"))
         self.name: str = body.get("matchAttribute") or body.get("distinctAttribute") or ""
         if not self.name:
             raise DeviceError(f"claim {owner}, constraint #{index}: empty constraint (unsupported constraint type?)")
-        self.values: list[Mapping[str, Any]] = []  # the attribute's value on each device that has been added
+        self.values: list[ReadOnlyObject] = []  # the attribute's value on each device that has been added
 
     def applies_to(self, device_request: DeviceRequest) -> bool:
         """Whether the constraint is about the request."""
@@ -162,7 +162,7 @@ class Allocator:
             raise DeviceError(f"claim {_claim_key(claim)}: {text}")
         return found
 
-    def _parse_request(self, claim_index: int, claim: Object, name: str, parent_name: str, body: Mapping[str, Any]) -> DeviceRequest:
+    def _parse_request(self, claim_index: int, claim: Object, name: str, parent_name: str, body: ReadOnlyObject) -> DeviceRequest:
         where = f"claim {_claim_key(claim)}, request {name.rpartition('/')[2]}"
         class_name = body.get("deviceClassName")
         if not class_name:
@@ -185,12 +185,12 @@ class Allocator:
         return device_request
 
     def _is_selectable(self, claim_index: int, device_request: DeviceRequest, device: Device) -> bool:
-        """Whether a device matches the CEL selectors of the request and its class. ``cel_value=None`` builds their input on demand."""
+        """Whether a device matches the CEL selectors of the request and its class."""
         spec, name = device_request.device_class.get("spec") or {}, device_request.device_class["metadata"]["name"]
-        if not matches_selectors(device, cel_value=None, selectors=spec.get("selectors") or (), owner=f"class {name}"):
+        if not matches_selectors(device, spec.get("selectors") or (), owner=f"class {name}"):
             return False
         selectors = device_request.body.get("selectors") or ()
-        return matches_selectors(device, cel_value=None, selectors=selectors, owner=f"claim {_claim_key(self._claims[claim_index])}")
+        return matches_selectors(device, selectors, owner=f"claim {_claim_key(self._claims[claim_index])}")
 
     def _has_capacity(self, device_request: DeviceRequest, device: Device) -> bool:
         share = consumed(device, device_request.body)
@@ -395,7 +395,7 @@ def devices_in_use(claims: Iterable[Object]) -> DevicesInUse:
     return DevicesInUse(found, shares_in_use(known))
 
 
-def _device_spec(claim: Object) -> Mapping[str, Any]:
+def _device_spec(claim: Object) -> ReadOnlyObject:
     return (claim.get("spec") or {}).get("devices") or {}
 
 

@@ -4,16 +4,16 @@ Upstream: k8s.io/dynamic-resource-allocation/{structured/internal/*/pools_*.go,c
 """
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from typing import Any, NamedTuple
 
 from kubesim.api import cel
 from kubesim.api.cel.values import Quantity
 from kubesim.scheduler.state import compile_terms, term_matches
-from kubesim.types import Object, ReadOnlyObject
+from kubesim.types import Labels, Object, ReadOnlyObject
 
-NO_LABELS: Mapping[str, str] = {}
+NO_LABELS: Labels = {}
 
 
 class DeviceError(ValueError):
@@ -30,10 +30,10 @@ class Device(NamedTuple):
     driver: str
     pool: str
     name: str
-    obj: Mapping[str, Any]
-    slice_: Mapping[str, Any]
+    obj: ReadOnlyObject
+    slice_: ReadOnlyObject
     matches: dict[str, Any] | None = None
-    rule_taints: tuple[Mapping[str, Any], ...] = ()  # from DeviceTaintRules
+    rule_taints: tuple[ReadOnlyObject, ...] = ()  # from DeviceTaintRules
 
     @property
     def id(self) -> str:
@@ -46,12 +46,12 @@ class Pool(NamedTuple):
 
     id: str
     devices: tuple[Device, ...]
-    slices: tuple[Mapping[str, Any], ...]
+    slices: tuple[ReadOnlyObject, ...]
     is_complete: bool  # all ``resourceSliceCount`` slices exist
     is_valid: bool  # its slices do not conflict
 
 
-def node_matches(selection: Mapping[str, Any], labels: Mapping[str, str], name: str) -> bool:
+def node_matches(selection: ReadOnlyObject, labels: Labels, name: str) -> bool:
     """Whether ``nodeName``, ``allNodes`` or ``nodeSelector`` of a slice or a device admit a node."""
     if selection.get("nodeName"):
         return bool(selection["nodeName"] == name)
@@ -61,12 +61,12 @@ def node_matches(selection: Mapping[str, Any], labels: Mapping[str, str], name: 
     return terms is not None and any(term_matches(term, labels, name) for term in terms)
 
 
-def pools_of(slices: Iterable[Object], labels: Mapping[str, str], node_name: str, rules: Sequence[Object] = ()) -> list[Pool]:
+def pools_of(slices: Iterable[Object], labels: Labels, node_name: str, rules: Sequence[Object] = ()) -> list[Pool]:
     """Return the pools that have devices for the node with these labels and this name. Slices of outdated generations are ignored.
 
     The pools are sorted by driver and name, except that pools with binding conditions come last. ``rules`` are the DeviceTaintRules.
     """
-    by_pool: dict[tuple[str, str], list[Mapping[str, Any]]] = {}
+    by_pool: dict[tuple[str, str], list[ReadOnlyObject]] = {}
     for obj in sorted(slices, key=lambda each: each["metadata"]["name"]):
         spec = obj["spec"]
         by_pool.setdefault((spec["driver"], spec["pool"]["name"]), []).append(spec)
@@ -82,13 +82,13 @@ def pools_of(slices: Iterable[Object], labels: Mapping[str, str], node_name: str
     return sorted(pools, key=lambda pool: any(device.obj.get("bindingConditions") for device in pool.devices))
 
 
-def current_slices(specs: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
+def current_slices(specs: Sequence[ReadOnlyObject]) -> list[ReadOnlyObject]:
     """The slices of a pool's newest generation."""
     generation = max(spec["pool"].get("generation") or 0 for spec in specs)
     return [spec for spec in specs if (spec["pool"].get("generation") or 0) == generation]
 
 
-def pool_conflict(specs: Sequence[Mapping[str, Any]]) -> str:
+def pool_conflict(specs: Sequence[ReadOnlyObject]) -> str:
     """Return why the slices of a pool conflict, or ""."""
     sets = [each for spec in specs for each in spec.get("sharedCounters") or ()]
     devices = [each for spec in specs for each in spec.get("devices") or ()]
@@ -105,11 +105,11 @@ def pool_conflict(specs: Sequence[Mapping[str, Any]]) -> str:
     return ""
 
 
-def _slice_serves_node(spec: Mapping[str, Any], labels: Mapping[str, str], name: str) -> bool:
+def _slice_serves_node(spec: ReadOnlyObject, labels: Labels, name: str) -> bool:
     return bool(spec.get("perDeviceNodeSelection")) or node_matches(spec, labels, name)
 
 
-def _device_serves_node(device: Device, labels: Mapping[str, str], name: str) -> bool:
+def _device_serves_node(device: Device, labels: Labels, name: str) -> bool:
     return not device.slice_.get("perDeviceNodeSelection") or node_matches(device.obj, labels, name)
 
 
@@ -126,7 +126,7 @@ class _ByDomain(dict[str, Any]):
         return {}
 
 
-def attribute(device: Device, name: str) -> Mapping[str, Any] | None:
+def attribute(device: Device, name: str) -> ReadOnlyObject | None:
     """Return a device's attribute by its fully qualified name, or None. An attribute without a domain is in the driver's domain."""
     attributes = device.obj.get("attributes") or {}
     if name in attributes:
@@ -135,7 +135,7 @@ def attribute(device: Device, name: str) -> Mapping[str, Any] | None:
     return attributes.get(short_name) if short_name and domain == device.driver else None
 
 
-def _by_domain(values: Mapping[str, Any], driver: str) -> _ByDomain:
+def _by_domain(values: ReadOnlyObject, driver: str) -> _ByDomain:
     found = _ByDomain()
     for name, value in values.items():
         domain, slash, short_name = name.rpartition("/")
@@ -143,7 +143,7 @@ def _by_domain(values: Mapping[str, Any], driver: str) -> _ByDomain:
     return found
 
 
-def _attribute_value(value: Mapping[str, Any]) -> Any:
+def _attribute_value(value: ReadOnlyObject) -> Any:
     from kubesim.api.cel.functions import FUNCTIONS
 
     kind, found = next(iter(value.items()))
@@ -167,11 +167,10 @@ def _compiled(expression: str) -> "cel.Program":
     return cel.compile_expression(expression, ("device",))
 
 
-def matches_selectors(device: Device, cel_value: Mapping[str, Any] | None, selectors: Iterable[Mapping[str, Any]], owner: str) -> bool:
+def matches_selectors(device: Device, selectors: Iterable[ReadOnlyObject], owner: str) -> bool:
     """Return whether a device satisfies all ``selectors``. Raises DeviceError.
 
-    If ``cel_value`` is None, it is built from the device when needed. ``owner`` names the source of the selectors in error messages, such
-    as "claim default/c" or "class gpu".
+    ``owner`` names the source of the selectors in error messages, such as "claim default/c" or "class gpu".
     """
     cached_results = {} if device.matches is None else device.matches
     for index, selector in enumerate(selectors):
@@ -180,7 +179,7 @@ def matches_selectors(device: Device, cel_value: Mapping[str, Any] | None, selec
             raise DeviceError(f"{owner}, selector #{index}: CEL expression empty (unsupported selector type?)")
         try:
             if expression not in cached_results:
-                cached_results[expression] = _compiled(expression).evaluate({"device": cel_value or cel_value_of(device)})
+                cached_results[expression] = _compiled(expression).evaluate({"device": cel_value_of(device)})
             result = cached_results[expression]
         except cel.CompileError as error:
             raise DeviceError(f"{owner}: selector #{index}: CEL compile error: compilation failed: {error}") from error
@@ -207,14 +206,14 @@ def with_rule_taints(device: Device, rules: Sequence[Object]) -> Device:
     return device._replace(rule_taints=tuple(taints)) if taints else device
 
 
-def is_tolerated(device: Device, tolerations: Iterable[Mapping[str, Any]]) -> bool:
+def is_tolerated(device: Device, tolerations: Iterable[ReadOnlyObject]) -> bool:
     """Return whether the tolerations cover all of a device's taints that block allocation."""
     all_taints = (*(device.obj.get("taints") or ()), *device.rule_taints)
     taints = [taint for taint in all_taints if taint.get("effect") in ("NoSchedule", "NoExecute")]
     return all(any(_tolerates(toleration, taint) for toleration in tolerations) for taint in taints)
 
 
-def _tolerates(toleration: Mapping[str, Any], taint: Mapping[str, Any]) -> bool:
+def _tolerates(toleration: ReadOnlyObject, taint: ReadOnlyObject) -> bool:
     if toleration.get("effect") and toleration["effect"] != taint.get("effect"):
         return False
     if toleration.get("key") and toleration["key"] != taint.get("key"):

@@ -6,7 +6,7 @@ the scheduler's cache of API objects, and ``pod.facts`` is a Pod's parsed spec.
 Upstream: component-helpers/storage/{volume,ephemeral}, pkg/scheduler/framework/plugins/volumebinding.
 """
 
-from collections.abc import Hashable, Iterable, Iterator, Mapping
+from collections.abc import Hashable, Iterable, Iterator
 from typing import Any, NamedTuple
 
 from kubesim.api import quantity, selectors
@@ -24,7 +24,7 @@ from kubesim.scheduler.state import (
     key_of,
     requirements_match,
 )
-from kubesim.types import Object
+from kubesim.types import Labels, Object, ReadOnlyObject
 
 Reach = tuple[Term, ...]  # the nodes that match any of these terms
 ALL_NODES: Reach = ((),)  # one term without requirements, which every node matches
@@ -83,7 +83,7 @@ def claim_keys(pod: PodInfo) -> list[str]:
     return [f"{pod.namespace}/{use.name}" for use in claim_uses(pod)]
 
 
-def has_storage(spec: Mapping[str, Any]) -> bool:
+def has_storage(spec: ReadOnlyObject) -> bool:
     """Whether a spec has a volume that any of the volume plugins looks at."""
     return not all(map(STORAGE_VOLUME_SOURCES.isdisjoint, spec.get("volumes") or ()))
 
@@ -126,12 +126,12 @@ def requested_bytes(claim: Object) -> int:
     return quantity.value(((claim["spec"].get("resources") or {}).get("requests") or {}).get("storage") or "0")
 
 
-def node_matches(volume: Object, labels: Mapping[str, str]) -> bool:
+def node_matches(volume: Object, labels: Labels) -> bool:
     """Whether a volume's node affinity admits a node with these labels."""
     return reaches(reach_of(volume), labels)
 
 
-def reaches(reach: Reach, labels: Mapping[str, str]) -> bool:
+def reaches(reach: Reach, labels: Labels) -> bool:
     """Whether a node with these labels is in a reach."""
     return any(requirements_match(term, labels, "") for term in reach)
 
@@ -194,7 +194,7 @@ def _meets_basic_requirements(volume: Object, claim: Object) -> bool:
     return (volume_spec.get("volumeAttributesClassName") or "") == (claim_spec.get("volumeAttributesClassName") or "")
 
 
-def _mode(spec: Mapping[str, Any]) -> str:
+def _mode(spec: ReadOnlyObject) -> str:
     return spec.get("volumeMode") or "Filesystem"
 
 
@@ -241,7 +241,7 @@ def capacity_reach(objects: Objects, claim: Object) -> Reach:
     return ALL_NODES if capacities is None else reach_of_capacities(capacities)
 
 
-def largest_volume(capacity: Mapping[str, Any]) -> int | None:
+def largest_volume(capacity: ReadOnlyObject) -> int | None:
     """Return the size in bytes of the largest volume that a CSIStorageCapacity allows, or None if it reports no size."""
     limit = capacity.get("maximumVolumeSize") or capacity.get("capacity")
     return None if limit is None else quantity.value(limit)
@@ -271,7 +271,7 @@ def csi_volumes_of(pod: PodInfo, objects: Objects) -> Iterator[tuple[str, str]]:
             yield found
 
 
-def migrated_driver_and_handle(source: Mapping[str, Any]) -> tuple[str, str] | None:
+def migrated_driver_and_handle(source: ReadOnlyObject) -> tuple[str, str] | None:
     """Return (driver, handle) of an in-tree volume source that is migrated to CSI; None for any other."""
     for kind in source:
         if kind in MIGRATED:
