@@ -26,8 +26,7 @@ from kubesim.controllers.contract import Controller
 from kubesim.controllers.runner import ControllerManager
 from kubesim.controllers.selection import select_controllers
 from kubesim.etcd.local import LocalEtcd
-from kubesim.faults.contract import Undo
-from kubesim.faults.effects import ActiveEffects
+from kubesim.faults.effects import ActiveEffects, Undo
 from kubesim.kernel.loop import Kernel
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.scheduler import Scheduler

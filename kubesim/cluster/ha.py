@@ -36,8 +36,7 @@ from kubesim.controllers.runner import ControllerManager
 from kubesim.controllers.selection import select_controllers
 from kubesim.etcd.cluster import EtcdCluster
 from kubesim.etcd.member_settings import MemberSettings
-from kubesim.faults.contract import Undo
-from kubesim.faults.effects import combine_undos
+from kubesim.faults.effects import Undo, combine_undos
 from kubesim.faults.hosts import Host, Hosts, Process, etcd_process
 from kubesim.faults.scenario import ScenarioError
 from kubesim.kernel.loop import Kernel

@@ -13,7 +13,7 @@ from typing import Any, Self
 
 from kubesim.api.errors import not_found
 from kubesim.api.meta import name_of, with_labels, with_metadata
-from kubesim.api.node_labels import finalizer_removal_patch
+from kubesim.api.node_labels import HOSTNAME, finalizer_removal_patch
 from kubesim.api.plain import copy
 from kubesim.api.problems import Problem
 from kubesim.api.selectors import SelectorSource, as_text
@@ -28,7 +28,6 @@ from kubesim.cluster.objects import ObjectsMixin
 from kubesim.cluster.selecting import select_nodes
 from kubesim.kernel.time import format_time
 from kubesim.types import Object
-from kubesim.workload.nodes import HOSTNAME
 
 
 class OperationsMixin(ObjectsMixin):

@@ -15,7 +15,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from kubesim.api.conditions import is_true
 from kubesim.api.kinds.storageclass import default_storage_class, is_default
-from kubesim.api.meta import annotations_of, key_of, phase_of
+from kubesim.api.meta import annotations_of, key_of, phase_of, with_annotations
 from kubesim.apiserver.requests import Request, delete, update, update_status
 from kubesim.client.workqueue import RETRY_NS_MIN
 from kubesim.controllers.confirm import if_gone
@@ -201,10 +201,9 @@ def _provision(claim: Object, provisioner: str) -> Sequence[Action]:
     event = RecordEvent(claim, "Normal", "ExternalProvisioning", text)
     if new_annotations.items() <= annotations.items():
         return [event]
-    metadata = {**claim["metadata"], "annotations": {**annotations, **new_annotations}}
     on_failure = failure_callback(claim, "ProvisioningFailed", "Error saving claim")
     # If the request in a ``RequestBatch`` fails, the actions after it are dropped, so the Event is recorded only on success.
-    return [RequestBatch([update(CLAIMS, {**claim, "metadata": metadata})], on_failure=on_failure), event]
+    return [RequestBatch([update(CLAIMS, with_annotations(claim, new_annotations))], on_failure=on_failure), event]
 
 
 def sync_bound_claim(claim: Object, view: View) -> Sequence[Action]:
@@ -252,10 +251,9 @@ def _with_claim(volume: Object, claim: Object) -> Object:
     reference = volume["spec"].get("claimRef")
     if reference is not None and reference.get("uid") == claim["metadata"]["uid"]:
         return volume
-    volume_metadata = volume["metadata"]
     if not is_bound_to(volume, claim):
-        volume_metadata = {**volume_metadata, "annotations": {**annotations_of(volume), BOUND_BY_CONTROLLER: "yes"}}
-    return {**volume, "metadata": volume_metadata, "spec": {**volume["spec"], "claimRef": claim_reference(claim)}}
+        volume = with_annotations(volume, {BOUND_BY_CONTROLLER: "yes"})
+    return {**volume, "spec": {**volume["spec"], "claimRef": claim_reference(claim)}}
 
 
 def _with_volume(claim: Object, volume: Object) -> Object:

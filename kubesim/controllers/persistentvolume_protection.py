@@ -5,32 +5,25 @@ Upstream: pkg/controller/volume/pvprotection.
 
 from collections.abc import Mapping
 
-from kubesim.apiserver.requests import update
-from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, enqueue_own_key
+from kubesim.api.meta import phase_of
+from kubesim.controllers.contract import Mapper, View, enqueue_own_key
+from kubesim.controllers.protection import ProtectionController
 from kubesim.controllers.volume import VOLUMES
-from kubesim.controllers.volume_protection import with_finalizer
-
-FINALIZER = "kubernetes.io/pv-protection"
+from kubesim.types import Object
 
 
-class VolumeProtectionController(ControllerBase):
+class VolumeProtectionController(ProtectionController):
     """Reconciles PersistentVolumes by name."""
 
     name = "persistentvolume-protection-controller"
     resource = VOLUMES
+    finalizer = "kubernetes.io/pv-protection"
     activated_by = (resource,)  # the controller gets no events until a PersistentVolume exists
     watches: Mapping[str, Mapper] = {VOLUMES: enqueue_own_key}
 
-    def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Add the finalizer, or remove it from a terminating PV that is not bound."""
-        volume = view.get(VOLUMES, key)
-        if volume is None:
-            return DONE
-        terminating = bool(volume["metadata"].get("deletionTimestamp"))
-        if terminating and (volume.get("status") or {}).get("phase") == "Bound":
-            return DONE
-        updated = with_finalizer(volume, FINALIZER, present=not terminating)
-        return DONE if updated is None else Result([update(VOLUMES, updated)])
+    def is_in_use(self, obj: Object, view: View) -> bool:
+        """Whether the PV is bound."""
+        return phase_of(obj) == "Bound"
 
 
 CONTROLLER = VolumeProtectionController

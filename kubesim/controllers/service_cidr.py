@@ -9,7 +9,7 @@ from ipaddress import ip_address, ip_network
 from kubesim.api.conditions import set_condition
 from kubesim.apiserver.requests import update, update_status
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View
-from kubesim.controllers.volume_protection import with_finalizer
+from kubesim.controllers.protection import with_finalizer
 from kubesim.kernel.time import SECOND, format_time, parse_time
 from kubesim.types import Object
 

@@ -155,7 +155,8 @@ class FamilyEndpoints:
     def compare(self, key: str) -> None:
         """Record whether a Pod's desired and actual endpoints differ."""
         desired, actual = self.desired.get(key), self.actual.get(key)
-        if (desired is None and actual is None) or (desired is not None and actual is not None and desired == actual[1]):
+        published = None if actual is None else actual[1]
+        if desired == published:
             self.out_of_sync.pop(key, None)
         else:
             self.out_of_sync.setdefault(key)

@@ -12,7 +12,7 @@ from kubesim.api.names import network_of
 from kubesim.apiserver.requests import update, update_status
 from kubesim.client.informer import reads_fields
 from kubesim.controllers.contract import DONE, Action, ControllerBase, Mapper, RecordEvent, RequestBatch, Result, View
-from kubesim.controllers.volume_protection import with_finalizer
+from kubesim.controllers.protection import with_finalizer
 from kubesim.kernel.time import MINUTE, SECOND
 from kubesim.types import Object, OrderedSet
 
@@ -111,8 +111,8 @@ class ServiceLoadBalancer(ControllerBase):
 
         if not addresses_of(service):
             return [start_event, *remove_finalizer(service)]
-        cleared = {**service, "status": {**service["status"], "loadBalancer": {}}}
-        return [start_event, RequestBatch([update("services", cleared, "status")], on_success=remove_finalizer)]
+        cleared = {**service["status"], "loadBalancer": {}}
+        return [start_event, RequestBatch([update_status("services", service, cleared)], on_success=remove_finalizer)]
 
     def _allocate(self, key: str, requested: str) -> str:
         """Allocate an address for the Service ``key``, and return it. Return "" if the requested address is taken or the pool is exhausted.

@@ -7,14 +7,12 @@ Upstream: pkg/controller/volume/pvcprotection (pvc_protection_controller.go), pv
 
 from collections.abc import Iterable, Mapping
 
-from kubesim.api.meta import finalizers_of, is_controlled_by, is_terminating
-from kubesim.apiserver.requests import update
+from kubesim.api.meta import is_controlled_by, key_of
 from kubesim.client.informer import reads_fields, requires_spec_field
-from kubesim.controllers.contract import DONE, ControllerBase, Indexes, Mapper, Result, View, enqueue_own_key
+from kubesim.controllers.contract import Indexes, Mapper, View, enqueue_own_key
+from kubesim.controllers.protection import ProtectionController
 from kubesim.controllers.volume import CLAIMS, claims_of_pod
 from kubesim.types import Object
-
-CLAIM_FINALIZER = "kubernetes.io/pvc-protection"
 
 
 @requires_spec_field("volumes")  # not called for Pods without ``spec.volumes``
@@ -39,37 +37,19 @@ def _protects(pod: Object, claim: Object) -> bool:
     return claim["metadata"]["name"] in names or (is_controlled_by(claim, pod) and not _is_shut_down(pod))
 
 
-def with_finalizer(obj: Object, finalizer: str, present: bool) -> Object | None:
-    """Return a copy of the object with the finalizer added (if ``present``) or removed. Return None if that changes nothing."""
-    finalizers = finalizers_of(obj)
-    if (finalizer in finalizers) == present:
-        return None
-    new_finalizers = [*finalizers, finalizer] if present else [each for each in finalizers if each != finalizer]
-    metadata = {key: value for key, value in obj["metadata"].items() if key != "finalizers"}
-    if new_finalizers:
-        metadata["finalizers"] = new_finalizers
-    return {**obj, "metadata": metadata}
-
-
-class ClaimProtectionController(ControllerBase):
+class ClaimProtectionController(ProtectionController):
     """Reconciles PersistentVolumeClaims by ``namespace/name``."""
 
     name = "persistentvolumeclaim-protection-controller"
     resource = CLAIMS
+    finalizer = "kubernetes.io/pvc-protection"
     activated_by = (resource,)  # the controller gets no events until a PVC exists
     watches: Mapping[str, Mapper] = {CLAIMS: enqueue_own_key, "pods": pod_to_claims}
     indexes: Mapping[str, Indexes] = {"pods": {"claim": claims_of_pod}}
 
-    def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Add the finalizer, or remove it from a terminating PVC that no scheduled Pod uses."""
-        claim = view.get(CLAIMS, key)
-        if claim is None:
-            return DONE
-        terminating = is_terminating(claim)
-        if terminating and any(_protects(pod, claim) for pod in view.indexed("pods", "claim", key).values()):
-            return DONE
-        updated = with_finalizer(claim, CLAIM_FINALIZER, present=not terminating)
-        return DONE if updated is None else Result([update(CLAIMS, updated)])
+    def is_in_use(self, obj: Object, view: View) -> bool:
+        """Whether a scheduled Pod uses the PVC."""
+        return any(_protects(pod, obj) for pod in view.indexed("pods", "claim", key_of(obj)).values())
 
 
 CONTROLLER = ClaimProtectionController

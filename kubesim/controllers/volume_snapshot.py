@@ -14,7 +14,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from kubesim.api import quantity
 from kubesim.api.csi import csi_volume
-from kubesim.api.meta import annotations_of, finalizers_of, is_terminating, key_of, phase_of
+from kubesim.api.meta import annotations_of, finalizers_of, is_terminating, key_of, phase_of, with_metadata
 from kubesim.api.storage_driver import DRIVERS, storage_driver
 from kubesim.apiserver.requests import create, delete, update, update_status
 from kubesim.client.informer import reads_fields
@@ -101,8 +101,7 @@ class SnapshotController(ControllerBase):
         if is_terminating(snapshot):
             return Result(_finalize(snapshot, content))
         if not {*FINALIZERS} <= {*finalizers_of(snapshot)}:
-            metadata = {**snapshot["metadata"], "finalizers": [*finalizers_of(snapshot), *FINALIZERS]}
-            return Result([update(SNAPSHOTS, {**snapshot, "metadata": metadata})])
+            return Result([update(SNAPSHOTS, with_metadata(snapshot, finalizers=[*finalizers_of(snapshot), *FINALIZERS]))])
         if content is not None:
             return Result(_sync_snapshot_status(snapshot, content, now_ns))
         return Result(_create_content(snapshot, name, view, now_ns))
@@ -224,7 +223,7 @@ def _finalize(snapshot: Object, content: Object | None) -> Sequence[Action]:
         return () if is_terminating(content) else [delete(CONTENTS, "", content["metadata"]["name"])]
     if finalizers == finalizers_of(snapshot):
         return ()
-    return [update(SNAPSHOTS, {**snapshot, "metadata": {**snapshot["metadata"], "finalizers": finalizers}})]
+    return [update(SNAPSHOTS, with_metadata(snapshot, finalizers=finalizers))]
 
 
 CONTROLLER = SnapshotController

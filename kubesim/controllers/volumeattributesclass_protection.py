@@ -5,15 +5,14 @@ Upstream: pkg/controller/volume/vacprotection.
 
 from collections.abc import Iterable, Mapping
 
-from kubesim.apiserver.requests import update
+from kubesim.api.meta import key_of
 from kubesim.client.informer import reads_fields
-from kubesim.controllers.contract import DONE, ControllerBase, Indexes, Mapper, Result, View, enqueue_own_key
+from kubesim.controllers.contract import Indexes, Mapper, View, enqueue_own_key
+from kubesim.controllers.protection import ProtectionController
 from kubesim.controllers.volume import CLAIMS, VOLUMES
-from kubesim.controllers.volume_protection import with_finalizer
 from kubesim.types import Object
 
 CLASSES = "volumeattributesclasses.storage.k8s.io"
-FINALIZER = "kubernetes.io/vac-protection"
 
 
 @reads_fields("spec", "status")
@@ -31,25 +30,19 @@ def claim_or_volume_to_classes(view: View, old: Object | None, new: Object | Non
     return classes_of(old) if old is not None else ()
 
 
-class AttributesClassProtection(ControllerBase):
+class AttributesClassProtection(ProtectionController):
     """Reconciles VolumeAttributesClasses by name."""
 
     name = "volumeattributesclass-protection-controller"
     resource = CLASSES
+    finalizer = "kubernetes.io/vac-protection"
     activated_by = (resource,)  # the controller starts only once a VolumeAttributesClass exists
     watches: Mapping[str, Mapper] = {CLASSES: enqueue_own_key, CLAIMS: claim_or_volume_to_classes, VOLUMES: claim_or_volume_to_classes}
     indexes: Mapping[str, Indexes] = {CLAIMS: {"attributes": classes_of}, VOLUMES: {"attributes": classes_of}}
 
-    def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Add the finalizer, or remove it from a terminating class that is unused."""
-        attributes_class = view.get(CLASSES, key)
-        if attributes_class is None:
-            return DONE
-        terminating = bool(attributes_class["metadata"].get("deletionTimestamp"))
-        if terminating and any(view.indexed(resource, "attributes", key) for resource in (CLAIMS, VOLUMES)):
-            return DONE
-        updated = with_finalizer(attributes_class, FINALIZER, not terminating)
-        return DONE if updated is None else Result([update(CLASSES, updated)])
+    def is_in_use(self, obj: Object, view: View) -> bool:
+        """Whether a PVC or PV refers to the class."""
+        return any(view.indexed(resource, "attributes", key_of(obj)) for resource in (CLAIMS, VOLUMES))
 
 
 CONTROLLER = AttributesClassProtection

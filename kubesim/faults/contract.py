@@ -21,8 +21,6 @@ from kubesim.kernel.time import read_duration
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.network.links import NodeLinks
 
-__all__ = ["CONTROL_PLANE", "Eviction", "Fault", "Kind", "Parameter", "Parameters", "Provider", "Target", "Undo"]
-
 Parameters = Mapping[str, Any]
 Begin = Callable[["Target", Parameters, Stream], Undo | None]
 Eviction = Callable[[], bool]  # tries to evict one Pod, and returns False if that must be tried again

@@ -531,4 +531,3 @@ def _is_any_gated(framework: Framework, run: list[PodInfo]) -> bool:
 
 Decision = ScheduleResult  # its name up to 0.3.0
 
-__all__ = ["FAILED", "GATED", "IGNORED", "SCHEDULED", "UNSCHEDULABLE", "WAITING", "ScheduleResult", "SchedulingEngine"]

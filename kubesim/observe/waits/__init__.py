@@ -6,12 +6,12 @@ Pods that have the same owner and wait for the same reason are merged into one e
 
 from collections.abc import Collection, Iterable, Mapping
 
-from kubesim.observe.waits.pods import LOCAL_VOLUMES, pod_reason, pod_waits
+from kubesim.observe.waits.pods import pod_reason, pod_waits
 from kubesim.observe.waits.wait import Lister, Wait, name_of
 from kubesim.observe.waits.workloads import Workloads
 from kubesim.types import Object
 
-__all__ = ["LOCAL_VOLUMES", "Lister", "Wait", "endpoint_counts", "name_of", "pod_reason", "waits"]
+__all__ = ["Lister", "Wait", "endpoint_counts", "name_of", "pod_reason", "waits"]
 
 # The controller that each workload resource needs, by upstream's name.
 CONTROLLERS = {

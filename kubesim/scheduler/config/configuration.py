@@ -46,7 +46,7 @@ class ConfigurationError(Error, ValueError):
         return ConfigurationError("\n".join(lines))
 
 
-def read_configuration(document: Any, tie_break: str = SEEDED, plugins: Mapping[str, type[Plugin]] | None = None) -> SchedulerConfig:
+def read_configuration(document: Any, tie_break: str = SEEDED, plugins: PluginClasses | None = None) -> SchedulerConfig:
     """Convert a KubeSchedulerConfiguration object to a ``SchedulerConfig``. ``plugins`` are the custom plugin classes, by name.
 
     Raises:

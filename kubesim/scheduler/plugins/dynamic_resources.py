@@ -393,8 +393,7 @@ class DynamicResources(Plugin):
             key = f"{pod.namespace}/{claim['metadata']['name']}"
             finalizers = finalizers_of(claim)
             if allocation is not None and FINALIZER not in finalizers:
-                metadata = {**claim["metadata"], "finalizers": [*finalizers, FINALIZER]}
-                outcome = yield update("resourceclaims.resource.k8s.io", {**claim, "metadata": metadata})
+                outcome = yield update("resourceclaims.resource.k8s.io", with_metadata(claim, finalizers=[*finalizers, FINALIZER]))
                 if isinstance(outcome, ApiError):
                     return Rejection(ERROR, (f"add finalizer to claim {key}: {outcome.message}",))
                 current = outcome

@@ -18,6 +18,7 @@ import numpy as np
 
 from kubesim._core.scheduler.placement import SHORTAGE_BIT, TOO_MANY_PODS_BIT, UNRESOLVABLE_BIT, Demand, FitKernel
 from kubesim._core.scheduler.resources import LEAST, MOST, RATIO
+from kubesim.api.resources import PODS, amounts_of
 from kubesim.scheduler.framework.contract import (
     ASSIGNED_POD_DELETE,
     ASSIGNED_POD_SCALE_DOWN,
@@ -38,12 +39,10 @@ from kubesim.scheduler.framework.contract import (
     always,
 )
 from kubesim.scheduler.state import (
-    PODS,
     Ints,
     PodInfo,
     ResourceColumns,
     RowsOrAll,
-    amounts_of,
     columns_for,
     requests_of,
     usage_of_row,

@@ -24,34 +24,16 @@ from kubesim.scheduler.engine import FAILED, GATED, IGNORED, SCHEDULED, Schedule
 from kubesim.scheduler.framework.contract import Plugin
 from kubesim.scheduler.preemption.candidates import Candidate
 from kubesim.scheduler.queue.scheduling_queue import SchedulingQueue
-from kubesim.scheduler.scenarios.checks import POD_LISTS, pod_problems, problems
+from kubesim.scheduler.scenarios.checks import POD_LISTS, RESOURCE_OF_LIST, pod_problems, problems
 from kubesim.scheduler.scenarios.volumes import ScenarioVolumes
 from kubesim.scheduler.state import NAMESPACE_LABEL, PodInfo
 from kubesim.types import Object
 
 # A scenario's ``preemption`` mode: only report the victims; also nominate the Pod; or also remove the victims and retry the Pod.
 RECORD, NOMINATE, EVICT = "record", "nominate", "evict"
-# The name of a list in a scenario -> the engine's name for the resource of its objects.
-LISTS = {
-    "pvs": "persistentvolumes",
-    "pvcs": "persistentvolumeclaims",
-    "storageClasses": "storageclasses",
-    "csiNodes": "csinodes",
-    "csiDrivers": "csidrivers",
-    "csiStorageCapacities": "csistoragecapacities",
-    "volumeAttachments": "volumeattachments",
-    "services": "services",
-    "replicaSets": "replicasets",
-    "statefulSets": "statefulsets",
-    "replicationControllers": "replicationcontrollers",
-    "deviceClasses": "deviceclasses",
-    "resourceSlices": "resourceslices",
-    "resourceClaims": "resourceclaims",
-    "deviceTaintRules": "devicetaintrules",
-    "pdbs": "poddisruptionbudgets",
-    "podGroups": "podgroups",
-    "namespaces": "namespaces",
-}
+SPECIAL_LISTS = ("nodes", "priorityClasses", *POD_LISTS)
+# The name of any other list in a scenario -> the engine's name for the resource of its objects.
+LISTS = {field: resource.partition(".")[0] for field, resource in RESOURCE_OF_LIST.items() if field not in SPECIAL_LISTS}
 UID_PREFIXES = {"pvcs": "pvc", "pvs": "pv"}
 DEFAULT_START_TIME = "2026-01-01T00:00:00Z"
 

@@ -7,7 +7,7 @@ provisioner. A ``row`` is a node's index in the scheduler's node table.
 
 from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.plugins.volume_binding import VolumeBinding
-from kubesim.scheduler.plugins.volumes.claims import BIND_COMPLETED, class_name_of, class_of
+from kubesim.scheduler.plugins.volumes.claims import BIND_COMPLETED, claim_key, class_name_of, class_of
 from kubesim.scheduler.state import Objects, PodInfo
 from kubesim.types import Object
 
@@ -34,13 +34,13 @@ class ScenarioVolumes:
         for claim, volume in bindings.matched:
             self._write("persistentvolumes", _bound_to(volume, claim))
             self._mark_claim_bound(claim, volume["metadata"]["name"])
-            bound.append({"pvc": _claim_key(claim), "pv": volume["metadata"]["name"]})
+            bound.append({"pvc": claim_key(claim), "pv": volume["metadata"]["name"]})
         for claim in bindings.provisioned:
             self._version += 1  # count the write with which a real scheduler annotates the claim with the selected node
             volume = self._provision(claim, engine, row)
             provisioned.append(volume)
             self._mark_claim_bound(claim, volume["metadata"]["name"])
-            bound.append({"pvc": _claim_key(claim), "pv": volume["metadata"]["name"], "provisioned": True})
+            bound.append({"pvc": claim_key(claim), "pv": volume["metadata"]["name"], "provisioned": True})
         result_fields: Object = {}
         if bound:
             result_fields["volumeBindings"] = sorted(bound, key=lambda binding: binding["pvc"])
@@ -70,7 +70,7 @@ class ScenarioVolumes:
             "capacity": {"storage": spec["resources"]["requests"]["storage"]},
             "csi": {"driver": driver, "volumeHandle": f"vol-{uid}"},
             "accessModes": spec.get("accessModes") or [],
-            "claimRef": {**_claim_reference(claim), "apiVersion": "v1"},
+            "claimRef": _claim_reference(claim),
             "persistentVolumeReclaimPolicy": storage_class.get("reclaimPolicy") or "Delete",
             "storageClassName": class_name_of(claim),
             "volumeMode": spec.get("volumeMode") or "Filesystem",
@@ -97,16 +97,12 @@ class ScenarioVolumes:
         return [{"key": key, "operator": "In", "values": [labels[key]]} for key in keys if key in labels]
 
 
-def _claim_key(claim: Object) -> str:
-    return f"{claim['metadata'].get('namespace') or 'default'}/{claim['metadata']['name']}"
-
-
 def _claim_reference(claim: Object) -> Object:
     metadata = claim["metadata"]
     namespace = metadata.get("namespace") or "default"
-    return {"kind": "PersistentVolumeClaim", "namespace": namespace, "name": metadata["name"], "uid": metadata["uid"]}
+    return {"kind": "PersistentVolumeClaim", "namespace": namespace, "name": metadata["name"], "uid": metadata["uid"], "apiVersion": "v1"}
 
 
 def _bound_to(volume: Object, claim: Object) -> Object:
-    spec = {**volume["spec"], "claimRef": {**_claim_reference(claim), "apiVersion": "v1"}}
+    spec = {**volume["spec"], "claimRef": _claim_reference(claim)}
     return {**volume, "spec": spec, "status": {**(volume.get("status") or {}), "phase": "Bound"}}

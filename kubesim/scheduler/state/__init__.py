@@ -59,7 +59,7 @@ from kubesim.scheduler.state.pod_facts import (
     without_node,
 )
 from kubesim.scheduler.state.pod_index import AffinityTerm, GroupKey, PodQuery, PodSelector, Requirements, namespace_set
-from kubesim.scheduler.state.requests import PODS, PodRequests, amounts_of, requests_of
+from kubesim.scheduler.state.requests import PodRequests, requests_of
 from kubesim.scheduler.state.resource_columns import ResourceColumns, columns_for, usage_of_row, usage_of_rows, weighted_resources
 from kubesim.scheduler.state.spread_constraints import (
     HARD,
@@ -100,7 +100,6 @@ __all__ = [
     "NO_OBJECTS",
     "NO_SCHEDULE",
     "OWNERS",
-    "PODS",
     "POD_TERMS",
     "PREFERRED",
     "PREFERRED_TERM",
@@ -150,7 +149,6 @@ __all__ = [
     "WaitingPods",
     "addresses_overlap",
     "affinity_terms_of",
-    "amounts_of",
     "as_incoming_term",
     "as_int64",
     "claims_key",

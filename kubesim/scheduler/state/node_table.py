@@ -29,14 +29,13 @@ from kubesim._core.scheduler.resources import ROWS_PER_BLOCK
 from kubesim._core.scheduler.undo import UndoLog
 from kubesim.api.gpus import GPU, devices_of, share_of
 from kubesim.api.memo import evict_if_full
-from kubesim.api.resources import node_amounts
+from kubesim.api.resources import CPU, EPHEMERAL_STORAGE, MEMORY, PODS, node_amounts
 from kubesim.scheduler.state.affinity_terms import NO_TERMS
 from kubesim.scheduler.state.arrays import Bools, Ints, RowsOrAll, Scalar, grown
 from kubesim.scheduler.state.intern import Interner
 from kubesim.scheduler.state.node_columns import ClaimTable, ImageTable, LabelColumn, LabelColumns, PortTable
 from kubesim.scheduler.state.pod_facts import PodFacts, PodInfo
 from kubesim.scheduler.state.pod_index import PodIndex
-from kubesim.scheduler.state.requests import CPU, EPHEMERAL_STORAGE, MEMORY, PODS
 from kubesim.scheduler.state.table_check import check_rows
 from kubesim.types import Labels, Object
 

@@ -16,10 +16,8 @@ from kubesim._core.scheduler.pods import summed_requests
 from kubesim.api.resources import (
     CPU,
     CPU_DEFAULT_MILLICORES,
-    EPHEMERAL_STORAGE,
     MEMORY,
     MEMORY_DEFAULT_BYTES,
-    PODS,
     Amounts,
     aggregate_containers,
     amount_of,
@@ -31,7 +29,6 @@ from kubesim.api.resources import (
 )
 from kubesim.types import Object
 
-__all__ = ["CPU", "EPHEMERAL_STORAGE", "MEMORY", "PODS", "PodRequests", "amounts_of", "is_sidecar", "requests_of"]
 DEFAULTS = {CPU: CPU_DEFAULT_MILLICORES, MEMORY: MEMORY_DEFAULT_BYTES}
 
 

@@ -11,9 +11,9 @@ Upstream: plugins/noderesources/resource_allocation.go.
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from kubesim.api.resources import CPU, EPHEMERAL_STORAGE, MEMORY
 from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.pod_facts import PodInfo
-from kubesim.scheduler.state.requests import CPU, EPHEMERAL_STORAGE, MEMORY
 
 if TYPE_CHECKING:
     from kubesim.scheduler.state.node_table import NodeTable

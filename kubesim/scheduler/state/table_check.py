@@ -8,8 +8,8 @@ has the actual requests, and ``nonzero_used`` is (cpu, memory) with the defaults
 
 from typing import TYPE_CHECKING
 
+from kubesim.api.resources import PODS, amounts_of
 from kubesim.scheduler.state.pod_facts import PodInfo, PortKey
-from kubesim.scheduler.state.requests import PODS, amounts_of
 from kubesim.types import Object
 
 if TYPE_CHECKING:

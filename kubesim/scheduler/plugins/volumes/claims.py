@@ -78,6 +78,11 @@ def names_claim(pod: PodInfo, old: Any, new: Object) -> bool:
 OWN_CLAIM_HINTS = (uses_claim, names_claim)  # the queue calls these hints only for the Pods that use the changed claim
 
 
+def claim_key(claim: Object) -> str:
+    """Return a claim's ``namespace/name``."""
+    return f"{claim['metadata'].get('namespace') or 'default'}/{claim['metadata']['name']}"
+
+
 def claim_keys(pod: PodInfo) -> list[str]:
     """The claims of a Pod, as "namespace/name"."""
     return [f"{pod.namespace}/{use.name}" for use in claim_uses(pod)]

@@ -9,11 +9,11 @@ Upstream: plugins/volumebinding/binder.go (bindAPIUpdate, checkBindings).
 from typing import Any
 
 from kubesim.api.errors import ApiError
-from kubesim.api.meta import annotations_of, is_terminating
+from kubesim.api.meta import annotations_of, is_terminating, with_annotations
 from kubesim.apiserver.requests import update
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.framework.contract import ERROR, Rejection, Steps, Until
-from kubesim.scheduler.plugins.volumes.claims import SELECTED_NODE, is_bound, node_matches
+from kubesim.scheduler.plugins.volumes.claims import SELECTED_NODE, claim_key, is_bound, node_matches
 from kubesim.scheduler.state import Objects
 from kubesim.types import Object
 
@@ -27,14 +27,7 @@ def pre_bound(volume: Object, claim: Object) -> Object:
     reference |= {"name": metadata["name"], "uid": metadata.get("uid", "")}
     if metadata.get("resourceVersion"):
         reference["resourceVersion"] = metadata["resourceVersion"]
-    annotations = {**annotations_of(volume), BOUND_BY_CONTROLLER: "yes"}
-    return {**volume, "metadata": {**volume["metadata"], "annotations": annotations}, "spec": {**volume["spec"], "claimRef": reference}}
-
-
-def with_selected_node(claim: Object, node_name: str) -> Object:
-    """Return the claim with the selected-node annotation."""
-    annotations = {**annotations_of(claim), SELECTED_NODE: node_name}
-    return {**claim, "metadata": {**claim["metadata"], "annotations": annotations}}
+    return {**with_annotations(volume, {BOUND_BY_CONTROLLER: "yes"}), "spec": {**volume["spec"], "claimRef": reference}}
 
 
 class VolumeWrites:
@@ -53,13 +46,13 @@ class VolumeWrites:
     def match(self, claim: Object, volume: Object) -> None:
         """Assume that a volume is pre-bound to a claim."""
         self._assume("persistentvolumes", pre_bound(volume, claim))
-        self.claims.append(_key(claim))
+        self.claims.append(claim_key(claim))
 
     def provision(self, claim: Object) -> None:
         """Assume that a claim is to be provisioned for this node."""
-        self._assume("persistentvolumeclaims", with_selected_node(claim, self._node_name))
-        self.claims.append(_key(claim))
-        self._claims_to_provision.append(_key(claim))
+        self._assume("persistentvolumeclaims", with_annotations(claim, {SELECTED_NODE: self._node_name}))
+        self.claims.append(claim_key(claim))
+        self._claims_to_provision.append(claim_key(claim))
 
     def _assume(self, resource: str, obj: Object) -> None:
         self.writes.append((resource, obj))
@@ -112,7 +105,3 @@ class VolumeWrites:
         if volume is not None and not node_matches(volume, self._node_labels):
             return f'pv "{volume["metadata"]["name"]}" node affinity doesn\'t match node "{self._node_name}"'
         return ""
-
-
-def _key(claim: Object) -> str:
-    return f"{claim['metadata'].get('namespace') or 'default'}/{claim['metadata']['name']}"
