@@ -256,3 +256,9 @@ def resources_from_devices(pod: Object) -> list[str]:
     """Return the extended resources that a Pod gets through a ResourceClaim, and not from its node's allocatable amounts."""
     claim_status = (pod.get("status") or {}).get("extendedResourceClaimStatus")
     return [each["resourceName"] for each in claim_status["requestMappings"]] if claim_status else []
+
+
+def containers_and_sidecars(pod: Object) -> list[Object]:
+    """Return a Pod's regular containers and its sidecars (restartable init containers)."""
+    spec = pod["spec"]
+    return [*spec["containers"], *(each for each in spec.get("initContainers") or () if each.get("restartPolicy") == "Always")]

@@ -6,10 +6,10 @@ from typing import Any
 
 from kubesim.api.problems import Problem
 from kubesim.cluster.journal import Journal, recorded
+from kubesim.cluster.objects import ObjectsMixin
 from kubesim.extras import advice
 from kubesim.hosting.cluster.reconciler import Mapper, Reconciler
 from kubesim.hosting.cluster.spawned import ClusterProcess
-from kubesim.hosting.cluster.supervisor import Supervisor
 from kubesim.hosting.contract import OperatorError, Program
 from kubesim.hosting.process.process import Process, bind, default_name
 from kubesim.kernel.durations import RealDuration, real_duration_seconds
@@ -19,18 +19,15 @@ from kubesim.types import Object
 from kubesim.workload.sources import load, missing_namespaces
 
 
-class UserCodeMixin:
+class UserCodeMixin(ObjectsMixin):
     """Adds ``spawn``, ``add_controller``, ``add_operator`` and ``on_exec`` to ``Cluster``.
 
     ``supervisor`` manages the user code. ``journal`` records the ``@recorded`` calls, so that ``Cluster.fork`` can repeat them on a copy.
     """
 
-    supervisor: Supervisor
     journal: Journal
     _closed: bool
-    warnings: list[Problem]
     run_until: Callable[..., Any]
-    apply: Callable[..., Any]
     objects: Callable[..., Any]
 
     def spawn(self, function: Callable[..., Any], *arguments: Any, name: str | None = None, timeout: RealDuration = "30s") -> Process:

@@ -143,12 +143,13 @@ class Controller(Protocol):
 
 
 class ControllerBase:
-    """Defaults for a controller: no indexes, derived views or rate-limited writes."""
+    """Defaults for a controller: no watches, indexes, derived views or rate-limited writes."""
 
     runs_only_when_served = False  # if true, only external API clients read what it writes, so it runs only when the API is served
     is_for_cloud = False  # runs only with a cloud provider, as in cloud-controller-manager
     component = ""  # the source of its Events, where upstream's differs from the controller name
 
+    watches: Mapping[str, Mapper] = {}
     indexes: Mapping[str, Indexes] = {}
     derived_views: Sequence[Callable[[Any], Any]] = ()
     delete_only_watches: frozenset[str] = frozenset()

@@ -7,7 +7,6 @@ Upstream: pkg/volume/csi/nodeinfomanager.
 """
 
 from collections.abc import Iterable, Mapping
-from typing import Any
 
 from kubesim.api.storage_driver import DRIVERS, storage_driver
 from kubesim.apiserver.requests import create, update
@@ -67,7 +66,7 @@ class CsiNodeRegistrar(ControllerBase):
 def _registration(obj: Object, node: str) -> Object:
     """Return the entry of a CSIDriver in a node's CSINode."""
     driver = storage_driver(obj)
-    registration: dict[str, Any] = {"name": obj["metadata"]["name"], "nodeID": node}
+    registration: Object = {"name": obj["metadata"]["name"], "nodeID": node}
     registration["topologyKeys"] = [driver.topology_key] if driver.topology_key else None
     if driver.volumes_per_node is not None:
         registration["allocatable"] = {"count": driver.volumes_per_node}

@@ -9,7 +9,7 @@ The informer cache may be stale, so an owner's absence is confirmed with an unca
 Upstream: pkg/controller/garbagecollector/garbagecollector.go (attemptToDeleteItem, processDeletingDependentsItem, attemptToOrphanWorker).
 """
 
-from collections.abc import Container, Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Sequence
 from functools import partial
 from typing import Any
 
@@ -48,7 +48,6 @@ class GarbageCollector(ControllerBase):
 
     name = "garbage-collector-controller"
     resource = ""  # it has no single resource; each key names its own
-    watches: Mapping[str, Mapper] = {}
     derived_views = (OwnerGraph,)
 
     def __init__(self, presumed: Container[str] = ()) -> None:

@@ -14,7 +14,7 @@ Upstream: pkg/controller/resourcequota (resource_quota_controller.go, resource_q
 
 from __future__ import annotations  # avoids evaluating and storing annotations for every closure
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from functools import lru_cache
 
 from kubesim.api import quantity
@@ -96,7 +96,6 @@ class ResourceQuotaController(ControllerBase):
     # A derived view is data computed from the caches, and read with ``view.derived``. These see each event before the handlers do.
     derived_views = (Discovery,)
     built_in_resources: Sequence[str] = ()
-    watches: Mapping[str, Mapper] = {}
 
     def __init__(self) -> None:
         self._due_ns: dict[str, int] = {}  # key -> time of its delayed recalculation

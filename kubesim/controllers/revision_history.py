@@ -8,7 +8,6 @@ Upstream: pkg/controller/history/controller_history.go, getPatch of both control
 
 from collections.abc import Iterable, Sequence
 from operator import is_
-from typing import Any
 
 import orjson
 
@@ -74,7 +73,7 @@ def data_hash(data: Object, collision_count: int | None) -> str:
     return safe_encode(str(fnv32a(text)))
 
 
-def new_revision(owner: Object, number: int, collision_count: int | None, annotations: dict[str, Any] | None = None) -> Object:
+def new_revision(owner: Object, number: int, collision_count: int | None, annotations: Object | None = None) -> Object:
     """Build the ControllerRevision for an owner's current template."""
     hash_ = data_hash(patch_of(owner), collision_count)
     metadata: Object = {

@@ -17,6 +17,7 @@ from typing import Any, NamedTuple
 
 from kubesim.api import names
 from kubesim.api.meta import annotations_of, labels_of, namespace_of
+from kubesim.api.resources import containers_and_sidecars
 from kubesim.api.selector_index import SelectorIndex
 from kubesim.api.selectors import Selector, from_labels
 from kubesim.client.informer import reads_fields
@@ -87,9 +88,7 @@ def _port_number(target: Any, protocol: str, pod: Object) -> int | None:
     """Resolve a ``targetPort`` to a number. A name is looked up in the containers, then in the sidecars. Return None if it is not found."""
     if not isinstance(target, str):
         return int(target) if target else None
-    spec = pod["spec"]
-    sidecars = [container for container in spec.get("initContainers") or () if container.get("restartPolicy") == "Always"]
-    for container in [*spec["containers"], *sidecars]:
+    for container in containers_and_sidecars(pod):
         for port in container.get("ports") or ():
             if port.get("name") == target and port.get("protocol", "TCP") == protocol:
                 return int(port["containerPort"])

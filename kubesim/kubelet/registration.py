@@ -6,7 +6,6 @@ Upstream: pkg/kubelet/kubelet_node_status.go, nodestatus/setters.go, component-h
 from collections.abc import Mapping
 from functools import lru_cache
 from hashlib import blake2b
-from typing import Any
 
 from kubesim.api.node_labels import HOSTNAME, registered_labels
 from kubesim.kernel.time import format_micro_time, format_time
@@ -116,7 +115,7 @@ def allocatable_changes(old: Object, new: Object) -> Object:
 def merge_registration(existing: Object, registering_node: Object) -> Object:
     """An existing Node after a kubelet has taken it over: the kubelet's labels are set again, and a missing podCIDR is added."""
     labels = {**(existing["metadata"].get("labels") or {}), **registering_node["metadata"]["labels"]}
-    spec: dict[str, Any] = {**(existing.get("spec") or {})}
+    spec: Object = {**(existing.get("spec") or {})}
     if "podCIDR" in registering_node["spec"]:  # a restored node may have none
         spec.setdefault("podCIDR", registering_node["spec"]["podCIDR"])
         spec.setdefault("podCIDRs", [spec["podCIDR"]])

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from kubesim.api.meta import controller_of, owner_references_of
 from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import SECOND
 from kubesim.observe.changes import changes, describe_endpoint_conditions
@@ -135,7 +136,7 @@ class Flow:
 
     def _start_tracing(self, request: Request, obj: Object) -> bool:
         """Whether to start tracing an object: its owner is traced and, for a Pod, PODS_MAX is not reached."""
-        references = obj["metadata"].get("ownerReferences") or ()
+        references = owner_references_of(obj)
         if not any(each["uid"] in self._traced for each in references):
             return False
         if request.resource == "pods":
@@ -222,7 +223,7 @@ def main_steps(steps: Sequence[Step]) -> Iterator[Step]:
 def _describe_new_object(obj: Object) -> str:
     """Describe a new object: its replicas, images and owner."""
     spec = obj["spec"]
-    owner = next((each for each in obj["metadata"].get("ownerReferences") or () if each.get("controller")), None)
+    owner = controller_of(obj)
     template: Any = (spec.get("template") or {}).get("spec") or spec
     images = ", ".join(container["image"] for container in template["containers"])
     text = f"{spec['replicas']} replicas of {images}" if "replicas" in spec else images

@@ -68,7 +68,6 @@ class HorizontalController(ControllerBase):
     component = "horizontal-pod-autoscaler"
     resource = RESOURCE
     activated_by = (resource,)  # the controller gets no events until an HPA exists
-    watches: Mapping[str, Mapper] = {}  # all are in ``batched_watches``, whose keys are enqueued ``batch_period_ns`` after the event
     indexes: Mapping[str, Indexes] = {
         RESOURCE: {"target": by_target, "ambiguous": namespace_if_ambiguous, "object-metric": namespace_if_object_metric}
     }
@@ -82,7 +81,7 @@ class HorizontalController(ControllerBase):
         self.steady_states: dict[str, SteadyState] = {}  # by HPA key; dropped when one of its Pods changes
         self.histories: dict[str, History] = {}  # by HPA key: the time of its last evaluation, and what stabilization needs
         self.target_selectors: SelectorIndex[str] = SelectorIndex()  # HPA key -> its target's selector, once metrics were fetched
-        self.batched_watches = {
+        self.batched_watches = {  # their keys are enqueued ``batch_period_ns`` after the event
             RESOURCE: self._on_autoscaler,
             **dict.fromkeys(SCALABLE_RESOURCES.values(), target_to_autoscalers),
             **dict.fromkeys(("services", INGRESSES), self._on_route),

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from kubesim.api.conditions import is_true, set_condition
 from kubesim.api.errors import ApiError
+from kubesim.api.resources import containers_and_sidecars
 from kubesim.api.selectors import Selector, as_go_prints, parse
 from kubesim.apiserver.requests import Request, update_status
 from kubesim.controllers.contract import Action, RecordEvent, RequestBatch, Result, View
@@ -28,7 +29,6 @@ from kubesim.controllers.horizontal_pod_autoscaler.replicas import (
     PodsEstimate,
     Samples,
     TotalEstimate,
-    containers_and_sidecars,
     cpu_sample_counts_later,
 )
 from kubesim.controllers.horizontal_pod_autoscaler.steady import SteadyState

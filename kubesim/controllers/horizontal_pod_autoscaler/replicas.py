@@ -173,34 +173,24 @@ def _is_warming_up(pod: Object, now_ns: int) -> bool:
     return now_ns < start_ns + CPU_INITIALIZATION_NS or ready_since_ns(pod) < start_ns + READINESS_DELAY_NS
 
 
-def containers_and_sidecars(pod: Object) -> list[Object]:
-    """Return a Pod's regular containers and its sidecars (restartable init containers)."""
-    spec = pod["spec"]
-    return [*spec["containers"], *(each for each in spec.get("initContainers") or () if each.get("restartPolicy") == "Always")]
-
-
 def _request(pod: Object, resource: str, container: str) -> int:
     """Return a Pod's request for ``resource`` in milli-units. Raises MetricUnavailable if it has none.
 
     If ``container`` is given, this is that container's request. Otherwise it is the pod-level request, or else the sum over all containers.
     """
     name = pod["metadata"]["name"]
-    if not container and any(map(resources.is_pod_level, _requests_of(pod["spec"]))):
+    if not container and any(map(resources.is_pod_level, resources.quantities_of(pod["spec"], "requests"))):
         pod_requests = resources.pod_requests(pod["spec"])
         if resource not in pod_requests:
             raise MetricUnavailable(f"missing pod-level request for {resource} in Pod {name}")
         return in_thousandths(resource, pod_requests[resource])
-    containers = [each for each in containers_and_sidecars(pod) if container in ("", each["name"])]
+    containers = [each for each in resources.containers_and_sidecars(pod) if container in ("", each["name"])]
     if not containers:
         raise MetricUnavailable(f"container {container} not found in Pod {name}")
     for each in containers:
-        if resource not in _requests_of(each):
+        if resource not in resources.quantities_of(each, "requests"):
             raise MetricUnavailable(f"missing request for {resource} in container {each['name']} of Pod {name}")
-    return sum(_milli(_requests_of(each)[resource]) for each in containers)
-
-
-def _requests_of(spec_or_container: Object) -> Object:
-    return (spec_or_container.get("resources") or {}).get("requests") or {}
+    return sum(_milli(resources.quantities_of(each, "requests")[resource]) for each in containers)
 
 
 def _milli(amount: str) -> int:

@@ -29,7 +29,7 @@ def _one_of(first: str, second: str) -> Object:
     return {**object_schema(**{first: STRING, second: STRING}), "x-kubernetes-validations": [rule]}
 
 
-def _define(kind: str, fields: dict[str, Any], **options: Any) -> Object:
+def _define(kind: str, fields: Object, **options: Any) -> Object:
     crd = definition(kind, GROUP, "v1", fields, **options)
     crd["metadata"]["annotations"] = {"api-approved.kubernetes.io": "https://github.com/kubernetes-csi/external-snapshotter/pull/814"}
     return crd

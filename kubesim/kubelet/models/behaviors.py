@@ -17,7 +17,7 @@ own annotations override them all. Creating, changing or deleting a Behavior als
 
 import re
 from collections.abc import Callable, Iterator
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from kubesim.api.crd.build import INT_OR_STRING, LABEL_REQUIREMENT, STRING_LIST, STRING_MAP, array_schema, definition, object_schema
 from kubesim.api.selectors import Selector, from_object
@@ -115,7 +115,7 @@ class Behaviors:
                 from_rules.update(rule.annotations_for(pod))
         if not from_rules:
             return pod
-        pod_annotations: dict[str, Any] = metadata.get("annotations") or {}
+        pod_annotations: Object = metadata.get("annotations") or {}
         inherited = {key: text for key, text in from_rules.items() if _without_container(key) not in pod_annotations}
         return {**pod, "metadata": {**metadata, "annotations": {**inherited, **pod_annotations}}}
 

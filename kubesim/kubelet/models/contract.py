@@ -5,6 +5,7 @@ Simulated containers execute nothing. The kubelet asks the model instead when a 
 is the parsed spec of a container, and a ``Stream`` is a seeded random number generator. Durations are nanoseconds.
 """
 
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple, Protocol
 
 from kubesim.api.curve import Curve
@@ -45,39 +46,31 @@ class CrashLoop(NamedTuple):
     code: int
 
 
+@dataclass(slots=True, eq=False)
 class ContainerBehaviour:
     """The parsed ``kubesim.dev`` settings of one container.
 
     A value of None selects the model's default, except in ``ready_after_ns``, where it means that the container never becomes ready.
     """
 
-    __slots__ = (
-        "crashes", "exit_codes", "explicit_settings", "live_for_ns", "pull_error", "ready_after_ns", "run_for_ns", "start_delay_ns",
-        "stop_delay_ns", "stop_exit_code", "tails", "usage", "volumes", "writes",
-    )  # fmt: skip
-
-    def __init__(self) -> None:
-        self.explicit_settings: tuple[str, ...] = ()  # the settings that annotations give; they override what the command implies
-        self.run_for_ns: IntOrDistribution | None = None
-        self.exit_codes: tuple[int, ...] | Distribution = (0,)  # one for each restart, of which the last repeats; or a distribution
-        self.crashes: CrashLoop | None = None
-        self.ready_after_ns: Any = 0  # this and the next three may be distributions until ``sample`` draws from them
-        self.live_for_ns: Any = None  # how long it runs before its liveness probe starts to fail
-        self.start_delay_ns: Any = 0
-        self.stop_delay_ns: Any = None  # the time from SIGTERM to its exit; NEVER_NS if it ignores SIGTERM
-        self.pull_error = ""
-        self.stop_exit_code: int | None = None
-        self.writes: tuple[PeriodicWrite, ...] = ()
-        self.tails: tuple[str, ...] = ()  # the paths of files whose lines appear in the container's log
-        self.usage: dict[str, Curve] = {}  # by resource: memory and ephemeral-storage in bytes, cpu in millicores
-        self.volumes: dict[str, Curve] = {}  # bytes written into emptyDir volumes, by name
+    explicit_settings: tuple[str, ...] = ()  # the settings that annotations give; they override what the command implies
+    run_for_ns: IntOrDistribution | None = None
+    exit_codes: tuple[int, ...] | Distribution = (0,)  # one for each restart, of which the last repeats; or a distribution
+    crashes: CrashLoop | None = None
+    ready_after_ns: Any = 0  # this and the next three may be distributions until ``sample`` draws from them
+    live_for_ns: Any = None  # how long it runs before its liveness probe starts to fail
+    start_delay_ns: Any = 0
+    stop_delay_ns: Any = None  # the time from SIGTERM to its exit; NEVER_NS if it ignores SIGTERM
+    pull_error: str = ""
+    stop_exit_code: int | None = None
+    writes: tuple[PeriodicWrite, ...] = ()
+    tails: tuple[str, ...] = ()  # the paths of files whose lines appear in the container's log
+    usage: dict[str, Curve] = field(default_factory=dict)  # by resource: memory and ephemeral-storage in bytes, cpu in millicores
+    volumes: dict[str, Curve] = field(default_factory=dict)  # bytes written into emptyDir volumes, by name
 
     def copy(self) -> "ContainerBehaviour":
         """A shallow copy. The values are never modified in place."""
-        copy = ContainerBehaviour()
-        for name in self.__slots__:
-            setattr(copy, name, getattr(self, name))
-        return copy
+        return replace(self)
 
     def sample(self, stream: Stream) -> "ContainerBehaviour":
         """Return a copy with a value drawn for each distribution that applies once per Pod, or ``self`` if there is none."""
@@ -90,16 +83,14 @@ class ContainerBehaviour:
         return sampled
 
 
+@dataclass(slots=True, eq=False)
 class PodBehaviour:
     """The behaviour of a Pod's containers: ``by_container`` by name, ``default`` for the others. ``problems`` lists invalid settings."""
 
-    __slots__ = ("by_container", "default", "is_default", "problems")
-
-    def __init__(self, default: ContainerBehaviour, by_container: dict[str, ContainerBehaviour], problems: tuple[str, ...] = ()) -> None:
-        self.default = default
-        self.by_container = by_container
-        self.problems = problems  # one message for each invalid setting
-        self.is_default = False  # true only for the shared instance without any settings, which enables fast paths
+    default: ContainerBehaviour
+    by_container: dict[str, ContainerBehaviour]
+    problems: tuple[str, ...] = ()  # one message for each invalid setting
+    is_default: bool = False  # true only for the shared instance without any settings, which enables fast paths
 
     def of(self, name: str) -> ContainerBehaviour:
         """The behaviour of a container."""

@@ -4,9 +4,8 @@ The scheduler reports the same message for every cause. This module applies its 
 leaves too few devices. A request's ``body`` is its ``exactly`` field, or one entry of its ``firstAvailable`` list.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from functools import cached_property
-from typing import Any
 
 from kubesim.api.meta import key_of
 from kubesim.observe.waits.wait import Lister
@@ -24,7 +23,7 @@ from kubesim.scheduler.plugins.devices import (
     pool_conflict,
     with_rule_taints,
 )
-from kubesim.types import Object
+from kubesim.types import Object, ReadOnlyObject
 
 NO_SLICES = "No ResourceSlice has a device. A simulated driver publishes none, so add the slices to the input."
 NO_NODE_FITS_ALL = "Each request has enough free devices, but no node that suits the Pod meets all requests, constraints and counters."
@@ -97,7 +96,7 @@ class DeviceCauses:
     @cached_property
     def _devices(self) -> list[Device]:
         """All devices of each pool's newest generation. Computing this also fills ``_pool_problems``."""
-        pools: dict[tuple[str, str], list[Mapping[str, Any]]] = {}
+        pools: dict[tuple[str, str], list[ReadOnlyObject]] = {}
         for each in self._objects("resourceslices.resource.k8s.io"):
             pools.setdefault((each["spec"]["driver"], each["spec"]["pool"]["name"]), []).append(each["spec"])
         found = []
@@ -130,7 +129,7 @@ class DeviceCauses:
         return set(self._in_use.exclusive)
 
 
-def _pool_problem(pool: str, specs: list[Mapping[str, Any]]) -> str:
+def _pool_problem(pool: str, specs: list[ReadOnlyObject]) -> str:
     expected = specs[0]["pool"].get("resourceSliceCount")
     if len(specs) != expected:
         return f"the pool {pool} has resourceSliceCount {expected}, and the cluster has {len(specs)} of its slices"

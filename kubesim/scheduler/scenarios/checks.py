@@ -4,14 +4,14 @@ The checks cover types, unknown fields, and values that the apiserver would refu
 what was expected.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Any
 
 from kubesim.api import schema
 from kubesim.api.checker import Checker, Record, choices
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
-from kubesim.types import Object
+from kubesim.types import Object, ReadOnlyObject
 
 REQUIRED_FIELDS = ("id", "nodes", "pending")
 POD_LISTS = ("pending", "pods", "nominated")
@@ -55,7 +55,7 @@ SCENARIO = Record(
 )
 
 
-def ignored_fields(scenario: Mapping[str, Any]) -> list[str]:
+def ignored_fields(scenario: ReadOnlyObject) -> list[str]:
     """Return a warning for each top-level field of a scenario that is unknown, or not simulated in full."""
     unknown = [name for name in scenario if name not in SCENARIO.fields]
     warnings = [f"{name}: unknown field, ignored; expected {choices(name, list(SCENARIO.fields))}" for name in unknown]
@@ -64,7 +64,7 @@ def ignored_fields(scenario: Mapping[str, Any]) -> list[str]:
     return warnings
 
 
-def problems(scenario: Mapping[str, Any]) -> list[str]:
+def problems(scenario: ReadOnlyObject) -> list[str]:
     """Return all type errors, schema errors and duplicate names in a scenario; [] if it can be run. O(its size)."""
     checker = Checker()
     checker.record("", {name: value for name, value in scenario.items() if name in SCENARIO.fields}, SCENARIO)

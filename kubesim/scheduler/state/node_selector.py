@@ -6,14 +6,14 @@ rows (indexes) in the node table.
 Upstream: k8s.io/component-helpers/scheduling/corev1/nodeaffinity, apimachinery/pkg/labels/selector.go.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any, NamedTuple, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
 
 from kubesim.scheduler.state.arrays import Bools, Ints, RowsOrAll, Scalar
-from kubesim.types import Labels
+from kubesim.types import Labels, ReadOnlyObject
 
 NAME_FIELD = "metadata.name"
 INT64_MAX = 2**63 - 1
@@ -82,7 +82,7 @@ def as_int64(text: str | None) -> int | None:
     return number if -INT64_MAX - 1 <= number <= INT64_MAX else None
 
 
-def compile_term(term: Mapping[str, Any]) -> Term:
+def compile_term(term: ReadOnlyObject) -> Term:
     """Parse a NodeSelectorTerm."""
     return (
         *[Requirement(e["key"], e["operator"], tuple(e.get("values") or ())) for e in term.get("matchExpressions") or ()],
@@ -90,7 +90,7 @@ def compile_term(term: Mapping[str, Any]) -> Term:
     )
 
 
-def compile_terms(selector: Mapping[str, Any] | None) -> tuple[Term, ...] | None:
+def compile_terms(selector: ReadOnlyObject | None) -> tuple[Term, ...] | None:
     """The terms of a NodeSelector, or None when there is none."""
     return None if selector is None else tuple(compile_term(term) for term in selector.get("nodeSelectorTerms") or ())
 

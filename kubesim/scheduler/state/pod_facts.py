@@ -4,7 +4,7 @@ The cache is keyed by the ``id`` of each spec field that plugins read. Objects a
 are the same Python object even where each Pod has its own spec. "Pod terms" are a Pod's inter-Pod affinity and anti-affinity terms.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from kubesim._core.scheduler import reading
@@ -17,7 +17,7 @@ from kubesim.scheduler.state.affinity_terms import NO_TERMS, affinity_terms_of, 
 from kubesim.scheduler.state.node_rules import NO_RULES, NodeRules, rules_of
 from kubesim.scheduler.state.pod_index import AffinityTerm
 from kubesim.scheduler.state.requests import PodRequests, is_sidecar, requests_of
-from kubesim.types import Labels, Object
+from kubesim.types import Labels, Object, ReadOnlyObject
 
 PortKey = tuple[str, str, int]  # (ip, protocol, port)
 
@@ -119,7 +119,7 @@ def is_terminal(obj: Object) -> bool:
     return (obj.get("status") or {}).get("phase") in TERMINAL_PHASES
 
 
-def host_ports(spec: Mapping[str, Any]) -> tuple[PortKey, ...]:
+def host_ports(spec: ReadOnlyObject) -> tuple[PortKey, ...]:
     """The host ports of containers and sidecars; plain init containers do not count."""
     found: dict[PortKey, None] = {}
     containers = spec.get("containers") or ()
