@@ -102,8 +102,12 @@ class GarbageCollector(ControllerBase):
             else:
                 unknown.append(identity)
         if unknown:
-            return Result([if_gone(*owner, then=partial(self._mark_absent, owner)) for owner in unknown])
+            return Result([action for each in unknown for action in self._check_owner(each)])
         return Result(_collection_requests(resource, obj, live, waiting, dangling, graph, view))
+
+    def _check_owner(self, owner: Owner) -> Sequence[Action]:
+        """GET an owner that is missing from the cache."""
+        return [if_gone(*owner, then=partial(self._mark_absent, owner))]
 
     def _mark_absent(self, owner: Owner) -> Sequence[Action]:
         """Note that an owner is gone, and requeue the dependent."""
