@@ -37,6 +37,13 @@ TABLES = {
     "a resource without a name": "submit,duration,requested_number_of_resources\n0,3600,1\n30,900,2",
     "numbered resources": "submit,duration,res_0,res_1\n0,3600,1,5\n30,900,2,5",
     "a word like a unit": "queued,microservice_duration,cpu\n0,3600,1\n30,900,2",
+    "an id like a time": "submission_id,restarts,spawn_ts,duration,cpu\n7,5,0,3600,1\n9,0,30,900,2",
+    "a limit beside an end": "submit,start,walltime,stop_time,cpu\n0,0,7200,3600,1\n30,60,7200,960,2",
+    "a last update": "run_number,created_at,updated_at,cpu\n5,0,3600,1\n9,30,930,2",
+    "a time that is no arrival": "Time,Start Time,Finish Time,cpu\n3600,0,3600,1\n900,30,930,2",
+    "hundredths": "submit,duration,plan_cpu\n0,3600,100.0\n30,900,200.0",
+    "executors": "submit,duration,executors,coresPerExecutor\n0,3600,1,1\n30,900,2,1",
+    "dates between spaces": "job   queued   length   cpu\n1   2024/05/01 10:00:00   3600   1\n2   2024/05/01 10:00:30   900   2",
     "repeated names": "name,arrival,duration,procs\nrun,0,3600,1\nrun,30,900,2",
 }
 
@@ -245,3 +252,53 @@ def test_large_times_since_the_start_are_told_from_unix_times(times, unit):
 def test_cpus_below_1_are_fractions_of_a_machine_if_the_memory_is(cpus, option):
     _, options = advised([{"arrival": 0, "duration": 60, "req_cpu": cpu, "req_mem": 0.01} for cpu in cpus])
     assert options == [option, "memory=req_mem:machine"]
+
+
+def loaded_with_the_line(path):
+    _, options = advised(path)
+    return read_trace(path, columns=options, warn=lambda text: None)
+
+
+def test_the_line_reads_members_of_objects_inside_wrapped_json(tmp_path):
+    jobs = [
+        {"time": {"submission": 0, "elapsed": 3600, "limit": {"set": False}}, "allocation": {"cpus": 2}, "labels": {"gpus": "3"}},
+        {"time": {"submission": 30, "elapsed": 1800}, "allocation": None, "labels": {}},
+    ]
+    (tmp_path / "answer.json").write_text(json.dumps({"total_count": 2, "workflow_runs": jobs}))
+    trace = loaded_with_the_line(tmp_path / "answer.json")
+    assert (trace.job_count, trace.read.core_hours, trace.read.gpu_hours) == (2, 2, 0)
+
+
+def test_steps_do_not_count_as_jobs_where_sacct_was_asked_for_few_columns(tmp_path):
+    times = "2024-05-01T10:00:00|2024-05-01T11:00:00"
+    (tmp_path / "jobs.txt").write_text(f"JobID|Start|End\n7|{times}\n7.batch|{times}\n7.0|{times}\n8|Unknown|Unknown\n")
+    trace = loaded_with_the_line(tmp_path / "jobs.txt")
+    assert (trace.job_count, trace.read.core_hours) == (1, 1)
+
+
+def test_a_start_that_is_unknown_leaves_its_job_out(tmp_path):
+    (tmp_path / "jobs.csv").write_text("start,duration,cpu\n2024-05-01T10:00:00,3600,2\nUnknown,0,2\n")
+    trace = loaded_with_the_line(tmp_path / "jobs.csv")
+    assert (trace.job_count, [each.rows for each in trace.left_out]) == (1, [1])
+
+
+def test_a_job_that_asks_only_for_nodes_is_a_gang(tmp_path):
+    (tmp_path / "jobs.csv").write_text(TABLES["only nodes"])
+    assert loaded_with_the_line(tmp_path / "jobs.csv").gang_J.tolist() == [False, True]
+
+
+def test_without_a_header_the_duration_is_neither_a_row_counter_nor_a_category(tmp_path):
+    (tmp_path / "jobs.csv").write_text("0,1,7,4,3600\n30,2,7,4,900\n45,3,9,4,2700\n")
+    assert loaded_with_the_line(tmp_path / "jobs.csv").read.core_hours == 8
+
+
+def test_small_durations_are_offered_as_seconds_and_hours_are_named_afterwards():
+    rows = [{"spawned": 1714557600 + row, "duration": 0.25, "cpu": 1} for row in range(100)]
+    _, options = advised(rows)
+    with pytest.warns(UserWarning, match="duration=duration:h"):
+        assert read_trace(rows, columns=options).duration_ns_J[0] == 250_000_000
+
+
+@pytest.mark.parametrize("text", ["5400 second(s)", "90 minutes", "1 hour, 30 mins", "1.5hrs", "1h 30m"])
+def test_the_units_of_a_duration_may_be_words(text):
+    assert read_trace([{"arrival": 0, "duration": text, "cpu": 2}]).read.core_hours == 3

@@ -22,6 +22,8 @@ MEMORY_SUFFIXES = ("kB", "MB", "GB", "TB", "KiB", "MiB", "GiB", "TiB")
 # A unit in lower case -> its suffix in a Kubernetes quantity: "gb" -> "G"; "gi" and "gib" -> "Gi".
 BYTE_UNITS = {"b": "", "kb": "k", "mb": "M", "gb": "G", "tb": "T"} | {f"{x}i{b}".lower(): f"{x}i" for x in "KMGT" for b in ("", "b")}
 _NUMBER_AND_UNIT = re.compile(r"(.{0,60}?)\s?([a-zA-Z]{0,3})")
+# A unit as a word, such as "hours", "min" or LSF's "second(s)". The group is its first letter, which Go's notation has.
+_UNIT_WORD = re.compile(r"(?<![a-z])(?=day|hour|hr|min|sec)(.)[a-z()]+,?")
 # A duration such as "1:30:00", "2-01:30:00" or "2 days, 1:30:00".
 _CLOCK_DURATION = re.compile(r"(?:(\d{1,5})(?: days?,? |-))?(\d{1,6}):([0-5]\d):([0-5]\d(?:\.\d+)?)")
 
@@ -109,7 +111,7 @@ def time_ns(row: Row, field: str) -> int | None:
             return _since_1970_ns(datetime.strptime(text, column_unit))  # noqa: DTZ007
         if "-" in text or "/" in text:
             return _since_1970_ns(datetime.fromisoformat(text.removesuffix(" UTC").replace("/", "-")))
-        return parse_duration(text.replace(" ", ""))
+        return parse_duration(_UNIT_WORD.sub(r"\1", text).replace(" ", ""))
     except ValueError:
         timestamp = "" if field in ("duration", "time_limit") else ", or a timestamp such as 2024-05-01 09:30:00"
         raise row.error(field, f"a number of seconds, a duration such as 1h30m or 1:30:00{timestamp}") from None

@@ -17,9 +17,9 @@ ARCHIVE_SUFFIXES = r"(\.(gz|bz2|xz|zst|zip|tar|tgz))*"
 _TABLE = re.compile(rf"(?i).*\.(csv|tsv|swf|sacct|parquet|sqlite|sqlite3|db){ARCHIVE_SUFFIXES}")
 _SUFFIXES = re.compile(rf"(?i)(\.(csv|tsv|swf|sacct|parquet|sqlite|json|txt))?{ARCHIVE_SUFFIXES}$")
 # Text near the start of a file that identifies the formats of Batsim and Philly, the Standard Workload Format, or Slurm's sacct.
-# In that order, these are a JSON key, a comment such as "; MaxProcs: 128", and a first line with a header such as "JobID|".
+# In that order, these are a JSON key, a list of jobs, a comment such as "; MaxProcs: 128", and a header such as "JobID|".
 _TRACE_SIGNATURES = re.compile(
-    rb'(?m)"(subtime|nb_res|submitted_time)"\s*:|^;\s*Max(Procs|Nodes|Jobs):|\A(?i:.*\b(jobid|jobidraw|submit)\|)'
+    rb'(?m)"(subtime|nb_res|submitted_time)"\s*:|"jobs"\s*:\s*\[\s*\{|^;\s*Max(Procs|Nodes|Jobs):|\A(?i:.*\b(jobid|jobidraw|submit)\|)'
 )
 SNIFFED_BYTES = 1 << 16  # how much of a file's start is searched for a signature
 # The known stems of the tables of jobs and of nodes, in all trace formats.

@@ -92,10 +92,11 @@ _AMOUNT = re.compile(r"(\d+(?:\.\d+)?(?:[eE][+-]?\d\d?)?)(?: ?([KMGTP])(?:i?B)?)
 
 
 def matches(content: Content) -> bool:
-    """Whether the header has sacct's names."""
-    if _is_fixed_width(content):
-        return True
+    """Whether the header has sacct's names, or the rows have its job steps."""
     has_id = content.has_columns("JobID") or content.has_columns("JobIDRaw")
+    has_steps = has_id and re.search(r"\d\.(batch|extern)\b", content.start)  # in another format, they would count as jobs
+    if has_steps or _is_fixed_width(content):
+        return True
     has_amounts = any(content.has_columns(each) for each in ("NCPUS", "AllocCPUS", "ReqCPUS", "AllocTRES", "ReqTRES"))
     # sacct has no header "submit_time". A table with one is in another format, even if it shares some names.
     return has_amounts and (has_id or content.has_columns("Submit")) and not content.has_columns("submit_time")
@@ -181,6 +182,8 @@ def _skip_jobs_that_never_started(frame: Frame) -> None:
     frame.drop("node_list")
     if "start" in frame:
         never_started |= frame.texts("start") == ""
+    else:  # the user may have mapped the start to the arrival
+        never_started |= frame.texts("arrival") == "Unknown"
     frame.skip(never_started, "jobs that never started")
 
 

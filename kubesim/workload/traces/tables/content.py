@@ -28,8 +28,10 @@ TITLE_LINES_MAX = 50  # how many lines are searched for the header, since titles
 # A cell that is a value and no title: a number, a date, a clock time, or a duration such as 90s.
 _VALUE = re.compile(r"-?\d[\d.:/ TZ+-]*[smh]?")
 # The start of a JSON object that wraps its rows, as in {"name": "x", "jobs": [{... The lookahead rules out the workloads of the Batsim
-# simulator, which have "jobs" too, but also a key "profile", "profiles" or "nb_res".
-_WRAPPED_ROWS = re.compile(r'(?s)\s*\{(?!.*"(?:profiles?|nb_res)"\s*:)[^[{]*"jobs"\s*:\s*\[\s*\{')
+# simulator, which have "jobs" too, but also a key "profile", "profiles" or "nb_res". The group is the key of the rows.
+_WRAPPED_ROWS = re.compile(
+    r'(?s)\s*\{(?!.*"(?:profiles?|nb_res)"\s*:)[^[{]*"(jobs|tasks|pods|data|rows|records|builds|\w*runs)"\s*:\s*\[\s*\{'
+)
 JsonRow = tuple[int, dict[str, Any]]  # an object, after the line on which it begins
 
 
@@ -88,7 +90,7 @@ class Content:
 
     @cached_property
     def has_json_rows(self) -> bool:
-        """Whether the text is a JSON array of objects, has an object on each line (JSON Lines), or wraps its rows in a list "jobs"."""
+        """Whether the text is a JSON array of objects, has an object on each line (JSON Lines), or wraps its rows in a list."""
         # Either "[{", or a line from "{" to "}" that is followed by another "{".
         return bool(re.match(r'\s*(\[\s*\{|\{\s*".*\}\s*\n\s*\{)', self.start) or _WRAPPED_ROWS.match(self.start))
 
@@ -110,9 +112,9 @@ class Content:
             raise ValueError(f"{self.name}:{reader.line}: the JSON is nested too deeply") from None
 
     def json_rows(self) -> Iterator[JsonRow]:
-        """Yield the objects of a JSON array, of JSON Lines, or of a list "jobs"."""
-        if _WRAPPED_ROWS.match(self.start):
-            yield from self.json_jobs({})
+        """Yield the objects of a JSON array, of JSON Lines, or of a list such as "jobs" in a JSON object."""
+        if wrapper := _WRAPPED_ROWS.match(self.start):
+            yield from self.json_jobs({}, wrapper[1])
             return
         with self.json_reader() as reader:
             while first_character := reader.peek():
@@ -120,13 +122,13 @@ class Content:
                 for line in reader.elements() if first_character == "[" else [reader.line]:
                     yield self.json_row(line, reader)
 
-    def json_jobs(self, members: dict[str, Any]) -> Iterator[JsonRow]:
-        """Yield the items of the list "jobs" in a JSON object. Its other members are put into ``members``."""
+    def json_jobs(self, members: dict[str, Any], rows_key: str = "jobs") -> Iterator[JsonRow]:
+        """Yield the items of the list ``rows_key`` in a JSON object. Its other members are put into ``members``."""
         with self.json_reader() as reader:
             for _ in reader.elements():  # once for each member of the object
                 key = str(reader.value())
                 reader.take(":")
-                if reader.peek() == "[" and key == "jobs":
+                if reader.peek() == "[" and key == rows_key:
                     yield from (self.json_row(line, reader) for line in reader.elements())
                 else:
                     members[key] = reader.value()
@@ -152,9 +154,24 @@ class Content:
             keys |= row
         return list(keys)
 
-    def _json_grids(self) -> Iterator[Grid]:
+    def _inner_keys(self, known: Collection[str]) -> dict[str, tuple[str, str]]:
+        """Return a title, such as "time.start", for each plain member of the objects in the first JSON rows, with its outer and inner key.
+
+        Objects in a ``known`` column, such as labels, stay whole. A title with a slash would pass for an extended resource.
+        """
+        inner_keys: dict[str, tuple[str, str]] = {}
+        for _, row in islice(self.json_rows(), TITLE_LINES_MAX):
+            for key, value in row.items():
+                if isinstance(value, dict) and key not in known:
+                    inner_keys |= {f"{key}.{inner}": (key, inner) for inner in value if "/" not in inner and type(value[inner]) is not dict}
+        return inner_keys
+
+    def _json_grids(self, known: Collection[str]) -> Iterator[Grid]:
+        inner_keys = self._inner_keys(known)
         for piece in self.json_pieces(self.json_rows()):
             columns = {key: [row.get(key) for _, row in piece.chunks] for key in self._json_header}
+            for title, (key, inner) in inner_keys.items():
+                columns[title] = [value.get(inner) if isinstance(value, dict) else None for value in columns[key]]
             yield from_memory(columns, self.name, piece)
 
     @cached_property
@@ -191,7 +208,7 @@ class Content:
         if self._table:
             return self._table.grids(self.piece_rows)
         if self.has_json_rows:
-            return self._json_grids()
+            return self._json_grids(known)
         return self.grids_of(split_csv(self.blocks(), self.name, separator, skipped), separator)
 
     def grids_of(self, chunks: Iterator[Chunk], separator: str, header: Sequence[str] | None = None) -> Iterator[Grid]:

@@ -65,6 +65,8 @@ def split_csv(blocks: Iterator[str], source: str, separator: str, lines_before: 
     Regular lines are split by fast Cython code. From the first chunk with a quote on, ``csv`` is used, since a row may then span lines.
     """
     csv_reader = partial(csv.reader, delimiter=separator, skipinitialspace=True, strict=True)
+    if separator == " ":  # keep a date and its time of day in one cell
+        blocks = (re.sub(r"(?<=\d{4}[-/]\d\d[-/]\d\d) (?=\d\d:)", "T", block) for block in blocks)
     groups = _line_groups(blocks, lines_before)
     for lines, line_count in groups:
         if '"' in lines:

@@ -122,8 +122,9 @@ def integers(frame: Frame, field: str, low: int, high: int, default: int = 0) ->
 
 
 def is_empty(frame: Frame, field: str) -> Any:
-    """Return a boolean array that is true for each empty cell."""
-    return frame.texts(field) == "" if (values := frame.as_floats(field)) is None else np.isnan(values)
+    """Return a boolean array that is true for each cell that is empty, or "Unknown" as Slurm writes it."""
+    values = frame.as_floats(field)
+    return np.isin(frame.texts(field), ("", "Unknown")) if values is None else np.isnan(values)
 
 
 def names(frame: Frame, field: str) -> list[str]:

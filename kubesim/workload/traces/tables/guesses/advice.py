@@ -14,6 +14,7 @@ from kubesim.workload.traces.tables.guesses.requests import Demands
 from kubesim.workload.traces.tables.titled import REQUEST_FIELDS, Found, TitledColumn, title_has, titles
 
 CONSTANTS = {"arrival": "0", "duration": "1h"}  # offered where no column could give the field
+_MACHINES = "node|host|machine|server"  # in the title of a count of machines, which a job needs all at once
 _HINTS = {  # field -> a pattern for any part of a header
     "arrival": "submi|arriv",
     "duration": "duration|elapsed|run.?time",
@@ -47,6 +48,8 @@ def advice(found: Found, missing: Sequence[Sequence[str]] = (), unknown: Sequenc
         return "no column looks like one of these; name them, as in --column arrival=HEADER"
 
     options, unit_remarks = _mapping_options(found, chosen)
+    if title_has(chosen, "instances", _MACHINES):
+        options.append("--column gang=true")
     options += [column.option("ignore") for column in ignored if column not in chosen.values()]
     options += [f"--column {group[0]}=const:{CONSTANTS.get(group[0], 1)}" for group in missing if chosen.keys().isdisjoint(group)]
     return f"{remarks}{unit_remarks}check these guesses, and add them (columns= in Python): {' '.join(options)}"
@@ -57,7 +60,7 @@ def _interpret_count(found: Found, chosen: dict[str, TitledColumn], unknown: Seq
 
     A count of machines is the field "nodes", over which a job's requests are split. Tasks are packed onto nodes by "tasks_per_node".
     """
-    if title_has(chosen, "instances", "node|host|machine|server") and _splits_totals({**found, **chosen}):
+    if title_has(chosen, "instances", _MACHINES) and _splits_totals({**found, **chosen}):
         chosen["nodes"] = chosen.pop("instances")
     elif title_has(chosen, "instances", "tasks"):
         if packing := [column for column in unknown if re.search("(?i)tasks?.?per.?node", column.title)]:
@@ -72,7 +75,8 @@ def _mapping_options(found: Found, chosen: Found) -> tuple[list[str], str]:
     """Return an option for each chosen column, and for each known one that needs a unit; and remarks on the units that are guessed."""
     option_units = {field: units.unit_in_title(column.title, field) for field, column in chosen.items()}
     columns = {**found, **{field: column._replace(unit=option_units[field]) for field, column in chosen.items()}}
-    option_units |= units.doubtful_units(columns)
+    # Without ends to compare with, small durations are too weak a sign of hours. A warning names that unit once the table is read.
+    option_units |= {field: unit for field, unit in units.doubtful_units(columns).items() if unit != "h" or "end" in columns}
     options = []
     remarks = ""
     for field, column in sorted(columns.items()):

@@ -8,23 +8,28 @@ import re
 from collections import Counter
 from collections.abc import Sequence
 
+import numpy as np
+
 from kubesim.workload.traces.tables.guesses.units import LOCAL_DATE, without_unit
 from kubesim.workload.traces.tables.titled import Found, TitledColumn, words
 
 # Words that may end the header of a time, as in "created_at".
 _TIME = "(?:time|timestamp|ts|date|datetime|at|on)"
+_START = r"(?!.*restart).*(?:start|begin|launch|spawn).*"
 TIME_HEADERS = {  # field -> patterns for a header without its unit, the likeliest first
-    # A word for submitting, or a short form such as "qtime". Failing that, a start, or any plain time such as "timestamp".
-    "arrival": (rf".*(?:submi|arriv|creat|queued|enqueue|release).*|(?:sub|q|c){_TIME}", rf".*(?:start|begin|launch).*|(?:job)?{_TIME}|t"),
+    # A word for submitting, or a short form such as "qtime". Failing that, a start or a timestamp, and last a plain "time".
+    "arrival": (rf".*(?:submi|arriv|creat|queued|enqueue|release).*|(?:sub|q|c){_TIME}", f"{_START}|(?:job)?(?!time$){_TIME}", "time|t"),
+    # The lookahead rules out requested, estimated, CPU and waiting times.
     "duration": (
-        # The lookahead rules out requested, estimated, CPU and waiting times. The second pattern is looser, and has no such check.
         r"(?!.*(?:req|limit|max|est|pred|cpu|gpu|wait|queue)).*(?:duration|(?:run|running|real)time|exec|elapsed|length|servicetime|lifetime|wallclock).*",
-        r".*(?:duration|runtime|wall|burst|processing).*|dur|run|len",
     ),
-    # The lookahead rules out words that merely contain "end", such as "suspended".
-    "end": (rf"(?!.*(?:pend|spend|depend)).*(?:end|ended|finish|stop|complet|delet|terminat)(?:ed|ion)?{_TIME}?",),
-    "start": (r".*(?:start|begin|launch).*",),
+    # The lookahead rules out words that merely contain "end", such as "suspended". A record is last updated when its job ends.
+    "end": (rf"(?!.*(?:pend|spend|depend)).*(?:end|ended|finish|stop|complet|delet|terminat)(?:ed|ion)?{_TIME}*", f"updated{_TIME}?"),
+    "start": (_START,),
 }
+# Tried only if there is no end either, since such a column is often a limit, as "walltime" is in PBS.
+_LOOSE_DURATION = r".*(?:duration|runtime|wall|burst|processing).*|dur|run|len"
+_IDENTIFIER_WORDS = {"id", "index", "number"}
 _CLOCK = r"(?:\d+-)?\d+:\d\d:\d\d"  # such as 1-02:03:04
 _MOMENT = r"\d+[-/.]\d+[-/.]\d+[ T]\d.*|1\d{9}(?:\d{3})*(?:\.\d+)?"  # a date with a time of day, or a Unix time
 VALUE_PATTERNS = {  # for a table without a header: field -> patterns for the cells of its column, the likeliest first
@@ -58,8 +63,11 @@ def likely_columns(found: Found, missing: Sequence[Sequence[str]], free: list[Ti
             propose(field, matching(free, field))
             if field in candidates:
                 break
-        if "duration" in group and candidates.keys().isdisjoint(group):  # its title may be anything, such as the model of a GPU
-            propose("duration", list(filter(_could_be_duration, free)))
+        if "duration" in group and candidates.keys().isdisjoint(group):
+            numeric = list(filter(_could_be_duration, free))
+            if is_headless:  # durations vary more than requests and categories do
+                numeric.sort(key=lambda column: -len(set(column.sample())))
+            propose("duration", _times_named(free, "duration", _LOOSE_DURATION) or numeric)
     fields = {*found, *candidates}
     # With an end but no start, the duration would count from the arrival, and so include the wait.
     if "end" in fields and fields.isdisjoint(("duration", "start")):
@@ -70,10 +78,15 @@ def likely_columns(found: Found, missing: Sequence[Sequence[str]], free: list[Ti
 def _matching_titles(columns: list[TitledColumn], field: str) -> list[TitledColumn]:
     """Return the columns of numbers or dates whose title matches a pattern of the field. The first pattern with a match decides."""
     for pattern in TIME_HEADERS.get(field, ()):
-        named = [column for column in columns if re.fullmatch(pattern, without_unit(column.title, field))]
-        if matches := [column for column in named if re.match(rf"-?[\d.]|{LOCAL_DATE}", column.first_text())]:
+        if matches := _times_named(columns, field, pattern):
             return matches
     return []
+
+
+def _times_named(columns: list[TitledColumn], field: str, pattern: str) -> list[TitledColumn]:
+    """Return the columns whose title matches the pattern, and that begin with a number or a date."""
+    named = [column for column in columns if re.fullmatch(pattern, without_unit(column.title, field)) and not _is_identifier(column)]
+    return [column for column in named if re.match(rf"-?[\d.]|{LOCAL_DATE}", column.first_text())]
 
 
 def _matching_values(columns: list[TitledColumn], field: str) -> list[TitledColumn]:
@@ -88,6 +101,13 @@ def _matching_values(columns: list[TitledColumn], field: str) -> list[TitledColu
 
 
 def _could_be_duration(column: TitledColumn) -> bool:
-    """Whether a column is no identifier, and each of its cells is a number that could be a duration."""
+    """Whether each cell is a number that could be a duration. The title may be anything, such as the model of a GPU."""
     numbers = column.cells.as_floats
-    return numbers is not None and (numbers >= 0).all() and "id" not in words(column.title)
+    if numbers is None or _is_identifier(column):
+        return False
+    is_row_counter = len(numbers) > 2 and (np.diff(numbers) == 1).all()
+    return (numbers >= 0).all() and not is_row_counter
+
+
+def _is_identifier(column: TitledColumn) -> bool:
+    return not _IDENTIFIER_WORDS.isdisjoint(words(column.title))

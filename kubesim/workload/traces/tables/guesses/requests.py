@@ -16,13 +16,14 @@ from kubesim.workload.traces.tables.titled import REQUEST_FIELDS, TitledColumn, 
 
 Demands = Mapping[TitledColumn, str]  # a column -> the field that it probably gives
 _FILLER_WORDS = (  # words that may surround the name of a resource in a header
-    "(?:n|nb|no|nr|num|number|of|count|cnt|req|requests?|requested|required|demand|plan|alloc|allocated|total|per|job|pod|task|size|vm|amount)"
+    "(?:n|nb|no|nr|num|number|of|count|cnt|total|amount|size|per|job|pod|task|vm"
+    "|req|requests?|requested|required|requirements?|needed|demand|plan|alloc|allocated|allocation|reserved)"
 )
 REQUEST_HEADERS = {  # field -> a pattern for the words in a header that suggest this field
     "gpu": r"v?gpus?|acc|accelerators?|cards",
     "cpu": r"v?cpus?|cores?|cpucores|procs?|processors?|(?:hw)?threads|slots",
     "memory": r"(?:mem|memory|ram)(?:[kmgt]i?b|bytes)?",
-    "instances": r"instances?|inst|replicas?|workers?|tasks|pods|nodes?|hosts|machines|servers|parallelism|worldsize",
+    "instances": r"instances?|inst|replicas?|workers?|executors|tasks|pods|nodes?|hosts|machines|servers|parallelism|worldsize",
 }
 _LIST_HEADER = r"(?i).*(?:[gt]res|resources?|requests?)"  # of a column whose cells may list several requests by name
 # Matches a whole cell that is such a list. The group is the amount of the resource "{}", if the list has it.
@@ -41,7 +42,7 @@ def demand_columns(header: Sequence[str], unknown: Iterable[TitledColumn], suppl
     demands: dict[TitledColumn, str] = {}
     for column, field in product(unknown, patterns):
         # The name of the resource, with any filler words around it, as in "requested_cores_per_node".
-        pattern = f"(?:{prefix})?{_FILLER_WORDS}*(?:{patterns[field]}){_FILLER_WORDS}*(?:per(?:node|instance|worker))?"
+        pattern = f"(?:{prefix})?{_FILLER_WORDS}*(?:{patterns[field]}){_FILLER_WORDS}*(?:per(?:node|instance|worker|executor))?"
         if re.fullmatch(_NO_IDENTIFIER + pattern, without_unit(column.title, field)) and _has_amounts(column.cells, field):
             demands.setdefault(column, field)
     return demands

@@ -49,6 +49,7 @@ UNIT_WORDS = {"cpu": {"m": "milli.*"}, "memory": _BYTE_WORDS} | dict.fromkeys(_T
 UNIX_MILLISECONDS_MIN = 1e11
 UNIX_TIME_UNITS = ((1e17, "ns"), (1e14, "us"), (UNIX_MILLISECONDS_MIN, "ms"))  # the least value of a Unix time in each
 MEMORY_UNITS = ((2**24, "B"), (2**18, "KiB"), (200, "MiB"), (0, "GiB"))  # the least plausible median in each
+HUNDREDTHS = "0.01"  # an option takes a factor in place of a unit
 WEEK_SECONDS = 604_800
 SPAN_SECONDS_MAX = SPAN_NS_MAX / SECOND
 ROWS_MIN = 100  # fewer durations say little about their unit
@@ -149,7 +150,7 @@ def _unit_of_long_jobs(found: Found) -> str:
 
 
 def _request_units(found: Found, bare_fields: set[str]) -> dict[str, str]:
-    """Return the unit of the cpu and that of the memory, for those that are among ``bare_fields`` and have numbers."""
+    """Return the unit of each request, for those that are among ``bare_fields`` and have numbers."""
     units = {}
     memory_unit = _memory_unit(found) if "memory" in bare_fields else ""
     if "cpu" in bare_fields and (cpus := found["cpu"].sample()).size:
@@ -157,6 +158,10 @@ def _request_units(found: Found, bare_fields: set[str]) -> dict[str, str]:
             units["cpu"] = "machine"
         elif _median(cpus) >= 500 and not (cpus % 50).any():
             units["cpu"] = "m"
+    for field in bare_fields & {"cpu", "gpu"}:  # tables that derive from Alibaba's have plan_cpu and plan_gpu in hundredths
+        amounts = found[field].sample()
+        if title_has(found, field, "plan") and amounts.size and _median(amounts) >= 25 and not (amounts % 1).any():
+            units[field] = HUNDREDTHS
     return {**units, "memory": memory_unit}
 
 
@@ -202,7 +207,8 @@ def _date_format(column: TitledColumn) -> str:
 def assumption(column: TitledColumn, field: str, unit: str = "") -> str:
     """Say in which unit a column of bare numbers is read, and what a typical one then means."""
     median = _median(column.sample())
-    unit = unit or {"cpu": "cores", "memory": "bytes"}.get(field, "seconds")
+    unit = unit or {"cpu": "cores", "memory": "bytes", "gpu": "GPUs"}.get(field, "seconds")
+    unit = unit.replace(HUNDREDTHS, "hundredths")
     typical = f"{median:g} {unit}"
     if field in _TIME_FIELDS:
         time_ns = round(min(median * TIME_UNITS.get(unit, SECOND), TIME_NS_MAX))
