@@ -143,9 +143,8 @@ class Likeness:
             run = side.runs[position]
             causes = side.totals[position].unfinished
             other_causes = other.totals[position].unfinished
-            jobs = [job for job, cause in causes.items() if cause != other_causes.get(job)]
-            if causes == other_causes and side is self.variant:  # both left the same jobs, so name them once
-                jobs = list(causes)
+            names_all = causes == other_causes and side is self.variant  # the baseline then names none
+            jobs = [job for job, cause in causes.items() if names_all or cause != other_causes.get(job)]
             if jobs:
                 count = max(run["jobs_unfinished"] + (run.get("jobs_rejected") or 0), len(causes))
                 shown = ", ".join(f"{job} {causes[job]}" for job in jobs[:JOBS_SHOWN])

@@ -11,6 +11,7 @@ from kubesim.results.metrics import describe, is_same
 from kubesim.studies.compare.intervals import Interval, mean_interval, ratio_interval
 
 BySeed = dict[int, float]  # the value of one metric for each seed
+Pairs = Sequence[tuple[float, float]]  # the variant's and the baseline's value for each seed
 WITHIN_NOISE = "within noise"
 TOO_FEW_FAILURES = "too few failures"
 CLEAR = ("better", "worse", "higher", "lower")  # the verdicts that find a difference
@@ -35,37 +36,47 @@ class Summary(NamedTuple):
     detectable: float | None  # how large a difference these seeds would probably have shown
 
 
+class Change(NamedTuple):
+    """How a variant differs from its baseline. ``ratio`` is empty if the verdict should rest on ``difference``."""
+
+    difference: Interval
+    ratio: Interval = Interval()
+    detectable: float | None = None
+
+
 def summarise(metric: str, values: BySeed, baseline: BySeed, direction: int, slack: float = 0) -> Summary:
     """Compare a variant's values with the baseline's. For the baseline's own row, pass the same object as both.
 
     ``direction`` is 1 if higher is better, -1 if lower is, and 0 if neither is. ``slack`` is the share by which a mean may be off because
     the seeds drew too few random failures (see ``rare_failures.py``). Both intervals are widened by it.
     """
-    pairs = [(value, baseline[seed]) for seed, value in values.items() if seed in baseline]
     is_baseline = values is baseline
-    if is_baseline:
-        pairs = []
-    difference = mean_interval([value - base for value, base in pairs])
-    ratio = _usable_ratio(metric, pairs, difference)
-    detectable = None
-    if len(pairs) > 1:
-        own_mean, base_mean = (abs(sum(side)) / len(pairs) for side in zip(*pairs))
-        difference = difference.widened(slack * min(own_mean, base_mean))
-        ratio = ratio.scaled_outward(1 + slack)
-        detectable = _detectable(difference, ratio, base_mean)
-    verdict = "baseline" if is_baseline else _verdict(metric, pairs, difference, ratio, direction, slack)
-    if verdict == TOO_FEW_FAILURES and not detectable:  # an interval of no width would claim certainty
-        difference = Interval(difference.value)
-        ratio = Interval()
-        detectable = None
+    pairs = [] if is_baseline else [(value, baseline[seed]) for seed, value in values.items() if seed in baseline]
+    change = _change(metric, pairs, slack)
+    verdict = "baseline" if is_baseline else _verdict(metric, pairs, change, direction, slack)
+    if verdict == TOO_FEW_FAILURES and not change.detectable:  # its intervals have no width, and would claim certainty
+        change = Change(Interval(change.difference.value))
     mean = mean_interval(list(values.values()))
     varies = None
     if len(values) > 1:
         varies = _varies(metric, values) or _varies(metric, baseline)
-    return Summary(mean.value, *difference, len(pairs), verdict, mean.low, mean.high, varies, *ratio, detectable)
+    # Each ``Interval`` fills three columns: its value, and its two bounds.
+    return Summary(mean.value, *change.difference, len(pairs), verdict, mean.low, mean.high, varies, *change.ratio, change.detectable)
 
 
-def _usable_ratio(metric: str, pairs: Sequence[tuple[float, float]], difference: Interval) -> Interval:
+def _change(metric: str, pairs: Pairs, slack: float) -> Change:
+    """Return the intervals of the pairs' difference and ratio, both widened by ``slack``."""
+    difference = mean_interval([value - base for value, base in pairs])
+    ratio = _usable_ratio(metric, pairs, difference)
+    if len(pairs) < 2:  # there are no bounds
+        return Change(difference, ratio)
+    own_mean, base_mean = (abs(sum(side)) / len(pairs) for side in zip(*pairs))
+    wide_difference = difference.widened(slack * min(own_mean, base_mean))
+    wide_ratio = ratio.scaled_outward(1 + slack)
+    return Change(wide_difference, wide_ratio, _detectable(wide_difference, wide_ratio, base_mean))
+
+
+def _usable_ratio(metric: str, pairs: Pairs, difference: Interval) -> Interval:
     """Return the interval of the ratio, or an empty one if the verdict should rest on the difference."""
     if describe(metric).is_share:  # it is read in percentage points
         return Interval()
@@ -75,8 +86,9 @@ def _usable_ratio(metric: str, pairs: Sequence[tuple[float, float]], difference:
     return Interval() if is_steady and not ratio.excludes(1) else ratio
 
 
-def _verdict(metric: str, pairs: Sequence[tuple[float, float]], difference: Interval, ratio: Interval, direction: int, slack: float) -> str:
-    """Return the verdict from the interval of the ratio, or from that of the difference if ``ratio`` is empty."""
+def _verdict(metric: str, pairs: Pairs, change: Change, direction: int, slack: float) -> str:
+    """Return the verdict from the interval of the ratio, or from that of the difference if the ratio is empty."""
+    difference, ratio, _ = change
     if pairs and all(is_same(metric, *pair) for pair in pairs):
         return TOO_FEW_FAILURES if slack else "same"
     if difference.value is None or difference.low is None:

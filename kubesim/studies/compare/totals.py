@@ -73,7 +73,8 @@ class Totals(NamedTuple):
             counts = {name: each["count"] for name, each in (run.get("distributions") or {}).items()}
             started, ended = (counts.get(name, run.get("pods_unscheduled")) for name in ("total_wait", "completion"))
             return cls(None, None, started=started, ended=ended, shortfall=shortfall)
-        shortfall["core_seconds"] = -saved.get("work_done", 0)  # 0.6.0 saved the work done, and no shortfall
+        # 0.6.0 saved the work done, and no shortfall. Less work done is more left, so it is negated. A saved shortfall overrides this.
+        shortfall["core_seconds"] = -saved.get("work_done", 0)
         known = {name: saved[name] for name in cls._fields if name in saved}
         return cls(**{"shortfall": shortfall, **known})
 

@@ -96,12 +96,15 @@ class Agreement:
         If the replay misses some measure by 20 %, for example, a gain of 15 % becomes "within error". An error within its measure's
         resolution is ignored. If any measure could not be checked, no difference counts.
         """
+        if verdict not in ("better", "worse", "higher", "lower"):
+            return verdict
         rows = self._rows_of(self._variants[0])
-        inexact = [row for row in rows if (row["error"] or 0) > MEASURES[row["measure"]].resolution]
+        if any(row["verdict"] == UNKNOWN for row in rows):
+            return WITHIN_ERROR
+        inexact = [row for row in rows if row["error"] > MEASURES[row["measure"]].resolution]
         worst_share = max((row["error"] / max(row["mean"], row["recorded"]) for row in inexact), default=0)
-        is_checked = all(row["verdict"] != UNKNOWN for row in rows)
-        is_real = is_checked and abs(mean - baseline) > worst_share * max(abs(mean), abs(baseline))
-        return verdict if is_real or verdict not in ("better", "worse", "higher", "lower") else WITHIN_ERROR
+        exceeds_error = abs(mean - baseline) > worst_share * max(abs(mean), abs(baseline))
+        return verdict if exceeds_error else WITHIN_ERROR
 
     def _rows_of(self, variant: str) -> list[Object]:
         return [row for row in self.rows if row["variant"] == variant]
@@ -142,19 +145,15 @@ class Agreement:
     def _cause_of_gap(self, row: Object) -> str:
         """Name the workload that accounts for most of the gap between a recorded wait and the baseline's, and why its Pod waited."""
         is_above = row["recorded"] > row["mean"]
-        # The two sides are the recording and the baseline's runs. A workload's share is the seconds that it adds to the mean wait.
-        longer = [self._recorded]
-        shorter = self._baseline_runs
-        if not is_above:
-            longer, shorter = list(shorter), longer
-        reasons: dict[str, str] = {}  # by workload; those of the side with the longer wait come last, and so win
-        gaps: defaultdict[str, float] = defaultdict(float)  # by workload: its mean share on the longer side, minus that on the shorter
-        for sign, runs in ((-1, shorter), (1, longer)):
-            for run in runs:
-                reasons |= run.get(f"{row['measure']}_reasons") or {}
-                for workload, share in (run.get(f"{row['measure']}_shares") or {}).items():
-                    gaps[workload] += sign * share / len(runs)
+        # The two sides are the recording, as a single run, and the baseline's runs.
+        recording = [self._recorded]
+        longer = recording if is_above else self._baseline_runs
+        shorter = self._baseline_runs if is_above else recording
+        gaps = _gaps_by_workload(row["measure"], longer, shorter)
         workload = max(gaps, key=gaps.__getitem__)
+        reasons: dict[str, str] = {}  # by workload; those of the side with the longer wait come last, and so win
+        for run in (*shorter, *longer):
+            reasons |= run.get(f"{row['measure']}_reasons") or {}
         side, place = ("above", "recording") if is_above else ("below", "replay")
         gap = f"The recorded {_label(row).removeprefix('their ')} is {side} the range, {number(row['error'])} s from the mean."
         return f"{gap} {workload} accounts for {number(gaps[workload])} s: in the {place}, its Pod {reasons[workload]}."
@@ -168,6 +167,16 @@ class Agreement:
         text = f"Simulated: the mean of {format_count(self._seed_count, 'seed')}, with the range."
         text += f' "{NEAR}": the recording is within two standard deviations, plus a second, one Pod or {NEAR_SHARE:.0%}.'
         return Section("Recorded and simulated", ("measure", "recorded", *self._variants), rows, text)
+
+
+def _gaps_by_workload(measure: str, longer: Sequence[Object], shorter: Sequence[Object]) -> dict[str, float]:
+    """Return how many more seconds each workload adds to a mean wait in the runs ``longer`` than in ``shorter``, on average."""
+    gaps: defaultdict[str, float] = defaultdict(float)
+    for sign, runs in ((-1, shorter), (1, longer)):
+        for run in runs:
+            for workload, share in (run.get(f"{measure}_shares") or {}).items():
+                gaps[workload] += sign * share / len(runs)
+    return gaps
 
 
 def _is_worth_showing(recorded: float | None, simulated: list[float]) -> bool:

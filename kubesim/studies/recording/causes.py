@@ -124,14 +124,17 @@ class ObjectCauses:
             self._on_deletion(write, old, known)
             if uid:
                 self._deleted_uids.add(uid)
-        elif old is None:
+        else:
+            self._on_version(write, old, uid)
+
+    def _on_version(self, write: Write, old: Object | None, uid: str | None) -> None:
+        """Take a version of an object that is no effect and is not being deleted: a creation, an update, or an outdated version."""
+        if old is not None and _is_older(write.obj, old):
+            return
+        if old is None or _is_replaced(old, uid):
             self._on_creation(write)
-        elif not _is_older(write.obj, old):
-            is_replacement = uid not in (None, old["metadata"].get("uid", uid))  # a new object under the same name
-            if is_replacement:
-                self._on_creation(write)
-            else:
-                self._on_update(write, old)
+        else:
+            self._on_update(write, old)
 
     def on_node_patch(self, write: Write) -> None:
         """Take a patch of a node's status. Providers log no more of a kubelet's update, so it is applied to the previous version."""
@@ -249,6 +252,11 @@ def _is_older(obj: Object | None, known: Object) -> bool:
     """Whether a version of an object is not newer than the known one, as in a log that begins before the dump."""
     version, known_version = (str(value_at(each, "metadata.resourceVersion")) for each in (obj, known))
     return version.isdecimal() and known_version.isdecimal() and int(version) <= int(known_version)
+
+
+def _is_replaced(old: Object, uid: str | None) -> bool:
+    """Whether ``uid`` belongs to a new object under the name of ``old``. If either uid is missing, the object counts as the same."""
+    return uid not in (None, old["metadata"].get("uid", uid))
 
 
 def _has_finished(obj: Object) -> bool:

@@ -52,37 +52,42 @@ class UnreplayedChanges:
     def check(self, write: Write) -> None:
         """Take the next write. Its resource is "" if the reader of the log has found that it needs no warning."""
         if write.resource in PLAYED:
-            for change in self._unplayed(write):
-                self._notes.add(f"these changes of {write.resource} are not replayed ({change})", write.key)
+            self._check_played(write)
         elif write.resource and not IGNORED.fullmatch(write.resource):
             self._notes.add("changes of these kinds are not replayed", write.resource)
 
-    def _unplayed(self, write: Write) -> list[str]:
-        """Return what a write changes that is not replayed: the paths of fields, or "binding", "scale" or "deletion"."""
-        # Remember this version, and find the previous one.
+    def _check_played(self, write: Write) -> None:
+        """Remember a write of a played resource, and compare it with the object's previous version in the log or else in the dump."""
         earlier = self._latest.get(write.identity)
-        is_whole = value_at(write.obj, "metadata.uid") and write.subresource not in ("scale", "binding", "eviction")
-        if is_whole:
+        if _has_whole_object(write):
             self._latest[write.identity] = PackedWrite.of(write)
         if write.is_by_control_plane:
-            return []
+            return
         old = self._snapshot.get(*write.identity)
         if earlier:
             with suppress(ValueError):  # if a provider has trimmed the earlier object, compare with the dumped one
                 old = completed(earlier.unpack())
-        if old is None:
-            return []
+        if old is not None:
+            for change in _unplayed_changes(write, old):
+                self._notes.add(f"these changes of {write.resource} are not replayed ({change})", write.key)
 
-        # Writes that are judged without comparing fields.
-        if write.subresource == "binding":  # by another scheduler
-            return ["binding"]
-        if write.verb == DELETE or write.subresource == "scale":
-            # A user has deleted or scaled an effect, such as a Deployment's ReplicaSet. For a Pod, ``finder.py`` replays that.
-            is_left_out = write.is_by_user and is_effect(old) and write.resource != "pods"
-            return [write.subresource or "deletion"] if is_left_out else []
-        if not is_whole or value_at(write.obj, "metadata.uid") != old["metadata"].get("uid"):  # with another uid, the object is a new one
-            return []
-        return [name for name in _unplayed_fields(old, completed(write)) if write.is_by_user or not COMPONENT_FIELDS.match(name)]
+
+def _has_whole_object(write: Write) -> bool:
+    return bool(value_at(write.obj, "metadata.uid")) and write.subresource not in ("scale", "binding", "eviction")
+
+
+def _unplayed_changes(write: Write, old: Object) -> list[str]:
+    """Return what a write changes in ``old`` that is not replayed: the paths of fields, or "binding", "scale" or "deletion"."""
+    if write.subresource == "binding":  # by another scheduler
+        return ["binding"]
+    if write.verb == DELETE or write.subresource == "scale":
+        # A user has deleted or scaled an effect, such as a Deployment's ReplicaSet. For a Pod, ``finder.py`` replays that.
+        is_left_out = write.is_by_user and is_effect(old) and write.resource != "pods"
+        return [write.subresource or "deletion"] if is_left_out else []
+    is_new_version = _has_whole_object(write) and value_at(write.obj, "metadata.uid") == old["metadata"].get("uid")
+    if not is_new_version:
+        return []
+    return [name for name in _unplayed_fields(old, completed(write)) if write.is_by_user or not COMPONENT_FIELDS.match(name)]
 
 
 def _unplayed_fields(old: Object, new: Object) -> list[str]:
@@ -166,14 +171,19 @@ def changed_fields(kind: Kind, old: Object, new: Object) -> Fields:
         return {}
     after = _played_fields(redacted(new))
     fields = _differences(_played_fields(redacted(old)), after)
-    # Look for a change of the template that redaction hides, by comparing the templates as they were given. If redacting the old one
-    # changes nothing, it may be from a redacted dump, and then differs from the logged one in any case. So their difference counts only if
-    # there is a new generation that no other field explains.
-    old_template = value_at(old, "spec.template")
-    looks_redacted = old_template == value_at(kind.default(redacted(old)), "spec.template")
-    difference_counts = not looks_redacted or (generation_of(new) > generation_of(old) and not fields)
-    has_hidden_change = difference_counts and old_template != value_at(new, "spec.template")
-    if TEMPLATE in fields or has_hidden_change:
+    if TEMPLATE in fields or _has_hidden_template_change(kind, old, new, fields):
         marks = {"kubesim.dev/revision": str(generation_of(new))} if new["kind"] != "Job" else {}  # a Job does not roll out
         fields[TEMPLATE] = with_annotations({"metadata": {}, **after[TEMPLATE]}, marks)  # type: ignore[dict-item]
     return fields
+
+
+def _has_hidden_template_change(kind: Kind, old: Object, new: Object, visible_changes: Fields) -> bool:
+    """Whether a Pod template, which is the same in both versions after redaction, has changed in what is redacted."""
+    old_template = value_at(old, "spec.template")
+    if old_template == value_at(new, "spec.template"):
+        return False
+    may_be_redacted = old_template == value_at(kind.default(redacted(old)), "spec.template")
+    if not may_be_redacted:
+        return True
+    # A template from a redacted dump differs from the logged one even if nothing has changed. So go by a generation that nothing explains.
+    return generation_of(new) > generation_of(old) and not visible_changes

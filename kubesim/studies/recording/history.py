@@ -154,11 +154,15 @@ class History:
             lifecycle.is_lost = True
             lifecycle.deleted_ns = lifecycle.deleted_ns or time_ns
         if lifecycle.ended_ns is None and status.get("phase") in ("Succeeded", "Failed"):
-            ends = [end for each in containers if (end := value_at(each, "state.terminated"))]
-            lifecycle.ended_ns = self._when(time_ns, max((each.get("finishedAt") or "" for each in ends), default=""))
-            if lifecycle.deleted_ns is None or lifecycle.ended_ns < lifecycle.deleted_ns:  # it ended by itself, and was not stopped
-                exit_codes = [each.get("exitCode") or 0 for each in ends]
-                lifecycle.exit_code = max(exit_codes, default=int(status["phase"] == "Failed"))
+            self._on_finish(time_ns, lifecycle, status)
+
+    def _on_finish(self, time_ns: int, lifecycle: PodLifecycle, status: Object) -> None:
+        """Note when a Pod has succeeded or failed, and its exit code unless it was stopped."""
+        ends = [end for each in status.get("containerStatuses") or () if (end := value_at(each, "state.terminated"))]
+        lifecycle.ended_ns = self._when(time_ns, max((each.get("finishedAt") or "" for each in ends), default=""))
+        if lifecycle.deleted_ns is None or lifecycle.ended_ns < lifecycle.deleted_ns:  # it ended by itself
+            exit_codes = [each.get("exitCode") or 0 for each in ends]
+            lifecycle.exit_code = max(exit_codes, default=int(status["phase"] == "Failed"))
 
     def _when(self, written_ns: int, status_time: str | None) -> int:
         """Return when a change happened, given the time of its write and the time in the status. ``STATUS_LAG_NS`` explains the choice."""

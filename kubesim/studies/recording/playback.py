@@ -31,6 +31,7 @@ from kubesim.types import Object
 from kubesim.workload.exported import SERVER_FIELDS, without, without_assigned_fields
 
 TAINTS = ("spec", "taints")
+RECREATED = ("jobs.batch", "pods", "deployments.apps", "statefulsets.apps", "daemonsets.apps")  # a creation replaces one of the same name
 
 
 class Playback:
@@ -113,29 +114,30 @@ class Playback:
                 self._create(cause, live)
             elif cause.verb in (EVICT, KILL):
                 self._remove_pod(cause, live)
-            elif live is None:
-                if cause.verb not in (DELETE, DRAIN):
-                    self._notes.add("changes are left out, since the simulation lacks", subject)
-            elif cause.verb == UPDATE:
-                self._update(cause, live)
-            elif cause.verb == DRAIN:
-                self._drain(cause, live)
-            elif cause.resource == "nodes":
-                methods = {FAIL: "fail_node", RESTORE: "restore_node", DELETE: "remove_node"}
-                getattr(cluster, methods[cause.verb])(cause.name)
-            else:
-                cluster.delete(cause.resource, cause.name, cause.namespace, **cause.delete_options)
+            elif live is not None:
+                self._change(cause, live)
+            elif cause.verb not in (DELETE, DRAIN):
+                self._notes.add("changes are left out, since the simulation lacks", subject)
         except (ApiError, ValueError) as error:
             self._notes.add("the simulation refused changes", f"{subject} ({getattr(error, 'message', error)})")
+
+    def _change(self, cause: Cause, live: Object) -> None:
+        """Update or delete an object that exists, or drain, fail or restore a node."""
+        if cause.verb == UPDATE:
+            self._update(cause, live)
+        elif cause.verb == DRAIN:
+            self._drain(cause, live)
+        elif cause.resource == "nodes":
+            methods = {FAIL: "fail_node", RESTORE: "restore_node", DELETE: "remove_node"}
+            getattr(self._cluster, methods[cause.verb])(cause.name)
+        else:
+            self._cluster.delete(cause.resource, cause.name, cause.namespace, **cause.delete_options)
 
     def _create(self, cause: Cause, live: Object | None) -> None:
         """Create an object. If one of its name exists, a workload or a Pod is deleted first, and any other only gets the new labels."""
         cluster = self._cluster
-        if cause.resource == "nodes" and live is None:
-            cluster.add_nodes([_as_new_node(cause.obj)])
-            return
-        # The dump may have a placeholder of this name, or a simulated controller may have just made the object too.
-        if live is not None and cause.resource not in ("jobs.batch", "pods", "deployments.apps", "statefulsets.apps", "daemonsets.apps"):
+        if live is not None and cause.resource not in RECREATED:
+            # The dump may have a placeholder of this name, or a simulated controller may have just made the object too.
             labels = {**labels_of(live), **labels_of(cause.obj)}
             cluster.patch(cause.resource, cause.name, {"metadata": {"labels": labels}}, cause.namespace, "merge")
             return
@@ -143,7 +145,10 @@ class Playback:
             if cause.resource == "jobs.batch" and live["status"].get("active"):
                 self._notes.add("Jobs are cut short, since the recording uses their name again", key(cause.namespace, cause.name))
             cluster.delete(cause.resource, cause.name, cause.namespace, gracePeriodSeconds=0)
-        cluster._call("create", cause.resource, cause.namespace, obj=_as_submitted(cause))
+        if cause.resource == "nodes":
+            cluster.add_nodes([_as_new_node(cause.obj)])
+        else:
+            cluster._call("create", cause.resource, cause.namespace, obj=_as_submitted(cause))
 
     def _update(self, cause: Cause, live: Object) -> None:
         """Write the cause's fields into the object. A change of the status, which only nodes have, takes a second request."""

@@ -90,13 +90,18 @@ class ClusterPodStore(PodStore):
 
     def create(self, pod: int) -> int:
         """Create a Pod, or queue it for a retry if a ResourceQuota rejects it."""
-        obj = self._new_pod(pod)
-        if self._send_pod(obj):
-            self.existing[key_of(obj)] = pod
-            self.submitted[key_of(obj)] = self._trace.lasting_number(pod)
-        else:
-            self.quota_rejected.append(pod)
+        self._submit(pod)
         return 0
+
+    def _submit(self, pod: int) -> bool:
+        """Do the work of ``create``, and return whether the Pod was created."""
+        obj = self._new_pod(pod)
+        if not self._send_pod(obj):
+            self.quota_rejected.append(pod)
+            return False
+        self.existing[key_of(obj)] = pod
+        self.submitted[key_of(obj)] = self._trace.lasting_number(pod)
+        return True
 
     def _retry_quota_rejected(self) -> None:
         """Retry the rejected Pods in order. Skip a Pod that requests at least as much as a just-rejected Pod of the same template."""
@@ -108,9 +113,7 @@ class ClusterPodStore(PodStore):
             is_too_large = any(all(map(int.__ge__, amounts, rejected)) for rejected in rejected_amounts.get(template, ()))
             if is_too_large:  # it requests at least as much of each resource
                 self.quota_rejected.append(pod)
-                continue
-            self.create(pod)
-            if self.quota_rejected[-1:] == [pod]:  # it was rejected again
+            elif not self._submit(pod):
                 rejected_amounts.setdefault(template, []).append(amounts)
 
     def interrupt(self, pod: int, state: int) -> int:

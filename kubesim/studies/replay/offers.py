@@ -17,8 +17,9 @@ from kubesim.studies.replay.placing import TrialPlacement
 class PodOffers:
     """Handles the Pod at which the scheduler has paused (``scheduler.paused_pod``).
 
-    The Pods of a gang are offered one by one, and only if the whole gang fits. They are placed tentatively until the last one has a node,
-    and are then bound together.
+    A single Pod without limits is offered as it is, and bound to the chosen node. A gang, or a unit with limits, goes through a
+    *placement*: its Pods get tentative nodes one by one, while the scheduler stays paused, and are then bound together. A gang is offered
+    only if all of it fits.
 
     Args:
         scheduler: The scheduler to pause.
@@ -38,8 +39,7 @@ class PodOffers:
         self._gang_pods = gang_pods
         self._is_offering = False
         self._node_limits: dict[int, Ints] = {}  # unit -> how many of its Pods each node may take
-        self._placement: TrialPlacement | None = None  # the tentative placement of the current unit
-        self._overrides_scheduler = False  # whether a caller's choice or a limit has affected ``_placement``
+        self._placement: TrialPlacement | None = None  # of the unit at which the scheduler is paused, if it needs one
         self.dead_end_count = 0
         scheduler.on_pause = self._on_pause
 
@@ -80,9 +80,9 @@ class PodOffers:
         is_in_gang = bool(info.facts.group)  # ``facts`` is the parsed Pod spec, and ``group`` names its gang
         if pod is not None and self._placement is None and (is_in_gang or self._node_limits):
             self._placement = self._begin_placement(pod)
-        if self._placement is not None:  # offer the next Pod of the tentative placement
-            pod = self._pod_of(self._placement.info)
-            return None if pod is None else (pod, self._placement.feasible())
+        if self._placement is not None:
+            next_pod = self._pod_of(self._placement.next_info)
+            return None if next_pod is None else (next_pod, self._placement.feasible())
         if pod is None or is_in_gang:
             return None
         return pod, self._engine.feasible_N(info)
@@ -93,33 +93,33 @@ class PodOffers:
         if placement is None:
             self._resume(None if row is None else [row])
             return
-        self._overrides_scheduler |= row is not None
-        # ``choose`` places the unit's next Pod, and returns whether that worked.
-        if placement.choose(row) and not placement.is_complete:
-            return  # the gang has more Pods to place
+        is_placed = placement.place_next(row)
+        if placement.is_complete or not is_placed:
+            self._end_placement(placement)
+
+    def _begin_placement(self, pod: int) -> TrialPlacement | None:
+        """Start the placement of the Pod's unit. Return None if the unit needs none, or is a gang that does not fit."""
+        pods = self._gang_pods(pod)
+        infos = self._scheduler.paused_pods()
+        limit_N = self._node_limits.pop(pods[0], None)
+        if len(infos) != len(pods):  # not all Pods of the unit wait in the scheduler
+            return None
+        if self._is_offering and len(pods) > 1:
+            with TrialPlacement(self._engine, infos, limit_N) as dry_run:
+                needs_placement = dry_run.place_rest()  # whether the whole gang fits
+        else:
+            needs_placement = limit_N is not None
+        return TrialPlacement(self._engine, infos, limit_N) if needs_placement else None
+
+    def _end_placement(self, placement: TrialPlacement) -> None:
+        """Undo a placement that is complete or cannot go on, and resume the scheduler: with its nodes, if they are to be used."""
         placement.close()
         self._placement = None
         if not placement.is_complete:
             self.dead_end_count += 1
-        # If nobody has influenced the tentative placement, drop it, so that the run is the same as one without offers.
-        uses_placement = placement.is_complete and self._overrides_scheduler
-        self._resume(placement.rows if uses_placement else None)
-
-    def _begin_placement(self, pod: int) -> TrialPlacement | None:
-        """Start a tentative placement of the Pod's unit. Return None if the unit needs none, or is a gang that does not fit."""
-        pods = self._gang_pods(pod)
-        infos = self._scheduler.paused_pods()
-        limit_N = self._node_limits.pop(pods[0], None)
-        self._overrides_scheduler = limit_N is not None
-        is_unit_queued = len(infos) == len(pods)  # all its Pods are waiting in the scheduler
-        is_offered_gang = self._is_offering and len(pods) > 1
-        if not is_unit_queued or (limit_N is None and not is_offered_gang):
-            return None
-        if is_offered_gang:
-            with TrialPlacement(self._engine, infos, limit_N) as placement:
-                if not placement.complete():  # a dry run: ``complete`` tries to place all Pods, and returns whether they fit
-                    return None
-        return TrialPlacement(self._engine, infos, limit_N)
+        # If nobody has influenced the placement, drop it, so that the run is the same as one without offers.
+        uses_rows = placement.is_complete and placement.overrides_scheduler
+        self._resume(placement.rows if uses_rows else None)
 
     def _resume(self, rows: list[int] | None) -> None:
         """Let the scheduler go on, and bind the unit's Pods to these rows. With None, it chooses their nodes."""

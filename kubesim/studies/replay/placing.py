@@ -23,6 +23,7 @@ class TrialPlacement(ExitStack):
 
     Attributes:
         rows: The node row of each Pod that has been placed so far.
+        overrides_scheduler: Whether there is a limit, or the caller has chosen a node. If not, ``rows`` are the scheduler's own choices.
     """
 
     def __init__(self, engine: SchedulingEngine, infos: Sequence[PodInfo], limit_N: Ints | None) -> None:
@@ -33,6 +34,7 @@ class TrialPlacement(ExitStack):
         # How many more Pods each node may take. ``limit_N`` is padded with zeros, or cut, to the current number of nodes.
         self._remaining_N = None if limit_N is None else np.append(limit_N, np.zeros(count, np.int64))[:count]
         self.rows: list[int] = []
+        self.overrides_scheduler = limit_N is not None
         self.trial = self.enter_context(engine.trial())  # the scheduler transaction
 
     @property
@@ -41,24 +43,25 @@ class TrialPlacement(ExitStack):
         return len(self.rows) == len(self.infos)
 
     @property
-    def info(self) -> PodInfo:
+    def next_info(self) -> PodInfo:
         """The next Pod to place."""
         return self.infos[len(self.rows)]
 
     def feasible(self) -> Bools:
         """Return which nodes can take the next Pod."""
-        feasible_N = self._engine.feasible_N(self.info)
+        feasible_N = self._engine.feasible_N(self.next_info)
         return feasible_N if self._remaining_N is None else feasible_N & (self._remaining_N > 0)
 
-    def choose(self, row: int | None) -> bool:
+    def place_next(self, row: int | None) -> bool:
         """Choose the next Pod's node and place the Pod there. Return whether that worked.
 
         ``row`` is a feasible node, or None to let the scheduler choose.
         """
+        self.overrides_scheduler |= row is not None
         row = self._best_row() if row is None else row
         if row < 0:
             return False
-        rejection = self.trial.reserve(self.info, self._engine.node_name_at(row))
+        rejection = self.trial.reserve(self.next_info, self._engine.node_name_at(row))
         if rejection is not None:
             return False
         self.rows.append(row)
@@ -66,21 +69,27 @@ class TrialPlacement(ExitStack):
             self._remaining_N[row] -= 1
         return True
 
-    def complete(self) -> bool:
+    def place_rest(self) -> bool:
         """Let the scheduler choose nodes for the remaining Pods. Return whether every Pod has been placed."""
-        while not self.is_complete and self.choose(None):
+        while not self.is_complete and self.place_next(None):
             pass
         return self.is_complete
 
     def _best_row(self) -> int:
         """Return the scheduler's choice if the limits allow it, or else the allowed node with the highest score; -1 if none fits."""
-        allowed_rows = None if self._remaining_N is None else np.flatnonzero(self.feasible())
-        if allowed_rows is not None and len(allowed_rows) <= 1:
+        if self._remaining_N is None:
+            return self._schedulers_row()
+        allowed_rows = np.flatnonzero(self.feasible())
+        if len(allowed_rows) <= 1:
             return int(allowed_rows[0]) if len(allowed_rows) else -1
-        node_name = self._engine.decide(self.info, brief=True).node_name  # ``brief`` omits why each node was rejected
-        row = self._engine.row_of(node_name) if node_name else -1
-        if allowed_rows is None or row in allowed_rows:
+        row = self._schedulers_row()
+        if row in allowed_rows:
             return row
-        plugin_scores = self._engine.state(self.info.obj).scores().values()
+        plugin_scores = self._engine.state(self.next_info.obj).scores().values()
         total_scores = sum((scores_N[allowed_rows] for scores_N in plugin_scores), np.zeros(len(allowed_rows)))
         return int(allowed_rows[np.argmax(total_scores)])
+
+    def _schedulers_row(self) -> int:
+        """Return the node that the scheduler would choose for the next Pod without any limit; -1 if none fits."""
+        node_name = self._engine.decide(self.next_info, brief=True).node_name  # ``brief`` omits why each node was rejected
+        return self._engine.row_of(node_name) if node_name else -1

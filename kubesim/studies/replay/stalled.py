@@ -32,7 +32,8 @@ class StallDetector:
     def __init__(self, player: "Player", autoscaler: "Autoscaler") -> None:
         self._player = player
         self._autoscaler = autoscaler
-        self._expiry_count = self._arrived_count = 0
+        self._expiry_count = 0
+        self._arrived_count = 0  # the player's, when ``_interruptions`` was last cleared
         # (unit, its saved work) -> the values of ``_expiry_count`` at which it was interrupted
         self._interruptions: dict[tuple[int, int], set[int]] = {}
         self._stalled_pods: set[int] = set()
@@ -44,7 +45,8 @@ class StallDetector:
             self._player.on_end.append(self._on_pod_end)
         self._expiry_count += 1
         for pod in self._player.pods_of_node(node_name):
-            if self._run_ns(pod) >= max(lifetime_ns, 1):  # at least 1, to exclude the Pods that are not meant to end
+            run_ns = self._run_ns(pod)
+            if run_ns and run_ns >= lifetime_ns:
                 self._mark_stalled(pod)
 
     def _on_pod_end(self, pod: int, state: int) -> None:

@@ -95,14 +95,7 @@ class SteppedReplay(Branching, Generic[Asked]):
         if decisions not in DECISION_KINDS:
             raise ValueError(f"decisions is {decisions!r}; expected one of {', '.join(DECISION_KINDS)}")
         settings: dict[str, Any] = {"nodes": nodes, **options}
-        if decisions != NODE:
-            settings.setdefault("queue", Allocator() if decisions == ALLOCATION else "fifo")
-        given = settings.get("queue")
-        if decisions == ALLOCATION and isinstance(given, Allocator) and given.allocate is None:
-            settings["queue"] = given._replace(allocate=lambda decision: None)  # for the rounds after the caller's last decision
-        elif decisions == ALLOCATION or isinstance(given, Allocator):
-            raise ValueError('decisions="allocation" and an Allocator without a function go together; call the function in your loop')
-
+        _complete_queue(settings, decisions)
         workload_options = {name: settings.pop(name) for name in WORKLOAD_OPTIONS & settings.keys()}
         self._workload = read_workload(trace, nodes=nodes, **workload_options)
         self._config = self._workload.configure(settings)
@@ -212,3 +205,14 @@ class SteppedReplay(Branching, Generic[Asked]):
     def results(self) -> Results:
         """Return the results of the run so far."""
         return self._run.results(self._run.fault_warnings() if self._has_ended else [])
+
+
+def _complete_queue(settings: dict[str, Any], decisions: str) -> None:
+    """Set the option ``queue`` to what this kind of decision needs. Raises ValueError if an ``Allocator`` does not suit it."""
+    if decisions != NODE:
+        settings.setdefault("queue", Allocator() if decisions == ALLOCATION else "fifo")
+    given = settings.get("queue")
+    if decisions == ALLOCATION and isinstance(given, Allocator) and given.allocate is None:
+        settings["queue"] = given._replace(allocate=lambda decision: None)  # for the rounds after the caller's last decision
+    elif decisions == ALLOCATION or isinstance(given, Allocator):
+        raise ValueError('decisions="allocation" and an Allocator without a function go together; call the function in your loop')

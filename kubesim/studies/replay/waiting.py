@@ -1,9 +1,6 @@
 """Track the total time that Pods have waited for a node during the replay of a recorded trace of jobs.
 
 ``SteppedReplay``, which lets user code make the scheduling decisions, reports this total, for example as a reinforcement learning reward.
-The total needs no loop over the waiting Pods. It is their number times the present time, plus an offset. The present time is subtracted
-from the offset when a Pod starts to wait, and added when it stops. For a Pod that waits from 10 s on, the total is 1 * now - 10. If it is
-bound at 25 s, the total becomes 0 * now - 10 + 25 = 15.
 
 Pods and jobs are identified by their indices in the trace. An array whose name ends in ``_J`` has one entry per job, and ``_P`` one per
 Pod.
@@ -17,6 +14,25 @@ from kubesim.studies.replay.player import Player
 from kubesim.workload.traces.trace import NEVER
 
 FINAL_STATES = frozenset((State.COMPLETED, State.TIMED_OUT))
+
+
+class _WaitSum:
+    """The sum of many waits, of which some still go on. It needs no loop: it is their number times the present time, plus an offset.
+
+    For one wait that starts at 10 s, the sum is 1 * now - 10. If that wait stops at 25 s, the sum becomes 0 * now - 10 + 25 = 15.
+    """
+
+    def __init__(self) -> None:
+        self._open_count = 0
+        self._offset_ns = 0
+
+    def change(self, count: int, time_ns: int) -> None:
+        """Note that ``count`` waits start at a time, or stop if it is negative."""
+        self._open_count += count
+        self._offset_ns -= count * time_ns
+
+    def total_ns(self, now_ns: int) -> int:
+        return self._open_count * now_ns + self._offset_ns
 
 
 class WaitTracker:
@@ -37,11 +53,10 @@ class WaitTracker:
         self._weight_J = np.where(trace.gang_J & counts_gangs_once, 1, trace.size_J)  # how many Pods each job counts as
         self._counts_every_gang_member = not counts_gangs_once
         self._is_elastic = trace.inelastic is not None  # whether an allocator may resize the jobs
-        # For each Pod that has been bound at least once: when it was interrupted, or None while it runs.
-        self._interrupted_ns: dict[int, int | None] = {}
-        self._arrived_count = 0  # how many job arrivals ``_waiting_count`` and ``_total_wait_offset_ns`` include
-        self._waiting_count = 0  # how many Pods are waiting
-        self._total_wait_offset_ns = 0  # the total wait is ``_waiting_count * now_ns + _total_wait_offset_ns``
+        self._bound_pods: set[int] = set()
+        self._interrupted_ns: dict[int, int] = {}  # for each Pod that has lost its node and waits again: since when
+        self._sum = _WaitSum()
+        self._arrived_count = 0  # how many job arrivals ``_sum`` includes
         self.bound_seconds = 0.0
         player.on_bind.append(self._on_bind)
         player.on_end.append(self._on_end)
@@ -54,17 +69,14 @@ class WaitTracker:
         player = self._player
         # Add the jobs that have arrived since the last call.
         for job in range(self._arrived_count, player.arrived_count):
-            weight = int(self._weight_J[job])
-            self._waiting_count += weight
-            self._total_wait_offset_ns -= weight * int(player.trace.arrival_ns_J[job])
+            self._sum.change(int(self._weight_J[job]), int(player.trace.arrival_ns_J[job]))
         self._arrived_count = player.arrived_count
-        return (self._waiting_count * player.now_ns + self._total_wait_offset_ns) / SECOND
+        return self._sum.total_ns(player.now_ns) / SECOND
 
     def _adjust_waiting(self, pod: int, delta: int, now_ns: int) -> None:
         """Record that a Pod starts (``delta=1``) or stops (``delta=-1``) waiting now."""
         if self._counts_every_gang_member or self._player.gang_pods(pod)[0] == pod:  # it is the first Pod of its gang, or belongs to none
-            self._waiting_count += delta
-            self._total_wait_offset_ns -= delta * now_ns
+            self._sum.change(delta, now_ns)
 
     def _on_bind(self, pod: int, node_name: str) -> None:
         """End a Pod's wait, which began at its arrival or at its latest interruption."""
@@ -72,10 +84,9 @@ class WaitTracker:
         if self._is_elastic and self._player.progress.unit_of(pod) != pod:
             return
         now_ns = self._player.now_ns
-        interrupted_ns = self._interrupted_ns.get(pod)
-        wait_start_ns = self._arrival_ns_P[pod] if interrupted_ns is None else interrupted_ns
+        wait_start_ns = self._interrupted_ns.pop(pod, self._arrival_ns_P[pod])
         self.bound_seconds += (now_ns - wait_start_ns) / SECOND
-        self._interrupted_ns[pod] = None
+        self._bound_pods.add(pod)
         self._adjust_waiting(pod, -1, now_ns)
 
     def _on_job_end(self, job: int) -> None:
@@ -86,10 +97,11 @@ class WaitTracker:
     def _on_end(self, pod: int, state: int) -> None:
         """Begin a new wait for a Pod that was interrupted. A Pod that ends for good while it still waits stops waiting."""
         now_ns = self._player.now_ns
-        was_bound = pod in self._interrupted_ns and self._interrupted_ns[pod] is None
-        # The Pod is not created again if it has finished, or if the trace records its deletion time.
+        was_bound = pod in self._bound_pods
+        self._bound_pods.discard(pod)
         deletion_ns_P = self._player.trace.deletion_ns_P
-        if state in FINAL_STATES or (deletion_ns_P is not None and deletion_ns_P[pod] != NEVER):
+        has_recorded_deletion = deletion_ns_P is not None and deletion_ns_P[pod] != NEVER
+        if state in FINAL_STATES or has_recorded_deletion:  # it is not created again
             self._interrupted_ns.pop(pod, None)
             if not was_bound:
                 self._adjust_waiting(pod, -1, now_ns)

@@ -19,6 +19,7 @@ from kubesim.api.checker import check, mapping_of
 from kubesim.api.gpus import GPU
 from kubesim.api.resources import CPU, PODS
 from kubesim.report.units import format_count
+from kubesim.scheduler.state import Ints
 from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.workload.traces.trace import Trace
 
@@ -60,19 +61,20 @@ def compile_quotas(quotas: Quotas, borrowing: bool, columns: JobColumns) -> tupl
     known_resources = tuple(dict.fromkeys((*trace.resources, GPU, PODS)))
     limited_resources = set().union(*quotas.values())
     names = [name for name in known_resources if name in limited_resources] or [PODS]  # the arrays need at least one column
-    # The limits of each owner, and their sum, which is the cohort's quota. ``UNLIMITED`` is negative, and adds nothing to it.
-    limits = [_limits(quotas.get(owner, quotas.get(WILDCARD_OWNER, {})), names) for owner in trace.owners]
     absent_owners = [owner for owner in quotas if owner != WILDCARD_OWNER and owner not in trace.owners]
-    lent_limits = [_limits(quotas[owner], names) for owner in absent_owners]  # an owner without jobs still lends its quota to the cohort
-    cohort_totals = [sum(max(each, 0) for each in column) for column in zip(*limits, *lent_limits)]
-    cohort_quota_K = np.array([min(total, AMOUNT_MAX) for total in cohort_totals], np.int64)
-    owner_quota_OK = np.array(limits, np.int64)
-    # What each job takes from its owner's quota.
+    warnings = _mismatch_warnings(quotas, known_resources, absent_owners, trace)
+
+    limits = [_limits(quotas, owner, names) for owner in trace.owners]
+    lent_limits = [_limits(quotas, owner, names) for owner in absent_owners]  # an owner without jobs still lends its quota to the cohort
+    cohort_quota_K = _cohort_quota(limits + lent_limits)
+    limit_OK = np.array(limits, np.int64)
+
+    # ``Quota`` does not know ``UNLIMITED``. Where an owner has no limit, it gets a quota of 0, and the owner's jobs demand 0 of that.
+    owner_quota_OK = np.maximum(limit_OK, 0)
     owner_J = np.ascontiguousarray(trace.owner_J, np.int64)
     demand_JK = np.column_stack([columns.gpu_milli_J if name == GPU else columns.request_J(name) for name in names]).astype(np.int64)
-    demand_JK[owner_quota_OK[owner_J] == UNLIMITED] = 0  # a request counts only if the job's owner has a limit for that resource
-    owner_quota_OK = np.maximum(owner_quota_OK, 0)  # so ``UNLIMITED`` can become 0, which a demand of 0 always fits
-    warnings = _mismatch_warnings(quotas, known_resources, absent_owners, trace)
+    demand_JK[limit_OK[owner_J] == UNLIMITED] = 0
+
     is_too_large_J = (demand_JK > (cohort_quota_K if borrowing else owner_quota_OK[owner_J])).any(axis=1)
     if count := int(is_too_large_J.sum()):
         first = trace.location(int(is_too_large_J.argmax()))
@@ -80,8 +82,15 @@ def compile_quotas(quotas: Quotas, borrowing: bool, columns: JobColumns) -> tupl
     return Quota(owner_J, demand_JK, owner_quota_OK, cohort_quota_K, borrowing), warnings
 
 
-def _limits(quota: Mapping[str, int], names: list[str]) -> list[int]:
+def _cohort_quota(limits: list[list[int]]) -> Ints:
+    """Return the sum of all owners' limits for each resource. ``UNLIMITED`` is negative, and adds nothing."""
+    totals = [sum(max(each, 0) for each in column) for column in zip(*limits)]
+    return np.array([min(total, AMOUNT_MAX) for total in totals], np.int64)
+
+
+def _limits(quotas: Quotas, owner: str, names: list[str]) -> list[int]:
     """Return an owner's limit for each resource in ``names``: thousandths for CPUs and GPUs, and whole units for the others."""
+    quota = quotas.get(owner, quotas.get(WILDCARD_OWNER, {}))
     limits = dict.fromkeys(names, UNLIMITED)
     for name in limits.keys() & quota.keys():
         unit = 1 if name in (CPU, GPU) else 1000

@@ -105,19 +105,11 @@ class Stalls:
             return
         outlook = self._outlook(unit, self._nodes.node_resources.free())
         may_get_nodes = not outlook.is_hopeless
-        # Choose how long to wait. ``has_other_pods`` means that Pods from outside the trace use the nodes, and these may leave.
-        if may_get_nodes or self._nodes.has_other_pods:
-            timeout_ns = NEW_NODES_TIMEOUT_NS
-        else:  # only the scheduler's next attempt can still help
-            timeout_ns = self._player.scheduler.config.backoff_max_ns if is_submitted else 0
-        left_ns = timeout_ns - self._waited_ns(may_get_nodes)
+        left_ns = self._timeout_ns(may_get_nodes, is_submitted) - self._waited_ns(may_get_nodes)
         if left_ns > 0:
             self._dispatcher.wake(left_ns)
             return
-        # Giving up creates pending Pods. That is bad with an autoscaler, which would buy nodes for a part of a gang. It is good if Pods
-        # from outside the trace are in the way, since the scheduler may preempt those.
-        parks = outlook.new > 0 or (may_get_nodes and not self._nodes.has_other_pods)
-        self._set_aside(unit, parks and not is_submitted, outlook.is_hopeless)
+        self._set_aside(unit, parks=not is_submitted and self._prefers_parking(outlook), is_hopeless=outlook.is_hopeless)
         if is_submitted or not self._dispatcher.jobs.queued_count:
             self._wait = None  # the next blocked unit gets a wait of its own
         self._dispatcher.wake(0)
@@ -140,6 +132,20 @@ class Stalls:
         if jobs := sorted({trace.job_P[unit] for unit in self._parked}):
             count = format_count(len(jobs), "job")
             yield f"the queue has set aside {count} that the nodes cannot hold, the first at {trace.location(jobs[0])}"
+
+    def _timeout_ns(self, may_get_nodes: bool, is_submitted: bool) -> int:
+        """Return how long the queue is to wait for its blocked unit."""
+        if may_get_nodes or self._nodes.has_other_pods:  # Pods from outside the trace may leave
+            return NEW_NODES_TIMEOUT_NS
+        return self._player.scheduler.config.backoff_max_ns if is_submitted else 0  # only the scheduler's next attempt can still help
+
+    def _prefers_parking(self, outlook: Outlook) -> bool:
+        """Return whether it is better to park a blocked unit than to give it up, which would create its Pods."""
+        if outlook.new > 0:  # the autoscaler would buy nodes for a part of a gang
+            return True
+        if self._nodes.has_other_pods:  # the scheduler may preempt those for the unit's Pods
+            return False
+        return not outlook.is_hopeless
 
     def _waited_ns(self, may_get_nodes: bool) -> int:
         """Return how long the queue has waited for its blocked unit.

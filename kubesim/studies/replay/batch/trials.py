@@ -45,7 +45,7 @@ class SchedulerTrials:
         """
         running = self._player.placed_infos()
         with TrialPlacement(self._engine, self._parsed_pods(unit), limit_N) as placement:
-            if not placement.complete():
+            if not placement.place_rest():
                 return False
             _remove_pods(placement.trial, running, ending_pods)
             limit_N[:] = np.bincount(placement.rows, minlength=len(limit_N))
@@ -85,7 +85,7 @@ class SchedulerTrials:
     def _try_placement(self, unit: int, limit_N: Ints | None) -> list[int]:
         """Return the node row that the scheduler would choose for each Pod of a unit, or [] if the unit does not fit."""
         with TrialPlacement(self._engine, self._parsed_pods(unit), limit_N) as placement:
-            return placement.rows if placement.complete() else []
+            return placement.rows if placement.place_rest() else []
 
     def _parsed_pods(self, unit: int) -> list[PodInfo]:
         """Return the parsed Pods of a unit, without their reference to a PodGroup."""

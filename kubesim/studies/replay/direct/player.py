@@ -73,11 +73,11 @@ class DirectPlayer(Player):
         self._scheduler = DirectScheduler(steps, config, self._store, trace, self.pods)
         kernel.run_due(origin_ns)
 
-        nodes_change = faults is not None or config.autoscaler is not None
-        nodes = self._add_first_nodes(config, are_read_whole=nodes_change or self._may_read_kubelet_fields(trace))
+        may_nodes_change = faults is not None or config.autoscaler is not None
+        nodes = self._add_first_nodes(config, with_kubelet_fields=may_nodes_change or self._may_read_kubelet_fields(trace))
         self.autoscaler = None
         self._fault_target: DirectTarget | None = None
-        if nodes_change:  # before the base class schedules the arrivals, so that a fault precedes those of the same instant
+        if may_nodes_change:  # before the base class schedules the arrivals, so that a fault precedes those of the same instant
             self._start_changes(config, trace, nodes, faults)
 
         super().__init__(trace, progress, self._store, config.watch_latency_ns)
@@ -88,13 +88,13 @@ class DirectPlayer(Player):
         """Return whether the scheduler may read what a kubelet adds to its Node: in a custom plugin, or to select by a beta label."""
         return self.engine.has_custom_plugins or any("beta.kubernetes.io" in repr(template.spec) for template in trace.templates)
 
-    def _add_first_nodes(self, config: ClusterConfig, are_read_whole: bool) -> list[Object]:
-        """Add the configured nodes, and return them. What their kubelets would add is left out for speed, unless ``are_read_whole``."""
+    def _add_first_nodes(self, config: ClusterConfig, with_kubelet_fields: bool) -> list[Object]:
+        """Add the configured nodes, and return them. It is faster to leave out the fields that their kubelets would add."""
         # The states that each node has had. The names are sorted, as a cluster lists them.
         self._node_history: dict[str, list[NodeState]] = {name: [] for name in sorted(map(name_of, config.nodes))}
         numbers = {name: self._attempt_log.add_node(name) % NODE_COUNT_MAX for name in self._node_history}  # they determine the addresses
         nodes = list(config.nodes)
-        if are_read_whole:
+        if with_kubelet_fields:
             now_ns = self._store.steps.kernel.now_ns
             nodes = [complete_node(node, numbers[name_of(node)], KUBELET.node_capacity, KUBELET.version, now_ns) for node in nodes]
         for node in nodes:

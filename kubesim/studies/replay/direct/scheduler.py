@@ -51,23 +51,32 @@ class DirectScheduler(SchedulingLoop):
         publisher.gpus = self.engine.core.gpus
         self._store = store
         self._pods = pods
-        maintains_objects = self.engine.has_custom_plugins or trace.objects is not None
         self._specs = [] if trace.objects is None else _admitted_specs(trace)
+        store.watch.scheduler = self._new_watcher(steps, trace)
+        if not any("preEnqueue" in plugin.extends for plugin in config.scheduler_plugins):
+            self.queue.gate = None  # no Pod has scheduling gates
+        if trace.objects:
+            self._add_namespaces(trace)
+
+    def _new_watcher(self, steps: Steps, trace: Trace) -> SchedulerWatcher:
+        """Return what passes the store's changes of Pods to this scheduler, in place of an informer."""
+        is_table = trace.objects is None
+        info_factory = self._new_info_factory(trace) if is_table else None  # without one, it calls ``info_of_object``
+        events = (POD_ADD, ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE)  # the cluster events that it reports to the scheduling queue
+        maintains_objects = self.engine.has_custom_plugins or not is_table
+        return SchedulerWatcher(self, steps, info_factory, events, maintains_objects)
+
+    def _new_info_factory(self, trace: Trace) -> PodInfoFactory:
+        """Return what builds the scheduler's record of a Pod straight from the arrays of a table."""
         # Pair each resource's column in the trace with its column in the node table: cpu, memory, then the others by name.
         extended_indices = sorted(range(2, len(trace.resources)), key=trace.resources.__getitem__)
         columns = [(index, self.engine.resource_column(trace.resources[index])) for index in (0, 1, *extended_indices)]
-        # For a table, the scheduler's records are built straight from the trace's arrays. Pods that are given as objects are parsed.
-        info_factory = None
-        if trace.objects is None:
-            info_factory = PodInfoFactory(trace, columns, lambda pod: self.engine.parse(pods.stored_object(pod, uid="")), pods)
-        # The watcher passes the store's changes to this scheduler, and reports them to its queue as these cluster events.
-        events = (POD_ADD, ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE)
-        store.watch.scheduler = SchedulerWatcher(self, steps, info_factory, events, maintains_objects)
-        if not any("preEnqueue" in plugin.extends for plugin in config.scheduler_plugins):
-            self.queue.gate = None  # no Pod has scheduling gates
-        if self._specs:  # a Pod that is given as an object may have a namespaceSelector
-            for name in dict.fromkeys(template.namespace for template in trace.templates):
-                self.engine.set_object("namespaces", {"metadata": {"name": name, "labels": {"kubernetes.io/metadata.name": name}}})
+        return PodInfoFactory(trace, columns, lambda pod: self.engine.parse(self._pods.stored_object(pod, uid="")), self._pods)
+
+    def _add_namespaces(self, trace: Trace) -> None:
+        """Show the trace's namespaces to the scheduler, since a Pod that is given as an object may have a namespaceSelector."""
+        for name in dict.fromkeys(template.namespace for template in trace.templates):
+            self.engine.set_object("namespaces", {"metadata": {"name": name, "labels": {"kubernetes.io/metadata.name": name}}})
 
     def _wait_reason_number(self, message: str) -> int:
         return self.wait_reasons.setdefault(cause(message), len(self.wait_reasons))  # ``cause`` strips the node counts

@@ -3,9 +3,6 @@
 The scheduler is a real process with timers of its own, so the simulation cannot tell from its event queue alone that the run is over. The
 cluster's *supervisor* runs the process and says when it is idle. A scheduler that never becomes idle, because it retries Pods that can
 never fit, is stopped after ``FUTILE_NS_MAX``.
-
-A *gang* is a job whose Pods should be bound together. An external scheduler may not do that, so the player watches the bindings,
-and warns of each gang that was *split*: only some of its Pods had a node for too long.
 """
 
 from collections.abc import Callable, Iterator
@@ -40,6 +37,42 @@ def start_replay(cluster: Cluster, trace: Trace, scheduler: ExternalScheduler, a
         raise
 
 
+class _SplitGangs:
+    """Finds the gangs that the scheduler has *split*: for longer than ``GANG_SPREAD_NS_MAX``, only some of their Pods had a node."""
+
+    def __init__(self, player: ClusterPlayer) -> None:
+        self._player = player
+        # For each job that is partly bound now: since when it has been, and its bound Pods.
+        self._since_ns: dict[int, int] = {}
+        self._bound_pods: dict[int, set[int]] = {}
+        self._split_earlier: set[int] = set()
+        player.on_bind.append(self._on_bind)
+        player.on_end.append(lambda pod, state: self._stop_watching(player.trace.job_P.item(pod)))
+
+    def _on_bind(self, pod: int, node_name: str) -> None:
+        player = self._player
+        job = player.trace.job_P.item(pod)
+        self._since_ns.setdefault(job, player.now_ns)
+        bound = self._bound_pods.setdefault(job, set())
+        bound.add(pod)
+        if len(bound) == len(player.gang_pods(pod)):  # at once, for a Pod that is in no gang
+            self._stop_watching(job)
+
+    def _stop_watching(self, job: int) -> None:
+        """Note that a gang is now bound whole, or has lost a Pod."""
+        if job in self._since_ns:
+            if self._is_overdue(job):
+                self._split_earlier.add(job)
+            del self._since_ns[job], self._bound_pods[job]
+
+    def _is_overdue(self, job: int) -> bool:
+        return self._player.now_ns - self._since_ns[job] > GANG_SPREAD_NS_MAX
+
+    def jobs(self) -> set[int]:
+        """Return the gangs that were split, or still are."""
+        return self._split_earlier.union(filter(self._is_overdue, self._since_ns))
+
+
 class ExternalPlayer(ClusterPlayer):
     """A replay whose Pods are bound by ``program``, the running process of ``scheduler``."""
 
@@ -49,17 +82,15 @@ class ExternalPlayer(ClusterPlayer):
         self._external = scheduler
         self._program = program
         self._quiet_since_ns: int | None = None  # set if the run has ended because nothing changed any more
-        self._partly_bound: dict[int, tuple[int, set[int]]] = {}  # gang -> (the time of its first binding, its bound Pods)
-        self._split_gangs: set[int] = set()
         self._bind_count = 0
         self._confined_count = 0  # how often a batch queue wanted to limit a job's nodes
         self._late_count = 0  # the Pods that were bound later than a batch queue waits for
-        self._counts = (0, 0, 0)  # the numbers of bindings, arrived jobs and ended jobs, as of ``_active_ns``
+        self._seen_change_count = 0  # the bindings, arrivals and ends of jobs that ``_note_activity`` has seen
         self._active_ns = 0  # when the replay last made progress, or still had something to wait for
         self._has_given_up = False
         super().__init__(cluster, trace)
         self.on_bind.append(self._on_bind)
-        self.on_end.append(lambda pod, state: self._end_partial_binding(int(trace.job_P[pod])))
+        self._split_gangs = _SplitGangs(self)
 
     def _new_store(self, trace: Trace) -> ExternalPodStore:
         return ExternalPodStore(self.cluster, self, trace, self.pods, self._external)
@@ -94,53 +125,38 @@ class ExternalPlayer(ClusterPlayer):
             self.on_job_end.append(lambda job: progress())
         while not self.is_over and self.kernel.now_ns < limit_ns:
             cluster._run_until_idle(limit_ns, progress)
-            if self.is_over or self._is_futile():
+            if self.is_over:
                 return
             if supervisor.is_idle:
                 # The results end at the last write that really changed the cluster.
                 self._quiet_since_ns = max(supervisor.progress.time_ns, self.origin_ns)
                 return
+            self._note_activity()
+            if self.now_ns - self._active_ns > FUTILE_NS_MAX:  # the scheduler only retries, as with a gang that never fits
+                self._has_given_up = True
+                return
             # The simulation is idle, but the scheduler may still act on a timer of its own. Let time pass for that.
             cluster._drive(min(supervisor.busy_until_ns(), limit_ns), progress)
 
-    def _is_futile(self) -> bool:
-        """Return whether the scheduler only retries, as with a gang that never fits. Such retries can change Pods without end.
-
-        Each call moves ``_active_ns`` to the present if a Pod was bound or a job has arrived or ended since the previous call, or if the
-        end of a job, an arrival or a recovery is still to come. The run is futile if the scheduler is still busy ``FUTILE_NS_MAX`` after
-        ``_active_ns``. The answer is kept in ``_has_given_up``, for a warning.
-        """
-        counts = (self._bind_count, self.arrived_count, self.ended_count)
+    def _note_activity(self) -> None:
+        """Move ``_active_ns`` to the present if the replay has made progress since the previous call, or has something to wait for."""
+        change_count = self._bind_count + self.arrived_count + self.ended_count
         awaits_change = self.progress.ending_count or self.arrived_count < self.trace.job_count or self.awaits_recovery()
-        if counts != self._counts or awaits_change:
-            self._counts = counts
+        if change_count > self._seen_change_count or awaits_change:
+            self._seen_change_count = change_count
             self._active_ns = self.now_ns
-        self._has_given_up = self.now_ns - self._active_ns > FUTILE_NS_MAX and not self.cluster.supervisor.is_idle
-        return self._has_given_up
 
     def confine(self, pod: int, limit_N: Ints) -> None:
         """Count, for a warning, that a batch queue wanted to limit a job's nodes. An external scheduler cannot be told of such a limit."""
         self._confined_count += 1
 
     def _on_bind(self, pod: int, node_name: str) -> None:
-        """Count a binding, note whether it came later than a batch queue waits for, and track the gangs that are only partly bound."""
+        """Count a binding, and note whether it came later than a batch queue waits for."""
         self._bind_count += 1
-        size = len(self.gang_pods(pod))
         # This is how long the batch queue waits for a job that it has released: two watch latencies, and a cycle for each Pod.
-        allowed_ns = 2 * self.cluster.config.watch_latency_ns + CYCLE_NS * size
-        self._late_count += self.kernel.now_ns - self._store.created_ns[pod] > allowed_ns
-        if size > 1:
-            job = int(self.trace.job_P[pod])
-            _, bound = self._partly_bound.setdefault(job, (self.now_ns, set()))
-            bound.add(pod)
-            if len(bound) == size:
-                self._end_partial_binding(job)
-
-    def _end_partial_binding(self, job: int) -> None:
-        """Note that a gang is now bound whole, or has lost a Pod. It counts as split if only a part of it was bound for too long."""
-        since_ns, _ = self._partly_bound.pop(job, (self.now_ns, None))
-        if self.now_ns - since_ns > GANG_SPREAD_NS_MAX:
-            self._split_gangs.add(job)
+        allowed_ns = 2 * self.cluster.config.watch_latency_ns + CYCLE_NS * len(self.gang_pods(pod))
+        if self.kernel.now_ns - self._store.created_ns[pod] > allowed_ns:
+            self._late_count += 1
 
     def warnings(self, until_ns: int | None) -> Iterator[str]:
         """Also yield the limits of the scheduler's process, and what the trace asks for and the scheduler has not enforced."""
@@ -152,9 +168,7 @@ class ExternalPlayer(ClusterPlayer):
             yield f"the external scheduler was restarted {format_count(self._program.start_count - 1, 'time')}"
         if self._store.submitted and not self._bind_count:
             yield f"the external scheduler bound no Pod; the Pods have the schedulerName {self._external.name}"
-        # The gangs that are still only partly bound at the end of the run.
-        lasting = {job for job, (since_ns, _) in self._partly_bound.items() if self.now_ns - since_ns > GANG_SPREAD_NS_MAX}
-        if split := self._split_gangs | lasting:
+        if split := self._split_gangs.jobs():
             yield f"{self.first_of(split)} is a gang, but the external scheduler bound a part of it, which held room without working"
         if any(SHARE_LABEL in template.labels for template in self.trace.templates):
             yield "an external scheduler sees only the sum of a node's GPU shares, so a share may be spread over two GPUs"

@@ -10,7 +10,7 @@ import tempfile
 from collections.abc import Mapping
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any, cast
+from typing import TYPE_CHECKING, Any, cast
 
 import orjson
 
@@ -23,6 +23,9 @@ from kubesim.kernel.durations import Nanoseconds, real_duration_seconds
 from kubesim.kernel.time import SECOND
 from kubesim.studies.replay.external.options import CONFIG, ExternalScheduler
 from kubesim.types import Object
+
+if TYPE_CHECKING:
+    from kubesim.hosting.api.command import CommandOperator
 
 COMPONENT = "kube-scheduler"
 CONFIG_KIND = "KubeSchedulerConfiguration"
@@ -51,15 +54,7 @@ def start_scheduler(cluster: Cluster, scheduler: ExternalScheduler) -> Program:
     timeout = real_duration_seconds("timeout", scheduler.timeout)
     patience = real_duration_seconds("patience", scheduler.patience)
     program = CommandOperator(supervisor, COMPONENT, scheduler.words, timeout, patience, {}, Surroundings())
-
-    # The remaining placeholders name files in the program's own folder.
-    endpoint = program.gateway.endpoint
-    config_path = endpoint.home / "scheduler.json"
-    cert_dir = program.webhooks.certificate_environment()["KUBESIM_CERT_DIR"]
-    values |= {CONFIG: str(config_path), "{kubeconfig}": str(endpoint.kubeconfig), "{cert_dir}": cert_dir}
-    configuration = _configuration(scheduler, str(endpoint.kubeconfig))
-    config_path.write_bytes(orjson.dumps(_filled(configuration, values), default=str))
-    program.command = list(map(str, _filled(program.command, values)))
+    _fill_in_command(program, scheduler, values)
 
     # Wait until no other run uses the fixed ports of the webhooks, and then start the process.
     fixed_ports = [port for port in webhook_ports if port and port != values["{port}"]]
@@ -72,6 +67,17 @@ def start_scheduler(cluster: Cluster, scheduler: ExternalScheduler) -> Program:
     except OperatorError as error:
         raise ValueError(f"external_scheduler: {error}") from None
     return program
+
+
+def _fill_in_command(program: "CommandOperator", scheduler: ExternalScheduler, values: Mapping[str, object]) -> None:
+    """Write the configuration file, and replace the placeholders in it and in the command: ``values``, and the program's own files."""
+    endpoint = program.gateway.endpoint
+    config_path = endpoint.home / "scheduler.json"
+    cert_dir = program.webhooks.certificate_environment()["KUBESIM_CERT_DIR"]
+    all_values = {**values, CONFIG: str(config_path), "{kubeconfig}": str(endpoint.kubeconfig), "{cert_dir}": cert_dir}
+    configuration = _configuration(scheduler, str(endpoint.kubeconfig))
+    config_path.write_bytes(orjson.dumps(_filled(configuration, all_values), default=str))
+    program.command = list(map(str, _filled(program.command, all_values)))
 
 
 def _filled(value: Any, values: Mapping[str, object]) -> Any:
