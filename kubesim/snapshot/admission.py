@@ -145,13 +145,16 @@ def _common_additions(mutations: Sequence[PodMutations]) -> Object:
             spec.setdefault(field, []).append(value)
         else:
             spec[field] = value
-    # The added containers may mount volumes, for which emptyDirs stand in.
-    containers = [*spec.get("containers", ()), *spec.get("initContainers", ())]
-    mounted = {mount["name"] for each in containers for mount in each.get("volumeMounts", ())}
-    volumes = [{"name": each["name"], "emptyDir": {}} for each in mutations[-1].pod["spec"].get("volumes", ()) if each["name"] in mounted]
-    if volumes:
+    if volumes := _stand_in_volumes(spec, mutations[-1].pod):
         spec["volumes"] = volumes
     return spec
+
+
+def _stand_in_volumes(spec: Object, pod: Object) -> list[Object]:
+    """Return an emptyDir in place of each volume of ``pod`` that the containers in ``spec`` mount."""
+    containers = [*spec.get("containers", ()), *spec.get("initContainers", ())]
+    mounted = {mount["name"] for each in containers for mount in each.get("volumeMounts", ())}
+    return [{"name": each["name"], "emptyDir": {}} for each in pod["spec"].get("volumes", ()) if each["name"] in mounted]
 
 
 def _additions(mutations: PodMutations) -> dict[tuple[str, str], object]:

@@ -97,8 +97,8 @@ def _first_item(document: Any) -> Any:
     """
     if isinstance(document, list):
         return _first_item(document[0]) if document else None
-    # A Kubernetes list has the key "items", whose value is a list or null. The default 0 makes a missing key fail the test.
-    if not isinstance(document, dict) or not isinstance(document.get("items", 0), list | None):
+    is_kubernetes_list = isinstance(document, dict) and "items" in document and isinstance(document["items"], list | None)
+    if not is_kubernetes_list:
         return document
     first = _first_item(document["items"] or [])
     item_kind = str(document.get("kind", "")).removesuffix("List")  # empty for a generic List

@@ -7,7 +7,7 @@ fields by dotted paths, which continue into each item of a list.
 """
 
 from collections.abc import Callable, Iterator
-from functools import lru_cache, partial
+from functools import lru_cache
 from ipaddress import IPv4Network, ip_network
 from typing import Any
 
@@ -21,6 +21,7 @@ from kubesim.snapshot.redaction import PLACEHOLDER
 from kubesim.types import Object
 
 REPLACEMENT_CIDR = "198.18.0.0/15"  # reserved for benchmarks
+LAST_ADDRESS = "198.19.255.254"  # of that range
 POD_SPEC_ADDRESS_PATHS = ("hostAliases.ip", "dnsConfig.nameservers", "containers.ports.hostIP")
 SLICES = "endpointslices.discovery.k8s.io"
 ADDRESS_PATHS = {
@@ -52,24 +53,27 @@ def unmask(snapshot: Snapshot) -> None:
     """Give every object valid addresses."""
     _fill_redacted(snapshot)
     unused_addresses = map(str, IPv4Network(REPLACEMENT_CIDR).hosts())
-    last_address = str(IPv4Network(REPLACEMENT_CIDR)[-2])  # [-1] is the broadcast address
     changed = []
-    for resource, paths in ADDRESS_PATHS.items():
+    for resource in ADDRESS_PATHS:
         for original in snapshot.all(resource):
-            obj = original
-            for path in paths:
-                if path.endswith(POD_SPEC_ADDRESS_PATHS):  # always the same address, so that a template still equals its revisions and Pods
-                    make_address = partial(str, last_address)
-                else:  # a new address each time, until the range is used up
-                    make_address = partial(next, unused_addresses, last_address)
-                obj = _replace_masked(obj, path.split("."), make_address)
-            for path in DROPPED_PATHS.get(resource, ()):
-                obj = _without_masked(obj, *path.split("."))
+            obj = _unmasked(original, resource, unused_addresses)
             if obj is not original:
                 snapshot.put(resource, obj)
                 changed.append(obj)
     changed += _unmask_services(snapshot)
     snapshot.warn("masked IP addresses are replaced by made-up ones", map(key_of, changed), minor=True)
+
+
+def _unmasked(obj: Object, resource: str, unused_addresses: Iterator[str]) -> Object:
+    """Return an object with its masked addresses replaced or dropped, or the same object if it has none."""
+    for path in ADDRESS_PATHS[resource]:
+        if path.endswith(POD_SPEC_ADDRESS_PATHS):  # always the same address, so that a template still equals its revisions and Pods
+            obj = _replace_masked(obj, path.split("."), lambda: LAST_ADDRESS)
+        else:  # a new address each time, until the range is used up
+            obj = _replace_masked(obj, path.split("."), lambda: next(unused_addresses, LAST_ADDRESS))
+    for path in DROPPED_PATHS.get(resource, ()):
+        obj = _without_masked(obj, *path.split("."))
+    return obj
 
 
 def _fill_redacted(snapshot: Snapshot) -> None:

@@ -57,12 +57,19 @@ def creation_time(obj: Object) -> str:
 
 
 def add_owners(snapshot: Snapshot, pods: PodsByOwner, replace_pods: bool) -> None:
-    """Give the dumped Pods the owners that they need, and add a warning for each assumption.
+    """Give the dumped Pods the owners that they need, and add a warning for each assumption."""
+    _stand_in_for_owners(snapshot, pods, replace_pods)
+    _link_to_deployments(snapshot)
+    _record_absent_owners(snapshot)
+    _warn_of_missing_pods(snapshot, pods)
+    # The simulated disruption controller falls back on these counts if it cannot read the owners of a budget's Pods.
+    snapshot.expected_pods = {uid_of(each): count for each in snapshot.all(BUDGETS) if (count := _expected_pods(each))}
 
-    A missing ReplicaSet or DaemonSet is rebuilt. With ``replace_pods``, any other owner that is not simulated is registered, so that its
-    deleted Pods are replaced by copies. Owners that are still missing are then recorded as existing.
 
-    Last, the counts in statuses are read: they show Pods that the dump lacks, and how many Pods each PodDisruptionBudget expects.
+def _stand_in_for_owners(snapshot: Snapshot, pods: PodsByOwner, replace_pods: bool) -> None:
+    """Rebuild the missing ReplicaSets and DaemonSets.
+
+    With ``replace_pods``, register every other owner that is not simulated, so that its deleted Pods are replaced by copies.
     """
     simulated_uids = {uid_of(owner) for owner in snapshot.all(*POD_OWNERS)}
     rebuilt = []
@@ -81,13 +88,8 @@ def add_owners(snapshot: Snapshot, pods: PodsByOwner, replace_pods: bool) -> Non
         elif replace_pods:
             snapshot.replaced_owners.add(owner_uid)
             copied.append(description)
-    _link_to_deployments(snapshot)
     snapshot.warn("absent ReplicaSets and DaemonSets are rebuilt from their Pods", rebuilt)
     snapshot.warn("deleted Pods of absent or custom controllers are replaced by copies", copied)
-    _record_absent_owners(snapshot)
-    _warn_of_missing_pods(snapshot, pods)
-    # The ``status.expectedPods`` of each PodDisruptionBudget, by its uid.
-    snapshot.expected_pods = {uid_of(each): count for each in snapshot.all(BUDGETS) if (count := _expected_pods(each))}
 
 
 def is_placeholder(obj: Object) -> bool:
@@ -198,10 +200,16 @@ def _link_to_deployments(snapshot: Snapshot) -> None:
     for replica_set in sorted(newest_first, key=lambda each: controller_of(each) is None):
         deployment = snapshot.get(DEPLOYMENTS, namespace_of(replica_set), _deployment_name(replica_set))
         is_rebuilt = HASH_LABEL in labels_of(replica_set) and is_placeholder(replica_set) and not owner_references_of(replica_set)
-        if is_rebuilt:
-            _link(snapshot, replica_set, deployment, up_to_date)
-        elif deployment and equal_ignoring_hash(replica_set["spec"]["template"], deployment["spec"]["template"]):
+        if not is_rebuilt:
+            if deployment and equal_ignoring_hash(replica_set["spec"]["template"], deployment["spec"]["template"]):
+                up_to_date.add(uid_of(deployment))
+            continue
+        if deployment is None or not selectors.from_object(deployment["spec"]["selector"]).matches(labels_of(replica_set)):
+            deployment = _absent_deployment(snapshot, replica_set)
+        elif uid_of(deployment) not in up_to_date:
+            replica_set = _with_template_of(deployment, replica_set)
             up_to_date.add(uid_of(deployment))
+        snapshot.put(REPLICA_SETS, with_metadata(replica_set, ownerReferences=[controller_reference(deployment)]))
 
 
 def _deployment_name(replica_set: Object) -> str:
@@ -209,17 +217,10 @@ def _deployment_name(replica_set: Object) -> str:
     return name_of(replica_set).removesuffix(f"-{labels_of(replica_set).get(HASH_LABEL)}")
 
 
-def _link(snapshot: Snapshot, replica_set: Object, deployment: Object | None, up_to_date: set[str]) -> None:
-    """Give a rebuilt ReplicaSet its owner. If ``deployment`` is None or does not select it, the reference is to an absent Deployment."""
-    labels = labels_of(replica_set)
-    if deployment is None or not selectors.from_object(deployment["spec"]["selector"]).matches(labels):
-        metadata = {"name": _deployment_name(replica_set), "namespace": namespace_of(replica_set)}
-        # ``with_identity`` makes up the uid that the reference needs.
-        deployment = snapshot.with_identity("absent", {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata})
-    elif uid_of(deployment) not in up_to_date:
-        up_to_date.add(uid_of(deployment))
-        replica_set = _with_template_of(deployment, replica_set)
-    snapshot.put(REPLICA_SETS, with_metadata(replica_set, ownerReferences=[controller_reference(deployment)]))
+def _absent_deployment(snapshot: Snapshot, replica_set: Object) -> Object:
+    """Make up a Deployment for a ReplicaSet to refer to. It gets a uid, but is not added to the snapshot."""
+    metadata = {"name": _deployment_name(replica_set), "namespace": namespace_of(replica_set)}
+    return snapshot.with_identity("absent", {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata})
 
 
 def _with_template_of(deployment: Object, replica_set: Object) -> Object:

@@ -50,16 +50,17 @@ def documents(content: bytes, source: str) -> Iterator[Any]:
     batches = _json_batches if is_json else _yaml_batches
     lines_before = 0  # the lines of the earlier parts, for an error message
     for part in parts:
-        rest = yield from batches(part)
+        rest = yield from batches(part)  # that generator yields the batches, and returns the rest
         try:
             yield from (check_nesting(each, source) for each in _parse_whole(rest, source))
         except ManifestError as error:
             problem = error.problems[0]
             line = lines_before + _line_in_part(problem.line, part, rest)
-            what = "the JSON is truncated or malformed" if is_json else problem.message
             where = f"line {line}: " if problem.line else ""
+            what = "the JSON is truncated or malformed" if is_json else problem.message
             raise SnapshotError(f"{source}: {where}{what}") from None
-        if part is not content:  # a file with one document, often a huge one, needs no count
+        is_whole_file = part is content
+        if not is_whole_file:  # counting the lines of a single huge document would only cost time
             lines_before += part.count(b"\n")
 
 
@@ -126,12 +127,13 @@ def _json_batches(content: bytes) -> Generator[Any, None, bytes]:
     found = _JSON_ITEMS.search(content, 0, HEAD_BYTES)
     if found is None:
         return content
-    header = _json_or_none(content[: found.start(1)] + b"]}")  # the List's fields up to "items", parsed with no items
+    before_items = content[: found.start(1)]
+    header = _json_or_none(before_items + b"]}")  # the List's fields up to "items", parsed with no items
     if header is None:
         return content
     item_opening = found[1]  # the first item's brace and first key, with their indentation
     separator = re.compile(b", ?" + re.escape(item_opening))
-    position = found.start(1)  # of the first item that has not been yielded
+    position = len(before_items)  # of the first item that has not been yielded
     search_from = position + BATCH_BYTES
     failed_splits = 0
     while failed_splits < FAILED_SPLITS_MAX and (cut := separator.search(content, search_from)):
@@ -143,10 +145,10 @@ def _json_batches(content: bytes) -> Generator[Any, None, bytes]:
         if "kind" not in header and "kind" not in items[0]:
             break  # the kind comes only after the items, so a batch would not know it
         yield {"kind": "List", **header, "items": items}
-        position = cut.start() + 1
+        position = cut.start() + 1  # after the comma
         search_from = position + BATCH_BYTES
         failed_splits = 0
-    return content[: found.start(1)] + content[position:]
+    return before_items + content[position:]
 
 
 def _json_or_none(text: bytes | str) -> Any:

@@ -148,24 +148,24 @@ class DumpedWorkload:
             template = template_of(revision)
         return {"metadata": template.get("metadata") or {}, "spec": default_pod_spec(template["spec"])}
 
-    def _spec_of(self, pod: Object, template: Object) -> Object:
+    def _spec_of(self, pod: Object, template_spec: Object) -> Object:
         """Return a Pod's spec without the per-Pod fields that its controller, the apiserver and the scheduler set.
 
-        ``template`` is the spec of the Pod's template. Where it has such a field, the result has the template's value.
+        Where its template has such a field, the result has that value.
         """
         spec = {name: value for name, value in pod["spec"].items() if name not in PER_POD_FIELDS}
-        spec |= {name: value for name, value in template.items() if name in PER_POD_FIELDS}
+        spec |= {name: value for name, value in template_spec.items() if name in PER_POD_FIELDS}
         spec.pop("readinessGates", None)  # in the simulation, no controller would set their conditions
         if gates := [each for each in spec.pop("schedulingGates", ()) if each != GATE]:
             spec["schedulingGates"] = gates
         for name in spec.keys() & {"affinity", "topologySpreadConstraints"}:
             declared = without_label_key_terms(spec[name])  # drop the terms that the apiserver derived from matchLabelKeys
             # If nothing else differs, take the template's own value, so that the merge sees no mutation.
-            spec[name] = template[name] if declared == without_label_key_terms(template.get(name)) else declared
+            spec[name] = template_spec[name] if declared == without_label_key_terms(template_spec.get(name)) else declared
         if self.object["kind"] == "DaemonSet":
-            spec = _with_template_node_affinity(spec, template)
+            spec = _with_template_node_affinity(spec, template_spec)
         if has_changed_since_admission(pod):  # a replacement does not inherit a resize
-            spec = _with_template_resources(spec, template)
+            spec = _with_template_resources(spec, template_spec)
         return self._without_added_volumes(spec)
 
     def _without_added_volumes(self, spec: Object) -> Object:
@@ -202,9 +202,9 @@ def shared_labels(pod: Object) -> frozenset[tuple[str, str]]:
     return frozenset(pair for pair in labels_of(pod).items() if pair[0] not in PER_POD_KEYS)
 
 
-def _with_template_node_affinity(spec: Object, template: Object) -> Object:
+def _with_template_node_affinity(spec: Object, template_spec: Object) -> Object:
     """Reset the required node affinity to the template's. The DaemonSet controller overwrites it to pin each Pod to a node."""
-    if required := value_at(template, ".".join(REQUIRED_AFFINITY_PATH)):
+    if required := value_at(template_spec, ".".join(REQUIRED_AFFINITY_PATH)):
         return with_field(spec, REQUIRED_AFFINITY_PATH, required)
     spec = without_field(spec, REQUIRED_AFFINITY_PATH)
     for depth in (2, 1):  # also remove each parent that has become empty
@@ -218,10 +218,10 @@ def has_changed_since_admission(pod: Object) -> bool:
     return generation_of(pod) > 1
 
 
-def _with_template_resources(spec: Object, template: Object) -> Object:
+def _with_template_resources(spec: Object, template_spec: Object) -> Object:
     """Reset the resources of the containers that the template has."""
     for field in spec.keys() & {"containers", "initContainers"}:
-        declared = {each["name"]: {"resources": each.get("resources", {})} for each in template.get(field, ())}
+        declared = {each["name"]: {"resources": each.get("resources", {})} for each in template_spec.get(field, ())}
         spec = {**spec, field: [each | declared.get(each["name"], {}) for each in spec[field]]}
     return spec
 

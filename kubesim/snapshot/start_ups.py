@@ -45,11 +45,11 @@ class StartUp(NamedTuple):
             return behaviour
         behaviour = behaviour.copy()
         containers = pod["spec"]["containers"]
-        for container in (*containers, *pod["spec"].get("initContainers", ())):
+        for container in containers:
+            own_behaviour(behaviour, container).ready_after_ns = _last_probe_ns(container, self.probing_ns)
+        for container in pod["spec"].get("initContainers", ()):
             own = own_behaviour(behaviour, container)
-            if container in containers:
-                own.ready_after_ns = _last_probe_ns(container, self.probing_ns)
-            elif container.get("restartPolicy") != "Always":  # an init container that is not a sidecar
+            if container.get("restartPolicy") != "Always":  # not a sidecar
                 own.run_for_ns = 0  # the delay includes the init containers
         # Simulated probes run at fixed times, so what remains after the last of them goes into the delay.
         probed_ns = max(behaviour.of(container["name"]).ready_after_ns for container in containers)
@@ -136,9 +136,8 @@ class DumpedStartUps:
         key = workload_key(pod)
         if key not in self._medians:
             newest_first = sorted(self._pods.get(key, ()), key=creation_time, reverse=True)
-            samples = map(_measured, newest_first[:SAMPLES_MAX])
-            parts = zip(*samples)  # all delays, and then all probing times
-            self._medians[key] = ObservedStartUp(*map(_median, parts))
+            samples = list(map(_measured, newest_first[:SAMPLES_MAX]))
+            self._medians[key] = ObservedStartUp(_median(each.delay_ns for each in samples), _median(each.probing_ns for each in samples))
         return self._medians[key]
 
 
@@ -154,17 +153,23 @@ def _measured(pod: Object) -> ObservedStartUp:
     if not starts or not all(starts):
         return ObservedStartUp()
     started_ns = max(map(parse_time, starts))
-    bound_ns = _true_since_ns(pod, "PodScheduled")
     has_restarted = any(each.get("restartCount") for each in statuses)
-    delay_ns = None if bound_ns is None or has_restarted else started_ns - bound_ns
+    bound_ns = _true_since_ns(pod, "PodScheduled")
+    delay_ns = None if bound_ns is None or has_restarted else _unless_incident(started_ns - bound_ns, PART_NS_MAX)
+    return ObservedStartUp(delay_ns, _probing_ns(pod, started_ns))
+
+
+def _probing_ns(pod: Object, started_ns: int) -> int | None:
+    """Return the time from the start of a dumped Pod's last container until the Pod was ready, or None if the dump does not show it."""
     # A node that was briefly not ready resets the condition Ready of its Pods, but not ContainersReady.
     conditions = ("Ready",) if "readinessGates" in pod["spec"] else ("Ready", "ContainersReady")
     ready_ns = min(filter(None, (_true_since_ns(pod, each) for each in conditions)), default=None)
-    probing_ns = None if ready_ns is None or not has_probes(pod) else ready_ns - started_ns
+    if ready_ns is None or not has_probes(pod):
+        return None
     # A long probing is no incident if the probes are set up to wait that long.
     probes = (probe for container in pod["spec"]["containers"] for probe in _probes(container))
     allowed_ns = max((each.initial_delay_ns + each.period_ns * each.failure_threshold for each in probes), default=0)
-    return ObservedStartUp(_within(delay_ns, PART_NS_MAX), _within(probing_ns, max(PART_NS_MAX, allowed_ns)))
+    return _unless_incident(ready_ns - started_ns, max(PART_NS_MAX, allowed_ns))
 
 
 def _true_since_ns(pod: Object, type_: str) -> int | None:
@@ -173,5 +178,5 @@ def _true_since_ns(pod: Object, type_: str) -> int | None:
     return parse_time(time) if time and condition["status"] == "True" else None
 
 
-def _within(span_ns: int | None, limit_ns: int) -> int | None:
-    return None if span_ns is None or span_ns > limit_ns else max(span_ns, 0)
+def _unless_incident(span_ns: int, limit_ns: int) -> int | None:
+    return None if span_ns > limit_ns else max(span_ns, 0)

@@ -7,6 +7,7 @@ CSIStorageCapacity has only the free space, so its total is found by adding the 
 """
 
 from collections import Counter, defaultdict
+from collections.abc import Iterable
 
 from kubesim.api import quantity
 from kubesim.api.documents import value_at
@@ -23,22 +24,26 @@ def infer_storage(snapshot: Snapshot) -> None:
     """Annotate StorageClasses with their topology, and CSIStorageCapacities with their total size, which is free plus used space."""
     _infer_topology(snapshot)
     usage = Usage()  # the space that existing volumes occupy
-    capacities = [each for each in snapshot.all(CAPACITIES) if "capacity" in each]
     for volume in snapshot.all(VOLUMES):
         usage.record_volume(volume, name_of(volume))
-    driver_by_class = {name_of(each): each["provisioner"] for each in snapshot.all(CLASSES)}
-    # A driver's classes are assumed to share their disks if they report equal free space in the same topology segment.
-    capacities_by_disk = defaultdict(list)
-    for capacity in capacities:
-        driver = driver_by_class.get(capacity["storageClassName"])
-        capacities_by_disk[driver, repr(capacity.get("nodeTopology")), capacity["capacity"]].append(capacity)
-    for disk_capacities in capacities_by_disk.values():
+    for disk_capacities in _capacities_by_disk(snapshot):
         class_names = ",".join(sorted({each["storageClassName"] for each in disk_capacities}))
         for capacity in disk_capacities:
             # ``used_bytes_of`` reads this annotation, and counts the volumes of all classes that it names.
             annotated = with_annotations(capacity, {SHARED_BY_ANNOTATION: class_names})
             total_bytes = quantity.value(annotated["capacity"]) + usage.used_bytes_of(annotated)
             snapshot.put(CAPACITIES, with_annotations(annotated, {TOTAL: quantity.from_value(total_bytes, quantity.BINARY)}))
+
+
+def _capacities_by_disk(snapshot: Snapshot) -> Iterable[list[Object]]:
+    """Group the CSIStorageCapacities. A driver's classes are taken to share a disk if they report equal free space on the same nodes."""
+    driver_by_class = {name_of(each): each["provisioner"] for each in snapshot.all(CLASSES)}
+    groups = defaultdict(list)
+    for capacity in snapshot.all(CAPACITIES):
+        if "capacity" in capacity:
+            driver = driver_by_class.get(capacity["storageClassName"])
+            groups[driver, repr(capacity.get("nodeTopology")), capacity["capacity"]].append(capacity)
+    return groups.values()
 
 
 def _infer_topology(snapshot: Snapshot) -> None:
@@ -49,11 +54,8 @@ def _infer_topology(snapshot: Snapshot) -> None:
     # The number of distinct values of each node label. Of several topology keys, the one with the most values is chosen.
     distinct_labels = {pair for node in snapshot.all("nodes") for pair in labels_of(node).items()}
     value_counts = Counter(key for key, _ in distinct_labels)
-    keys_by_driver = defaultdict[str, set[str]](set)
+    keys_by_driver = _topology_keys_by_driver(snapshot)
     volumes_by_class = defaultdict(list)
-    for csi_node in snapshot.all(CSI_NODES):
-        for entry in value_at(csi_node, "spec.drivers") or ():
-            keys_by_driver[entry["name"]].update(entry.get("topologyKeys") or ())
     for volume in snapshot.all(VOLUMES):
         if PROVISIONED_BY in annotations_of(volume) or "csi" in volume["spec"]:
             volumes_by_class[volume["spec"].get("storageClassName")].append(volume)
@@ -74,6 +76,15 @@ def _infer_topology(snapshot: Snapshot) -> None:
             classes_without_topology.append(name_of(storage_class))
     assumption = "neither CSINodes nor volumes show the topology of StorageClasses, so every node can use their new volumes"
     snapshot.warn(assumption, classes_without_topology)
+
+
+def _topology_keys_by_driver(snapshot: Snapshot) -> dict[str, set[str]]:
+    """Return the topology keys that the CSINodes list for each driver."""
+    keys = defaultdict[str, set[str]](set)
+    for csi_node in snapshot.all(CSI_NODES):
+        for driver in value_at(csi_node, "spec.drivers") or ():
+            keys[driver["name"]].update(driver.get("topologyKeys") or ())
+    return keys
 
 
 def _allowed_keys(storage_class: Object) -> set[str]:

@@ -3,6 +3,8 @@
 Redaction, newer defaults or missing ControllerRevisions could otherwise make a workload look as if its template had changed.
 """
 
+from collections.abc import Iterator
+
 from kubesim.api.meta import annotations_of, generation_of, key_of, labels_of, name_of, namespace_of, uid_of, with_annotations, with_field
 from kubesim.controllers.deployment.revisions import revision_of
 from kubesim.controllers.deployment.rollout import DEPLOYMENTS, REPLICA_SETS, equal_ignoring_hash
@@ -57,19 +59,22 @@ def _align_revisions(snapshot: Snapshot, pods: PodsByOwner) -> None:
         history = by_revision(revisions.get(uid_of(owner), []))
         status = owner.get("status", {})
         if not history:
-            # The hashes of the revisions in use are in a StatefulSet's status, and otherwise on the newest Pod.
-            if "updateRevision" in status:
-                hashes = [status.get("currentRevision"), status["updateRevision"]]
-            else:
-                newest_pods = pods.get(uid_of(owner), [])[-1:]  # one, or none
-                hashes = [labels_of(pod).get(REVISION_HASH_LABEL) for pod in newest_pods]
-            for hash_label in filter(None, dict.fromkeys(hashes)):
+            for hash_label in _hashes_in_use(status, pods.get(uid_of(owner), [])):
                 history.append(_add_revision(snapshot, owner, hash_label, next_number(history)))
                 rebuilt.append(key_of(owner))
         elif status.get("observedGeneration", 0) >= generation_of(owner):
             # The controller has seen the present template, so its newest revision was made from that template.
             snapshot.put(REVISIONS, {**history[-1], "data": patch_of(owner)})
     snapshot.warn("absent ControllerRevisions are rebuilt from the present templates", rebuilt)
+
+
+def _hashes_in_use(status: Object, pods: list[Object]) -> Iterator[str]:
+    """Return the hashes of the revisions in use. A StatefulSet has them in its status, and a DaemonSet on its newest Pod."""
+    if "updateRevision" in status:
+        hashes = [status.get("currentRevision"), status["updateRevision"]]
+    else:
+        hashes = [labels_of(pods[-1]).get(REVISION_HASH_LABEL)] if pods else []
+    return filter(None, dict.fromkeys(hashes))
 
 
 def _add_revision(snapshot: Snapshot, owner: Object, hash_label: str, number: int) -> Object:

@@ -1,4 +1,4 @@
-"""Prepare manifests for the what-if commands ``capacity`` (how many copies of a workload fit) and ``plan`` (what applying them would do).
+"""Prepare manifests for the what-if commands ``capacity`` (how many copies of a workload fit) and ``plan`` (which nodes they need).
 
 These commands count the Pods that a simulated cluster creates and schedules. Some workloads would get no Pods there, such as suspended Jobs
 and custom resources, and so would be missed. This module rewrites them so that they do, or reports them as uncounted.
@@ -6,9 +6,8 @@ and custom resources, and so would be missed. This module rewrites them so that 
 The *demand* is here the Pods that the manifests will create. A workload is named by the key ``namespace/Kind/name``.
 """
 
-from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
-from typing import Any
+from typing import Any, NamedTuple
 
 from kubesim.api.documents import value_at
 from kubesim.api.meta import annotations_of, name_of, namespace_of, with_annotations, with_field, without_field
@@ -20,7 +19,7 @@ from kubesim.snapshot.assumptions import AUTOSCALERS
 from kubesim.snapshot.versions import known_kind
 from kubesim.types import Object
 from kubesim.whatif.pods import has_scheduler, is_active, is_movable, node_of, workload_of
-from kubesim.workload.manifests import Item, Manifest
+from kubesim.workload.manifests import Manifest
 
 # A custom resource with one of these fields anywhere in its spec probably creates Pods.
 WORKLOAD_FIELD_NAMES = frozenset(("containers", "replicas", "instances", "resources", "podTemplate", "image", "minReplicaCount"))
@@ -46,33 +45,103 @@ class Demand:
         return [*(f"{name} is not counted: {why}" for name, why in self.uncounted.items()), *self.rewritten]
 
 
-def schedulable_demand(cluster: Cluster, manifest: Manifest, is_applied: bool = False) -> Demand:
+def schedulable_demand(cluster: Cluster, manifest: Manifest, will_be_applied: bool = False) -> Demand:
     """Rewrite a manifest so that all its Pods are created and scheduled.
 
-    Set ``is_applied`` if the manifest will be applied to the cluster, as ``plan`` does. Jobs and bare Pods then never finish, because they
-    would otherwise seem to fit by running one after another. A custom workload then counts only the replicas that do not exist yet.
+    ``plan`` applies the result to the cluster, whereas ``capacity`` only copies its Pod templates. If it ``will_be_applied``, Jobs and bare
+    Pods never finish, because they would otherwise seem to fit by running one after another, and a custom workload counts only the
+    replicas that do not exist yet.
     """
     demand = Demand(manifest)
-    items: list[Item] = []
     minimums = _minimum_replicas([*cluster.objects(AUTOSCALERS), *(item.object for item in manifest.items)])
+    rewriter = _Rewriter(cluster, will_be_applied, demand)
+    items = []
     for item in manifest.items:
-        obj = item.object
-        name = workload_key(obj)
-        minimum = minimums.get(name, 0)
-        kind = known_kind(obj["apiVersion"], obj["kind"])
-        resource = kind.resource if kind else ""  # empty for a custom resource
-        if not resource and _has_key_at_any_depth(obj.get("spec"), WORKLOAD_FIELD_NAMES):
-            items += _substitute_replica_set(cluster, item, max(replica_count(obj), minimum), is_applied, demand)
-        elif resource == "cronjobs.batch" and is_applied:
-            demand.rewritten.append(f"{name} is left out; give a Job to plan room for its Pods")
-        elif resource in TEMPLATES:  # a built-in workload; ``TEMPLATES`` has the path of its Pod template
-            obj = _made_schedulable(cluster, obj, TEMPLATES[resource], is_applied, demand)
-            obj = _scaled_to_minimum(cluster, obj, resource, minimum, is_applied, demand)
-            items.append(item.with_object(obj))
-        else:
-            items.append(item)
+        if rewritten := rewriter.rewrite(item.object, minimums.get(workload_key(item.object), 0)):
+            items.append(item.with_object(rewritten))
     demand.manifest = replace(manifest, items=tuple(items))
     return demand
+
+
+class _Rewriter(NamedTuple):
+    """Rewrites the objects of a manifest one by one, and records in ``demand`` what it has changed or left out."""
+
+    cluster: Cluster
+    will_be_applied: bool
+    demand: Demand
+
+    def rewrite(self, obj: Object, minimum: int) -> Object | None:
+        """Return the object to simulate in place of ``obj``, or None to leave it out. ``minimum`` is that of its autoscaler, or 0."""
+        kind = known_kind(obj["apiVersion"], obj["kind"])
+        if kind is None:  # a custom resource
+            is_workload = _has_key_at_any_depth(obj.get("spec"), WORKLOAD_FIELD_NAMES)
+            return self._substitute(obj, max(replica_count(obj), minimum)) if is_workload else obj
+        if kind.resource == "cronjobs.batch" and self.will_be_applied:
+            self.demand.rewritten.append(f"{workload_key(obj)} is left out; give a Job to plan room for its Pods")
+            return None
+        if kind.resource in TEMPLATES:  # a built-in workload; ``TEMPLATES`` has the path of its Pod template
+            schedulable = self._made_schedulable(obj, TEMPLATES[kind.resource])
+            return self._scaled_to_minimum(schedulable, kind.resource, minimum)
+        return obj
+
+    def _scaled_to_minimum(self, obj: Object, resource: str, minimum: int) -> Object:
+        """If a workload has fewer replicas than its autoscaler's ``minimum``, raise them to that minimum.
+
+        If the manifest will be applied and the cluster already runs more than the minimum, the workload gets that larger number.
+        """
+        is_scalable = obj["kind"] in SCALABLE_KINDS and isinstance(obj.get("spec"), dict)
+        if not (is_scalable and 0 < replica_count(obj) < minimum):
+            return obj
+        live = self.cluster.apiserver.peek(resource, _namespace(obj), name_of(obj)) if self.will_be_applied else None
+        self.demand.rewritten.append(f"{workload_key(obj)} is counted with the minimum of its autoscaler, {minimum:,} replicas")
+        return with_field(obj, ("spec", "replicas"), max(minimum, replica_count(live) if live else 0))
+
+    def _made_schedulable(self, obj: Object, path: str) -> Object:
+        """Remove ``suspend``, scheduling gates and an unknown ``schedulerName``. A malformed workload is left for ``apply`` to reject.
+
+        ``path`` leads to the Pod template, as in "spec.template". It is empty for a bare Pod, which is its own template.
+        """
+        template = value_at(obj, path) if path else obj
+        spec = value_at(template, "spec")
+        if not isinstance(spec, dict):
+            return obj
+        changes = []  # each completes "is counted as if"
+        if obj["kind"] == "Job" and obj["spec"].get("suspend") is True:
+            changes.append("it were not suspended")
+            obj = with_field(obj, ("spec", "suspend"), False)
+        if spec.get("schedulingGates"):
+            changes.append("it had no scheduling gates")
+            spec = without_field(spec, ("schedulingGates",))
+        scheduler = spec.get("schedulerName")
+        if scheduler and isinstance(scheduler, str) and not has_scheduler(self.cluster, template):
+            changes.append(f"it used the default scheduler in place of {scheduler}")
+            spec = without_field(spec, ("schedulerName",))
+        if changes:
+            self.demand.rewritten.append(f"{workload_key(obj)} is counted as if {' and '.join(changes)}")
+        template = {**template, "spec": spec}
+        if self.will_be_applied and obj["kind"] in ("Job", "Pod"):
+            template = _never_finishing(template)
+        return with_field(obj, tuple(path.split(".")), template) if path else template
+
+    def _substitute(self, obj: Object, replicas: int) -> Object | None:
+        """Return a ReplicaSet in place of a custom workload with a Deployment-like spec. Record any other as uncounted."""
+        if obj["kind"] == "ScaledObject":  # KEDA's autoscaler looks like a workload, but only scales another one
+            return None
+        name = workload_key(obj)
+        has_template = isinstance(value_at(obj, "spec.template.spec.containers"), list)
+        if not has_template or not isinstance(obj["spec"].get("replicas", 1), int):
+            self.demand.uncounted[name] = "its controller is not simulated; give the workloads that it makes"
+            return None
+        if self.will_be_applied:
+            neighbours = self.cluster.apiserver.peek_all("pods", _namespace(obj))
+            existing_count = sum(workload_of(self.cluster, pod) == name for pod in neighbours if is_active(pod))
+            replicas = max(replicas - existing_count, 0)
+        replica_set = _replica_set_like(obj, replicas)
+        self.demand.rewritten.append(
+            f"{name} has no simulated controller; {replicas:,} Pods of its template are counted as the ReplicaSet {name_of(replica_set)}"
+        )
+        self.demand.substitutes[workload_key(replica_set)] = name
+        return self._made_schedulable(replica_set, "spec.template")
 
 
 def scale_to_minimums(cluster: Cluster) -> None:
@@ -100,7 +169,7 @@ def deferred_workloads(cluster: Cluster) -> dict[str, str]:
 
 def workload_key(obj: Object) -> str:
     """Return ``namespace/Kind/name`` of an object of a manifest."""
-    return f"{namespace_of(obj) or 'default'}/{obj['kind']}/{name_of(obj) or obj['metadata'].get('generateName', '')}"
+    return f"{_namespace(obj)}/{obj['kind']}/{name_of(obj) or obj['metadata'].get('generateName', '')}"
 
 
 def replica_count(obj: Object) -> int:
@@ -118,74 +187,22 @@ def _minimum_replicas(objects: list[Object]) -> dict[str, int]:
         minimum = value_at(obj, "spec.minReplicas") or value_at(obj, "spec.minReplicaCount")
         target = value_at(obj, "spec.scaleTargetRef")
         if type(minimum) is int and isinstance(target, dict):
-            found[f"{namespace_of(obj) or 'default'}/{target.get('kind', 'Deployment')}/{target.get('name')}"] = minimum
+            found[f"{_namespace(obj)}/{target.get('kind', 'Deployment')}/{target.get('name')}"] = minimum
     return found
 
 
-def _scaled_to_minimum(cluster: Cluster, obj: Object, resource: str, minimum: int, is_applied: bool, demand: Demand) -> Object:
-    """If a workload has fewer replicas than its autoscaler's ``minimum``, raise them to that minimum.
-
-    If the manifest will be applied and the cluster already runs more than the minimum, the workload gets that larger number.
-    """
-    if obj["kind"] not in SCALABLE_KINDS or not isinstance(obj.get("spec"), dict) or not 0 < replica_count(obj) < minimum:
-        return obj
-    live = cluster.apiserver.peek(resource, namespace_of(obj) or "default", name_of(obj)) if is_applied else None
-    demand.rewritten.append(f"{workload_key(obj)} is counted with the minimum of its autoscaler, {minimum:,} replicas")
-    return with_field(obj, ("spec", "replicas"), max(minimum, replica_count(live) if live else 0))
+def _namespace(obj: Object) -> str:
+    return namespace_of(obj) or "default"
 
 
-def _made_schedulable(cluster: Cluster, obj: Object, path: str, is_applied: bool, demand: Demand) -> Object:
-    """Remove ``suspend``, scheduling gates and an unknown ``schedulerName``. A malformed workload is left for ``apply`` to reject.
-
-    ``path`` leads to the Pod template, as in "spec.template". The changes are recorded in ``demand.rewritten``.
-    """
-    template = value_at(obj, path) if path else obj  # a bare Pod is its own template
-    spec = value_at(template, "spec")
-    if not isinstance(spec, dict):
-        return obj
-    changes: list[str] = []  # each completes "is counted as if"
-    if obj["kind"] == "Job" and obj["spec"].get("suspend") is True:
-        obj = with_field(obj, ("spec", "suspend"), False)
-        changes.append("it were not suspended")
-    if spec.get("schedulingGates"):
-        changes.append("it had no scheduling gates")
-        spec = without_field(spec, ("schedulingGates",))
-    if isinstance(spec.get("schedulerName"), str) and spec["schedulerName"] and not has_scheduler(cluster, template):
-        changes.append(f"it used the default scheduler in place of {spec['schedulerName']}")
-        spec = without_field(spec, ("schedulerName",))
-    if changes:
-        demand.rewritten.append(f"{workload_key(obj)} is counted as if {' and '.join(changes)}")
-    template = {**template, "spec": spec}
-    if is_applied and obj["kind"] in ("Job", "Pod"):
-        template = _never_finishing(template)
-    return with_field(obj, tuple(path.split(".")), template) if path else template
-
-
-def _substitute_replica_set(cluster: Cluster, item: Item, replicas: int, is_applied: bool, demand: Demand) -> Iterator[Item]:
-    """Yield a ReplicaSet in place of a custom workload with a Deployment-like spec. Record any other as uncounted."""
-    obj = item.object
-    name = workload_key(obj)
-    if obj["kind"] == "ScaledObject":  # KEDA's autoscaler looks like a workload, but only scales another one
-        return
-    if not isinstance(value_at(obj, "spec.template.spec.containers"), list) or not isinstance(obj["spec"].get("replicas", 1), int):
-        demand.uncounted[name] = "its controller is not simulated; give the workloads that it makes"
-        return
-    if is_applied:
-        neighbours = cluster.apiserver.peek_all("pods", namespace_of(obj) or "default")
-        existing_count = sum(workload_of(cluster, pod) == name for pod in neighbours if is_active(pod))
-        replicas = max(replicas - existing_count, 0)
-    object_name = f"{obj['kind'].lower()}-{name_of(obj)}"[:63].rstrip("-.")  # it must also be a valid label value
-    template = obj["spec"]["template"]
-    labels = {**(value_at(template, "metadata.labels") or {}), "kubesim.dev/stand-in": object_name}
-    template = {"metadata": {"labels": labels}, "spec": {**template["spec"], "restartPolicy": "Always"}}
+def _replica_set_like(workload: Object, replicas: int) -> Object:
+    """Return a ReplicaSet with the Pod template of a custom workload."""
+    name = f"{workload['kind'].lower()}-{name_of(workload)}"[:63].rstrip("-.")  # it must also be a valid label value
+    original = workload["spec"]["template"]
+    labels = {**(value_at(original, "metadata.labels") or {}), "kubesim.dev/stand-in": name}
+    template = {"metadata": {"labels": labels}, "spec": {**original["spec"], "restartPolicy": "Always"}}
     spec = {"replicas": replicas, "selector": {"matchLabels": labels}, "template": template}
-    metadata = {"name": object_name, "namespace": namespace_of(obj) or "default"}
-    demand.rewritten.append(
-        f"{name} has no simulated controller; {replicas:,} Pods of its template are counted as the ReplicaSet {object_name}"
-    )
-    replica_set = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": metadata, "spec": spec}
-    demand.substitutes[workload_key(replica_set)] = name
-    yield item.with_object(_made_schedulable(cluster, replica_set, "spec.template", is_applied, demand))
+    return {"apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": {"name": name, "namespace": _namespace(workload)}, "spec": spec}
 
 
 def _has_key_at_any_depth(value: Any, keys: frozenset[str]) -> bool:

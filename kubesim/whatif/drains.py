@@ -10,9 +10,8 @@ answer's ``unchecked``, and are called its *conditions*. A *budget* is a PodDisr
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
-from functools import partial
 from itertools import chain
-from typing import overload
+from typing import NamedTuple, overload
 
 from kubesim.api.meta import key_of, name_of
 from kubesim.api.node_labels import ZONE, zone_of
@@ -175,30 +174,91 @@ def drain(
     timeout_ns = duration_ns("timeout", timeout)
 
     def experiment(show: Progress) -> Drain | Drains:
-        """Run the drains on the copy, judge each, and add the caveats: what the simulation may get wrong about these Pods."""
-        caveats = DisruptionCaveats(cluster, names)
-        # ``run(upgrade, names, show)`` simulates one drain, and returns its ``Drain``.
-        run = partial(_drain, cluster, ImpactTracker(cluster), Outsiders(cluster, trust), timeout_ns)
-        if each:  # every node on a further copy, without progress lines of its own
-            scenarios = run_each(cluster, "drain", names, lambda name: run(upgrade, [name], lambda text: None), show)
-        elif rolling and surge_zone == "same" and _depends_on_zones(cluster, caveats.pods):
-            # A provider may start a fresh node in any zone, so that case is played too, on a copy of its own.
-            elsewhere = cluster.branch(lambda copy: run(Upgrade(rolling, changes_zone=True), names, report), progress=show)
-            scenarios = [run(upgrade, names, show)]
-            _compare_zones(scenarios[0], elsewhere)
+        caveats = DisruptionCaveats(cluster, names)  # what the simulation may get wrong about the Pods on these nodes
+        drainer = _Drainer(cluster, upgrade, timeout_ns, ImpactTracker(cluster), Outsiders(cluster, trust))
+        if each:
+            drains = drainer.drain_each(names, strict, show)
+            caveats.add_to(drains, has_pending_pods=any(scenario.pending for scenario in drains.scenarios))
+            return drains
+        if rolling and surge_zone == "same" and _depends_on_zones(cluster, caveats.pods):
+            answer = drainer.upgrade_and_compare_zones(names, rolling, show)
         else:
-            scenarios = [run(upgrade, names, show)]
-        for scenario in scenarios:
-            _judge(scenario, strict, scenario.nodes[0] if each else "")
-        answer = _drains(scenarios) if each else scenarios[0]
-        caveats.add_to(answer, has_pending_pods=any(scenario.pending for scenario in scenarios))
+            answer = drainer.drain(names, show)
+        _judge(answer, strict)
+        caveats.add_to(answer, has_pending_pods=bool(answer.pending))
         return answer
 
     # If the cluster has a node autoscaler, it may add nodes for the evicted Pods.
     return run_on_copy(cluster, experiment, progress, autoscales=True)
 
 
-def _judge(answer: Drain, strict: bool, step: str) -> None:
+class _Drainer(NamedTuple):
+    """Simulates drains on ``cluster``, which is a copy of the user's. For a plain drain, ``upgrade`` is None."""
+
+    cluster: Cluster
+    upgrade: Upgrade | None
+    timeout_ns: int
+    tracker: ImpactTracker
+    outsiders: Outsiders
+
+    def drain_each(self, names: list[str], strict: bool, show: Progress) -> Drains:
+        """Drain each node on a further copy of the cluster, and combine the results."""
+        scenarios = run_each(self.cluster, "drain", names, lambda name: self.drain([name], show=lambda text: None), show)
+        for scenario in scenarios:
+            _judge(scenario, strict, step=scenario.nodes[0])
+        scenarios.sort(key=lambda scenario: not scenario.harmful)
+        harmful_nodes = [scenario.nodes[0] for scenario in scenarios if scenario.harmful]
+        return Drains(harmful_nodes=harmful_nodes, scenarios=scenarios, **totals_of(scenarios))
+
+    def upgrade_and_compare_zones(self, names: list[str], surge: int, show: Progress) -> Drain:
+        """Upgrade the nodes. A provider may start a fresh node in any zone, so first try other zones, on a further copy of the cluster."""
+        in_next_zone = self._replace(upgrade=Upgrade(surge, changes_zone=True))
+        elsewhere = self.cluster.branch(lambda copy: in_next_zone.drain(names, show=report), progress=show)
+        answer = self.drain(names, show)
+        _compare_zones(answer, elsewhere)
+        return answer
+
+    def drain(self, names: list[str], show: Progress) -> Drain:
+        """Drain or upgrade the nodes, which changes the cluster, and collect the result."""
+        cluster = self.cluster
+        show(f"draining {format_count(len(names), 'node')}")
+        batches = list(self._drain_until_blocked(names, show))
+        run_until_idle(cluster, STALL_TIMEOUT_NS)
+        answer = Drain(nodes=names, kubernetes_version=cluster.config.release.version, **vars(self.tracker.impact()))
+        answer.unchecked = self.outsiders.unchecked
+        for batch in batches:
+            self._add_obstacles(answer, batch)
+        answer.steps = list(map(_step, batches)) if self.upgrade else []
+        # A replacement that came back to its drained node has not moved.
+        answer.moved = [move for move in answer.moved if answer.returned.get(move["replacement"]) != move["to"]]
+        answer.warnings = _warnings(answer, batches, cluster.converged, self.timeout_ns)
+        return answer
+
+    def _drain_until_blocked(self, names: list[str], show: Progress) -> Iterator[Batch]:
+        """Drain one batch after another, up to the first that is blocked. A plain drain has all nodes in one batch."""
+        if self.upgrade is None:
+            yield drain_batch(self.cluster, self.tracker.comparison, names)
+            return
+        for batch in upgrade_batches(self.cluster, self.tracker.comparison, names, self.upgrade, show):
+            yield batch
+            if batch.drained.blocked:
+                break
+
+    def _add_obstacles(self, answer: Drain, batch: Batch) -> None:
+        """Add the Pods that stayed on a batch's nodes or came back to them, and the nodes that were slow."""
+        for key, budgets in batch.drained.blocked.items():
+            if webhook := self.outsiders.blocking(key):
+                answer.blocked[key] = [webhook.name]
+            else:
+                answer.blocked[key] = budgets
+                answer.blocked_by = sorted({*answer.blocked_by, *budgets})
+                self.outsiders.note_blocked(batch.pods[key], budgets)
+        answer.terminating += batch.drained.terminating
+        answer.returned |= {key_of(pod): node_of(pod) for pod in batch.returned}
+        answer.slow |= batch.slow_nodes(self.timeout_ns)
+
+
+def _judge(answer: Drain, strict: bool, step: str = "") -> None:
     """Complete the findings of one drain, and mark those that are harmful. ``step`` names it among several drains."""
     conditions = [Finding("unchecked", name, effect) for name, effect in answer.unchecked.items() if strict]
     answer.findings = judged([*answer.findings, *_obstacles(answer), *conditions], strict, step)
@@ -217,13 +277,6 @@ def _obstacles(answer: Drain) -> Iterator[Finding]:
         yield Finding("slow", node, f"its drain takes {downtime(seconds)}", seconds)
 
 
-def _drains(scenarios: list[Drain]) -> Drains:
-    """Combine the drains of single nodes into one answer."""
-    scenarios.sort(key=lambda scenario: not scenario.harmful)
-    harmful_nodes = [scenario.nodes[0] for scenario in scenarios if scenario.harmful]
-    return Drains(harmful_nodes=harmful_nodes, scenarios=scenarios, **totals_of(scenarios))
-
-
 def _depends_on_zones(cluster: Cluster, pods: list[Object]) -> bool:
     """Whether the cluster has several zones, and volumes or placement rules may tie one of these Pods to its own."""
     zones = set(map(zone_of, cluster.objects("nodes")))
@@ -231,7 +284,7 @@ def _depends_on_zones(cluster: Cluster, pods: list[Object]) -> bool:
 
 
 def _compare_zones(answer: Drain, elsewhere: Drain) -> None:
-    """Note in ``answer`` if the upgrade does more harm with fresh nodes in other zones, which a provider does not rule out."""
+    """Add a condition to ``answer`` if ``elsewhere``, the same upgrade with fresh nodes in other zones, does more harm."""
     worse = sorted({*elsewhere.blocked_by, *elsewhere.pending} - {*answer.blocked_by, *answer.pending})
     for name, seconds in elsewhere.services.items():  # the seconds without an endpoint, or None if the Service never recovers
         usual = answer.services.get(name, 0)
@@ -239,47 +292,6 @@ def _compare_zones(answer: Drain, elsewhere: Drain) -> None:
             worse.append(name)
     if worse:
         answer.unchecked["choice of zone for a fresh node"] = f"in another zone it harms {list_briefly(worse)}; --surge-zone next shows how"
-
-
-def _drain(
-    cluster: Cluster, tracker: ImpactTracker, outsiders: Outsiders, timeout_ns: int, upgrade: Upgrade | None, names: list[str],
-    show: Progress,
-) -> Drain:  # fmt: skip
-    """Drain the nodes ``names``, or upgrade them until a batch is blocked, and collect the result."""
-    show(f"draining {format_count(len(names), 'node')}")
-    batches = []
-    if upgrade is None:
-        batches.append(drain_batch(cluster, tracker.comparison, names))
-    else:
-        for batch in upgrade_batches(cluster, tracker.comparison, names, upgrade, show):
-            batches.append(batch)
-            if batch.drained.blocked:
-                break
-    run_until_idle(cluster, STALL_TIMEOUT_NS)
-    answer = Drain(nodes=names, kubernetes_version=cluster.config.release.version, **vars(tracker.impact()))
-    answer.unchecked = outsiders.unchecked
-    for batch in batches:
-        _add_batch(answer, batch, outsiders, timeout_ns)
-    answer.steps = list(map(_step, batches)) if upgrade else []
-    # A replacement that came back to its drained node has not moved.
-    answer.moved = [move for move in answer.moved if answer.returned.get(move["replacement"]) != move["to"]]
-    answer.warnings = _warnings(answer, batches, cluster.converged, timeout_ns)
-    return answer
-
-
-def _add_batch(answer: Drain, batch: Batch, outsiders: Outsiders, timeout_ns: int) -> None:
-    """Add the Pods that stayed on a batch's nodes or came back to them, and the nodes that were slow."""
-    drained = batch.drained
-    for key, budgets in drained.blocked.items():
-        if webhook := outsiders.blocking(key):
-            answer.blocked[key] = [webhook.name]
-        else:
-            answer.blocked[key] = budgets
-            answer.blocked_by = sorted({*answer.blocked_by, *budgets})
-            outsiders.note_blocked(batch.pods[key], budgets)
-    answer.terminating += drained.terminating
-    answer.returned |= {key_of(pod): node_of(pod) for pod in batch.returned}
-    answer.slow |= batch.slow_nodes(timeout_ns)
 
 
 def _step(batch: Batch) -> Object:

@@ -4,8 +4,8 @@ The copies are counted in *units*. With one workload, a unit is one Pod. With se
 Each copy is scheduled before the next is created. Whether the copies also start is checked only once, at the end.
 """
 
-from collections.abc import Iterable, Sequence
-from itertools import count
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import count, takewhile
 from typing import NamedTuple
 
 from kubesim.api.conditions import is_true, status_of
@@ -56,23 +56,23 @@ class Filler:
 
     def fill(self, templates: Sequence[WorkloadTemplate], limit: int) -> list[list[Copy]]:
         """Place units until one fails or there are ``limit`` Pods. Return the copies of each unit before the first that failed."""
+        units = list(self._place_units(templates, limit))
+        run_until_idle(self._cluster, STALL_TIMEOUT_NS)
+        return list(takewhile(lambda copies: all(map(self._has_started, copies)), units))
+
+    def _place_units(self, templates: Sequence[WorkloadTemplate], limit: int) -> Iterator[list[Copy]]:
+        """Yield the copies of each unit whose Pods have all got a node."""
         is_set = len(templates) > 1
         unit = list(templates)  # the template of each Pod of a unit
         if is_set:
             unit = [template for template in templates for _ in range(min(template.replicas, limit))]
         # A set that lacks Pods because of the limit is still placed, but does not count.
         is_cut_by_limit = is_set and any(template.replicas > limit for template in templates)
-        units = []
         while len(self._copies) < limit:
             is_placed = self.place(unit, protects_earlier=is_set)
             if not is_placed or is_cut_by_limit:
                 break
-            units.append(self._copies[-len(unit) :])
-        run_until_idle(self._cluster, STALL_TIMEOUT_NS)
-        for index, copies in enumerate(units):
-            if not all(map(self._has_started, copies)):
-                return units[:index]
-        return units
+            yield self._copies[-len(unit) :]
 
     def place(self, templates: Iterable[WorkloadTemplate], protects_earlier: bool = False) -> bool:
         """Create a copy of each template, and return whether all got a node. With ``protects_earlier``, none may preempt a copy."""

@@ -136,7 +136,7 @@ def capacity(
 
         templates = prepare_templates(cluster, demand.manifest)
         run_until_idle(cluster, SETTLE_TIMEOUT)  # let the work in progress finish first
-        involved_keys = competing_pod_keys(cluster)  # the cluster's warnings about these objects are added to the answer
+        competing_keys = competing_pod_keys(cluster)  # the pending, terminating and finished Pods, before the copies are created
         running = _running_replicas(cluster, templates, demand)
         filler = Filler(cluster, show_progress)
         answer = _count(filler, templates, limit)
@@ -150,7 +150,7 @@ def capacity(
         answer.findings = judged(findings, strict=True)
         answer.unchecked = outsiders.unchecked
         answer.warnings = [*demand.warnings, *outsiders.warnings]
-        _add_caveats(answer, cluster, filler, templates, involved_keys)
+        _add_caveats(answer, cluster, filler, templates, competing_keys)
         return answer
 
     return run_on_copy(cluster, experiment, progress)
@@ -196,19 +196,22 @@ def _running_replicas(cluster: Cluster, templates: Sequence[WorkloadTemplate], d
 def _apply_and_compare(manifest: Manifest, demand: Demand, limit: int, cluster: Cluster) -> list[Finding]:
     """Update the workloads that run already, add the Pods of the others, and return the workloads that then lack ready Pods.
 
-    ``manifest`` is as the user gave it, and ``demand`` is its rewritten form. The updates are real rollouts. The Pods of a new workload are
-    copies that a ``Filler`` creates, so no controller asks for them, and the comparison must be told to ``expect`` them.
+    ``manifest`` is as the user gave it, and ``demand`` is its rewritten form.
     """
     comparison = Comparison(cluster)
     templates = prepare_templates(cluster, demand.manifest)
     running = _running_replicas(cluster, templates, demand)
-    applied = schedulable_demand(cluster, manifest, is_applied=True).manifest
+
+    # Roll out the workloads that run already.
+    applied = schedulable_demand(cluster, manifest, will_be_applied=True).manifest
     updates = tuple(item for item in applied.items if workload_key(item.object) in running)
     try:
         cluster.apply(replace(applied, items=updates))
     except ManifestError as error:
         return [Finding("refused", manifest.source, str(error))]
     run_until_idle(cluster, STALL_TIMEOUT_NS)
+
+    # Create the Pods of the others. No controller asks for these copies, so the comparison must be told to expect them.
     filler = Filler(cluster, lambda text: None)
     for template in templates:
         if template.workload in running:
@@ -217,6 +220,7 @@ def _apply_and_compare(manifest: Manifest, demand: Demand, limit: int, cluster: 
             comparison.expect(template.workload, extra=template.replicas)
             filler.place([template] * min(template.replicas, limit))
     run_until_idle(cluster, STALL_TIMEOUT_NS)
+
     readiness = comparison.result()
     if filler.stopped_at:  # a refused copy leaves no Pod that could tell why
         readiness[filler.stopped_at].reason = filler.message
@@ -233,31 +237,38 @@ def _too_few(answer: Capacity) -> list[Finding]:
 def _required(answer: Capacity, templates: Sequence[WorkloadTemplate], findings: Sequence[Finding]) -> int:
     """Return how many more Pods or sets the manifests need. ``findings`` is what went wrong when they were applied."""
     workloads = {template.workload for template in templates}
-    unready_count = sum(each.count for each in findings if each.subject in workloads)  # each pending Pod, and 1 for any other finding
+    failed_count = sum(each.count for each in findings if each.subject in workloads)  # each pending Pod, and 1 for any other finding
+    new_count = _new_count(answer, templates)
+    if not failed_count:  # everything got ready, so the count must not say that too few fit
+        return min(new_count, answer.fits)
     if answer.unit == "set":
-        unready_count = min(unready_count, 1)
-        new_count = 0 if answer.running else 1
-    else:
-        new_count = max(templates[0].replicas - sum(answer.running.values()), 0)
-    if unready_count:  # even a Deployment without new replicas requires one more Pod, if the extra Pod of its rollout stays pending
-        return max(new_count, unready_count)
-    return min(new_count, answer.fits)  # everything got ready, so the count must not say that too few fit
+        return 1
+    return max(new_count, failed_count)  # even without new replicas, the extra Pod of a rollout may have stayed pending
 
 
-def _add_caveats(answer: Capacity, cluster: Cluster, filler: Filler, templates: Sequence[WorkloadTemplate], keys: list[str]) -> None:
-    """Add the warnings about the assumptions that were made when the dump was loaded, as far as they concern this answer.
+def _new_count(answer: Capacity, templates: Sequence[WorkloadTemplate]) -> int:
+    """Return how many Pods or sets the manifests add to those that run already."""
+    if answer.unit == "set":
+        return 0 if answer.running else 1
+    return max(templates[0].replicas - sum(answer.running.values()), 0)
 
-    Those are the warnings about the objects in ``keys``, about the nodes, and about one existing Pod of each workload. For a workload
-    without an existing Pod, its namespace is taken instead.
+
+def _add_caveats(
+    answer: Capacity, cluster: Cluster, filler: Filler, templates: Sequence[WorkloadTemplate], competing_keys: list[str]
+) -> None:
+    """Add those warnings from the loading of the dump that concern this answer.
+
+    They concern it if they are about the copies, an existing Pod of their workload, the competing Pods or the nodes. For a workload without
+    an existing Pod, its namespace is taken instead.
     """
     if answer.harmful:
         answer.warnings += autoscaler_caveat(cluster)  # a node autoscaler that is not simulated might make room
-    samples = {workload_of(cluster, pod): pod for pod in filler.existing}
+    existing_pod_by_workload = {workload_of(cluster, pod): pod for pod in filler.existing}
     pods = list(filler.last_copies.values())
+    keys = [*competing_keys, *map(name_of, cluster.objects("nodes"))]
     for template in templates:
-        if template.workload in samples:
-            pods.append(samples[template.workload])
+        if pod := existing_pod_by_workload.get(template.workload):
+            pods.append(pod)
         else:
             keys.append(namespace_of(template.pod))
-    keys += map(name_of, cluster.objects("nodes"))
-    add_warnings(answer, cluster, pods, ("ResourceQuota", "LimitRange"), keys)
+    add_warnings(answer, cluster, pods, needed_kinds=("ResourceQuota", "LimitRange"), names=keys)

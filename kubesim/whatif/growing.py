@@ -88,11 +88,7 @@ class NodeAdditionSearch:
         greedy = GreedyNodeChooser(self.offers, self.supplies, self._pool_sizes, self.outcome)
         counts, predicted = self._runner.run("searching for nodes to add", self._predict)
         simulated = self.outcome(counts)
-        falls_short = simulated.incomplete or not simulated.shortage.is_within(predicted.shortage)
-        is_as_predicted = simulated.pending.keys() <= predicted.pending.keys() and simulated.is_as_good_as(predicted)
-        has_budget = budget(simulated.placed.total())
-        # If the forecast expected the shortfall, more nodes probably do not help. They are then tried only if simulations are cheap.
-        if falls_short and (has_budget or not is_as_predicted):
+        if _is_worth_growing(simulated, predicted, budget(simulated.placed.total())):
             counts = greedy.grow(counts)  # guided by simulations
         if baseline.is_as_good_as(self.outcome(counts)):
             return self._no_nodes  # the new nodes do not help
@@ -134,3 +130,13 @@ class NodeAdditionSearch:
             unplaced_uids = {uid_of(pod) for pod, _ in unplaced}
             placed = [pod for pod in pods if uid_of(pod) not in unplaced_uids]
             return outcome_of(placed, unplaced, lambda pod: workloads[uid_of(pod)], self._spare.predicted(forecast))
+
+
+def _is_worth_growing(simulated: Outcome, predicted: Outcome, simulation_budget: int) -> bool:
+    """Whether to try more nodes than the forecast has chosen, given the simulated and the predicted outcome of its choice."""
+    if not simulated.incomplete and simulated.shortage.is_within(predicted.shortage):  # nothing falls short
+        return False
+    is_as_predicted = simulated.pending.keys() <= predicted.pending.keys() and simulated.is_as_good_as(predicted)
+    if is_as_predicted:  # more nodes probably do not help, so they are tried only if simulations are cheap
+        return simulation_budget != 0
+    return True

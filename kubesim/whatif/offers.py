@@ -122,7 +122,7 @@ class GreedyNodeChooser:
         def gain(after: Outcome) -> float:
             """Return the fraction of the pending requests that is now placed, summed over the resources."""
             share = sum((after.used[name] - before.used[name]) / amount for name, amount in pending_requests.items() if amount)
-            completes_more_workloads = after.incomplete < before.incomplete
+            completes_more_workloads = after.incomplete < before.incomplete  # a proper subset
             if completes_more_workloads:  # always a gain, even if usage does not grow: a finished rollout has also removed its old Pods
                 return max(share, 1 / before.pending.total())
             places_more_pods = after.used["pods"] > before.used["pods"]
@@ -178,5 +178,10 @@ class GreedyNodeChooser:
             all_zones = sorted(estimates.keys() & same_pool)
             for receivers in (all_zones, [index]):
                 wanted_count = max(estimate, step_min * len(receivers))
-                added = Counter(islice(cycle(receivers), min(wanted_count, room_in_pool)))  # deal the nodes out in turn
-                yield tuple(old + added[other] for other, old in enumerate(counts))
+                yield _dealt_out(counts, min(wanted_count, room_in_pool), receivers)
+
+
+def _dealt_out(counts: Counts, node_count: int, receivers: list[int]) -> Counts:
+    """Return ``counts`` with ``node_count`` more nodes, which go in turn to the offers with the indices ``receivers``."""
+    added = Counter(islice(cycle(receivers), node_count))
+    return tuple(old + added[index] for index, old in enumerate(counts))

@@ -8,7 +8,7 @@
 """
 
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
 from kubesim.api import quantity
@@ -148,13 +148,7 @@ def plan(
     parsed_pools = read_pools(pools)
     manifest = read_manifest(*sources)
     spare = parse_spare_capacity(cluster, headroom, survive, any(pool.zones for pool in parsed_pools))
-    unpooled = []
-    for node in cluster.objects("nodes"):
-        pool_names = [pool.name for pool in parsed_pools if pool.contains_node(node)]
-        if len(pool_names) > 1:
-            raise ValueError(f"node {name_of(node)} is in the pools {' and '.join(pool_names)}; expected selectors that do not overlap")
-        if not pool_names:
-            unpooled.append(name_of(node))
+    unpooled = list(_nodes_without_pool(cluster, parsed_pools))
 
     def make_plan(show_progress: Progress) -> Plan:
         return _Planner(cluster, parsed_pools, spare, simulations, SimulationRunner(cluster, show_progress)).plan(manifest, trust)
@@ -167,6 +161,16 @@ def plan(
             f"spot_price has no effect on a plan, which counts spot nodes at their pool's price too: {list_briefly(spot)}"
         )
     return answer
+
+
+def _nodes_without_pool(cluster: Cluster, pools: Sequence[Pool]) -> Iterator[str]:
+    """Yield the nodes that are in no pool. Raises ValueError if one is in several."""
+    for node in cluster.objects("nodes"):
+        pool_names = [pool.name for pool in pools if pool.contains_node(node)]
+        if len(pool_names) > 1:
+            raise ValueError(f"node {name_of(node)} is in the pools {' and '.join(pool_names)}; expected selectors that do not overlap")
+        if not pool_names:
+            yield name_of(node)
 
 
 class _Planner:
@@ -193,8 +197,8 @@ class _Planner:
         answer = self._answer
         competing_keys = competing_pod_keys(cluster)  # the pending, terminating and finished Pods, before anything changes
         outsiders = Outsiders(cluster, trust)  # notes the webhooks, policies and operators that could change the result
-        # Rewrite the manifests so that all their Pods exist at once. With ``is_applied``, Jobs and bare Pods never finish.
-        demand = schedulable_demand(cluster, manifest, is_applied=True)
+        # Rewrite the manifests so that all their Pods exist at once. Jobs and bare Pods then never finish.
+        demand = schedulable_demand(cluster, manifest, will_be_applied=True)
         add_prerequisites(cluster, demand.manifest)
 
         new_pods = self._plan_additions(demand)
@@ -215,7 +219,7 @@ class _Planner:
             self._check_spare()
         answer.unchecked |= outsiders.unchecked
         answer.warnings += outsiders.warnings
-        return self._finish(new_pods + movable_pods, [*competing_keys, *map(namespace_of, new_pods)])
+        return self._finish(pods=new_pods + movable_pods, keys=[*competing_keys, *map(namespace_of, new_pods)])
 
     def _finish(self, pods: list[Object], keys: list[str]) -> Plan:
         """Add the findings, and the dump's warnings about ``pods``, the objects with these ``keys``, the nodes and the CronJobs."""
@@ -241,8 +245,7 @@ class _Planner:
             return "the manifests have demand that is not counted"
         if not self._spare.is_requested:
             return ""
-        spare_lacking, _tied = self._spare.unmet(self._cluster)
-        return "spare capacity is lacking already" if spare_lacking else ""
+        return "spare capacity is lacking already" if self._spare.unmet(self._cluster).lacking else ""
 
     def _simulation_budget(self, pod_count: int) -> int:
         """Return how many simulations the search for a cheaper plan may use, if each simulates ``pod_count`` Pods."""
@@ -263,9 +266,8 @@ class _Planner:
 
     def _plan_removals(self) -> list[Object]:
         """Find the nodes that can go; return the Pods that a drain of any node would move."""
-        cluster = self._cluster
         answer = self._answer
-        shrinkage = NodeRemovalSearch(cluster, self._pools, self._spare, self._runner)
+        shrinkage = NodeRemovalSearch(self._cluster, self._pools, self._spare, self._runner)
         pods = [pod for node_pods in shrinkage.movable.values() for pod in node_pods]
         candidates = shrinkage.candidates  # the pool of each node that may be removable, by node name
         search = shrinkage.search(self._simulation_budget(len(pods)))
@@ -275,14 +277,17 @@ class _Planner:
         answer.kept = shrinkage.reasons(set(names))
         # The search prices the candidates that are kept, so the base is the cost of all other nodes.
         self._record_costs(search, answer.cost_before - sum(pool.price for pool in candidates.values()))
-        evicted = [pod for name in names for pod in shrinkage.movable[name]]
-        with_local_data = list(filter(local_volume, evicted))
-        if with_local_data:
-            answer.lost_data = list(map(key_of, with_local_data))
-            workloads = sorted({workload_of(cluster, pod) for pod in with_local_data})
-            answer.warnings.append(f"Pods on the removed nodes leave their emptyDir and hostPath data behind: {list_briefly(workloads)}")
-        answer.warnings += placement_warnings(cluster, pods)
+        self._note_lost_data([pod for name in names for pod in shrinkage.movable[name]])
+        answer.warnings += placement_warnings(self._cluster, pods)
         return pods
+
+    def _note_lost_data(self, evicted: list[Object]) -> None:
+        """Record the Pods that leave emptyDir or hostPath data behind on their removed nodes."""
+        answer = self._answer
+        if with_local_data := list(filter(local_volume, evicted)):
+            answer.lost_data = list(map(key_of, with_local_data))
+            workloads = sorted({workload_of(self._cluster, pod) for pod in with_local_data})
+            answer.warnings.append(f"Pods on the removed nodes leave their emptyDir and hostPath data behind: {list_briefly(workloads)}")
 
     def _record_costs(self, search: Search, base: float) -> None:
         """Copy the search's result into the answer. ``base`` is the cost of the nodes that the search does not decide on."""

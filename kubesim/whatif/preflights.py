@@ -5,10 +5,11 @@ On a copy of the cluster, it applies the user's manifests, replaces the nodes on
 are new. Findings that need the same change are merged into one.
 """
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from functools import partial
+from typing import NamedTuple
 
 from kubesim.api.meta import name_of, uid_of
 from kubesim.api.release import Release, configure_release
@@ -131,34 +132,21 @@ def preflight(
     if rolling < 0:
         raise ValueError(f"rolling is {rolling}; expected a number of extra nodes, or 0 for an upgrade in place")
     target = _target_release(cluster, target_version)
-    # Two kinds of object are not applied. Those of a removed API version become the findings ``unserved``, and the webhook
-    # configurations (``admission``) are handed to ``Outsiders``.
-    manifest, unserved = split_removed(cluster, read_manifest(*sources, recursive=recursive))
-    manifest, admission = _split_admission(manifest)
+    # Two kinds of object are not applied: those of a removed API version, which become findings, and webhook configurations.
+    manifest, removed_api_findings = split_removed(cluster, read_manifest(*sources, recursive=recursive))
+    manifest, webhooks = _split_webhooks(manifest)
     if any(item.object["kind"] == "Node" and uid_of(item.object) for item in manifest.items):  # only a server assigns a uid
         raise ValueError(f"{manifest.source} is the dump of a cluster; give it with --from, or load it with Cluster.from_snapshot")
     timeout_ns = duration_ns("timeout", timeout)
 
-    def play_steps(names: list[str], played: Cluster, show: Progress) -> Preflight:
-        """Upgrade the nodes ``names`` of the cluster ``played``, and roll out its workloads. This changes that cluster."""
-        outsiders = Outsiders(played, trust, admission)
-        rehearsal = Rehearsal(played, outsiders, show)
-        rehearsal.upgrade(names, rolling, timeout_ns)
-        rehearsal.roll_out()
-        answer = Preflight(findings=rehearsal.findings, nodes=names, rollouts=rehearsal.rollout_count, unchecked=outsiders.unchecked)
-        answer.warnings = outsiders.warnings
-        if rehearsal.skipped:
-            answer.warnings.append(f"not rolled out, being paused, OnDelete or short of Pods: {list_briefly(rehearsal.skipped)}")
-        return answer
-
     def experiment(show: Progress) -> Preflight:
-        unready, warnings = _apply(cluster, manifest) if manifest.items else ([], [])
+        apply_findings, apply_warnings = _apply(cluster, manifest) if manifest.items else ([], [])
         names = select_nodes(cluster.apiserver, [], selector) if selector else sorted(map(name_of, cluster.objects("nodes")))
         caveats = DisruptionCaveats(cluster, names)
-        play = partial(play_steps, names)
-        answer = _play_on_both(cluster, target, play, show) if target else play(cluster, show)
-        answer.warnings += warnings
-        answer.findings = _merged([*unserved, *unready, *answer.findings])
+        steps = _Steps(names, rolling, timeout_ns, trust, webhooks)
+        answer = _play_on_both(cluster, target, steps, show) if target else steps.play(cluster, show)
+        answer.warnings += apply_warnings
+        answer.findings = _merged([*removed_api_findings, *apply_findings, *answer.findings])
         _judge(answer, [accept] if isinstance(accept, str) else accept, strict)
         has_pending_pods = any("nodes are available" in each.message for each in answer.findings)  # the scheduler's wording
         caveats.add_to(answer, has_pending_pods)
@@ -166,6 +154,28 @@ def preflight(
         return answer
 
     return run_on_copy(cluster, experiment, progress, autoscales=True)
+
+
+class _Steps(NamedTuple):
+    """The upgrade and the rollouts to play. ``webhooks`` are the webhook configurations of the user's manifests."""
+
+    nodes: list[str]
+    surge: int
+    timeout_ns: int
+    trust: Collection[str]
+    webhooks: list[Object]
+
+    def play(self, cluster: Cluster, show: Progress) -> Preflight:
+        """Upgrade the nodes, and roll out the workloads. This changes the cluster."""
+        outsiders = Outsiders(cluster, self.trust, self.webhooks)  # notes the webhooks, policies and operators that could change the result
+        rehearsal = Rehearsal(cluster, outsiders, show)
+        rehearsal.upgrade(self.nodes, self.surge, self.timeout_ns)
+        rehearsal.roll_out()
+        answer = Preflight(findings=rehearsal.findings, nodes=self.nodes, rollouts=rehearsal.rollout_count, unchecked=outsiders.unchecked)
+        answer.warnings = outsiders.warnings
+        if rehearsal.skipped:
+            answer.warnings.append(f"not rolled out, being paused, OnDelete or short of Pods: {list_briefly(rehearsal.skipped)}")
+        return answer
 
 
 def _target_release(cluster: Cluster, version: str | None) -> Release | None:
@@ -177,7 +187,7 @@ def _target_release(cluster: Cluster, version: str | None) -> Release | None:
         raise ValueError(str(error).replace("kubernetes_version", "target_version")) from None
 
 
-def _split_admission(manifest: Manifest) -> tuple[Manifest, list[Object]]:
+def _split_webhooks(manifest: Manifest) -> tuple[Manifest, list[Object]]:
     """Take the webhook configurations out of a manifest, since their servers cannot run."""
     webhooks = [item.object for item in manifest.items if item.object["kind"].endswith("WebhookConfiguration")]
     items = tuple(item for item in manifest.items if item.object not in webhooks)
@@ -188,7 +198,7 @@ def _apply(cluster: Cluster, manifest: Manifest) -> tuple[list[Advice], list[str
     """Apply the manifests, with what they lack to run. Return the workloads that do not get ready, and the warnings."""
     hooks = [name_of(item.object) for item in manifest.items if not is_installed(item)]
     manifest = replace(manifest, items=tuple(filter(is_installed, manifest.items)))
-    demand = schedulable_demand(cluster, manifest, is_applied=True)
+    demand = schedulable_demand(cluster, manifest, will_be_applied=True)
     warnings = demand.warnings
     if hooks:
         warnings.append(f"Helm hooks that an installation does not run are left out: {list_briefly(hooks)}")
@@ -209,16 +219,16 @@ def _apply(cluster: Cluster, manifest: Manifest) -> tuple[list[Advice], list[str
     return findings, warnings
 
 
-def _play_on_both(cluster: Cluster, release: Release, play: Callable[..., Preflight], show: Progress) -> Preflight:
-    """Call ``play(cluster, show)`` on the present and on the target version, and return the answer for the target version.
+def _play_on_both(cluster: Cluster, release: Release, steps: _Steps, show: Progress) -> Preflight:
+    """Play the steps on the present and on the target version, and return the answer for the target version.
 
     Findings that the present version does not have are marked as new. The cluster is restarted for both versions, so that a difference
     cannot come from the restart.
     """
     current = restarted(cluster, cluster.config.release)
     target = restarted(cluster, release)
-    known = run_on_copy(current, partial(play, current), show, autoscales=True)
-    answer = run_on_copy(target, partial(play, target), show, autoscales=True)
+    known = run_on_copy(current, partial(steps.play, current), show, autoscales=True)
+    answer = run_on_copy(target, partial(steps.play, target), show, autoscales=True)
     known_problems = {(each.kind, each.subject) for each in known.findings}
     for finding in answer.findings:
         finding.is_new = (finding.kind, finding.subject) not in known_problems

@@ -103,7 +103,7 @@ class Rehearsal:
                 with suppress(ApiError):
                     self._cluster.delete("Pod", name_of(batch.pods[key]), namespace_of(batch.pods[key]))
         run_until_idle(self._cluster, STALL_TIMEOUT_NS)
-        self._compare(UPGRADE, self._comparison.result())
+        self._note_unavailable(UPGRADE, self._comparison.result())
 
     def _note_obstacles(self, batch: Batch) -> None:
         """Add a finding for each Pod that kept a node from being emptied: it was not evicted, stayed terminating, or came back."""
@@ -153,19 +153,19 @@ class Rehearsal:
             self._show(f"rollout {number:,} of {len(workloads):,}: {name}")
             is_manual = obj["spec"].get("paused") or value_at(obj, "spec.updateStrategy.type") == "OnDelete"
             lacks_pods = self._comparison.workloads[name].initially_absent  # how many of its wanted Pods have no node
-            if is_manual or lacks_pods or not self._restart(obj, "true"):
+            if is_manual or lacks_pods or not self._restart(obj, annotation="true"):
                 self.skipped.append(name)
                 continue
             self.rollout_count += 1
             readiness = self._comparison.result()
-            self._compare(ROLLOUT, readiness)
+            self._note_unavailable(ROLLOUT, readiness)
             if readiness[name].missing:
-                self._restart(obj, None)  # undo the stuck rollout
+                self._restart(obj, annotation=None)  # undo the stuck rollout
             self._comparison.start_over(changed_only=True)  # so that the next rollout is not blamed for the effects of this one
 
-    def _restart(self, workload: Object, value: str | None) -> bool:
+    def _restart(self, workload: Object, annotation: str | None) -> bool:
         """Set or remove the annotation of the template, and wait. Return False if the request fails, as it does if a webhook is down."""
-        body = {"spec": {"template": {"metadata": {"annotations": {RESTARTED: value}}}}}
+        body = {"spec": {"template": {"metadata": {"annotations": {RESTARTED: annotation}}}}}
         try:
             self._cluster.patch(workload["kind"], name_of(workload), body, namespace_of(workload), "merge")
         except ApiError:
@@ -173,14 +173,15 @@ class Rehearsal:
         run_until_idle(self._cluster, STALL_TIMEOUT_NS)
         return True
 
-    def _compare(self, step: str, readiness: dict[str, Readiness]) -> None:
+    def _note_unavailable(self, step: str, readiness: dict[str, Readiness]) -> None:
         """Add the workloads that lack Pods at the end of a step, and those that were down during it."""
+        in_rollout = step == ROLLOUT
         for finding in shortfalls(readiness):
             name = finding.subject
-            if step == ROLLOUT and readiness[name].after >= readiness[name].before:
+            if in_rollout and readiness[name].after >= readiness[name].before:
                 # The old Pods still serve, so nothing is lost but the rollout.
                 finding.kind = "rollout"
-            remedy = remedies.for_missing_pods(name, readiness[name], self._outsiders.configurations, step == ROLLOUT)
+            remedy = remedies.for_missing_pods(name, readiness[name], self._outsiders.configurations, in_rollout)
             self._add(step, finding, remedy)
         for name, each in readiness.items():
             workload = self._comparison.workloads[name]
@@ -189,7 +190,7 @@ class Rehearsal:
             for finding in _interruptions(name, each):
                 # Any one of the workload's Pods serves to find its budgets.
                 budgets = budgets_of(self._cluster, next(iter(workload.initial.values())))
-                self._add(step, finding, remedies.for_interruption(name, each, budgets, step == ROLLOUT))
+                self._add(step, finding, remedies.for_interruption(name, each, budgets, in_rollout))
 
 
 def _interruptions(name: str, readiness: Readiness) -> Iterator[Finding]:

@@ -104,7 +104,8 @@ class Search:
             self.lower_bound = self._fractional_lower_bound()
         else:
             self.lower_bound = min(map(self.cost, [*cheaper, self.best]))
-            self._try_all_if_affordable(self._one_per_pool_mix(cheaper))  # in case the budget does not cover the next line
+            # Try a sample first, since the budget may not suffice for all. A success also leaves fewer choices that are cheaper still.
+            self._try_all_if_affordable(self._one_per_pool_mix(cheaper))
             self.exhaustive = self._try_all_if_affordable(cheaper)
         while not self.exhaustive and self._swap_one_node():
             self._drop_nodes()  # the swap may have made other nodes unnecessary
@@ -162,17 +163,16 @@ class Search:
 
     def _swaps(self) -> Iterator[Counts]:
         """Yield choices in which one node is replaced by as many nodes of a cheaper option as together still cost less."""
-        for removed, count in enumerate(self.best):
+        for old_option, count in enumerate(self.best):
             if not count or self.tests_left <= 0:
                 continue
-            # ``removed`` and ``added`` are indices of options. The new nodes together may cost up to ``price_max``.
-            price_max = self._prices[removed] - EPSILON
-            for added in np.flatnonzero(self._prices < price_max).tolist():
-                added_count = min(int(price_max // self._prices[added]), self._limits[added] - self.best[added])
+            price_max = self._prices[old_option] - EPSILON  # of the new nodes together
+            for new_option in np.flatnonzero(self._prices < price_max).tolist():
+                added_count = min(int(price_max // self._prices[new_option]), self._limits[new_option] - self.best[new_option])
                 if added_count:
                     choice = list(self.best)
-                    choice[removed] -= 1
-                    choice[added] += added_count
+                    choice[old_option] -= 1
+                    choice[new_option] += added_count
                     yield tuple(choice)
 
     def _try_all_if_affordable(self, choices: list[Counts]) -> bool:
@@ -197,12 +197,13 @@ class Search:
         supply_per_price = _accumulate_backwards(np.maximum, self._shares / self._prices)
         found: list[Counts] = []
         stack = [_PartialChoice(counts=(), price_left=self.cost(self.best) - EPSILON, unmet=np.full(len(self._shares), 1 - EPSILON))]
+        option_count = len(self._pools)
         visits = 0
-        visits_max = VISITS_MAX if len(self._pools) <= OPTIONS_MAX else VISITS_MAX // 25
+        visits_max = VISITS_MAX if option_count <= OPTIONS_MAX else VISITS_MAX // 25
         while stack and visits < visits_max:
             counts, price_left, unmet = stack.pop()
             option = len(counts)  # the next one to decide on
-            if option == len(self._pools):  # a complete choice
+            if option == option_count:  # a complete choice
                 if price_left > 0 and self.is_possible(counts):
                     found.append(counts)
                 continue
@@ -214,7 +215,7 @@ class Search:
             for count in range(count_max + 1):
                 stack.append(_PartialChoice((*counts, count), price_left - count * price, unmet - count * self._shares[:, option]))
                 visits += 1
-        if stack:
+        if stack:  # the visits are used up
             return None
         # The sum of the squares is smallest if the nodes are spread evenly over the options.
         return sorted(found, key=lambda counts: (sum(count * count for count in counts), counts))

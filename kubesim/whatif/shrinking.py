@@ -97,18 +97,21 @@ class NodeRemovalSearch:
     def search(self, budget: int) -> Search:
         """Look for the cheapest nodes to keep, with at most ``budget`` simulations after the first that succeeds."""
         self._runner.show("searching for nodes to remove")
-        pod_count = sum(map(len, self.movable.values()))
-        losses = self._spare.losses(self._forecast)  # the node or zone failures that the cluster must survive
-        by_prediction = self._make_search(self._is_predicted_to_fit, prediction_budget(pod_count, len(losses)))
-        first_guess = self._initial_removal(by_prediction)
-        by_prediction.run(self._choice_without(first_guess))
-
-        by_simulation = self._make_search(lambda names: self._simulate(names) is None, budget)
-        verified_removal = self._shorten_until_verified(self.removed(by_prediction.best))
-        by_simulation.run(self._choice_without(verified_removal))
-        return by_simulation
+        verified_removal = self._shorten_until_verified(self._predict_removal())
+        search = self._make_search(lambda names: self._simulate(names) is None, budget)
+        search.run(self._choice_without(verified_removal))
+        return search
 
     # Prediction
+
+    def _predict_removal(self) -> list[str]:
+        """Return the nodes whose removal saves the most, as far as the forecast finds."""
+        pod_count = sum(map(len, self.movable.values()))
+        losses = self._spare.losses(self._forecast)  # the node or zone failures that the cluster must survive
+        search = self._make_search(self._is_predicted_to_fit, prediction_budget(pod_count, len(losses)))
+        first_guess = self._initial_removal(search)
+        search.run(self._choice_without(first_guess))
+        return self.removed(search.best)
 
     def _drain_in_forecast(self, names: Collection[str]) -> list[str]:
         """Drain nodes in the forecast; return those that could be emptied. The others are uncordoned again."""

@@ -46,6 +46,24 @@ class Shortage(NamedTuple):
         return self.headroom <= other.headroom + EPSILON and self.pods <= other.pods
 
 
+class _Deficit(NamedTuple):
+    """The headroom that is missing of one resource: its amount in ``HEADROOM_UNITS``, and a message for the user."""
+
+    amount: float
+    message: str
+
+
+class Unmet(NamedTuple):
+    """The requirements that a cluster does not meet, each with a message.
+
+    ``lacking`` has the resources and workloads that need more capacity. ``confined`` has the workloads that can run only on the lost nodes,
+    so that more capacity would not help them.
+    """
+
+    lacking: dict[str, str]
+    confined: dict[str, str]
+
+
 @dataclass(frozen=True)
 class SpareCapacity:
     """The spare capacity that the user asked for.
@@ -80,22 +98,18 @@ class SpareCapacity:
             counts[name] = cluster.branch(partial(_pending_without, nodes=losses[name]))  # runs on a copy of the cluster
         return Shortage(self._headroom_deficit(forecast), sum(counts.values()))
 
-    def unmet(self, cluster: Cluster) -> tuple[dict[str, str], dict[str, str]]:
-        """Explain which requirements the cluster does not meet, in two dicts from a name to a message.
-
-        The first has the resources and workloads that need more capacity. The second has the workloads that can run only on the lost
-        nodes, so that more capacity would not help them.
-        """
+    def unmet(self, cluster: Cluster) -> Unmet:
+        """Explain which requirements the cluster does not meet."""
         forecast = Forecast(cluster)
         confined: dict[str, str] = {}
-        lacking = {name: text for name, (_, text) in self._missing_headroom(forecast).items()}
+        lacking = {name: deficit.message for name, deficit in self._missing_headroom(forecast).items()}
         for name, nodes in self.losses(forecast).items():
             for pod, message in _unplaceable_without(forecast, nodes):
                 workload = workload_of(cluster, pod)
                 if workload not in confined and workload not in lacking:
                     reasons = confined if _is_confined_to(forecast, nodes, pod) else lacking
                     reasons[workload] = f"after the loss of {self.survive} {name}: {message}"
-        return lacking, confined
+        return Unmet(lacking, confined)
 
     def losses(self, forecast: Forecast) -> dict[str, list[str]]:
         """Return each loss that the cluster must survive: the name of the failed node or zone -> the nodes lost with it."""
@@ -107,10 +121,10 @@ class SpareCapacity:
         return {name: nodes for name, nodes in groups.items() if name}
 
     def _headroom_deficit(self, forecast: Forecast) -> float:
-        return sum(deficit for deficit, _ in self._missing_headroom(forecast).values())
+        return sum(deficit.amount for deficit in self._missing_headroom(forecast).values())
 
-    def _missing_headroom(self, forecast: Forecast) -> dict[str, tuple[float, str]]:
-        """Return (missing headroom in ``HEADROOM_UNITS``, message) for each resource and set of taints.
+    def _missing_headroom(self, forecast: Forecast) -> dict[str, _Deficit]:
+        """Return the headroom that is missing, for each resource and set of taints.
 
         Nodes with different taints are checked separately, because they serve different Pods.
         """
@@ -126,7 +140,7 @@ class SpareCapacity:
                 deficit = used[resource] - (1 - self.headroom) * total
                 if total and deficit > EPSILON * total:
                     message = f"{1 - used[resource] / total:.1%} is free, not {self.headroom:.0%}"
-                    missing[f"{resource} of {group}"] = deficit / unit, message
+                    missing[f"{resource} of {group}"] = _Deficit(deficit / unit, message)
         return missing
 
 
