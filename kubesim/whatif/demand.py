@@ -48,9 +48,9 @@ class Demand:
 def schedulable_demand(cluster: Cluster, manifest: Manifest, will_be_applied: bool = False) -> Demand:
     """Rewrite a manifest so that all its Pods are created and scheduled.
 
-    ``plan`` applies the result to the cluster, whereas ``capacity`` only copies its Pod templates. If it ``will_be_applied``, Jobs and bare
-    Pods never finish, because they would otherwise seem to fit by running one after another, and a custom workload counts only the
-    replicas that do not exist yet.
+    The caller either applies the result to the cluster, or only copies its Pod templates. If it ``will_be_applied``, Jobs and bare Pods
+    never finish, because they would otherwise seem to fit by running one after another, and a custom workload counts only the replicas
+    that do not exist yet.
     """
     demand = Demand(manifest)
     minimums = _minimum_replicas([*cluster.objects(AUTOSCALERS), *(item.object for item in manifest.items)])
