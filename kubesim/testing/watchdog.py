@@ -154,7 +154,7 @@ def bounds(deployment: Object) -> tuple[int, int]:
     rolling = strategy.get("rollingUpdate") or {}
     surge = scaled_value(rolling.get("maxSurge", "25%"), replicas, round_up=True)
     unavailable = scaled_value(rolling.get("maxUnavailable", "25%"), replicas, round_up=False)
-    return surge, unavailable or (0 if surge else 1)
+    return (surge, unavailable) if surge or unavailable else (0, 1)
 
 
 def is_owned(obj: Object, owner: Object) -> bool:
@@ -164,7 +164,7 @@ def is_owned(obj: Object, owner: Object) -> bool:
 
 def is_terminal(pod: Object) -> bool:
     """Whether a Pod has finished and holds no more resources."""
-    return (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed")
+    return meta.phase_of(pod) in ("Succeeded", "Failed")
 
 
 def requests(pod: Object) -> dict[str, int]:

@@ -15,8 +15,9 @@ from kubesim.testing.exploration.edits.differences import _is_larger_claim
 from kubesim.testing.exploration.edits.drawing import TEXTS, Drawing
 from kubesim.testing.exploration.explored_cluster import ExploredCluster
 from kubesim.testing.exploration.fields import Ignore
+from kubesim.testing.exploration.normalizer import NamePattern
 from kubesim.testing.exploration.stable_values import StableValues
-from kubesim.testing.exploration.state import NamePattern, State
+from kubesim.testing.exploration.state import State
 from kubesim.testing.exploration.trace import Trace, Write
 from kubesim.testing.invariants import _selects
 from kubesim.testing.search.difference import Difference

@@ -49,22 +49,22 @@ class BranchingRunner:
             start += size
             size = min(2 * size, BATCH_MAX)
 
-    def _first_step(self, plan: Plan) -> int:
-        """Return the last step from which a plan can branch, or -1."""
+    def _branching_step(self, plan: Plan) -> int | None:
+        """Return the last step from which a plan can branch, if any."""
         if not plan or plan[0].kind in CHILD_KINDS:  # ``children.py`` makes a run of its own to delete or edit a child
-            return -1
+            return None
         # With a watch that stays stalled into a later step (``through``), the steps before that one wait differently from the trunk's.
         if any(each.verb == "watch" and each.through for each in plan):
-            return -1
+            return None
         point = self._checker.trace.point_of(plan[0])  # the request or event of the first fault, in the run without faults
         if point is None and plan[0].verb:  # a fault at a request that the run without faults does not make
-            return -1
+            return None
         fault_step = point.step if point else plan[0].after  # a fault without a verb is placed at the step ``after``
-        return max((step for step in self._steps if step <= fault_step), default=-1)
+        return max((step for step in self._steps if step <= fault_step), default=None)
 
     def _try_in_branches(self, plans: Sequence[Plan]) -> dict[Plan, Outcome]:
         """Run one trunk for these plans, and return the outcomes of the branches that have passed."""
-        steps = {plan: step for plan in plans if (step := self._first_step(plan)) >= 0}
+        steps = {plan: step for plan in plans if (step := self._branching_step(plan)) is not None}
         if len(steps) < 2:  # the trunk is a whole run, so a single branch would save nothing
             return {}
         passed: dict[Plan, Outcome] = {}

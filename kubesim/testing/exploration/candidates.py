@@ -20,7 +20,8 @@ from itertools import pairwise, product
 from kubesim.api import meta
 from kubesim.faults import api
 from kubesim.hosting.contract import Capability, Program
-from kubesim.testing.exploration.trace import FaultPoint, Trace, Write
+from kubesim.testing.exploration.points import FaultPoint
+from kubesim.testing.exploration.trace import Trace, Write
 from kubesim.testing.search.plan import Injection, Plan
 
 WritesByStep = dict[int, list[Write]]
@@ -30,33 +31,38 @@ LONG_FAULT_SECONDS = 60  # outlasts the start of a Pod, a short Job and the defa
 
 def candidates(trace: Trace, controllers: Mapping[str, Program]) -> list[Plan]:
     """Return the fault plans for the part of a run after its last fault."""
-    # The simple faults: at each write or command, at each read, at each watch event, and with a cache that lacks a write.
     write_points = _points(trace, *api.WRITES)
-    writes_by_step: WritesByStep = {}
-    for write in trace.scenario_writes:
-        writes_by_step.setdefault(write.step, []).append(write)
     plans = [plan for point in write_points + _points(trace, api.EXEC) for plan in _plans_at_write(trace, point)]
     plans += [(_injection_at(point, api.INTERNAL),) for point in _points(trace, *api.READS)]
     plans += [plan for point in _points(trace, "event") for plan in _plans_at_event(point)]
     plans += [plan for point in write_points for plan in _plans_with_stale_own_write(trace, point)]
-    # The faults that depend on the steps of the scenario.
     for name, controller in controllers.items():
-        controller_points = [point for point in write_points if point.request.user == name]
-        # The steps after the last fault in which the scenario wrote something and the controller had already started.
-        later_steps = [step for step in writes_by_step if step > trace.last_fault_step and step >= trace.first_steps.get(name, trace.step)]
-        plans += [(Injection("crash", name, after=step, seconds=LONG_FAULT_SECONDS),) for step in later_steps]
-        plans += [(Injection("restart", name, after=step),) for step in later_steps]
-        if name in trace.stale_readers:  # it lists or watches with resourceVersion=0, and so accepts stale data
-            plans += [plan for step in later_steps for plan in _plans_with_stale_restart(trace, controller_points, step)]
-        # A level-triggered controller works from the current state, so it must cope with missing any event. These faults are tried only as
-        # the first fault of a run.
-        if Capability.LEVEL_TRIGGERED in controller.capabilities and not trace.fault_count:
-            plans += _plans_with_missed_step(name, {step: writes_by_step[step] for step in later_steps})
-            plans += _plans_until_deletion(trace, controller_points)
-            plans += _plans_with_unseen_edit(trace, name, writes_by_step)
-            plans += _plans_with_unseen_create(trace, name, writes_by_step)
+        plans += _plans_across_steps(trace, name, controller)
     plans += _plans_with_lost_lease(trace, controllers)
     return list(dict.fromkeys(plans))
+
+
+def _plans_across_steps(trace: Trace, name: str, controller: Program) -> Iterator[Plan]:
+    """Yield the plans for one controller that depend on the steps of the scenario."""
+    writes_by_step: WritesByStep = {}
+    for write in trace.scenario_writes:
+        writes_by_step.setdefault(write.step, []).append(write)
+    write_points = [point for point in _points(trace, *api.WRITES) if point.request.user == name]
+    # Use the steps in which the scenario wrote something, once the last fault has hit and the controller has started.
+    first_step = max(trace.last_fault_step + 1, trace.first_steps.get(name, trace.step))
+    steps = [step for step in writes_by_step if step >= first_step]
+    yield from ((Injection("crash", name, after=step, seconds=LONG_FAULT_SECONDS),) for step in steps)
+    yield from ((Injection("restart", name, after=step),) for step in steps)
+    if name in trace.stale_readers:  # it lists or watches with resourceVersion=0, and so accepts stale data
+        for step in steps:
+            yield from _plans_with_stale_restart(trace, write_points, step)
+    # A level-triggered controller works from the current state, so it must cope with missing any event. These faults are tried only as the
+    # first fault of a run.
+    if Capability.LEVEL_TRIGGERED in controller.capabilities and not trace.fault_count:
+        yield from _plans_with_missed_step(name, steps, writes_by_step)
+        yield from _plans_until_deletion(trace, write_points)
+        yield from _plans_with_unseen_edit(trace, name, writes_by_step)
+        yield from _plans_with_unseen_create(trace, name)
 
 
 def _points(trace: Trace, *verbs: str) -> list[FaultPoint]:
@@ -84,7 +90,7 @@ def _plans_at_write(trace: Trace, point: FaultPoint) -> Iterator[Plan]:
     for kind, last_handled_request in ((api.CRASH_BEFORE, point.number - 1), (api.CRASH_AFTER, point.number)):
         # Do not crash kopf between its patch of an object and that of the status. It would lose the status, which the user cannot fix.
         # Each span is the range of request numbers between two such patches.
-        if not any(last_handled_request in span for span in trace.split_patches.spans):
+        if not any(last_handled_request in span for span in trace.kopf.split_spans):
             yield (_injection_at(point, kind, SHORT_FAULT_SECONDS),)
     if point.request.verb == "update":  # cause the 409 with a concurrent write, since a real conflict also produces a watch event
         yield (_injection_at(point, api.CONCURRENT),)
@@ -123,9 +129,9 @@ def _plans_with_stale_restart(trace: Trace, writes: list[FaultPoint], step: int)
             yield (Injection("stale-restart", point.request.user, after=step, lag=lag),)
 
 
-def _plans_with_missed_step(name: str, writes_by_step: WritesByStep) -> Iterator[Plan]:
+def _plans_with_missed_step(name: str, steps: list[int], writes_by_step: WritesByStep) -> Iterator[Plan]:
     """Yield plans in which the controller misses a step, so that two changes of an object coalesce."""
-    for step, next_step in pairwise(writes_by_step):
+    for step, next_step in pairwise(steps):
         if {each.object_key for each in writes_by_step[step]} & {each.object_key for each in writes_by_step[next_step]}:
             yield (Injection("pause", name, after=step, through=next_step),)
 
@@ -148,26 +154,33 @@ def _plans_with_unseen_edit(trace: Trace, name: str, writes_by_step: WritesBySte
     For example, the scenario edits a ConfigMap before step 2, and changes a custom resource before step 3, in which the controller updates
     that ConfigMap. The plan stalls the controller's watch of ConfigMaps from its first event in step 2 into step 3.
     """
-    # The objects that the controller writes in each step. ``edited`` are the resources of those that the scenario edits one step before.
-    written = {(each.step, each.object_key) for each in trace.controller_writes if each.user == name}
-    for step, step_writes in writes_by_step.items():
-        edited = {each.resource for each in step_writes if each.verb != "create" and (step + 1, each.object_key) in written}
-        # Leave out the resources that the scenario writes again in the next step, or all of them if it writes nothing in that step.
-        for resource in sorted(edited - {each.resource for each in writes_by_step.get(step + 1, step_writes)}):
-            events = (each for each in _points(trace, "event") if each.step == step and each.request.resource == resource)
-            if first_event := next((each for each in events if each.request.user == name), None):
-                yield (_injection_at(first_event, api.COALESCE, LONG_FAULT_SECONDS)._replace(through=step + 1),)
+    controller_writes = {(each.step, each.object_key) for each in trace.controller_writes if each.user == name}
+    for step, writes in writes_by_step.items():
+        if step + 1 not in writes_by_step:
+            continue
+        edited = {each.resource for each in writes if each.verb != "create" and (step + 1, each.object_key) in controller_writes}
+        written_again = {each.resource for each in writes_by_step[step + 1]}
+        for resource in sorted(edited - written_again):
+            events = [each for each in _events(trace, name, resource) if each.step == step]
+            yield from _plans_with_stalled_watch(events, step + 1)
 
 
-def _plans_with_unseen_create(trace: Trace, name: str, writes_by_step: WritesByStep) -> Iterator[Plan]:
+def _plans_with_unseen_create(trace: Trace, name: str) -> Iterator[Plan]:
     """Yield plans in which the cache still lacks the controller's own create when the scenario next deletes something."""
-    deleting_steps = [step for step, step_writes in writes_by_step.items() if any(each.verb == "delete" for each in step_writes)]
-    for creation in trace.controller_writes:
-        deleting_step = next((step for step in deleting_steps if step > creation.step), 0)
-        if deleting_step and creation.user == name and creation.verb == "create":
-            # The verb, resource, namespace, name and user of the watch event that shows the create: a request's first five fields.
-            event = "event", creation.resource, meta.namespace_of(creation.obj), meta.name_of(creation.obj), name
-            later_points = (each for each in trace.points if each.revision >= creation.revision)
-            first = next((each for each in later_points if each.request[:5] == event), None)
-            if first is not None:
-                yield (_injection_at(first, api.COALESCE, LONG_FAULT_SECONDS)._replace(through=deleting_step),)
+    deleting_steps = [each.step for each in trace.scenario_writes if each.verb == "delete"]
+    for write in trace.controller_writes:
+        later_steps = [step for step in deleting_steps if step > write.step]
+        if later_steps and write.user == name and write.verb == "create":
+            later_events = (each for each in _events(trace, name, write.resource) if each.revision >= write.revision)
+            events = [each for each in later_events if meta.key(each.request.namespace, each.request.name) == meta.key_of(write.obj)]
+            yield from _plans_with_stalled_watch(events, later_steps[0])
+
+
+def _events(trace: Trace, user: str, resource: str) -> list[FaultPoint]:
+    return [point for point in _points(trace, "event") if (point.request.user, point.request.resource) == (user, resource)]
+
+
+def _plans_with_stalled_watch(events: list[FaultPoint], step: int) -> Iterator[Plan]:
+    """Yield the plan that stalls a watch from the first of ``events``, if there is one, until ``step``."""
+    if events:
+        yield (_injection_at(events[0], api.COALESCE, LONG_FAULT_SECONDS)._replace(through=step),)

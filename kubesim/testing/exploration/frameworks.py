@@ -6,6 +6,8 @@ and not as violations, since the user cannot fix them.
 
 from typing import Any
 
+from kubesim.api import meta
+from kubesim.faults.api import LOST_ANSWER
 from kubesim.faults.interceptor import RequestInfo
 from kubesim.hosting.cluster.progress import IGNORED_METADATA
 from kubesim.types import Object
@@ -25,16 +27,6 @@ def is_kopf(request: RequestInfo) -> bool:
     return request.agent.startswith(KOPF_AGENT)
 
 
-def adds_finalizer(before: Object, after: Object) -> bool:
-    """Whether a write added a finalizer."""
-    return bool({*after["metadata"].get("finalizers", ())} - {*before["metadata"].get("finalizers", ())})
-
-
-def is_bookkeeping(before: Object, after: Object) -> bool:
-    """Whether a write changed only finalizers and kopf's record of its progress."""
-    return _without_bookkeeping(before) == _without_bookkeeping(after)
-
-
 def _without_bookkeeping(obj: Object) -> Object:
     """Return an object without its finalizers, kopf's annotations, ``status.kopf``, and the metadata that changes with each write."""
     metadata = {key: value for key, value in obj["metadata"].items() if key not in (*IGNORED_METADATA, "finalizers")}
@@ -48,27 +40,48 @@ def _is_progress(key: str, value: str) -> bool:
     return "kopf" in key or key.endswith(("/last-handled-configuration", "/touch-dummy")) or value.startswith('{"started":')
 
 
-class SplitPatches:
-    """Finds the intervals in which kopf has patched an object, but not yet its status. A crash in such an interval loses the status.
+class KopfObserver:
+    """Follows kopf's own patches in one run. Requests are numbered in the order in which they are sent.
 
     Attributes:
-        spans: The numbers of the requests after which a crash would lose a status. If request 7 patches an object and request 9 its
-            status, the span is ``range(7, 9)``.
+        split_spans: The requests after which kopf has patched an object, but not yet its status, so that a crash would lose the status. If
+            request 7 patches an object and request 9 its status, the span is ``range(7, 9)``.
+        known_failure: ``LOST_FINALIZER`` once the run has triggered that failure.
     """
 
     def __init__(self) -> None:
-        self.spans: list[range] = []
-        # The intervals that have begun and not ended, by object and user. Each has the request number of the object's patch, and whether a
-        # fault hit that patch, in which case the next patch of the object is its retry.
-        self._patches: dict[tuple[str, ...], tuple[int | None, bool]] = {}
+        self.split_spans: list[range] = []
+        self.known_failure = ""
+        # Both are by resource, namespace, name and user.
+        self._span_starts: dict[tuple[str, ...], int] = {}  # of the spans that have not ended
+        self._is_retry_due: dict[tuple[str, ...], bool] = {}  # whether a fault has hit the last patch of the object itself
+        self._patch_faults: dict[str, str] = {}  # the users whose last write request is kopf's patch, each with its kind of fault or ""
+        self._latest_objects: dict[str, Object] = {}  # by uid
 
-    def on_patch(self, request: RequestInfo, number: int, has_fault: bool) -> None:
-        """Record one of kopf's patches, which is request ``number`` of the run. ``has_fault`` is true if a fault was injected into it."""
-        key = request[1:5]  # resource, namespace, name and user
-        object_patch_number, is_retry = self._patches.pop(key, (None, False))
-        if not request.subresource:  # a patch of the object starts an interval; a retry keeps the first attempt's number
-            self._patches[key] = (object_patch_number if is_retry else number), has_fault
-        elif object_patch_number is not None:  # a patch of the status ends the interval
-            self.spans.append(range(object_patch_number, number))
-            if has_fault:  # kopf retries the status patch, so the interval continues
-                self._patches[key] = object_patch_number, False
+    def on_write_request(self, request: RequestInfo, number: int, fault: str) -> None:
+        """Observe a controller's write request. ``fault`` is the kind of the fault that was injected into it, or empty."""
+        self._patch_faults.pop(request.user, None)
+        if request.verb != "patch" or not is_kopf(request):
+            return
+        self._patch_faults[request.user] = fault
+        key = request.resource, request.namespace, request.name, request.user
+        is_retry = self._is_retry_due.pop(key, False)
+        if not request.subresource:  # a patch of the object starts a span
+            self._is_retry_due[key] = bool(fault)
+            if not is_retry:
+                self._span_starts[key] = number
+        elif key in self._span_starts:  # a patch of the status ends it
+            self.split_spans.append(range(self._span_starts[key], number))
+            if not fault:  # otherwise kopf retries this patch, and the span goes on
+                del self._span_starts[key]
+
+    def is_bookkeeping(self, user: str, obj: Object) -> bool:
+        """Observe a stored object, and return whether kopf itself has changed only its finalizers and the record of its progress."""
+        before = self._latest_objects.get(meta.uid_of(obj))
+        self._latest_objects[meta.uid_of(obj)] = obj
+        if before is None or user not in self._patch_faults or _without_bookkeeping(before) != _without_bookkeeping(obj):
+            return False
+        added_finalizers = {*meta.finalizers_of(obj)} - {*meta.finalizers_of(before)}
+        if added_finalizers and self._patch_faults[user] == LOST_ANSWER:
+            self.known_failure = LOST_FINALIZER
+        return True

@@ -17,7 +17,8 @@ from itertools import permutations
 from posixpath import commonprefix
 
 from kubesim.api import meta
-from kubesim.testing.exploration.state import Mask, NamePattern, State
+from kubesim.testing.exploration.normalizer import NamePattern
+from kubesim.testing.exploration.state import Mask, State
 from kubesim.testing.search.difference import Difference
 
 ObjectField = tuple[str, str]  # the name of an object, as in a Difference, and a path
@@ -36,14 +37,7 @@ class GeneratedValues:
     def __init__(self, reference: State, variations: Sequence[State]) -> None:
         self._patterns = name_patterns(reference, variations)
         states = [*map(self.with_name_patterns, (reference, *variations))]
-
-        # Find the generated fields, in which some variation differs from the reference, ``states[0]``.
-        differences = (each for state in states[1:] for each in states[0].differences(state))
-        # Each item is (object name, field path, whether the field is set in both of the compared runs).
-        changes = {(each.name, path, bool(old and new)) for each in differences for path, old, new in each.fields}
-        sometimes_unset = {(name, path) for name, path, is_set in changes if not is_set}
-        # The mask maps each field whose value is ignored to whether it must still be set, which it must unless some variation lacks it.
-        self._mask: Mask = {(name, path): (name, path) not in sometimes_unset for name, path, is_set in changes if is_set}
+        self._mask = _generated_fields(*states)
         fields = sorted(field for field, is_required in self._mask.items() if is_required)
         # Find the pairs of fields in which one contains the value of the other in every run.
         samples = {field: [_values(state, field) for state in states] for field in fields}
@@ -83,6 +77,20 @@ class GeneratedValues:
                 field = copy_path, f"a copy of {source_path} of {source_name}", found_text  # the path, what is expected, what is found
                 expected_objects, found_objects = ([obj for obj, _ in each.values(*copy)] for each in (reference, state))
                 yield Difference(copy_name, expected_objects, found_objects, [field])
+
+
+def _generated_fields(reference: State, *variations: State) -> Mask:
+    """Return the fields that have another value in some variation, each with whether it is set in all runs."""
+    changed = set()
+    sometimes_unset = set()
+    for state in variations:
+        for difference in reference.differences(state):
+            for path, old, new in difference.fields:
+                if old and new:
+                    changed.add((difference.name, path))
+                else:
+                    sometimes_unset.add((difference.name, path))
+    return {field: field not in sometimes_unset for field in changed}
 
 
 def _find_sources(samples: dict[ObjectField, list[list[str]]], reference: State) -> list[ObjectField]:

@@ -112,8 +112,8 @@ def _status_verdicts(obj: Object) -> Iterator[str]:
         if not isinstance(condition, dict) or _NEUTRAL.search(kind := str(condition.get("type"))):
             continue
         value = condition.get("status")
-        is_negative = _TROUBLE.search(kind) is not None
-        if value == str(is_negative):  # such as Degraded=True, or Ready=False
+        bad_value = "True" if _TROUBLE.search(kind) else "False"  # as in Degraded=True, or Ready=False
+        if value == bad_value:
             yield f"{kind} is {value}, {condition.get('reason', '')}: {condition.get('message', '')}"
         elif value == "True":
             yield ""

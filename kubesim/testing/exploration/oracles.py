@@ -43,8 +43,8 @@ def combined(findings: Iterable[Finding]) -> Finding | None:
 def find_stuck(state: State) -> Iterator[Finding]:
     """Find each object that is stuck terminating on a finalizer."""
     for obj in state.objects_by_uid.values():
-        if meta.is_terminating(obj) and obj["metadata"].get("finalizers") and not state.ignore.ignores_object(obj):
-            finalizers = ", ".join(obj["metadata"]["finalizers"])
+        if meta.is_terminating(obj) and meta.finalizers_of(obj) and not state.ignore.ignores_object(obj):
+            finalizers = ", ".join(meta.finalizers_of(obj))
             yield finding_about(state, obj, "terminating", f"{display_name(obj)} is stuck terminating on the finalizer {finalizers}")
 
 

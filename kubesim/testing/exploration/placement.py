@@ -9,9 +9,9 @@ from collections.abc import Container, Iterable, Mapping
 from typing import NamedTuple
 
 from kubesim.api import meta
+from kubesim.testing.search.difference import FieldChange
 from kubesim.types import Object
 
-Change = tuple[str, str | None, str | None]  # a path, the expected value and the found value
 _WORD = re.compile(r"[\w-]+(?:\.[\w-]+)*")  # such as a host name or an IPv4 address
 
 
@@ -34,14 +34,15 @@ def placement_of(nodes: Iterable[Object], scheduled: Mapping[str, str], existing
     return placement
 
 
-def without_placement(changes: list[Change], expected: Placement, found: Placement) -> list[Change]:
-    """Return the changes of one object that the choice of nodes does not explain.
+def without_placement(changes: list[FieldChange], expected: Placement, found: Placement) -> list[FieldChange]:
+    """Return the changes (path, expected value, found value) of one object that the choice of nodes does not explain.
 
     The nodes are masked on both sides, also in the paths, since a node may be the key of a map. If the fields that name a node are then
     equal, they are explained. Otherwise none is.
     """
-    expects_current_nodes = all((_words(path, old) & expected.ever) <= expected.now for path, old, _ in changes)
-    found_nodes = found.now if expects_current_nodes else found.ever
+    former_nodes = expected.ever - expected.now
+    allows_stale_copy = any(_words(path, old) & former_nodes for path, old, _ in changes)  # the run without faults has one too
+    found_nodes = found.ever if allows_stale_copy else found.now
     old_texts = [_masked(path, old, expected.ever) for path, old, _ in changes]
     new_texts = [_masked(path, new, found_nodes) for path, _, new in changes]
     if sorted(filter(None, old_texts)) != sorted(filter(None, new_texts)):

@@ -17,7 +17,8 @@ from collections import Counter
 from collections.abc import Sequence
 
 from kubesim.faults import api
-from kubesim.testing.exploration.trace import FaultPoint, Trace
+from kubesim.testing.exploration.points import FaultPoint
+from kubesim.testing.exploration.trace import Trace
 from kubesim.testing.search.plan import CHILD_KINDS, Injection, Plan
 
 LIKELY, PLAUSIBLE, UNLIKELY, LAST = range(4)

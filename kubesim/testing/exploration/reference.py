@@ -5,8 +5,7 @@ hour, are made when they are first needed.
 
 A *variation* repeats the reference with another seed, start time and revision numbers. Names and values that differ between variations are
 *generated* (random, or read from the clock), and are ignored. A ``Difference`` has the objects of one name: ``expected`` from the
-reference, and ``found`` from the run with faults. A *step* is one ``run_*`` call of the scenario, and ``missed_steps`` is the range of
-steps in which the controller was down.
+reference, and ``found`` from the run with faults. A *step* is one ``run_*`` call of the scenario.
 
 ``Reference.differences`` is the main check. It tries one explanation after another, the cheapest first, and reports only what is left:
 
@@ -27,10 +26,11 @@ from kubesim.hosting.contract import Capability
 from kubesim.testing.exploration.commands import ExpectedCommands
 from kubesim.testing.exploration.generated import GeneratedValues
 from kubesim.testing.exploration.run import Run, Setup
+from kubesim.testing.exploration.skipped_steps import is_missing_due_to_skipped_step
 from kubesim.testing.exploration.stable_values import StableValues
 from kubesim.testing.exploration.state import State
 from kubesim.testing.exploration.trace import Trace, display_name
-from kubesim.testing.search.difference import Difference
+from kubesim.testing.search.difference import OBJECT_COUNT, Difference
 from kubesim.testing.search.report import Finding
 from kubesim.types import Object
 
@@ -74,7 +74,7 @@ class Reference:
 
     def matches_except_generated(self, state: State) -> bool:
         """Return whether ``state`` equals the reference's state, apart from generated names and values."""
-        return not self.state.differences(state) or not self._generated_values.differences(self.state, state)
+        return not self.state.differences(state) or not self.differences_between(self.state, state)
 
     def differences_between(self, expected: State, state: State) -> list[Difference]:
         """Return how two states differ, apart from generated names and values."""
@@ -114,17 +114,23 @@ class Reference:
         Example: a controller scales down at night and up in the morning. A run that skips the night agrees with the reference in the
         morning, although it never had the ``expected`` state. ``trace`` shows how the run with ``state`` went on.
         """
-        generated = self._generated_values
-        history = generated.with_name_patterns(state.written_after(step, trace))  # all object versions written after the step
-        # The differences with fields that never had their expected value later in the run.
-        unreached = [(each, paths) for each in generated.differences(expected, state) if (paths := _unreached_paths(each, history))]
-        if not unreached:
-            return []
-        # Keep those whose fields the controller changes again by itself, which the reference shows after an extra hour.
+        history = self._versions_after(step, state, trace)
+        unreached = []  # each difference, with those of its paths that never got their expected value
+        for difference in self.differences_between(expected, state):
+            if paths := _unreached_paths(difference, history):
+                unreached.append((difference, paths))
+        timed_paths = self._paths_changed_by_timers(step, expected) if unreached else {}  # this may take a further run
+        return [difference for difference, paths in unreached if paths & timed_paths.get(difference.name, set())]
+
+    def _paths_changed_by_timers(self, step: int, expected: State) -> dict[str, set[str]]:
+        """Return, by object, the paths at which the controller itself leaves ``expected`` after ``step``, within an extra hour."""
         later = self._state_an_hour_later
-        rewritten = generated.with_name_patterns(later.written_after(step, later.trace))
-        changed_paths = {each.name: _paths(each) for each in generated.differences(expected, later) if rewritten.fields_of(each.name)}
-        return [difference for difference, paths in unreached if paths & changed_paths.get(difference.name, set())]
+        rewritten = self._versions_after(step, later, later.trace)
+        return {each.name: each.paths for each in self.differences_between(expected, later) if rewritten.fields_of(each.name)}
+
+    def _versions_after(self, step: int, state: State, trace: Trace) -> State:
+        """Return every version of an object that the controllers wrote after ``step``, named as in a ``Difference``."""
+        return self._generated_values.with_name_patterns(state.written_after(step, trace))
 
     def differences(self, run: Run) -> list[Difference]:
         """Return the differences that no fault-free run shows too, and that remain after another hour."""
@@ -146,8 +152,8 @@ class Reference:
 
     def _unexplained_differences(self, run: Run, reference: State, state: State) -> list[Difference]:
         """Return how ``state`` differs from ``reference``, apart from generated values and objects that a skipped step would have made."""
-        differences = self._generated_values.differences(reference, state)
-        return [each for each in differences if not (run.scenario_ran_ahead and _is_missing_due_to_skipped_step(run, reference, each))]
+        differences = self.differences_between(reference, state)
+        return [each for each in differences if not is_missing_due_to_skipped_step(each, reference.trace, run)]
 
     def find_replaced_value(self, run: Run) -> Finding | None:
         """Find a generated value that the run has replaced. Call it last, since it may make runs and so kills the run's programs."""
@@ -220,55 +226,14 @@ def kill_exclusive_programs(run: Run) -> None:
             program.kill()
 
 
-def _paths(difference: Difference) -> set[str]:
-    """Return the paths of the fields that differ. The empty path stands for the number of objects."""
-    return {path for path, _, _ in difference.fields} or {""}
-
-
 def _unreached_paths(difference: Difference, history: State) -> set[str]:
-    """Return those of ``_paths`` that have their expected value in none of the object versions in ``history``."""
+    """Return the paths of a difference that have their expected value in none of the object versions in ``history``."""
     versions = history.fields_of(difference.name)
     if difference.fields:
         return {path for path, expected, _ in difference.fields if all(each.get(path) != expected for each in versions)}
     # Otherwise the number of objects differs. A missing object may have been written later, and an extra one may have been deleted.
-    if len(difference.found) < len(difference.expected):
-        return set() if versions else {""}
-    is_deleted = any(meta.uid_of(obj) in history.trace.deletions for obj in difference.found)
-    return set() if is_deleted else {""}
-
-
-def _is_missing_due_to_skipped_step(run: Run, reference: State, difference: Difference) -> bool:
-    """Return whether objects are missing only because the scenario moved on before any controller could have created them.
-
-    For example, the scenario creates an object and deletes it again while the controller is down. The controller never sees the object, so
-    it rightly creates nothing for it.
-    """
-    missing_count = len(difference.expected) - len(difference.found)
-    creations = filter(None, (reference.trace.creations.get(meta.uid_of(obj)) for obj in difference.expected))
-    write_pairs = zip(reference.trace.scenario_writes, run.trace.scenario_writes)
-    # The steps in which the scenario deleted an object that a finalizer kept in the reference, but not in this run.
-    steps_without_finalizer = [
-        reference_write.step
-        for reference_write, run_write in write_pairs
-        if meta.is_terminating(reference_write.obj) and not meta.is_terminating(run_write.obj)
-    ]
-    # Such a step shows that the controller had not yet got to that object. So what the reference creates up to the last such step may be
-    # lacking in this run, and so may what it creates in the steps that the controller has missed.
-    down_steps = run.injector.missed_steps
-    missed = [step for step in down_steps if not _is_created_once_per_parent(reference.trace, step, down_steps.stop, difference)]
-    last_step_without_finalizer = max(steps_without_finalizer, default=-1)
-    excused_count = sum(creation.step in missed or creation.step <= last_step_without_finalizer for creation in creations)
-    return 0 < missing_count <= excused_count
-
-
-def _is_created_once_per_parent(trace: Trace, step: int, later_step: int, difference: Difference) -> bool:
-    """Whether the controller creates the objects in ``difference`` once for a parent, and not once for each version of that parent.
-
-    The parent is an object that the scenario creates in ``step`` and edits in ``later_step``. If the edit creates no further object of
-    their kind, they are made once, and a controller that missed ``step`` must still create them. Otherwise it need not: a Deployment has no
-    ReplicaSet for a version that its controller never saw.
-    """
-    created = {each.uid for each in trace.scenario_writes if (each.step, each.verb) == (step, "create")}
-    is_edited = any(each.uid in created and each.step == later_step and each.verb != "delete" for each in trace.scenario_writes)
-    kinds = {each.obj["kind"] for each in trace.creations.values() if each.step == later_step}
-    return is_edited and not any(obj["kind"] in kinds for obj in difference.expected)
+    if difference.missing_count > 0:
+        is_reached = bool(versions)
+    else:
+        is_reached = any(meta.uid_of(obj) in history.trace.deletions for obj in difference.found)
+    return set() if is_reached else {OBJECT_COUNT}

@@ -117,6 +117,11 @@ class Run:
         self.doubts: list[Finding] = []
         self.warnings: list[Finding] = []
         self.invariants = UserInvariants(setup.invariants)
+        self._start_cluster(plan)
+
+    def _start_cluster(self, plan: Plan) -> None:
+        """Create the ``cluster``, and its observers: the ``trace`` that records the run, the ``health`` check, and the ``injector``."""
+        setup = self.setup
         cluster = self.cluster = ExploredCluster(config=_config_of(setup))
         cluster._exploration_run = self
         self._supervisor = cluster.supervisor  # manages the controllers under test
@@ -132,7 +137,7 @@ class Run:
         self.injector.adopt(plan)
         cluster.apiserver.audit.append(self._on_write)
         self._supervisor.faults.observers += [self.trace.on_request, self.injector.on_request]
-        self._supervisor.response_observers.append(self.trace.on_response)
+        self._supervisor.response_observers.append(self.trace.recorder.on_response)
         self._supervisor.exec_observers.append(self.trace.on_exec)
 
     def _shift_variation(self) -> None:
@@ -179,6 +184,8 @@ class Run:
         if self.injector.is_controller_down and not self.invariants.is_checking and not self.cluster.kernel.is_running:
             self.is_misled |= all(each.resource != resource for each in self.trace.scenario_writes)
 
+    # -- playing the scenario
+
     def play(self, finish: Callable[["Run"], object] | None = None) -> None:
         """Run the scenario, and then until the cluster has converged.
 
@@ -209,6 +216,67 @@ class Run:
             action()
             self._run_until_converged()
 
+    def _run_until_converged(self) -> None:
+        """Run until the cluster has converged, without counting as a step. Raises NotConverged, unless a CronJob explains that."""
+        try:
+            Cluster.run_until_converged(self.cluster)
+        except NotConverged as error:
+            if _is_hot_loop(error) or not any(self.cluster.objects("cronjobs.batch")):  # a cluster with a CronJob is never idle
+                raise
+
+    # -- steps
+
+    @contextmanager
+    def step(self) -> Iterator[None]:
+        """Wrap one step of the scenario, and inject the faults that are planned before and after it."""
+        if in_process(self.cluster.kernel):  # a ``run_*`` call from a spawned function does not count as a step
+            yield
+            return
+        setup = self.setup
+        trace = self.trace
+        is_last = trace.step + 1 == setup.steps and not self._has_scenario_ended  # the scenario is cut off at this step
+        is_after_cut = 0 < setup.steps <= trace.step  # then ``play`` has added this step, and the planned faults are not meant for it
+        if is_last and setup.skips_last_wait:
+            raise _StopScenario
+        self._begin_step()
+        try:
+            with self.injector.around_step(is_after_cut):
+                yield
+            is_before_first_fault = self.plan and not trace.fault_count  # an extra wait could make that fault miss its request
+            if setup.converges_after_each_step and not is_before_first_fault:
+                self._run_until_converged()
+        finally:
+            self._end_step()
+        if is_last:
+            raise _StopScenario
+
+    def _begin_step(self) -> None:
+        step = self.trace.step
+        if not self.cluster.copy_obstacle:  # nothing keeps the cluster from being forked
+            self.revisions_at_copyable_steps[step] = self.cluster.parts.store.revision
+        if self._before_step is not None:
+            self._before_step(self)
+        for name in self._supervisor.controllers:
+            self.trace.first_steps.setdefault(name, step)
+        self._reseed_uids(self.cluster.config.seed, f"during/{step}")
+
+    def _end_step(self) -> None:
+        """Keep the state, the time and the revision at the end of a step. Appending the revision advances ``trace.step``."""
+        trace = self.trace
+        now_ns = self.cluster.kernel.now_ns
+        if trace.fault_count and not self.cluster.converged:
+            self._has_outrun_recovery = True
+        self._reseed_uids(self.setup.config.seed, f"after/{trace.step}")
+        if trace.fault_count or not self.expects_faults:
+            self.step_states[trace.step] = self.state()
+        unchanged_ns = now_ns - self._supervisor.progress.time_ns
+        if not self.expects_faults and (unchanged_ns >= STEADY_NS or self.cluster.converged):
+            self.steady_steps.add(trace.step)
+        self.step_ends_ns.append(now_ns)
+        trace.step_revisions.append(self.cluster.parts.store.revision)
+
+    # -- results
+
     def state(self) -> State:
         """The objects as they are now."""
         server = self.cluster.apiserver
@@ -238,13 +306,7 @@ class Run:
         patience = max((each.patience for each in self.controllers), default=0)
         return ReportData(timeline.writes(trace.lines, start_ns), self._supervisor.errors(), logs, patience)
 
-    def _run_until_converged(self) -> None:
-        """Run until the cluster has converged, without counting as a step. Raises NotConverged, unless a CronJob explains that."""
-        try:
-            Cluster.run_until_converged(self.cluster)
-        except NotConverged as error:
-            if _is_hot_loop(error) or not any(self.cluster.objects("cronjobs.batch")):  # a cluster with a CronJob is never idle
-                raise
+    # -- failures
 
     @contextmanager
     def _recording_failure(self) -> Iterator[None]:
@@ -265,19 +327,19 @@ class Run:
 
     def _on_error(self, error: BaseException) -> None:
         """Record an error of the scenario as the ``finding``, or as an ``interruption`` if a fault excuses it."""
-        is_suspended = self.injector.is_controller_down
-        if isinstance(error, NotConverged) and not is_suspended:
+        is_down = self.injector.is_controller_down
+        if isinstance(error, NotConverged) and not is_down:
             self.finding = self.finding or self._convergence_finding(error)
             return
         finding = scenario_finding(error, _error_symptom(error))
-        # The scenario may have checked too early: the controller is down, or has not had the time to recover.
-        is_premature = is_suspended or self.is_misled or (self.scenario_ran_ahead and not self.setup.converges_after_each_step)
-        if is_premature and error is not self._supervisor.last_failure:  # no fault excuses an error that a controller has raised
-            if self.interruption is None:
-                self.interruption = finding
-                self.interrupted_step = self.trace.step
-        else:
+        lacked_time = self.scenario_ran_ahead and not self.setup.converges_after_each_step  # for the controller to recover
+        has_checked_too_early = is_down or self.is_misled or lacked_time
+        is_from_controller = error is self._supervisor.last_failure  # no fault excuses that
+        if is_from_controller or not has_checked_too_early:
             self.finding = self.finding or finding
+        elif self.interruption is None:
+            self.interruption = finding
+            self.interrupted_step = self.trace.step
 
     def _convergence_finding(self, error: NotConverged) -> Finding:
         """Return the finding for a cluster that does not converge.
@@ -286,56 +348,12 @@ class Run:
         that timed out. If no fault has hit, it gets no such place.
         """
         request = self.trace.last_write_request
-        is_busy = request is not None and self.cluster.kernel.now_ns - self.trace.last_write_request_ns < RECOVERY_NS
         place = place_of(error)
-        if request is not None and is_busy:
+        if request is not None and self.cluster.kernel.now_ns - self.trace.last_write_request_ns < RECOVERY_NS:  # it is still writing
             place = self.state().normalize(f"{request.resource}/{request.namespace}/{request.name}"), ""
         oracle = "hot-loop" if _is_hot_loop(error) else "convergence"
         hint = causes.fight_hint(self.trace, self.setup.ignore)
         return Finding(oracle, f"{error}{hint}", places=[place] if self.trace.fault_count else [])
-
-    @contextmanager
-    def step(self) -> Iterator[None]:
-        """Wrap one step of the scenario, and inject the faults that are planned before and after it."""
-        if in_process(self.cluster.kernel):  # a ``run_*`` call from a spawned function does not count as a step
-            yield
-            return
-        trace = self.trace
-        # ``setup.steps`` can cut the scenario off, either here or at the end of this function.
-        if self.setup.skips_last_wait and not self._has_scenario_ended and trace.step + 1 == self.setup.steps:
-            raise _StopScenario
-        # ``copy_obstacle`` says why the cluster cannot be forked now, and is empty if it can.
-        if not self.cluster.copy_obstacle:
-            self.revisions_at_copyable_steps[trace.step] = self.cluster.parts.store.revision
-        if self._before_step is not None:
-            self._before_step(self)
-        # For each controller that was added since the previous step, record that it first runs in this step.
-        trace.first_steps = dict.fromkeys(self._supervisor.controllers, trace.step) | trace.first_steps
-        self._reseed_uids(self.cluster.config.seed, f"during/{trace.step}")
-        try:
-            # In a scenario that was cut off, the step after the cut is the one that ``play`` adds, and must not get the planned faults.
-            with self.injector.around_step(is_cut_off=0 < self.setup.steps <= trace.step):
-                yield
-            # With a plan, the extra waits begin only after its first fault, so that this fault still meets the request it was planned for.
-            if self.setup.converges_after_each_step and (trace.fault_count or not self.plan):
-                self._run_until_converged()
-        finally:
-            self._has_outrun_recovery |= bool(trace.fault_count) and not self.cluster.converged
-            self._reseed_uids(self.setup.config.seed, f"after/{trace.step}")
-            self._record_end_of_step()
-        if trace.step == self.setup.steps and not self._has_scenario_ended:
-            raise _StopScenario
-
-    def _record_end_of_step(self) -> None:
-        """Keep the state, the time and the revision at the end of a step. Appending the revision advances ``trace.step``."""
-        trace = self.trace
-        now_ns = self.cluster.kernel.now_ns
-        if trace.fault_count or not self.expects_faults:
-            self.step_states[trace.step] = self.state()
-        if not self.expects_faults and (now_ns - self._supervisor.progress.time_ns >= STEADY_NS or self.cluster.converged):
-            self.steady_steps.add(trace.step)
-        self.step_ends_ns.append(now_ns)
-        trace.step_revisions.append(self.cluster.parts.store.revision)
 
     def _on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
         """Record a committed write, and check for a hot loop and the user's invariants. The apiserver calls this after each write."""

@@ -61,7 +61,7 @@ class RunChecker(Subject):
         self.reference.prepare()
         self.fault_free = run
         self._is_script_faithful = cache(self._test_script)  # cached by its argument, since each answer takes a run
-        self.setup = run.setup
+        self.setup = setup
         self.trace = run.trace
         self.seed = setup.config.seed
         self.is_deterministic = self.reference.is_deterministic
@@ -94,7 +94,7 @@ class RunChecker(Subject):
 
     def conclude(self, coverage: Coverage, checked: Collection[str], has_time: bool) -> None:
         coverage.unchecked = dict(blind_spots(self.reference.state, children.repaired_uids(self.trace, {*checked})))
-        if self.trace.split_patches.spans:  # the operator framework kopf has patched an object and its status separately
+        if self.trace.kopf.split_spans:  # the operator framework kopf has patched an object and its status separately
             coverage.warnings[frameworks.SPLIT_STATUS] = frameworks.EXPLANATIONS[frameworks.SPLIT_STATUS]
         if has_time:
             self._warn_of_own_edits(coverage)
@@ -153,10 +153,12 @@ class RunChecker(Subject):
         if run.interruption is not None:
             run.doubts.append(set_aside(run.interruption, RAN_AHEAD_REASON))
             violation = self._violation_after_interruption(run, violation)
-        if violation := violation or self._steps.check(run):
-            known = run.trace.known_kopf_failure  # a bug of the framework, which the user cannot fix
-            return Evidence(doubts=[Finding(known, frameworks.EXPLANATIONS[known])]) if known else Evidence(violation)
-        return self._evidence_of_pass(run)
+        violation = violation or self._steps.check(run)
+        if violation is None:
+            return self._evidence_of_pass(run)
+        if name := run.trace.kopf.known_failure:  # a bug of the operator framework kopf, which the user cannot fix
+            return Evidence(doubts=[Finding(name, frameworks.EXPLANATIONS[name])])
+        return Evidence(violation)
 
     def _violation_after_interruption(self, run: Run, violation: Violation | None) -> Violation | None:
         """Return what counts against a run in which an assertion was set aside. ``violation`` is what the checks at its end found."""
@@ -174,9 +176,9 @@ class RunChecker(Subject):
         """Return what a run without a violation has shown. It counts only if all its faults have hit where they were planned."""
         is_misplaced = not self.is_deterministic and programs.is_fault_misplaced(run, self.trace)
         is_reached = run.trace.fault_count >= len(run.plan) and not is_misplaced
-        is_compared = run.interruption is None and self.reference.is_comparable(run)
         if not is_reached:
             return Evidence(doubts=run.doubts)
+        is_compared = run.interruption is None and self.reference.is_comparable(run)
         warnings = [*run.warnings, *oracles.find_surplus(self.trace, run.trace, run.setup.ignore)] if is_compared else []
         extensions, retries = self._extensions(run)
         return Evidence(None, run.doubts, is_reached, is_compared, warnings, extensions=extensions, retry_extensions=retries)
@@ -229,39 +231,43 @@ class RunChecker(Subject):
         return [plan + each for each in next_plans[:EXTENSIONS_PER_RUN] if each != retry], retry_extensions
 
     def _check_end_state(self, reference: Reference, run: Run) -> Finding | None:
-        """Compare the end of a run with ``reference``.
-
-        The run without faults can itself be the wrong one, if the controller ignores an edit or lacks a watch, and the fault has made it
-        catch up. The finding then says so, and shows the other state as the expected one.
-        """
+        """Compare the end of a run with ``reference``."""
         if not reference.is_comparable(run):
             return None
         differences = reference.differences(run)  # this may run an extra hour, in which the run can fail
         if run.finding is not None or not differences:
             return run.finding or oracles.find_lost(reference.state, run.state())
+        # An object that is stuck terminating only under faults says more about the bug than the differences do.
+        stuck = oracles.combined(oracles.find_stuck(run.state()))
+        if stuck is not None and not any(oracles.find_stuck(reference.state)):
+            return stuck._replace(differences=differences)
+        return self._finding_of_differences(differences, reference, run)
+
+    def _finding_of_differences(self, differences: list[Difference], reference: Reference, run: Run) -> Finding:
+        """Decide which of the two runs is wrong, and return the finding.
+
+        It is the run without faults if the controller lacks a watch or ignores an edit, and the fault has made it catch up. The finding
+        then says so, and shows the other state as the expected one.
+        """
         kinds = self.trace.written_kinds | run.trace.written_kinds
         symptom = symptoms.symptom_of(differences, kinds)
         state = f"the state after step {reference.setup.steps}" if reference.setup.steps else "the end state"
-        # An object that is stuck terminating only under faults says more about the bug than the differences do.
-        stuck = None if any(oracles.find_stuck(reference.state)) else oracles.combined(oracles.find_stuck(run.state()))
-        if stuck is not None:
-            return stuck._replace(differences=differences)
-
         missed = reference.missed_changes  # what a mere restart of the controller changes at the end of the run without faults
-        # Leave out the differences that a restart causes even without faults. If nothing remains, the reference was the outdated one.
-        if remaining := [each for each in differences if not _undoes_one_of(each, missed)]:
+        wrong = [each for each in differences if not _undoes_one_of(each, missed)]
+        if not wrong:
+            summary = (
+                f"without faults, {state} is outdated: a mere restart changes it, so the controller lacks a watch for what it depends on"
+            )
+            places = [(obj, "") for obj, _ in symptoms.places_of(missed, kinds)]
+            return Finding(MISSING_WATCH, summary, missed, symptom=symptom, places=places, former_oracle="end-state")
+
+        kill_exclusive_programs(run)  # ``_own_edit_results`` makes further runs
+        if ignored_edit := next((each for each in self._own_edit_results if each.explains(wrong)), None):
+            summary = f"without faults, {ignored_edit.summary}; the state of the new cluster is shown as the expected one"
+            wrong = [each.reversed() for each in wrong]
+        else:
             summary = f"{state} differs from that of the run without faults"
-            kill_exclusive_programs(run)  # the next line makes further runs
-            # The fault may have made the controller apply an edit that it otherwise ignores. Then blame the run without faults.
-            for result in self._own_edit_results:
-                if result.explains(remaining):
-                    summary = f"without faults, {result.summary}; the state of the new cluster is shown as the expected one"
-                    remaining = [each.reversed() for each in remaining]
-                    break
-            return Finding("end-state", summary, remaining, symptom=symptom, places=symptoms.places_of(remaining, kinds))
-        summary = f"without faults, {state} is outdated: a mere restart changes it, so the controller lacks a watch for what it depends on"
-        places = [(obj, "") for obj, _ in symptoms.places_of(missed, kinds)]
-        return Finding(MISSING_WATCH, summary, missed, symptom=symptom, places=places, former_oracle="end-state")
+        return Finding("end-state", summary, wrong, symptom=symptom, places=symptoms.places_of(wrong, kinds))
 
     def _check_history(self, run: Run) -> Finding | None:
         """Check what no state shows: commands, and the earlier values of generated fields."""

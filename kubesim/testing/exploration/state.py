@@ -4,21 +4,17 @@ Values that a cluster generates differ between correct runs: random names, uids,
 with placeholders (normalized) before a comparison. For example, the Pod "web-x7k2p" gets the normalized name "Pod default/web-*".
 
 The *scenario* is the user's test function, and the *controllers* are all other writers, the user's and the built-in ones. A ``Trace`` is
-the record of one run's writes. It tells which names were generated, and which Pods the scheduler has placed.
+the record of one run's writes.
 """
 
-import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
-from functools import cached_property, lru_cache
-from typing import Any, NamedTuple
-
-import orjson
+from functools import cached_property
+from typing import NamedTuple
 
 from kubesim.api import meta
-from kubesim.hosting.cluster.progress import TIMESTAMP
 from kubesim.testing.exploration.fields import Ignore
+from kubesim.testing.exploration.normalizer import NamePattern, Normalizer
 from kubesim.testing.exploration.placement import Placement, placement_of, without_placement
 from kubesim.testing.exploration.trace import Trace, display_name
 from kubesim.testing.search.difference import Difference, FieldChange
@@ -36,31 +32,14 @@ VOLATILE_FIELDS = (
     "StatefulSet:status.current*", "StatefulSet:status.collisionCount", "Deployment:status.collisionCount",
     "DaemonSet:status.collisionCount", "ControllerRevision:revision", "Job:status.failed",
 )  # fmt: skip
-TEMPLATE_HASHING_CONTROLLERS = ("deployment-controller", "statefulset-controller", "daemonset-controller")
-RANDOM_CHARS_MIN = 5  # a shorter random part of a name would be found in other text too
 CRD_RESOURCE = "customresourcedefinitions.apiextensions.k8s.io"
-# A time, a uid, an IPv4 address, or the random suffix of a Pod's token volume.
-_GENERATED = re.compile(
-    rf"(?P<time>{TIMESTAMP.pattern})|[0-9a-f]{{8}}(?:-[0-9a-f]{{4}}){{3}}-[0-9a-f]{{12}}|\b\d+\.\d+\.\d+\.\d+\b"
-    r"|(?<=kube-api-access-)(?P<volume>\w{5})"
-)
 Fields = tuple[tuple[str, str], ...]  # the path and the normalized value of each field of an object
 Mask = Mapping[tuple[str, str], bool]  # the object name and path of each field that may have any value -> whether it must be set
 
 
-class NamePattern(NamedTuple):
-    """The pattern of the names that a controller generates for a resource. ``middle`` is a regular expression for the random part."""
-
-    resource: str
-    prefix: str
-    middle: str
-    suffix: str
-    fixed: frozenset[str]  # names that occurred in every run, so they are not random even if they match the pattern
-
-    def random_part(self, resource: str, name: str) -> str:
-        """The random part of a name; empty if it does not have this form."""
-        found = re.fullmatch(f"{re.escape(self.prefix)}({self.middle}){re.escape(self.suffix)}", name)
-        return found[1] if found and resource == self.resource and name not in self.fixed else ""
+class _NormalizedObject(NamedTuple):
+    fields: Fields
+    obj: Object
 
 
 class State:
@@ -78,9 +57,7 @@ class State:
         self.trace = trace
         self.ignore = ignore
         self._patterns = patterns
-        # Caches. The first maps a resource and a normalized name to each such object's normalized fields and the object itself.
-        self._normalized_by_resource: dict[str, dict[str, list[tuple[Fields, Object]]]] = {}
-        self._normalized_texts: dict[str, str] = {}
+        self._normalized_by_resource: dict[str, dict[str, list[_NormalizedObject]]] = {}  # the cache of ``_objects_by_name``
         self._states_by_patterns: dict[tuple[NamePattern, ...], State] = {}
 
     def with_name_patterns(self, patterns: tuple[NamePattern, ...]) -> "State":
@@ -101,7 +78,7 @@ class State:
         """Return the normalized fields of each object whose normalized name is ``name``."""
         return [dict(fields) for fields, _ in self._objects_called(name)]
 
-    def _objects_called(self, name: str) -> Iterator[tuple[Fields, Object]]:
+    def _objects_called(self, name: str) -> Iterator[_NormalizedObject]:
         for resource in sorted(self._written_resources):
             yield from self._objects_by_name(resource).get(name, ())
 
@@ -116,8 +93,7 @@ class State:
         names = defaultdict(list)
         for write in self.trace.controller_creations:
             name = meta.name_of(write.obj)
-            # The right side replaces only times, uids and addresses. So the two are equal unless the name holds a generated name.
-            if self.normalize(name) == _GENERATED.sub(self._placeholder, name):
+            if not self._normalizer.has_generated_name(name):
                 names[write.resource].append(name)
         return names
 
@@ -128,85 +104,21 @@ class State:
         return by_scenario | {write.resource for write in self.trace.controller_writes}
 
     @cached_property
-    def _addresses(self) -> set[str]:
-        addresses = {obj.get("status", {}).get("podIP") for obj in self.objects["pods"]}
-        return addresses | {obj["spec"].get("clusterIP") for obj in self.objects["services"]}
-
-    @cached_property
-    def _name_placeholders(self) -> dict[str, list[tuple[str, str]]]:
-        """The pairs of a generated name and its placeholder, indexed by the name's last characters to make ``_replace_names`` fast.
-
-        Names that are too short for that are under "", and are always tried.
-        """
-        by_ending = defaultdict(list)
-        for name, placeholder in dict(self._generated_names()).items():
-            by_ending[name[-RANDOM_CHARS_MIN:] if len(name) >= RANDOM_CHARS_MIN else ""].append((name, placeholder))
-        return dict(by_ending)
-
-    def _generated_names(self) -> Iterator[tuple[str, str]]:
-        """Yield each generated name, or random part of a name, with the placeholder that replaces it.
-
-        - A name from ``generateName``: "web-x7k2p" becomes "web-*", or "web-*(deleted)" if the object is gone.
-        - A name that matches a ``NamePattern`` is treated alike. Its random part also becomes "*" wherever it occurs alone.
-        - The hash that ends the name of a ReplicaSet or a ControllerRevision becomes "*".
-        """
-        for uid, creation in self.trace.creations.items():
-            name = meta.name_of(creation.obj)
-            prefix = creation.obj["metadata"].get("generateName")
-            star = "*" if uid in self.objects_by_uid else "*(deleted)"
-            if prefix and name[:-5] == prefix[:58]:  # the apiserver cuts generateName to 58 characters and appends 5 random ones
-                yield name, name[:-5] + star
-            elif pattern := next((each for each in self._patterns if each.random_part(creation.resource, name)), None):
-                yield name, pattern.prefix + star + pattern.suffix
-                if len(part := pattern.random_part(creation.resource, name)) >= RANDOM_CHARS_MIN and part != name:
-                    yield part, "*"
-            if creation.resource in ("replicasets.apps", "controllerrevisions.apps") and creation.user in TEMPLATE_HASHING_CONTROLLERS:
-                yield name.rpartition("-")[2], "*"  # the hash of a template, which may hold generated values
+    def _normalizer(self) -> Normalizer:
+        return Normalizer(self.objects, self.objects_by_uid, self.trace, self._patterns)
 
     def normalize(self, text: str) -> str:
         """Replace the generated values in a string with placeholders."""
-        if text not in self._normalized_texts:
-            result = _GENERATED.sub(self._placeholder, text) if _has_generated(text) else text
-            self._normalized_texts[text] = self._replace_names(result) if self._name_placeholders else result
-        return self._normalized_texts[text]
+        return self._normalizer.text(text)
 
-    def _replace_names(self, text: str) -> str:
-        """Replace the generated names in a text, the longest first. Only names whose last characters occur in it are tried."""
-        endings = self._name_placeholders.keys() & {"", *(text[start : start + RANDOM_CHARS_MIN] for start in range(len(text)))}
-        pairs = (pair for ending in endings for pair in self._name_placeholders[ending])
-        for name, placeholder in sorted(pairs, key=lambda pair: (-len(pair[0]), pair[0])):
-            text = text.replace(name, placeholder)
-        return text
-
-    def _placeholder(self, match: re.Match[str]) -> str:
-        """Return the replacement for a time, volume suffix, uid or IP address. Unknown uids and addresses are kept."""
-        value = match[0]
-        if match.lastgroup:
-            return f"<{match.lastgroup}>"
-        if value in self.objects_by_uid:
-            return f"<uid of {_GENERATED.sub('*', display_name(self.objects_by_uid[value]))}>"
-        if value in self.trace.creations:
-            return "<uid of a deleted object>"
-        return "<address>" if value in self._addresses else value
-
-    def _normalize_field(self, obj: Object, path: str, value: Any) -> str:
-        """Return a field's value as a normalized text. Of an observed generation, only whether it is current matters."""
-        if path.endswith("observedGeneration") and path.startswith("status"):
-            return "<current>" if value == meta.generation_of(obj) else "<outdated>"
-        if path == "spec.nodeName" and meta.uid_of(obj) in self.trace.scheduled:
-            return "<node>"
-        return repr(self.normalize(_sorted_if_json(value)) if isinstance(value, str) else value)
-
-    def _objects_by_name(self, resource: str) -> dict[str, list[tuple[Fields, Object]]]:
+    def _objects_by_name(self, resource: str) -> dict[str, list[_NormalizedObject]]:
         """Return the objects of a resource with their normalized fields, grouped by normalized name."""
         if resource not in self._normalized_by_resource:
             group = self._normalized_by_resource[resource] = {}
             for obj in self.objects.get(resource, ()):
-                fields = tuple(
-                    sorted((self.normalize(path), self._normalize_field(obj, path, value)) for path, value in self.ignore.fields(obj))
-                )
-                if fields:
-                    group.setdefault(self.normalize(display_name(obj)), []).append((fields, obj))
+                fields = sorted(self._normalizer.field(obj, path, value) for path, value in self.ignore.fields(obj))
+                if fields:  # an ignored object has none
+                    group.setdefault(self.normalize(display_name(obj)), []).append(_NormalizedObject(tuple(fields), obj))
         return self._normalized_by_resource[resource]
 
     def values(self, name: str, path: str) -> list[tuple[Object, str]]:
@@ -214,10 +126,7 @@ class State:
         return [(obj, value) for fields, obj in self._objects_called(name) for own_path, value in fields if own_path == path]
 
     def differences(self, other: "State", mask: Mask | None = None) -> list[Difference]:
-        """Return how ``other`` differs, in the kinds that the scenario or a controller wrote. The fields of ``mask`` may have any value.
-
-        Several objects can have one normalized name, as the Pods of a ReplicaSet do. So each name's objects are compared as a multiset.
-        """
+        """Return how ``other`` differs, in the kinds that the scenario or a controller wrote. The fields of ``mask`` may have any value."""
         result = []
         for resource in sorted(self._written_resources | other._written_resources):
             expected_by_name = self._objects_by_name(resource)
@@ -225,18 +134,11 @@ class State:
             for name in sorted({*expected_by_name, *found_by_name}):
                 expected = expected_by_name.get(name, [])
                 found = found_by_name.get(name, [])
-                expected_fields = _multiset(name, expected, mask)
-                found_fields = _multiset(name, found, mask)
-                if expected_fields == found_fields:
-                    continue
-                changed = []  # no fields are listed if the numbers of objects differ
-                if len(expected) == len(found):
-                    changed = _changed_fields(expected_fields - found_fields, found_fields - expected_fields)
-                if changed:
-                    changed = without_placement(changed, self._placement, other._placement)
-                    if not changed:  # the objects differ only because Pods got other nodes
-                        continue
-                result.append(Difference(name, [obj for _, obj in expected], [obj for _, obj in found], changed))
+                changes = _changed_fields(name, expected, found, mask)
+                if changes:  # drop those that only show that Pods got other nodes
+                    changes = without_placement(changes, self._placement, other._placement)
+                if changes or len(expected) != len(found):
+                    result.append(Difference(name, [each.obj for each in expected], [each.obj for each in found], changes))
         return result
 
     @cached_property
@@ -244,40 +146,30 @@ class State:
         return placement_of(self.objects["nodes"], self.trace.scheduled, self.objects_by_uid)
 
 
-@lru_cache(maxsize=4096)
-def _has_generated(text: str) -> bool:
-    """Whether a string contains a generated value. Cached, since paths and most values recur in every run."""
-    return _GENERATED.search(text) is not None
+def _changed_fields(name: str, expected: list[_NormalizedObject], found: list[_NormalizedObject], mask: Mask | None) -> list[FieldChange]:
+    """Return the path and both values of each field in which the objects called ``name`` differ; nothing if their numbers differ.
 
-
-def _sorted_if_json(text: str) -> str:
-    """Sort the keys of embedded JSON, such as kopf's last handled configuration, since their order is irrelevant."""
-    if text.startswith('{"'):
-        with suppress(ValueError):
-            return orjson.dumps(orjson.loads(text), option=orjson.OPT_SORT_KEYS).decode()
-    return text
-
-
-def _multiset(name: str, objects: list[tuple[Fields, Object]], mask: Mask | None) -> Counter[Fields]:
-    """Count how many of the objects called ``name`` have each combination of fields."""
-    return Counter(_masked(name, fields, mask) if mask else fields for fields, _ in objects)
+    Several objects can have one normalized name, as the Pods of a ReplicaSet do. So they are compared as multisets.
+    """
+    old, new = (Counter(_masked(name, each.fields, mask) if mask else each.fields for each in side) for side in (expected, found))
+    if old == new or len(expected) != len(found):
+        return []
+    old_values = _values_by_path(old - new)
+    new_values = _values_by_path(new - old)
+    paths = sorted(old_values | new_values)
+    return [(path, old_values.get(path), new_values.get(path)) for path in paths if old_values.get(path) != new_values.get(path)]
 
 
 def _masked(name: str, fields: Fields, mask: Mask) -> Fields:
     """Drop the fields of the object ``name`` that may have any value. Those that must be set remain, as "<any value>"."""
     required = dict.fromkeys((path, "<any value>") for path, _ in fields if mask.get((name, path)))
-    return (*(field for field in fields if (name, field[0]) not in mask), *required)
+    return (*((path, value) for path, value in fields if (name, path) not in mask), *required)
 
 
-def _changed_fields(old: Counter[Fields], new: Counter[Fields]) -> list[FieldChange]:
-    """Return (path, old values, new values) for each field that differs between two multisets of objects. None means unset."""
-    values: dict[str, tuple[list[str], list[str]]] = defaultdict(lambda: ([], []))
-    for side, objects in enumerate((old, new)):
-        for fields in sorted(objects.elements()):
-            for path, value in fields:
-                values[path][side].append(value)
-    changes = []
-    for path, (old_values, new_values) in sorted(values.items()):
-        if old_values != new_values:
-            changes.append((path, ", ".join(old_values) or None, ", ".join(new_values) or None))
-    return changes
+def _values_by_path(objects: Counter[Fields]) -> dict[str, str]:
+    """Return the values that these objects have at each path, separated by commas."""
+    values = defaultdict(list)
+    for fields in sorted(objects.elements()):
+        for path, value in fields:
+            values[path].append(value)
+    return {path: ", ".join(each) for path, each in values.items()}

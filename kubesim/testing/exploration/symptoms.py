@@ -58,7 +58,7 @@ def _places(difference: Difference) -> Iterator[Place]:
 
 
 def _count_problem(difference: Difference) -> str:
-    return "missing" if len(difference.found) < len(difference.expected) else "extra"
+    return "missing" if difference.missing_count > 0 else "extra"
 
 
 def symptom_of(differences: Sequence[Difference], written_kinds: Container[str]) -> str:

@@ -7,17 +7,8 @@ The *scenario* is the user's test function, whose requests have the user name ``
 a request or a watch event at which a later run can inject a fault. That run finds it again by counting: "the third update of a ConfigMap by
 this controller".
 
-kopf, a Python framework for operators, makes writes of its own and has known bugs. The trace marks both, so that they are not blamed on the
-user's code.
-
-The ``on_...`` methods are observers that the run registers. A controller that polls repeats a request many times, so a request becomes a
-point only if the cluster has changed since the same request was last made. A request does not show its body or command, though. A write or
-a command that was left out as a repeat is therefore kept in ``_omitted_writes``, and becomes a point after all if it turns out to do
-something new.
-
-The observers see a write request in up to three calls. ``on_request`` comes first, and adds the request's number to ``_open_requests``. If
-the apiserver stores something, ``on_write`` takes the number out again, and records the write as its *effect*. Otherwise ``on_response``
-drops the number, and the request has no effect. For a command, ``on_exec`` does what ``on_write`` does for a write.
+The ``on_...`` methods are observers that the run registers. They pass on what they see to two helpers: ``PointRecorder`` lists the points,
+and ``KopfObserver`` recognizes what kopf, a Python framework for operators, does of its own accord.
 """
 
 from bisect import bisect
@@ -27,29 +18,18 @@ from typing import NamedTuple
 from kubesim.api import meta
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.cluster import USER, Cluster
-from kubesim.faults.api import EXEC, LOST_ANSWER, READS, WRITES
+from kubesim.faults.api import EXEC, READS, WRITES
 from kubesim.faults.interceptor import RequestInfo
 from kubesim.hosting.cluster.progress import LEASES, NOISY_RESOURCES
 from kubesim.hosting.contract import Capability
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.exec_rules import Executed
 from kubesim.testing.exploration import frameworks
+from kubesim.testing.exploration.points import FaultPoint, PointRecorder
 from kubesim.testing.search.plan import LOSE_LEASE, Injection
 from kubesim.types import Object
 
 RECENT_WRITES_MAX = 200
-
-
-class FaultPoint(NamedTuple):
-    """A request or a watch event of a controller, at which a fault can be injected."""
-
-    request: RequestInfo
-    after: int  # the number of earlier requests or events with the same user, verb and resource
-    events: int  # the number of earlier watch events with the same user and resource
-    step: int  # how many steps were over
-    revision: int  # of the store, before the request was executed
-    number: int  # its position among all requests and events of the run
-    time_ns: int  # since the cluster's start
 
 
 class Write(NamedTuple):
@@ -108,51 +88,50 @@ class Trace:
         lines: The time and the text of each write and fault.
         first_request_fault: The step and the time of the first fault at a request or an event.
         log_lengths: The length of each controller's log at the first fault.
-        known_kopf_failure: The name of a known failure of kopf that this run has triggered.
     """
 
     def __init__(self, cluster: Cluster) -> None:
-        self.planned_kinds: set[str] = set()
-        self.deletions: dict[str, Write] = {}
-        self.points: list[FaultPoint] = []
-        self.writes: list[Write] = []
-        self.renewals: dict[tuple[str, int], Injection] = {}
-        self.recent_writes: deque[Write] = deque(maxlen=RECENT_WRITES_MAX)
-        self.commands: list[Command] = []
-        self.effects: dict[int, str] = {}
-        self._open_requests: dict[tuple[str, str], list[int]] = {}  # by user and resource, the numbers of the unanswered writes
-        # By user, verb, resource and ``after``. Unlike ``points``, this has the repeats too, and a fault does not clear it.
-        self._points_by_target: dict[tuple[str, str, str, int], FaultPoint] = {}
-        self.creations: dict[str, Write] = {}
-        self.scheduled: dict[str, str] = {}  # by uid, the node of each Pod that the scheduler has bound
-        self.revisions: list[int] = []
-        self.step_revisions: list[int] = []
-        self.stale_readers: set[str] = set()
-        self.counts: Counter[tuple[str, str, str]] = Counter()  # requests and events by user, verb and resource
-        self.first_steps: dict[str, int] = {}  # the first step in which each controller ran
-        self.last_write_request: RequestInfo | None = None  # of the controllers
-        self.last_write_request_ns = 0
-        self.burst_count = 0  # the controllers' writes since they last went a second without a write request
-        self.split_patches = frameworks.SplitPatches()  # finds the intervals in which kopf has patched an object but not yet its status
-        self.log_lengths: dict[str, int] = {}
-        self.known_kopf_failure = ""
-        # The users whose last write request is a patch that kopf itself sent, each with the kind of fault that hit it, or "".
-        # ``on_request`` keeps this up to date for ``_is_bookkeeping``, which sees only the stored object.
-        self._kopf_patch_faults: dict[str, str] = {}
-        self._latest_objects: dict[str, Object] = {}  # by uid
-        self.first_request_fault: tuple[int, int] | None = None
-        self._processes: set[str] = set()  # the controllers that run as external processes
-        self.fault_count = 0  # how many faults have been injected
-        self.last_fault_step = -1  # the step of the last one
         self._cluster = cluster
         self._kernel = cluster.kernel
         self._controllers = cluster.supervisor.controllers
-        self._progress = cluster.supervisor.progress  # counts the writes that really change the cluster
+        self._progress = cluster.supervisor.progress  # counts the writes that change more than a timestamp
         self._progress_count = -1  # ``_progress.count`` at the previous write
-        self._change_count_by_request: dict[RequestInfo, int] = {}  # ``_progress.count`` when each request was last seen
-        # By user and resource: the last write request, if it was left out of ``points`` as a repeat.
-        self._omitted_writes: dict[tuple[str, str], FaultPoint] = {}
+
+        # Steps.
+        self.step_revisions: list[int] = []
+        self.first_steps: dict[str, int] = {}  # the first step in which each controller ran
+
+        # Requests and watch events.
+        self.recorder = PointRecorder(self._progress)
+        self.points = self.recorder.points
+        self.effects = self.recorder.effects
+        # By user, verb, resource and ``after``. Unlike ``points``, this has the repeats too, and a fault does not clear it.
+        self._points_by_target: dict[tuple[str, str, str, int], FaultPoint] = {}
+        self.counts: Counter[tuple[str, str, str]] = Counter()  # by user, verb and resource
+        self.renewals: dict[tuple[str, int], Injection] = {}
+        self.last_write_request: RequestInfo | None = None  # of the controllers
+        self.last_write_request_ns = 0
+        self.stale_readers: set[str] = set()
+        self._processes: set[str] = set()  # the controllers that run as external processes
+        self.kopf = frameworks.KopfObserver()
+
+        # Writes and commands.
+        self.writes: list[Write] = []
+        self.recent_writes: deque[Write] = deque(maxlen=RECENT_WRITES_MAX)
+        self.revisions: list[int] = []
+        self.creations: dict[str, Write] = {}
+        self.deletions: dict[str, Write] = {}
+        self.scheduled: dict[str, str] = {}  # by uid, the node of each Pod that the scheduler has bound
+        self.burst_count = 0  # the controllers' writes since they last went a second without a write request
+        self.commands: list[Command] = []
         self.lines: list[tuple[int, str]] = []
+
+        # Faults.
+        self.planned_kinds: set[str] = set()
+        self.fault_count = 0  # how many faults have been injected
+        self.last_fault_step = -1  # the step of the last one
+        self.first_request_fault: tuple[int, int] | None = None
+        self.log_lengths: dict[str, int] = {}
 
     @property
     def step(self) -> int:
@@ -185,11 +164,11 @@ class Trace:
 
     def point_of(self, fault: Injection) -> FaultPoint | None:
         """Return the request or event at which a fault is planned, if this run had it."""
-        return self._points_by_target.get((*_target(fault), fault.after))
+        return self._points_by_target.get((*_fault_target(fault), fault.after))
 
     def count_of(self, fault: Injection) -> int:
         """Return how many of the requests or events that a fault counts have passed."""
-        return self.counts[_target(fault)]
+        return self.counts[_fault_target(fault)]
 
     def lag(self, point: FaultPoint, step: int) -> int:
         """Return by how many revisions the state at ``point`` is behind that at the end of ``step``.
@@ -202,65 +181,49 @@ class Trace:
 
     def on_request(self, request: RequestInfo, fault: str) -> None:
         """Record a request or an event of a controller. ``fault`` is the kind of the fault that was injected into it, or empty."""
-        user = request.user
-        verb = request.verb
-        resource = request.resource
-        if request.version == "0" and verb in ("list", "watch"):  # resourceVersion=0 accepts data of any age
-            self.stale_readers.add(user)
-        controller = self._controllers.get(user)
-        if controller is not None and Capability.OS_PROCESS in controller.capabilities:
-            self._processes.add(user)
-        if verb in WRITES:
-            now_ns = self._kernel.now_ns
-            if now_ns - self.last_write_request_ns >= SECOND:
-                self.burst_count = 0
-            self.last_write_request = request
-            self.last_write_request_ns = now_ns
-            self._kopf_patch_faults.pop(user, None)
-            self._omitted_writes.pop((user, resource), None)
-        if verb == "patch" and frameworks.is_kopf(request):
-            self.split_patches.on_patch(request, self.counts.total(), bool(fault))
-            self._kopf_patch_faults[user] = fault
-        earlier_count = self.counts[user, verb, resource]
-        if resource == LEASES and verb in ("update", "patch") and earlier_count:  # the first may be its acquisition
-            self.renewals.setdefault((user, self.step), Injection(LOSE_LEASE, user, verb, resource, earlier_count))
-
-        # Record the fault that has hit this request, or else record the request as a point for a later fault.
+        self._note_client(request)
+        if request.verb in WRITES:
+            self._note_write_request(request, fault)
         if fault in self.planned_kinds:
             self.first_request_fault = self.first_request_fault or (self.step, self._elapsed_ns)
-            self.on_fault(f"{fault} at {verb} {resource} {request.name}".rstrip())
+            self.on_fault(f"{fault} at {request.verb} {request.resource} {request.name}".rstrip())
         elif _accepts_fault(request):
-            self._add_point(request, earlier_count)
-        self.counts[user, verb, resource] += 1
+            self._add_point(request)
+        self.counts[_target(request)] += 1
 
-    def _add_point(self, request: RequestInfo, earlier_count: int) -> None:
-        """Record a request or an event as a place for a later fault. ``earlier_count`` such requests have come before it."""
-        user = request.user
-        verb = request.verb
-        resource = request.resource
+    def _note_client(self, request: RequestInfo) -> None:
+        """Note what a request shows about the controller that has sent it."""
+        if request.version == "0" and request.verb in ("list", "watch"):  # resourceVersion=0 accepts data of any age
+            self.stale_readers.add(request.user)
+        controller = self._controllers.get(request.user)
+        if controller is not None and Capability.OS_PROCESS in controller.capabilities:
+            self._processes.add(request.user)
+
+    def _note_write_request(self, request: RequestInfo, fault: str) -> None:
+        now_ns = self._kernel.now_ns
+        if now_ns - self.last_write_request_ns >= SECOND:
+            self.burst_count = 0
+        self.last_write_request = request
+        self.last_write_request_ns = now_ns
+        self.recorder.on_write_request(request)
+        self.kopf.on_write_request(request, self.counts.total(), fault)
+        earlier_count = self.counts[_target(request)]
+        if request.resource == LEASES and request.verb in ("update", "patch") and earlier_count:  # the first may be its acquisition
+            self.renewals.setdefault((request.user, self.step), Injection(LOSE_LEASE, *_target(request), earlier_count))
+
+    def _add_point(self, request: RequestInfo) -> None:
+        """Record a request or an event as a place for a later fault."""
         point = FaultPoint(
             request,
-            after=earlier_count,
-            events=self.counts[user, "event", resource],
+            after=self.counts[_target(request)],
+            events=self.counts[request.user, "event", request.resource],
             step=self.step,
             revision=self._cluster.parts.store.revision,
             number=self.counts.total(),
             time_ns=self._elapsed_ns,
         )
-        self._points_by_target[user, verb, resource, point.after] = point
-        if verb in (*WRITES, EXEC):
-            self._open_requests.setdefault((user, resource), []).append(point.number)
-        if self._is_new(request):
-            self.points.append(point)
-        elif verb in (*WRITES, EXEC):
-            self._omitted_writes[user, resource] = point
-
-    def _is_new(self, request: RequestInfo) -> bool:
-        """Return whether the cluster has changed since the same request was last made. An event right after a change is always new."""
-        is_recent = request.verb == "event" and self._kernel.now_ns - self._progress.time_ns < SECOND // 10
-        previous_count = self._change_count_by_request.get(request)
-        self._change_count_by_request[request] = self._progress.count
-        return is_recent or previous_count != self._progress.count
+        self._points_by_target[*_target(request), point.after] = point
+        self.recorder.add(point, self._kernel.now_ns)
 
     def on_fault(self, text: str) -> None:
         """Record that a fault has hit."""
@@ -268,14 +231,8 @@ class Trace:
             self.log_lengths = {name: len(each.log) for name, each in self._controllers.items()}
         self.fault_count += 1
         self.last_fault_step = self.step
-        self.points.clear()
-        self._omitted_writes.clear()
+        self.recorder.clear()
         self.lines.append((self._kernel.now_ns, f"FAULT {text}"))
-
-    def on_response(self, request: RequestInfo, error: object) -> None:
-        """Record that the apiserver has answered a request. A write that has stored nothing by now has no effect."""
-        if request.verb in WRITES and (numbers := self._open_requests.get((request.user, request.resource))):
-            del numbers[0]
 
     def on_exec(self, executed: Executed) -> None:
         """Record a command that has run."""
@@ -284,59 +241,53 @@ class Trace:
         text = " ".join(call.command)
         target = f"{meta.key_of(call.pod)}/{call.container}"
         command = Command(user, target, text, executed.exit_code, bool(executed.missing), self.step, len(self.scenario_writes))
-        is_repeat = command in self.commands
+        is_new = command not in self.commands
         self.commands.append(command)
-        self._note_effect(user, "pods", f"{text} in {target}")
-        if (repeat := self._omitted_writes.pop((user, "pods"), None)) and not is_repeat:
-            self.points.append(repeat)  # the request only looked like a repeat, since it does not show its command
-        if not is_repeat:
+        self.recorder.on_effect(user, "pods", f"{text} in {target}")
+        self.recorder.settle_repeat(user, "pods", is_new)
+        if is_new:
             self.lines.append((self._kernel.now_ns, f"{user}: exec `{text}` in Pod {target}, exit status {executed.exit_code}"))
-
-    def _note_effect(self, user: str, resource: str, effect: str) -> None:
-        """Attribute an effect to the requests that may have caused it: there are several if a controller has parallel workers."""
-        self.effects |= dict.fromkeys(self._open_requests.pop((user, resource), ()), effect)
 
     def on_write(self, request: Request, obj: Object, revision: int) -> None:
         """Record a committed write."""
-        self.revisions.append(revision)
-        # Whether this write has really changed the cluster, and not only a timestamp. ``_progress`` sees each write before this method
-        # does, and has then counted it.
-        is_change = self._progress_count != self._progress.count
-        self._progress_count = self._progress.count
+        user = request.user
         verb = f"{request.verb} {request.subresource}".rstrip()
         now_ns = self._kernel.now_ns
-        is_bookkeeping = self._is_bookkeeping(request.user, obj)
-        write = Write(request.user, verb, request.resource, obj, self.step, revision, now_ns, is_bookkeeping, request)
+        write = Write(user, verb, request.resource, obj, self.step, revision, now_ns, self.kopf.is_bookkeeping(user, obj), request)
+        self.revisions.append(revision)
         self.recent_writes.append(write)
-        is_by_controller = request.user in self._controllers
-        self.burst_count += is_by_controller
+        self._note_lifecycle(write)
+
+        # ``_progress`` sees each write before this method does, and has counted it if it changed more than a timestamp.
+        is_change = self._progress_count != self._progress.count
+        self._progress_count = self._progress.count
+        description = f"{verb} {display_name(obj)}"
+        is_by_controller = user in self._controllers
         if is_by_controller:
-            self._note_effect(request.user, request.resource, f"{verb} {display_name(obj)}")
-        if (repeat := self._omitted_writes.pop((request.user, request.resource), None)) and is_change:
-            self.points.append(repeat)  # it was no repeat after all: creates of different objects have the same path
-        # A server-side apply of an unknown object creates it.
-        if verb == "create" or (request.options.get("patchType") == "apply" and write.uid not in self.creations):
-            self.creations[write.uid] = write
-        elif verb.startswith("delete"):
-            self.deletions.setdefault(write.uid, write)
-        elif verb == "create binding" and not is_by_controller:
-            self.scheduled[write.uid] = obj["spec"]["nodeName"]
-        if request.user == USER or (is_change and is_by_controller):
+            self.burst_count += 1
+            self.recorder.on_effect(user, request.resource, description)
+        self.recorder.settle_repeat(user, request.resource, is_change)
+        if user == USER or (is_change and is_by_controller):
             self.writes.append(write)
-            self.lines.append((now_ns, f"{request.user if is_by_controller else 'scenario'}: {verb} {display_name(obj)}"))
+            self.lines.append((now_ns, f"{user if is_by_controller else 'scenario'}: {description}"))
 
-    def _is_bookkeeping(self, user: str, obj: Object) -> bool:
-        """Whether kopf itself has changed only its annotations and finalizer. This also notes kopf's known failure at a finalizer."""
-        before = self._latest_objects.get(meta.uid_of(obj))
-        self._latest_objects[meta.uid_of(obj)] = obj
-        if before is None or user not in self._kopf_patch_faults or not frameworks.is_bookkeeping(before, obj):
-            return False
-        if self._kopf_patch_faults[user] == LOST_ANSWER and frameworks.adds_finalizer(before, obj):
-            self.known_kopf_failure = frameworks.LOST_FINALIZER
-        return True
+    def _note_lifecycle(self, write: Write) -> None:
+        """Note if a write creates or deletes an object, or binds a Pod to a node."""
+        is_apply = write.request.options.get("patchType") == "apply"  # a server-side apply of an unknown object creates it
+        if write.verb == "create" or (is_apply and write.uid not in self.creations):
+            self.creations[write.uid] = write
+        elif write.verb.startswith("delete"):
+            self.deletions.setdefault(write.uid, write)
+        elif write.verb == "create binding" and write.user not in self._controllers:
+            self.scheduled[write.uid] = write.obj["spec"]["nodeName"]
 
 
-def _target(fault: Injection) -> tuple[str, str, str]:
+def _target(request: RequestInfo) -> tuple[str, str, str]:
+    """Return the key of ``counts`` for a request or an event."""
+    return request.user, request.verb, request.resource
+
+
+def _fault_target(fault: Injection) -> tuple[str, str, str]:
     """Return the key of ``counts`` for a fault. A fault's verb "watch" means the events of a watch."""
     return fault.user, "event" if fault.verb == "watch" else fault.verb, fault.resource
 

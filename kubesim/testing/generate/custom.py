@@ -36,6 +36,7 @@ FORMATS = {
     "cidr": st.ip_addresses(v=4).map("{}/32".format),
 }
 PRESERVE_UNKNOWN = "x-kubernetes-preserve-unknown-fields"
+FREE_FORM = {PRESERVE_UNKNOWN: True}  # the schema of any value
 # A $ that anchors a pattern: it is not escaped, and only closing parentheses lie between it and a | or the end. "^(a$|b)$" has two.
 _END_ANCHOR = re.compile(r"(?<!\\)\$(?=\)*(\||$))")
 _SCALARS = st.one_of(NAMES, st.integers(0, 9), st.booleans())
@@ -98,45 +99,45 @@ def _read_examples(sources: Any, kind: str) -> list[Object]:
 def _body_schema(schema: Object, samples: list[Object]) -> Object:
     """Return the schema of an object's *body*: its top-level fields other than apiVersion, kind and metadata.
 
-    The body always has ``spec``, if the schema allows that. It has ``status`` only if the schema requires it.
+    The body always has ``spec``, if the schema allows that. It has ``status`` only if the schema requires it. If unknown
+    fields are allowed, it also has those that every sample has.
     """
-    fields = schema.get("properties", {})
-    required = ["spec", *schema.get("required", ())]
-    if schema.get(PRESERVE_UNKNOWN):
-        # Unknown fields are allowed, so add the examples' fields as free-form ones, and require those that every example has.
-        # Without examples, add only a spec that is any object.
-        unlisted = [name for each in samples for name in each] or ["spec"]
-        free_form: Object = {PRESERVE_UNKNOWN: True} if samples else {"type": "object", PRESERVE_UNKNOWN: True}
-        fields = dict.fromkeys(unlisted, free_form) | fields
-        required += [name for name in _common_fields(unlisted, samples) if name != "status"]
+    unlisted = _unlisted_fields(schema, samples)
+    required = {"spec", *_common_fields(unlisted, samples)} - {"status"}
+    required.update(schema.get("required", ()))
+    if schema.get(PRESERVE_UNKNOWN) and not samples:
+        unlisted["spec"] = {"type": "object", **FREE_FORM}
 
-    fields = {name: each for name, each in fields.items() if name not in ("apiVersion", "kind", "metadata")}
-    required = [name for name in fields if name in required]
+    fields = unlisted | schema.get("properties", {})
+    for name in ("apiVersion", "kind", "metadata"):
+        fields.pop(name, None)
     if "status" not in required:
         fields.pop("status", None)
-    return {"type": "object", "properties": fields, "required": required}
+    return {"type": "object", "properties": fields, "required": [name for name in fields if name in required]}
 
 
 def _strategy_for(schema: Object, samples: list[Any]) -> Values:
     """A strategy for a schema. Scalars come from hypothesis-jsonschema; objects and lists stay small, since CRDs can be huge."""
     if schema.get("enum"):
         return st.sampled_from(schema["enum"])
-    is_free_form = schema.get(PRESERVE_UNKNOWN) and not schema.get("properties")
-    if is_free_form and samples:
+    if _is_free_form(schema) and samples:
         return _similar_values(samples)
-    if is_free_form and "type" not in schema:
+    if _is_free_form(schema) and "type" not in schema:
         return _JSON
     if schema.get("type") == "array":
         items = _lazy_strategy(schema["items"], [item for each in samples for item in each])
         return st.lists(items, unique_by=_uniqueness_key(schema), **_size_limits(schema, "Items"))
-    if schema.get("type") != "object":
-        return _scalars(schema)
+    return _objects(schema, samples) if schema.get("type") == "object" else _scalars(schema)
+
+
+def _objects(schema: Object, samples: list[Any]) -> Values:
+    """A strategy for the type "object", which is an embedded Kubernetes object, a map, or an object with named fields."""
     if schema.get("x-kubernetes-embedded-resource") and not schema.get("properties"):  # any Kubernetes object will do
         return NAMES.map(lambda name: {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}})
     if isinstance(schema.get("additionalProperties"), dict):  # a map whose values share one schema
         values = _lazy_strategy(schema["additionalProperties"], [value for each in samples for value in each.values()])
         return st.dictionaries(NAMES, values, **_size_limits(schema, "Properties"))
-    if is_free_form and not schema.get("required"):  # a map of anything
+    if _is_free_form(schema) and not schema.get("required"):  # a map of anything
         return st.dictionaries(NAMES, _JSON, **_size_limits(schema, "Properties"))
     return _objects_with_fields(schema, samples)
 
@@ -144,14 +145,23 @@ def _strategy_for(schema: Object, samples: list[Any]) -> Values:
 def _objects_with_fields(schema: Object, samples: list[Any]) -> Values:
     """A strategy for an object with named fields. It draws which optional fields the object has, and then the values.
 
-    If the schema allows unknown fields, those of the samples are added. A required field that has no schema gets a name as its value.
+    A required field that has no schema may be anything, and gets a short text.
     """
-    unlisted = {name: {PRESERVE_UNKNOWN: True} for each in samples for name in each} if schema.get(PRESERVE_UNKNOWN) else {}
+    unlisted = _unlisted_fields(schema, samples)
     fields = {name: _lazy_strategy(each, _field_samples(samples, name)) for name, each in (unlisted | schema.get("properties", {})).items()}
     required = [*dict.fromkeys([*schema.get("required", []), *_common_fields(unlisted, samples)])]
     optional = [name for name in fields if name not in required]
     chosen = st.lists(st.sampled_from(optional), unique=True) if optional else st.just([])
     return chosen.flatmap(lambda more: st.fixed_dictionaries({name: fields.get(name, NAMES) for name in (*required, *more)}))
+
+
+def _is_free_form(schema: Object) -> bool:
+    return bool(schema.get(PRESERVE_UNKNOWN)) and not schema.get("properties")
+
+
+def _unlisted_fields(schema: Object, samples: list[Any]) -> Object:
+    """If the schema allows unknown fields, return a free-form schema for each field of the samples."""
+    return {name: FREE_FORM for each in samples for name in each} if schema.get(PRESERVE_UNKNOWN) else {}
 
 
 def _common_fields(names: Iterable[str], samples: list[Any]) -> list[str]:
@@ -175,12 +185,7 @@ def _field_samples(samples: list[Any], name: str) -> list[Any]:
 def _similar_values(samples: list[Any]) -> Values:
     """Values like the examples. Strings stay as they are: a made-up image or quantity would only test the controller's validation."""
     if all(isinstance(each, dict) for each in samples):
-        fields = {
-            name: _similar_values(_field_samples(samples, name)) for each in samples for name in each if _field_samples(samples, name)
-        }
-        # A field that every sample has is always drawn. The others are optional.
-        shared = {name: fields.pop(name) for name in list(fields) if len(_field_samples(samples, name)) == len(samples)}
-        return st.fixed_dictionaries(shared, optional=fields)
+        return _similar_objects(samples)
     if all(isinstance(each, list) and each for each in samples):
         # A non-empty prefix of one of the lists, with each item varied.
         return st.sampled_from(samples).flatmap(lambda items: st.integers(1, len(items)).flatmap(lambda size: _similar_items(items[:size])))
@@ -191,6 +196,19 @@ def _similar_values(samples: list[Any]) -> Values:
         nearby = (each + step for step in (0, 1, -1, 2) for each in samples if each + step >= min(each, 0))
         return st.sampled_from([*dict.fromkeys(nearby)])
     return st.sampled_from(samples)
+
+
+def _similar_objects(samples: list[Object]) -> Values:
+    """Objects with the fields that every sample has, and with some of the other fields."""
+    required = {}
+    optional = {}
+    for name in dict.fromkeys(name for each in samples for name in each):
+        values = _field_samples(samples, name)
+        if len(values) == len(samples):
+            required[name] = _similar_values(values)
+        elif values:
+            optional[name] = _similar_values(values)
+    return st.fixed_dictionaries(required, optional=optional)
 
 
 def _similar_items(items: list[Any]) -> st.SearchStrategy[list[Any]]:

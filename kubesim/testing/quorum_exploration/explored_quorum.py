@@ -49,8 +49,8 @@ class ExploredQuorum(Quorum):
         """See ``Quorum.run_until``. The timeout begins again if a fault, or the recovery from one, fell into it."""
         run = self._exploration_run
         while True:
-            was_recovering = run.is_recovering
-            hit_count = run.hit_count  # how many of the planned faults have happened so far
+            was_recovering = run.injector.is_recovering
+            hit_count = len(run.injector.hits)  # how many of the planned faults have happened so far
             try:
                 with run.renewing_leases():  # the scenario's own leases must not expire merely because a recovery takes time
                     super().run_until(condition, timeout)
@@ -58,7 +58,7 @@ class ExploredQuorum(Quorum):
             except TimeoutError as error:
                 # A timeout that a program has met or raised is its own, and is never extended.
                 is_program_timeout = self._environment.process_name() or any(error is each.error for each in self.processes)
-                is_disturbed = was_recovering or run.hit_count > hit_count
+                is_disturbed = was_recovering or len(run.injector.hits) > hit_count
                 if is_program_timeout or not is_disturbed:
                     raise
 
@@ -71,7 +71,7 @@ class ExploredQuorum(Quorum):
     def _join(self, program: Process, join: Callable[[Duration], object], timeout: Duration = "1h") -> object:
         """Wait until a program has ended, and is not merely killed by a fault and about to restart. Then return its result."""
         host = self._environment.client_hosts[program.name]
-        self.run_until(lambda _: not program.is_alive and not (host.is_killed and self._exploration_run.is_recovering), timeout)
+        self.run_until(lambda _: not program.is_alive and not (host.is_killed and self._exploration_run.injector.is_recovering), timeout)
         return join(timeout)
 
     def serve(self, time: str = "real") -> Self:

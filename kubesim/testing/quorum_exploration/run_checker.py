@@ -47,18 +47,8 @@ class RunChecker(Subject):
         self.violations: list[Violation] = []
         with Run(setup) as run:
             run.play()
-            self._places = list(run.places)
-            # Run on after the scenario, to learn which keys come to rest.
-            first = run.keys()
-            change_count = len(run.changes_after(0))
-            if run.finding is None:
-                run.attempt(lambda: run.pass_time(run.settle_ns))
-            # Run on for even longer, unless it is clear by now that there is nothing to compare: the keys change, and none has a lease.
-            if run.finding is None and (first.leased or run.keys() == first):
-                run.give_last_chance()
-            if finding := run.finding or _lasting_failure(run):
-                raise run.violation(finding)
-            self._keys = ExpectedKeys(first, run.changes_after(change_count), run.keys())
+            self._places = list(run.injector.places)
+            self._keys = _keys_at_rest(run)
             self._learn(run)
 
     def _learn(self, run: Run) -> None:
@@ -76,7 +66,7 @@ class RunChecker(Subject):
         self._repeats_max = max(2 * run.supervisor.most_repeats, REPEATS_MIN)  # so many equal requests without a pause are a hot loop
         self._step_leases = run.step_leases  # for each step, the scenario's leases that exist at its end
         self._scenario_writes = run.scenario_writes()
-        self._leaderless_watchers = run.leaderless_watchers
+        self._leaderless_watchers = run.injector.leaderless_watchers
         self._warnings = {name: text for each in programs for name, text in each.caveats().items()}
 
     def coverage(self) -> Coverage:
@@ -96,7 +86,7 @@ class RunChecker(Subject):
         with Run(self.setup) as run:
             run.play()
             finding = run.finding or self._end_state_finding(run)
-            if finding is not None or (self.is_deterministic and run.places != self._places):
+            if finding is not None or (self.is_deterministic and run.injector.places != self._places):
                 reason = "two runs sent different requests" if finding is None else f"in a later run, {finding.summary}"
                 hint = "Look for random values (ignore their keys), the wall clock, or state that outlives a run."
                 raise run.violation(Finding("determinism", f"the scenario is not deterministic without faults: {reason}\n{hint}"))
@@ -112,19 +102,15 @@ class RunChecker(Subject):
         Faults at the first message of each verb and key come before those at the second, and so on. Within such a group, the kinds of fault
         take turns, so that a search that is cut short has tried several. ``KINDS`` has the likeliest kind first, and each later kind joins
         one turn later.
-
-        Within a kind, writes come before reads. For a pause it is the reverse, since it does its harm between a read and the write that
-        relies on that read.
         """
-        kinds = list(KINDS)
         turns: Counter[tuple[int, str]] = Counter()  # by group (``after``) and kind, the plans that have been ranked so far
-        ranks: dict[Plan, tuple[int, int, int]] = {}  # (the earlier such messages, the turn, the position of the kind)
-        # Each plan is a tuple of one fault, so ``ranks[fault,]`` is the rank of the plan.
-        # In the sort key, False comes first: pauses at reads, and other faults at writes and events.
-        for (fault,) in sorted(plans, key=lambda plan: (plan[0].verb in READ_VERBS) != (plan[0].kind == "pause")):
-            order = kinds.index(fault.kind)
-            ranks[fault,] = fault.after, turns[fault.after, fault.kind] + order, order
+        ranks = {}
+        for plan in sorted(plans, key=_comes_late_in_its_kind):
+            [fault] = plan
+            kind_position = [*KINDS].index(fault.kind)
+            turn = kind_position + turns[fault.after, fault.kind]
             turns[fault.after, fault.kind] += 1
+            ranks[plan] = fault.after, turn, kind_position
         return sorted(ranks, key=ranks.__getitem__)
 
     def _faults_at(self, place: Injection) -> Iterator[Injection]:
@@ -150,9 +136,9 @@ class RunChecker(Subject):
         if not 0 < len(run.plan) < FAULTS_MAX:
             return [], []
         stream = Stream(self.seed, encode(self.seed, run.plan))
-        own = [place for place in run.places if place.user == run.plan[-1].user]
+        own = [place for place in run.injector.places if place.user == run.plan[-1].user]
         chosen = []
-        for places in (own[:RECOVERY_PLACES], run.places[:100]):
+        for places in (own[:RECOVERY_PLACES], run.injector.places[:100]):
             plans = self._extended(run.plan, (fault for place in places for fault in self._faults_at(place)))
             stream.shuffle(plans)
             chosen += plans[: EXTENSIONS_PER_RUN // 2]
@@ -168,22 +154,22 @@ class RunChecker(Subject):
 
     def run(self, plan: Plan) -> Evidence:
         """Run a plan, and check it."""
-        run, violation, doubts = self._play_with_waits(plan)
+        run, doubts = self._play_with_waits(plan)
         if run.finding is None:
-            violation = self._violation_after_end(run)
+            if violation := self._violation_after_end(run):
+                return Evidence(violation)
         elif reason := self._excuse(run, run.finding):
             doubts.insert(0, set_aside(run.finding, reason))
-            violation = None
-        if violation is not None:
-            return Evidence(violation)
+        else:
+            return Evidence(run.report)
         doubts += filter(None, [run.doubt])
-        is_reached = run.hit_count == len(plan)
+        is_reached = len(run.injector.hits) == len(plan)
         is_compared = run.finding is None
         extensions, retries = self._extensions(run)
         return Evidence(None, doubts, is_reached, is_compared, run.supervisor.warnings, extensions=extensions, retry_extensions=retries)
 
-    def _play_with_waits(self, plan: Plan) -> tuple[Run, Violation | None, list[Finding]]:
-        """Play a plan as often as needed. Return the last run, its violation, and the failures of the earlier runs as doubts.
+    def _play_with_waits(self, plan: Plan) -> tuple[Run, list[Finding]]:
+        """Play a plan as often as needed. Return the last run, and the failures of the earlier runs as doubts.
 
         If the scenario raises while the programs are still recovering, repeat the run with a wait before that statement. Go on so until the
         scenario ends, or fails even after its wait.
@@ -191,30 +177,27 @@ class RunChecker(Subject):
         waits: dict[int, int] = {}  # step -> the shortest wait at its end in ns; with 0, it lasts until the programs have recovered
         doubts: list[Finding] = []
         while True:
-            run, violation = self._play(plan, waits)
-            step = len(run.step_leases)  # the last step that has ended, counted from 1
-            # Another wait cannot help if the failure came before the first step, or right after a step that has its wait already.
-            if run.finding is None or not run.is_premature or not step or step in waits:
-                return run, violation, doubts
+            run = self._play(plan, waits)
+            if run.finding is None or not run.is_premature or not run.could_have_waited:
+                return run, doubts
             if not isinstance(run.finding.cause, Unavailable):  # that is no failed check, but the fault's effect on the scenario's client
                 doubts.append(set_aside(run.finding, LATE_REASON))
             if len(waits) >= SINGLE_WAITS_MAX:
-                waits |= dict.fromkeys(range(step, len(self._step_leases) + 1), 0)
-            waits[step] = 0
+                waits |= dict.fromkeys(range(run.last_step, len(self._step_leases) + 1), 0)
+            waits[run.last_step] = 0
 
     def _violation_after_end(self, run: Run) -> Violation | None:
         """Repeat a run that passed with a wait at its last step, if it ended before the programs had recovered.
 
         The scenario's last assertions may have held only because the fault had yet to do its harm.
         """
-        step = len(run.step_leases)
-        if not run.has_ended_early or not step or step in run.waits:
+        if not run.has_ended_early or not run.could_have_waited:
             return None
-        later, violation = self._play(run.plan, dict.fromkeys([*run.waits, step], 0))
-        return None if later.finding is None or self._excuse(later, later.finding) else violation
+        repeated = self._play(run.plan, dict.fromkeys([*run.waits, run.last_step], 0))
+        return None if repeated.finding is None or self._excuse(repeated, repeated.finding) else repeated.report
 
-    def _play(self, plan: Plan, waits: Mapping[int, int]) -> tuple[Run, Violation | None]:
-        """Play a plan once with these waits, and check its end state. Return the run, and its violation or None."""
+    def _play(self, plan: Plan, waits: Mapping[int, int]) -> Run:
+        """Play a plan once with these waits, and check its end state."""
         with Run(self.setup, plan, waits, self._step_leases) as run:
             run.supervisor.daemons = self._daemons
             run.supervisor.repeats_max = self._repeats_max
@@ -222,27 +205,34 @@ class RunChecker(Subject):
             if run.finding is None and self._end_state_finding(run):
                 run.give_last_chance()
                 run.finding = run.finding or self._end_state_finding(run)
-            return run, run.finding and run.violation(run.finding)
+            run.report = run.finding and run.violation(run.finding)
+        return run
 
     def _excuse(self, run: Run, finding: Finding) -> str:
         """Return why the programs cannot be blamed for a finding, or "". There are two such reasons.
 
         The fault may have disturbed the scenario itself, so that it raised too early, or made other writes than without faults. Or the mere
-        passing of time may be the cause. That is tested if the run had waits, or if its keys differ: a control run with the same waits and
-        no fault excuses the finding if it fails in all of the same objects and fields.
+        passing of time may be the cause, which is tested if the run had waits, or if its keys differ.
         """
-        if run.is_premature or (finding.oracle == "end-state" and run.scenario_writes() != self._scenario_writes):
+        keys_differ = finding.oracle == "end-state"
+        if run.is_premature or (keys_differ and run.scenario_writes() != self._scenario_writes):
             return UNSETTLED_REASON
-        if finding.oracle != "end-state" and not run.waits:
-            return ""
+        if keys_differ or run.waits:
+            control_finding = self._control_finding(run, keys_differ)
+            if control_finding and {*finding.places} <= {*control_finding.places}:  # it fails in all the same objects and fields
+                return WAITED_REASON
+        return ""
+
+    def _control_finding(self, run: Run, keys_differ: bool) -> Finding | None:
+        """Return how a run without faults fails if it has the waits of ``run``."""
         with Run(self.setup, (), run.waits, self._step_leases) as control:
             control.play()
+            if control.finding is not None or not keys_differ or not self._is_virtual:
+                return control.finding
             # The keys may depend on the time, so let the control run last as long as the failed run before comparing them.
-            if control.finding is None and finding.oracle == "end-state" and self._is_virtual:
-                left_ns = run.quorum._environment.kernel.now_ns - control.quorum._environment.kernel.now_ns
-                control.attempt(lambda: control.pass_time(max(left_ns, 0)))
-                control.finding = control.finding or self._end_state_finding(control)
-        return WAITED_REASON if control.finding is not None and {*finding.places} <= {*control.finding.places} else ""
+            left_ns = run.quorum._environment.kernel.now_ns - control.quorum._environment.kernel.now_ns
+            control.attempt(lambda: control.pass_time(max(left_ns, 0)))
+            return control.finding or self._end_state_finding(control)
 
     def _end_state_finding(self, run: Run) -> Finding | None:
         """Return a finding if a program that should have ended still runs, or if the keys differ from those of the run without faults."""
@@ -251,6 +241,27 @@ class RunChecker(Subject):
             summary = f"{', '.join(stuck)} ends without faults, but is still running long after them"
             return Finding("stuck", summary, places=[(name, "") for name in stuck])
         return self._keys.compare(run.keys())
+
+
+def _comes_late_in_its_kind(plan: Plan) -> bool:
+    """Whether a fault is at a read. For a pause it is the reverse: it does its harm between a read and the write that relies on it."""
+    [fault] = plan
+    is_read = fault.verb in READ_VERBS
+    return not is_read if fault.kind == "pause" else is_read
+
+
+def _keys_at_rest(run: Run) -> ExpectedKeys:
+    """Let the run without faults go on after its scenario, to learn which keys come to rest. Raises Violation if that run fails."""
+    first = run.keys()
+    change_count = len(run.changes_after(0))
+    if run.finding is None:
+        run.attempt(lambda: run.pass_time(run.injector.settle_ns))
+    # Run on for even longer, unless it is clear by now that there is nothing to compare: the keys change, and none has a lease.
+    if run.finding is None and (first.leased or run.keys() == first):
+        run.give_last_chance()
+    if finding := run.finding or _lasting_failure(run):
+        raise run.violation(finding)
+    return ExpectedKeys(first, run.changes_after(change_count), run.keys())
 
 
 def _lasting_failure(run: Run) -> Finding | None:

@@ -66,19 +66,23 @@ class Supervisor:
 
         It is not restarted if no fault has hit yet, if one of its own assertions has failed, if it hangs, or if it keeps exiting.
         """
-        # Any ``ProcessError`` but one for ``sys.exit`` means that the program hangs. A return counts as an exit only for a daemon.
-        is_hung = isinstance(error, ProcessError) and not isinstance(error.__cause__, SystemExit)
-        is_crash = isinstance(error, Exception) and not isinstance(error, AssertionError)
-        is_exit = program.name in self.daemons if error is None else is_crash
         key = program.name, self.faults_end_ns
-        self._exit_counts[key] += self._kernel.now_ns >= self.faults_end_ns  # an exit during the recovery is not counted
-        if not self.faults_end_ns or not is_exit or is_hung or self._exit_counts[key] > EXITS_MAX:
+        if self._kernel.now_ns >= self.faults_end_ns:  # an exit during the recovery is not counted
+            self._exit_counts[key] += 1
+        is_exit = program.name in self.daemons if error is None else _is_crash(error)  # a return is an exit only for a daemon
+        if not self.faults_end_ns or not is_exit or self._exit_counts[key] > EXITS_MAX:
             return False
         how = "returned" if error is None else f"exited with {error!r:.120}"
         self.warnings.append(Finding("exited", f"{program.name} has {how} after a fault, and was restarted", symptom=program.name))
         self._quorum.kill(program.name, Nanoseconds(RESTART_NS))
         self._on_restart(self._kernel.now_ns + RESTART_NS)
         return True
+
+
+def _is_crash(error: BaseException) -> bool:
+    """Whether a program has exited with this error, and has neither hung nor failed one of its own assertions."""
+    is_hung = isinstance(error, ProcessError) and not isinstance(error.__cause__, SystemExit)
+    return isinstance(error, Exception) and not isinstance(error, AssertionError) and not is_hung
 
 
 def _raise(error: Exception) -> None:

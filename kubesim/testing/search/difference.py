@@ -7,6 +7,7 @@ from kubesim.api import meta
 from kubesim.types import Object
 
 FieldChange = tuple[str, str | None, str | None]
+OBJECT_COUNT = ""  # stands for the path of a field where the number of objects differs
 FIELDS_SHOWN_MAX = 8
 VALUE_CHARS_MAX = 76
 CONTEXT_CHARS = 24  # how much of a long value is shown before the first character that differs
@@ -19,13 +20,24 @@ class Difference(NamedTuple):
         name: Kind, namespace and name.
         expected: The objects of the run without faults.
         found: Those of the run with faults.
-        fields: The path, the expected value and the found value of each field that differs; None for an absent one.
+        fields: The path, the expected value and the found value of each field that differs; None for an absent one. It is empty if the
+            number of objects differs.
     """
 
     name: str
     expected: list[Object]
     found: list[Object]
     fields: list[FieldChange]
+
+    @property
+    def paths(self) -> set[str]:
+        """The paths of the fields that differ, or else ``OBJECT_COUNT``."""
+        return {path for path, _, _ in self.fields} or {OBJECT_COUNT}
+
+    @property
+    def missing_count(self) -> int:
+        """How many fewer objects were found than expected; negative if there are more."""
+        return len(self.expected) - len(self.found)
 
     def reversed(self) -> "Difference":
         """Return the difference with its sides swapped."""

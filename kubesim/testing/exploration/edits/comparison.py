@@ -52,9 +52,7 @@ COMPARED = "compared"  # it was made and checked; the result may have a finding
 SKIPPED = "skipped"  # it could not be checked, as when the operator fails on one of the bodies
 IMMUTABLE = "immutable"  # the apiserver refused it
 WITHOUT_EFFECT = "without effect"  # the operator makes the same children for both bodies
-# An edit is skipped if the operator fails on the new sample for this long, since an hour of retries is costly. This is virtual time, and
-# has nothing to do with the option ``patience``.
-PATIENCE_NS = 3 * MINUTE
+RETRIES_NS_MAX = 3 * MINUTE  # an edit is skipped if the operator fails on a new sample for this long, since an hour of retries is costly
 LONG_RUNNING_KINDS = {"Deployment", "StatefulSet", "DaemonSet"}
 
 
@@ -64,6 +62,14 @@ class NewCluster(NamedTuple):
     reference: Reference
     problem: str  # how the operator fails; empty if it is healthy
     written: set[str]  # the names of the objects that the controllers have written
+
+
+class NewClusters(NamedTuple):
+    """The three runs with which one edit is compared."""
+
+    old: NewCluster
+    new: NewCluster
+    absent: NewCluster
 
 
 class EditResult(NamedTuple):
@@ -139,67 +145,56 @@ class EditComparison:
         if old.problem:
             return EditResult(SKIPPED, edit, reason=old.problem)
         run = self._start(edit.sample, edit.after)
-        backward = []  # the result of the edit from B to A
-        forward = []  # the results of the edit from A to B, and of a deletion after it
         with run.cluster:
             new = _play(run)
             if new.problem or _unready_count(new.reference.state) > _unready_count(old.reference.state):
                 return EditResult(SKIPPED, edit, reason=new.problem or "some of its Pods do not become ready")
-            if is_thorough:
-                backward = [_try_edit(run, edit.reversed(), goal=old, known=old, absent=absent)]
-                if backward[0].is_exact:  # the cluster now equals a new one with the old body, so it can take that one's place
-                    forward = _try_edit_and_deletion(run, edit, new, old, absent)
-        # The edit has not been made yet, or it has shown a difference, which may be due to the way back.
-        if not forward or not all(each.is_exact for each in forward):
-            forward = self._try_in_fresh_cluster(edit, new, old, absent, is_thorough)
-        return self._most_telling(forward + backward, edit.sample, old, new)
+            clusters = NewClusters(old, new, absent)
+            way_back = _try_edit(run, edit.reversed(), old, clusters) if is_thorough else None
+            if way_back and way_back.is_exact:  # the cluster now equals a new one with the old body, so it can take that one's place
+                results = _try_edit_and_deletion(run, edit, clusters)
+                if all(each.is_exact for each in results):
+                    return self._most_telling([*results, way_back], clusters)
+        results = self._try_in_fresh_cluster(edit, clusters, is_thorough)
+        return self._most_telling([*results, way_back] if way_back else results, clusters)
 
-    def _try_in_fresh_cluster(
-        self, edit: Edit, new: NewCluster, old: NewCluster, absent: NewCluster, is_thorough: bool
-    ) -> list[EditResult]:
+    def _try_in_fresh_cluster(self, edit: Edit, clusters: NewClusters, is_thorough: bool) -> list[EditResult]:
         """Make the edit in a cluster without earlier edits, so that a finding can be repeated in two steps: create A, edit to B."""
         run = self._start(edit.sample, edit.before)
         with run.cluster:
             _play(run)
-            return _try_edit_and_deletion(run, edit, new, old, absent) if is_thorough else [_try_edit(run, edit, new, old, absent)]
+            return _try_edit_and_deletion(run, edit, clusters) if is_thorough else [_try_edit(run, edit, clusters.new, clusters)]
 
-    def _most_telling(self, results: list[EditResult], sample: Sample, old: NewCluster, new: NewCluster) -> EditResult:
+    def _most_telling(self, results: list[EditResult], clusters: NewClusters) -> EditResult:
         """Judge the results of one edit, and return the one to report: a finding if there is one, or else a completed comparison."""
+        old, new, _ = clusters
         # The effects of the edit are how the children differ between the two new clusters.
         changes = without_history(old.reference.differences_between(old.reference.state, new.reference.state))
-        effects = [each for each in changes if each.name != sample.display_name]
-        judged = [self._judged(each, old, new, effects) for each in results]
+        effects = [each for each in changes if each.name != results[0].edit.sample.display_name]
+        kinds = {name.partition(" ")[0] for name in new.written | old.written}  # the kinds that the operator writes
+        # A Job is usually a step of the setup, such as a restore, and rightly stays as it was before the edit. But if the operator has no
+        # long-running workload, and the edit affects only Jobs, then they are its real work.
+        are_jobs_the_work = kinds.isdisjoint(LONG_RUNNING_KINDS) and all(map(is_old_job, effects))
+        judged = [self._with_finding(each, _bugs_in(each, new, are_jobs_the_work), kinds) for each in results]
         result = max(judged, key=lambda each: (each.finding is not None, each.outcome == COMPARED))
         if effects or result.finding or result.outcome == IMMUTABLE:
             return result
         return result._replace(outcome=WITHOUT_EFFECT)
 
-    def _judged(self, result: EditResult, old: NewCluster, new: NewCluster, effects: Sequence[Difference]) -> EditResult:
-        """Return the result with a finding if its differences are a bug. ``effects`` is how the children differ in ``old`` and ``new``."""
-        sample = result.edit.sample
-        kinds = {name.partition(" ")[0] for name in new.written | old.written}  # the kinds that the operator writes
-        wrong = significant(result.differences, sample.display_name)  # without the differences that only show history
-        # A Job from before the edit is usually no bug: it was a step of the setup, such as a restore, and is meant to run once.
-        # So such Jobs are dropped, with one exception: the operator runs no long-running workload, and the edited field affects nothing
-        # but Jobs. Then the Jobs are its real work, and an outdated one means that the edit was ignored.
-        if kinds & LONG_RUNNING_KINDS or not all(map(is_old_job, effects)):
-            wrong = [each for each in wrong if not is_old_job(each)]
-        # ``_try_edit`` has left out only the values that are generated with the old body. The new body may add others, as when it turns on
-        # a random password. So compare the two states again with the reference of ``new``, and keep what differs there too. That takes a
-        # further run, so do it only if such a value could explain a difference.
-        if any(may_be_generated(each, result.edit.after) for each in wrong):
-            wrong = shared(wrong, new.reference.differences_between(*result.states))
-        if not wrong:
+    def _with_finding(self, result: EditResult, bugs: list[Difference], kinds: set[str]) -> EditResult:
+        """Return the result with a finding about ``bugs``, if there are any. ``kinds`` are those that the operator writes."""
+        if not bugs:
             return result
+        sample = result.edit.sample
         summary = result.summary
-        places = symptoms.edit_places(wrong, kinds)
-        children = (obj for each in wrong for obj in each.found)
+        places = symptoms.edit_places(bugs, kinds)
+        children = (obj for each in bugs for obj in each.found)
         owner_kinds = {owner["kind"] for obj in children for owner in meta.owner_references_of(obj)}
         if owner_kinds and owner_kinds <= self._sample_kinds - {sample.kind}:
             # Only the children of other samples differ. The operator does not pass on a change of this one, whichever field it is in.
             summary += "\nhint: Only the children of other objects differ. Accept that if it is a template for new ones."
             places = [(sample.kind, "not-propagated")]
-        return result._replace(finding=Finding("edit", summary, wrong, symptom=symptoms.symptom_of(wrong, kinds), places=places))
+        return result._replace(finding=Finding("edit", summary, bugs, symptom=symptoms.symptom_of(bugs, kinds), places=places))
 
     def _delete(self, edit: Edit) -> EditResult:
         """Create the sample with the old body, delete it, and compare with a cluster that never had it."""
@@ -224,6 +219,18 @@ class EditComparison:
         return Run(replace(self._setup, substitute=partial(_substitute, sample, body)))
 
 
+def _bugs_in(result: EditResult, new: NewCluster, are_jobs_the_work: bool) -> list[Difference]:
+    """Return the differences of a result, without those that only show history, an old Job, or a generated value."""
+    bugs = significant(result.differences, result.edit.sample.display_name)
+    if not are_jobs_the_work:
+        bugs = [each for each in bugs if not is_old_job(each)]
+    # The new body may add generated values, as when it turns on a random password. Only the reference of ``new`` knows those. Asking it
+    # takes a further run, so do that only if such a value could explain a difference.
+    if any(may_be_generated(each, result.edit.after) for each in bugs):
+        return shared(bugs, new.reference.differences_between(*result.states))
+    return bugs
+
+
 def _substitute(sample: Sample, body: Object | None, item: Item) -> Item | None:
     """Return what to apply in place of one of the scenario's objects. Only the sample is changed; None leaves it out."""
     if not sample.matches(item):
@@ -240,8 +247,8 @@ def _play(run: Run) -> NewCluster:
 
 
 def _limit_retries(run: Run) -> None:
-    """Stop the run after ``PATIENCE_NS`` if the operator is still failing then."""
-    run.cluster.kernel.after(PATIENCE_NS, run.stop_if_failing, run.trace.step, priority=PRIORITY_BACKGROUND)
+    """Stop the run after ``RETRIES_NS_MAX`` if the operator is still failing then."""
+    run.cluster.kernel.after(RETRIES_NS_MAX, run.stop_if_failing, run.trace.step, priority=PRIORITY_BACKGROUND)
 
 
 def _failure_in(run: Run, action: Callable[[], object]) -> Finding | None:
@@ -256,13 +263,8 @@ def _failure_in(run: Run, action: Callable[[], object]) -> Finding | None:
     return run.health.serious_finding() or run.finding
 
 
-def _try_edit(run: Run, edit: Edit, goal: NewCluster, known: NewCluster, absent: NewCluster) -> EditResult:
-    """Edit the sample in the cluster of ``run``, and list the differences from ``goal``, the new cluster that has the edited body.
-
-    ``known`` tells which values are generated, and those are left out. Learning that takes an extra run, so ``known`` is always ``old``,
-    which all edits of the sample share. Thus ``goal`` is ``new`` for the edit from A to B, and on the way back both are ``old``.
-    ``absent`` is the new cluster without the sample.
-    """
+def _try_edit(run: Run, edit: Edit, goal: NewCluster, clusters: NewClusters) -> EditResult:
+    """Edit the sample in the cluster of ``run``, and list the differences from ``goal``, the new cluster that has the edited body."""
     # The whole body is replaced, since a merge would keep the defaults of the old one.
     patch = [{"op": "remove", "path": f"/{key}"} for key in edit.before if key not in edit.after]
     patch += [{"op": "add", "path": f"/{key}", "value": value} for key, value in edit.after.items()]
@@ -275,23 +277,31 @@ def _try_edit(run: Run, edit: Edit, goal: NewCluster, known: NewCluster, absent:
         summary = f"after an edit of {edit.field} of {edit.sample.name}, {failure.summary}"
         places = [(edit.sample.name, edit.field)]
         return EditResult(COMPARED, edit, run.report_data(), finding=failure._replace(summary=summary, places=places))
-    expected = goal.reference.state
     # With some bodies, such as ``paused: true``, a new sample gets no children. An edited one may rightly keep those that it had.
-    if goal.written <= absent.written | {edit.sample.display_name}:
+    if goal.written <= clusters.absent.written | {edit.sample.display_name}:
         return EditResult(SKIPPED, edit, reason="the operator makes nothing for it")
+    return _compared(run, edit, goal.reference.state, clusters.old.reference)
+
+
+def _compared(run: Run, edit: Edit, expected: State, reference: Reference) -> EditResult:
+    """Return how the cluster differs from ``expected`` after an edit, apart from the values that ``reference`` knows to be generated.
+
+    Learning those takes an extra run, so all edits of a sample share the reference of ``old``.
+    """
     states = expected, run.state()
-    differences = without_copies(known.reference.differences_between(*states))
+    differences = without_copies(reference.differences_between(*states))
     # A level-triggered controller acts on the current state, so a periodic resync may still make it apply the edit.
-    may_resync = any(Capability.LEVEL_TRIGGERED in each.capabilities for each in known.reference.controllers.values())
-    if may_resync and significant(differences, edit.sample.display_name):  # the operator may only be late
+    may_resync = any(Capability.LEVEL_TRIGGERED in each.capabilities for each in reference.controllers.values())
+    if may_resync and significant(differences, edit.sample.display_name):
         _failure_in(run, run.run_extra_hour)
-        differences = shared(differences, known.reference.differences_between(expected, run.state()))  # those that remain after the hour
+        differences = shared(differences, reference.differences_between(expected, run.state()))  # those that remain after the hour
     return EditResult(COMPARED, edit, differences=differences, states=states)
 
 
-def _try_edit_and_deletion(run: Run, edit: Edit, new: NewCluster, old: NewCluster, absent: NewCluster) -> list[EditResult]:
+def _try_edit_and_deletion(run: Run, edit: Edit, clusters: NewClusters) -> list[EditResult]:
     """Return the result of the edit. If the edit adds a child, and a deletion then leaves that child behind, add that result too."""
-    results = [_try_edit(run, edit, new, old, absent)]
+    old, new, absent = clusters
+    results = [_try_edit(run, edit, new, clusters)]
     if run.finding is None and new.written - old.written:
         deletion = _try_deletion(run, edit, absent, excused=old.written)  # the edit may be what asks for the old children to be kept
         if deletion.finding:
@@ -318,7 +328,7 @@ def _find_leftovers(state: State, absent: NewCluster, excused: Container[str]) -
     if stuck := oracles.combined(oracles.find_stuck(state)):
         return stuck
     differences = without_history(absent.reference.differences_between(absent.reference.state, state))
-    extra = [each for each in differences if len(each.found) > len(each.expected) and each.name not in excused]
+    extra = [each for each in differences if each.missing_count < 0 and each.name not in excused]
     leaked = [each for each in extra if not all(map(_is_collectable, each.found))]
     if absent.problem or not leaked:  # if the operator fails without the sample, that cluster is no standard to compare with
         return None
@@ -333,5 +343,5 @@ def _is_collectable(obj: Object) -> bool:
 
 def _unready_count(state: State) -> int:
     """Return the number of Pods that are not ready and have not succeeded."""
-    unfinished = [pod for pod in state.objects["pods"] if pod["status"].get("phase") != "Succeeded"]
+    unfinished = [pod for pod in state.objects["pods"] if meta.phase_of(pod) != "Succeeded"]
     return sum(not is_ready(pod) for pod in unfinished)

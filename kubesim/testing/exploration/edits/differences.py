@@ -9,7 +9,7 @@ import re
 from collections.abc import Callable, Sequence
 
 from kubesim.api import quantity
-from kubesim.testing.search.difference import Difference, FieldChange
+from kubesim.testing.search.difference import OBJECT_COUNT, Difference
 from kubesim.types import Object
 
 KEPT_KINDS = ("PersistentVolumeClaim ", "PersistentVolume ", "ControllerRevision ")
@@ -43,7 +43,7 @@ def significant(differences: Sequence[Difference], sample_name: str) -> list[Dif
 
 def shared(differences: Sequence[Difference], others: Sequence[Difference]) -> list[Difference]:
     """Return what differs in the same objects and fields in ``others`` too."""
-    places = {(each.name, path) for each in others for path, _, _ in _fields(each)}
+    places = {(each.name, path) for each in others for path in each.paths}
     return _filtered(differences, lambda name, path, expected: (name, path) in places)
 
 
@@ -54,7 +54,7 @@ def may_be_generated(difference: Difference, body: Object) -> bool:
     """
     # The values in ``fields`` are printed, so the strings among them are in quotes.
     texts = re.findall("'([^']*)'", " ".join(expected or "" for _, expected, _ in difference.fields))
-    return len(difference.found) < len(difference.expected) or any(text not in str(body) for text in texts)
+    return difference.missing_count > 0 or any(text not in str(body) for text in texts)
 
 
 def is_old_job(difference: Difference) -> bool:
@@ -71,16 +71,12 @@ def _is_larger_claim(difference: Difference) -> bool:
     return found >= expected
 
 
-def _fields(difference: Difference) -> list[FieldChange]:
-    """Return the fields that differ. If the number of objects differs instead, return one placeholder with an empty path."""
-    return difference.fields or [("", None, None)]
-
-
 def _filtered(differences: Sequence[Difference], is_wanted: Callable[[str, str, str | None], bool]) -> list[Difference]:
     """Keep the fields for which ``is_wanted(object name, path, expected value)`` holds, and the differences that still have any."""
     filtered = []
     for each in differences:
-        fields = [(path, expected, found) for path, expected, found in _fields(each) if is_wanted(each.name, path, expected)]
+        changes = each.fields or [(OBJECT_COUNT, None, None)]
+        fields = [(path, expected, found) for path, expected, found in changes if is_wanted(each.name, path, expected)]
         if fields:
             filtered.append(each._replace(fields=fields) if each.fields else each)
     return filtered

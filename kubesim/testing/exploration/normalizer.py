@@ -1,0 +1,141 @@
+"""Replace the values that a cluster generates with placeholders, so that ``explore`` can compare the objects of two runs.
+
+Random names, uids, times, addresses and the node of a Pod differ between correct runs. For example, the name "web-x7k2p" becomes "web-*"
+wherever it occurs. A ``Trace`` is the record of one run's writes. It tells which names were generated, and which Pods the scheduler has
+placed.
+"""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from functools import lru_cache
+from typing import Any, NamedTuple
+
+import orjson
+
+from kubesim.api import meta
+from kubesim.hosting.cluster.progress import TIMESTAMP
+from kubesim.testing.exploration.trace import Trace, display_name
+from kubesim.types import Object
+
+TEMPLATE_HASHING_CONTROLLERS = ("deployment-controller", "statefulset-controller", "daemonset-controller")
+RANDOM_CHARS_MIN = 5  # a shorter random part of a name would be found in other text too
+# A time, a uid, an IPv4 address, or the random suffix of a Pod's token volume.
+_GENERATED = re.compile(
+    rf"(?P<time>{TIMESTAMP.pattern})|[0-9a-f]{{8}}(?:-[0-9a-f]{{4}}){{3}}-[0-9a-f]{{12}}|\b\d+\.\d+\.\d+\.\d+\b"
+    r"|(?<=kube-api-access-)(?P<volume>\w{5})"
+)
+
+
+class NamePattern(NamedTuple):
+    """The pattern of the names that a controller generates for a resource. ``middle`` is a regular expression for the random part."""
+
+    resource: str
+    prefix: str
+    middle: str
+    suffix: str
+    fixed: frozenset[str]  # names that occurred in every run, so they are not random even if they match the pattern
+
+    def random_part(self, resource: str, name: str) -> str:
+        """The random part of a name; empty if it does not have this form."""
+        found = re.fullmatch(f"{re.escape(self.prefix)}({self.middle}){re.escape(self.suffix)}", name)
+        return found[1] if found and resource == self.resource and name not in self.fixed else ""
+
+
+class Normalizer:
+    """Normalizes the texts of one snapshot of a cluster, which has ``objects`` by resource and the same ones ``by_uid``."""
+
+    def __init__(
+        self, objects: Mapping[str, list[Object]], by_uid: Mapping[str, Object], trace: Trace, patterns: tuple[NamePattern, ...]
+    ) -> None:
+        self._by_uid = by_uid
+        self._trace = trace
+        self._addresses = {pod.get("status", {}).get("podIP") for pod in objects["pods"]}
+        self._addresses |= {service["spec"].get("clusterIP") for service in objects["services"]}
+        self._placeholders = dict(self._generated_names(patterns))
+        # An index that makes ``_replace_names`` fast: each generated name by its last characters, or by "" if it is too short for that.
+        self._names_by_ending = defaultdict(list)
+        for name in self._placeholders:
+            ending = name[-RANDOM_CHARS_MIN:] if len(name) >= RANDOM_CHARS_MIN else ""
+            self._names_by_ending[ending].append(name)
+        self._cache: dict[str, str] = {}
+
+    def _generated_names(self, patterns: tuple[NamePattern, ...]) -> Iterator[tuple[str, str]]:
+        """Yield each generated name, or random part of a name, with the placeholder that replaces it.
+
+        - A name from ``generateName``: "web-x7k2p" becomes "web-*", or "web-*(deleted)" if the object is gone.
+        - A name that matches a ``NamePattern`` is treated alike. Its random part also becomes "*" wherever it occurs alone.
+        - The hash that ends the name of a ReplicaSet or a ControllerRevision becomes "*".
+        """
+        for uid, creation in self._trace.creations.items():
+            name = meta.name_of(creation.obj)
+            prefix = creation.obj["metadata"].get("generateName")
+            star = "*" if uid in self._by_uid else "*(deleted)"
+            if prefix and name[:-5] == prefix[:58]:  # the apiserver cuts generateName to 58 characters and appends 5 random ones
+                yield name, name[:-5] + star
+            elif pattern := next((each for each in patterns if each.random_part(creation.resource, name)), None):
+                yield name, pattern.prefix + star + pattern.suffix
+                if len(part := pattern.random_part(creation.resource, name)) >= RANDOM_CHARS_MIN and part != name:
+                    yield part, "*"
+            if creation.resource in ("replicasets.apps", "controllerrevisions.apps") and creation.user in TEMPLATE_HASHING_CONTROLLERS:
+                yield name.rpartition("-")[2], "*"  # the hash of a template, which may hold generated values
+
+    def text(self, text: str) -> str:
+        """Replace the generated values and names in a string with placeholders."""
+        if text not in self._cache:
+            result = self._replace_values(text)
+            self._cache[text] = self._replace_names(result) if self._placeholders else result
+        return self._cache[text]
+
+    def field(self, obj: Object, path: str, value: Any) -> tuple[str, str]:
+        """Return the normalized path and value of a field. Of an observed generation, only whether it is current matters."""
+        if path.endswith("observedGeneration") and path.startswith("status"):
+            shown = "<current>" if value == meta.generation_of(obj) else "<outdated>"
+        elif path == "spec.nodeName" and meta.uid_of(obj) in self._trace.scheduled:
+            shown = "<node>"
+        else:
+            shown = repr(self.text(_sorted_if_json(value)) if isinstance(value, str) else value)
+        return self.text(path), shown
+
+    def has_generated_name(self, text: str) -> bool:
+        """Whether a string contains a generated name."""
+        return self.text(text) != self._replace_values(text)
+
+    def _replace_names(self, text: str) -> str:
+        """Replace the generated names in a text, the longest first. Only names whose last characters occur in it are tried."""
+        substrings = (text[start : start + RANDOM_CHARS_MIN] for start in range(len(text)))
+        endings = self._names_by_ending.keys() & {"", *substrings}
+        names = (name for ending in endings for name in self._names_by_ending[ending])
+        for name in sorted(names, key=lambda name: (-len(name), name)):
+            text = text.replace(name, self._placeholders[name])
+        return text
+
+    def _replace_values(self, text: str) -> str:
+        """Replace the times, volume suffixes, uids and IP addresses in a text."""
+        return _GENERATED.sub(self._placeholder, text) if _has_generated(text) else text
+
+    def _placeholder(self, match: re.Match[str]) -> str:
+        """Return the replacement for a time, volume suffix, uid or IP address. Unknown uids and addresses are kept."""
+        value = match[0]
+        if match.lastgroup:  # "time" or "volume"
+            return f"<{match.lastgroup}>"
+        if value in self._by_uid:
+            return f"<uid of {_GENERATED.sub('*', display_name(self._by_uid[value]))}>"
+        if value in self._trace.creations:
+            return "<uid of a deleted object>"
+        return "<address>" if value in self._addresses else value
+
+
+@lru_cache(maxsize=4096)
+def _has_generated(text: str) -> bool:
+    """Whether a string contains a generated value. Cached, since paths and most values recur in every run."""
+    return _GENERATED.search(text) is not None
+
+
+def _sorted_if_json(text: str) -> str:
+    """Sort the keys of embedded JSON, such as kopf's last handled configuration, since their order is irrelevant."""
+    if text.startswith('{"'):
+        with suppress(ValueError):
+            return orjson.dumps(orjson.loads(text), option=orjson.OPT_SORT_KEYS).decode()
+    return text

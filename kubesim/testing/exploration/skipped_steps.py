@@ -1,0 +1,50 @@
+"""Excuse the objects that a run with faults lacks only because its controller never saw a state of the scenario (the user's test).
+
+For example, the scenario creates an object and deletes it again while a fault keeps the controller down. The controller never sees the
+object, so it rightly creates nothing for it.
+
+A *step* is one ``run_*`` call of the scenario. ``reference`` is the record of the writes of the run without faults. A ``Difference`` has
+the objects of one name: ``expected`` from that run, and ``found`` from the run with faults.
+"""
+
+from kubesim.api import meta
+from kubesim.testing.exploration.run import Run
+from kubesim.testing.exploration.trace import Trace
+from kubesim.testing.search.difference import Difference
+
+
+def is_missing_due_to_skipped_step(difference: Difference, reference: Trace, run: Run) -> bool:
+    """Whether objects are missing, and at least as many were created without faults in steps that the controller of ``run`` skipped."""
+    if not run.scenario_ran_ahead:  # the scenario never went on while the controller was down or recovering
+        return False
+    skipped_steps = _steps_before_finalizer(reference, run.trace)
+    down_steps = run.injector.missed_steps  # a range, whose ``stop`` is the step in which the controller is back
+    skipped_steps.update(step for step in down_steps if not _is_created_once_per_parent(reference, step, down_steps.stop, difference))
+    creations = filter(None, (reference.creations.get(meta.uid_of(obj)) for obj in difference.expected))
+    return 0 < difference.missing_count <= sum(creation.step in skipped_steps for creation in creations)
+
+
+def _steps_before_finalizer(reference: Trace, trace: Trace) -> set[int]:
+    """Return the steps up to the last in which the scenario deleted an object that had a finalizer in ``reference``, but not in ``trace``.
+
+    The missing finalizer shows that the controller had not yet got to that object.
+    """
+    steps: set[int] = set()
+    for expected, found in zip(reference.scenario_writes, trace.scenario_writes):
+        if meta.is_terminating(expected.obj) and not meta.is_terminating(found.obj):
+            steps.update(range(expected.step + 1))
+    return steps
+
+
+def _is_created_once_per_parent(reference: Trace, step: int, later_step: int, difference: Difference) -> bool:
+    """Whether the controller creates the objects in ``difference`` once for a parent, and not once for each version of that parent.
+
+    The parent is an object that the scenario creates in ``step`` and edits in ``later_step``. If the edit creates no further object of
+    their kind, they are made once, and a controller that missed ``step`` must still create them. Otherwise it need not: a Deployment has no
+    ReplicaSet for a version that its controller never saw.
+    """
+    writes = reference.scenario_writes
+    parent_uids = {each.uid for each in writes if (each.step, each.verb) == (step, "create")}
+    is_edited = any(each.uid in parent_uids and each.step == later_step and each.verb != "delete" for each in writes)
+    kinds_created_by_edit = {each.obj["kind"] for each in reference.creations.values() if each.step == later_step}
+    return is_edited and not any(obj["kind"] in kinds_created_by_edit for obj in difference.expected)
