@@ -10,10 +10,9 @@ A *variation* is a further run without faults, with another seed. A value that d
 """
 
 from collections.abc import Iterator, Sequence
-from itertools import product
 from typing import NamedTuple
 
-from kubesim.testing.exploration.generated import GeneratedValues, ObjectField
+from kubesim.testing.exploration.generated import GeneratedValues
 from kubesim.testing.exploration.state import State
 from kubesim.testing.search.report import Finding
 
@@ -61,13 +60,18 @@ class ExpectedCommands:
             others = _succeeded(variation)
             generalized = (_generalized(each, self._commands, others) for each in self._commands)
             self._commands = [*filter(None, generalized)]
-        # Find the generated fields whose value a command contains in every run. The command must contain it under faults too.
-        # For each run, ``runs`` has the generated values by field (an object's name and a path), and the commands that have succeeded.
-        runs = [(generated.source_values(state), _succeeded(state)) for state in (reference, *variations)]
-        self._copied_fields: dict[_Command, list[ObjectField]] = {each: [] for each in self._commands}
-        for command, field in product(self._copied_fields, generated.source_values(reference)):
-            if all(values[field] and command.has_run_with(values[field], ran) for values, ran in runs):
-                self._copied_fields[command].append(field)
+        # By command, the generated fields whose value it contains in every run. It must contain that value under faults too.
+        fields = generated.source_values(reference)
+        self._copied_fields = {each: [*fields] for each in self._commands}
+        for state in (reference, *variations):
+            self._keep_copied_fields(state)
+
+    def _keep_copied_fields(self, state: State) -> None:
+        """For each command, keep only the generated fields whose value it contains in this run without faults."""
+        values = self._generated.source_values(state)  # by field, which is an object's name and a path
+        ran = _succeeded(state)
+        for command, fields in self._copied_fields.items():
+            fields[:] = [field for field in fields if values[field] and command.has_run_with(values[field], ran)]
 
     def lost(self, state: State, missed_steps: range) -> Iterator[tuple[Finding, bool]]:
         """Yield a finding for each expected command that the run of ``state`` lacks, and whether it follows the scenario's last write.

@@ -38,8 +38,9 @@ class GeneratedValues:
         self._patterns = name_patterns(reference, variations)
         states = [*map(self.with_name_patterns, (reference, *variations))]
         self._mask = _generated_fields(*states)
+
+        # Among the generated fields that are always set, find the pairs in which one contains the value of the other in every run.
         fields = sorted(field for field, is_required in self._mask.items() if is_required)
-        # Find the pairs of fields in which one contains the value of the other in every run.
         samples = {field: [_values(state, field) for state in states] for field in fields}
         self._sources = _find_sources(samples, states[0])
         self._copied_fields = [

@@ -3,8 +3,7 @@
 Values that a cluster generates differ between correct runs: random names, uids, times, addresses and the node of a Pod. They are replaced
 with placeholders (normalized) before a comparison. For example, the Pod "web-x7k2p" gets the normalized name "Pod default/web-*".
 
-The *scenario* is the user's test function, and the *controllers* are all other writers, the user's and the built-in ones. A ``Trace`` is
-the record of one run's writes.
+The *scenario* is the user's test function, and the *controllers* are the code under test. A ``Trace`` is the record of one run's writes.
 """
 
 from collections import Counter, defaultdict

@@ -94,7 +94,7 @@ class Trace:
         self._cluster = cluster
         self._kernel = cluster.kernel
         self._controllers = cluster.supervisor.controllers
-        self._progress = cluster.supervisor.progress  # counts the writes that change more than a timestamp
+        self._progress = cluster.supervisor.progress  # counts the writes that change more than timestamps and ignored fields
         self._progress_count = -1  # ``_progress.count`` at the previous write
 
         # Steps.
@@ -258,7 +258,7 @@ class Trace:
         self.recent_writes.append(write)
         self._note_lifecycle(write)
 
-        # ``_progress`` sees each write before this method does, and has counted it if it changed more than a timestamp.
+        # ``_progress`` sees each write before this method does, and has counted it if it is a real change.
         is_change = self._progress_count != self._progress.count
         self._progress_count = self._progress.count
         description = f"{verb} {display_name(obj)}"

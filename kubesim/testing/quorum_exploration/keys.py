@@ -97,13 +97,21 @@ class ExpectedKeys:
         One difference is allowed: a directory may have lost some keys and gained as many with another name. The name of such a key may be
         random, or be that of the winner of a race, as with ``leader/a`` and ``leader/b``.
         """
-        # By pattern, how many more keys this run has than the run without faults.
-        changes = {each: found.leased[each] - self._leased[each] for each in sorted((found.leased | self._leased).keys() - self._transient)}
-        # By directory, the keys with a pattern that the run without faults lacks, and the keys that this run lacks.
-        new_keys = Counter(each.rpartition("/")[0] for each in found.leased.elements() if each in changes and each not in self._leased)
-        lost_keys = Counter(each.rpartition("/")[0] for each in (self._leased - found.leased).elements() if each in changes)
-        for pattern, change in changes.items():
-            directory = pattern.rpartition("/")[0]
-            is_renamed = 0 < new_keys[directory] == lost_keys[directory]
+        expected = self._leased
+        patterns = sorted((found.leased | expected).keys() - self._transient)
+        new_keys: Counter[str] = Counter()  # by directory, the keys with a pattern that the run without faults lacks
+        lost_keys: Counter[str] = Counter()  # by directory, the keys that this run lacks
+        for pattern in patterns:
+            if pattern in expected:
+                lost_keys[_directory(pattern)] += max(expected[pattern] - found.leased[pattern], 0)
+            else:
+                new_keys[_directory(pattern)] += found.leased[pattern]
+        for pattern in patterns:
+            change = found.leased[pattern] - expected[pattern]
+            is_renamed = 0 < new_keys[_directory(pattern)] == lost_keys[_directory(pattern)]
             if change and not is_renamed:
-                yield pattern.encode(), "missing" if change < 0 else "extra", f"{self._leased[pattern]} with a lease", found.leased[pattern]
+                yield pattern.encode(), "missing" if change < 0 else "extra", f"{expected[pattern]} with a lease", found.leased[pattern]
+
+
+def _directory(pattern: str) -> str:
+    return pattern.rpartition("/")[0]
