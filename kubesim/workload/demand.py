@@ -87,14 +87,18 @@ def _as_table(source: Any) -> Any:
     items = list(source.items() if hasattr(source, "items") else source)
     if all(isinstance(item, Mapping) for item in items):  # a list of rows
         return items
-    if not all(isinstance(item, Iterable) and not isinstance(item, str) and len(list(item)) == 2 for item in items):
+    if not all(_is_collection(item) and len(list(item)) == 2 for item in items):
         raise ValueError("expected a table with a time column, or pairs of a time and a value")
-    if any(isinstance(value, Iterable) and not isinstance(value, str) for _, value in items):
+    if any(_is_collection(value) for _, value in items):
         return dict(items)  # the pairs are (column name, values)
     # The pairs are (time, value). The index of a Series may name its unit, unless it has timedeltas (dtype kind "m").
     has_unit = hasattr(source, "reset_index") and source.index.dtype.kind != "m" and unit_in(str(source.index.name))
     title = source.index.name if has_unit else "seconds"
     return {title: [_time_cell(time) for time, _ in items], "value": [value for _, value in items]}
+
+
+def _is_collection(value: Any) -> bool:
+    return isinstance(value, Iterable) and not isinstance(value, str)
 
 
 def _with_index_as_column(frame: Any) -> Any:
@@ -203,7 +207,8 @@ def _normalized(row: Row, metric: str, header_unit: str) -> str | float:
     parts = _NUMBER_AND_UNIT.fullmatch(text.removesuffix("/s") if is_byte_rate else text)
     if parts is None or (number := row.number(CELL, parts[1])) is None:
         return text
-    unit = header_unit if parts[1] == text else parts[2]  # if the number is the whole cell, the header gives the unit
+    is_bare_number = parts[1] == text
+    unit = header_unit if is_bare_number else parts[2]
     suffix = _COUNT_UNITS.get(unit, unit if metric == "cpu" else BYTE_UNITS.get(unit.lower(), unit))
     return f"{number:f}{suffix}" if suffix else float(number)
 

@@ -51,14 +51,7 @@ def classify(grid: Grid, custom: Collection[str] = ()) -> Columns:
     workload = keys.index(WORKLOAD) if WORKLOAD in keys else None
     # The columns that can be the time or a metric.
     candidates = [index for index, key in enumerate(keys) if index != workload and not _is_label_or_row_number(key, grid, index)]
-    time_candidates = [index for index in candidates if not resource_of(grid.header[index])]
-    time_column = next(_time_guesses(grid, keys, time_candidates, has_workloads=workload is not None), None)
-    if time_column is None:
-        titles = ", ".join(grid.header)
-        raise ValueError(f"{where}: none of the columns {titles!r:.200} has times; expected one called time")
-    has_separate_date = "date" in keys and keys[time_column] != "date" and is_time_of_day(grid.columns[time_column][0])
-    times = [keys.index("date"), time_column] if has_separate_date else [time_column]
-
+    times = _time_columns(grid, keys, candidates, where)
     metrics: dict[str, int] = {}
     for index in candidates:
         title = grid.header[index]
@@ -70,6 +63,16 @@ def classify(grid: Grid, custom: Collection[str] = ()) -> Columns:
                 raise ValueError(f"{where}: columns {grid.header[metrics[metric]]!r} and {title!r} both give the {metric}; expected one")
             metrics[metric] = index
     return Columns(times, workload, metrics)
+
+
+def _time_columns(grid: Grid, keys: list[str], candidates: list[int], where: str) -> list[int]:
+    """Return the likeliest column of times. If it has times of day, a column "date" precedes it."""
+    non_resources = [index for index in candidates if not resource_of(grid.header[index])]
+    column = next(_time_guesses(grid, keys, non_resources), None)
+    if column is None:
+        raise ValueError(f"{where}: none of the columns {', '.join(grid.header)!r:.200} has times; expected one called time")
+    has_separate_date = "date" in keys and keys[column] != "date" and is_time_of_day(grid.columns[column][0])
+    return [keys.index("date"), column] if has_separate_date else [column]
 
 
 def _reject_named_series(cells: set[str], where: str) -> None:
@@ -107,7 +110,7 @@ def names_time(title: str) -> bool:
     return key in TIME_COLUMNS or trace_field in ("arrival", "start") or bool(_TIME_WITH_UNIT.fullmatch(key))
 
 
-def _time_guesses(grid: Grid, keys: Sequence[str], candidates: Sequence[int], has_workloads: bool) -> Iterator[int]:
+def _time_guesses(grid: Grid, keys: Sequence[str], candidates: Sequence[int]) -> Iterator[int]:
     """Yield the columns that may have the times, the likeliest first. A header alone is weak evidence: ``time_ms`` may be a metric."""
     # 1. A column with an exact name.
     yield from (keys.index(name) for name in TIME_COLUMNS if name in keys)
@@ -119,7 +122,7 @@ def _time_guesses(grid: Grid, keys: Sequence[str], candidates: Sequence[int], ha
     # 2. The leftmost column, if it shows any sign of being the time.
     yield from (each for each in leftmost if each in named + dated + named_as_unit)
     # 3. A column whose values are sorted. With several workloads they need not be.
-    yield from (each for each in named + dated + leftmost if has_workloads or _is_in_order(list(grid.columns[each].texts())))
+    yield from (each for each in named + dated + leftmost if WORKLOAD in keys or _is_in_order(list(grid.columns[each].texts())))
     # 4. The header alone.
     yield from named + named_as_unit
 

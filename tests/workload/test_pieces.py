@@ -227,3 +227,11 @@ def test_tasks_are_summed_as_by_a_plain_loop(events):
     ids = job.astype(float), index.astype(float)
     tasks.add(order, *ids, lines, seconds.astype(float), kind, has_requests)
     np.testing.assert_array_equal(np.transpose(tasks.described_by(*ids, lines)), sorted(expected))
+
+
+def test_tasks_stay_packed_if_the_last_piece_is_left_out(tmp_path):
+    path = tmp_path / "jobs.csv"
+    path.write_text("arrival,duration,cpu,n,packed\n" + "0,5,1,4,2\n" * 40 + "0,-1,1,4,2\n" * 40)
+    columns = "instances=n,tasks_per_node=packed"
+    pods, *_ = outcome(path, 10, columns=columns)
+    assert [cpu for _, _, cpu in pods] == ["2"] * 80

@@ -33,6 +33,24 @@ cdef object frombuffer = np.frombuffer, INT64 = np.dtype(np.int64)
 
 
 @cython.final
+cdef class Changes:
+    """What an allocator's answer changes. A running job that gets other nodes or another size is a victim, and is also to start."""
+
+    cdef list victims      # the units to suspend
+    cdef list rejections   # the jobs to end
+    cdef dict holds        # job -> until when it is left out of the decisions
+    cdef list with_rows    # (job, its rows) for each job to start on the nodes that the answer names
+    cdef list with_counts  # (job, its number of Pods) for each other job to start
+
+    def __cinit__(self):
+        self.victims = []
+        self.rejections = []
+        self.holds = {}
+        self.with_rows = []
+        self.with_counts = []
+
+
+@cython.final
 cdef class AllocatingStrategy(Strategy):
     """Starts, suspends and resizes jobs as an allocator says.
 
@@ -167,7 +185,7 @@ cdef class AllocatingStrategy(Strategy):
         cdef Py_ssize_t row
         for row in rows:
             memcpy(&self.resources.scratch_NC[row, 0], &self.resources.free_NC[row, 0], self.resources.width * sizeof(int64_t))
-        return self.claim(job, rows) < 0
+        return self.claim(job, rows) == len(rows)
 
     cdef int prepare_start(self, Py_ssize_t job, Py_ssize_t unit, tuple rows) except -1:
         """Give a waiting job a Pod for each of these rows."""
@@ -251,39 +269,46 @@ cdef class AllocatingStrategy(Strategy):
         Returns:
             The end of each new hold, by job.
         """
-        cdef list victims = [], rejections = []
-        cdef list newcomers = []  # (job, what it wants) for the jobs that are to start, or to start again
-        cdef object wanted
-        cdef dict holds = {}
+        cdef Changes changes = Changes()
         cdef Py_ssize_t position, job
-        cdef tuple present  # the rows that the job has now
         for position, entry in enumerate(entries):
             job = self.shown[position] if jobs is None else jobs[position]
-            present = self.rows_J[job]
-            if is_unchanged(entry, present):
+            if is_unchanged(entry, self.rows_J[job]):
                 continue
-            wanted = 0  # a number of Pods, or a tuple of rows
             if type(entry) is hold_type:
-                holds[job] = hold_end_ns(job, entry)
+                changes.holds[job] = hold_end_ns(job, entry)
+                self.note_wanted(changes, job, 0)
             elif isinstance(entry, str) and entry == "reject":
-                rejections.append(job)
+                changes.rejections.append(job)
+                self.note_wanted(changes, job, 0)
             else:
-                wanted = self.checked(job, entry)
-            if is_unchanged(wanted, present) or has_same_rows(wanted, present):
-                continue
-            if present:
-                victims.append(self.jobs.first_pod_J[job])
-            if wanted:
-                newcomers.append((job, wanted))
-        self.starts = self.find_room(victims, newcomers)[::-1]
-        self.victims = victims
-        self.rejections += rejections
-        for job in rejections:
-            # The allocator does not see the job again while its Pods are ending.
-            self.held_until_ns_J[job] = ENDLESS
-        for job, until_ns in holds.items():
+                self.note_wanted(changes, job, self.checked(job, entry))
+        self.adopt(changes)
+        return changes.holds
+
+    cdef inline int note_wanted(self, Changes changes, Py_ssize_t job, wanted) except -1:
+        """Add the suspension and the start that give a job what is ``wanted``: a number of Pods, or a tuple of rows."""
+        cdef tuple present = self.rows_J[job]
+        if is_unchanged(wanted, present) or has_same_rows(wanted, present):
+            return 0
+        if present:
+            changes.victims.append(self.jobs.first_pod_J[job])
+        if wanted:
+            starts = changes.with_rows if type(wanted) is tuple else changes.with_counts
+            starts.append((job, wanted))
+        return 0
+
+    cdef inline int adopt(self, Changes changes) except -1:
+        """Make the changes the plan of this decision. Raises ValueError, and changes nothing, if the jobs to start do not fit."""
+        cdef Py_ssize_t job
+        self.starts = self.find_room(changes)[::-1]
+        self.victims = changes.victims
+        self.rejections += changes.rejections
+        for job in changes.rejections:
+            self.held_until_ns_J[job] = ENDLESS  # the allocator does not see the job again while its Pods are ending
+        for job, until_ns in changes.holds.items():
             self.held_until_ns_J[job] = until_ns
-        return holds
+        return 0
 
     cdef checked(self, Py_ssize_t job, entry):
         """Validate an entry, and return it as a number of Pods or as a tuple of rows."""
@@ -312,21 +337,20 @@ cdef class AllocatingStrategy(Strategy):
     cdef refusal(self, Py_ssize_t job, str problem):
         return ValueError(f"job {self.trace.job_name(job)} {problem}")
 
-    cdef list find_room(self, list victims, list newcomers):
+    cdef list find_room(self, Changes changes):
         """Return (job, its rows) for the jobs that were given rows, and then for those that were given a number of Pods.
 
         ``claim`` and ``pack`` subtract each job from ``scratch_NC``, so a job sees only the room that those before it have left.
         """
-        cdef Py_ssize_t misfit
-        cdef list placed = [(job, wanted) for job, wanted in newcomers if type(wanted) is tuple]
-        if newcomers:
-            self.free_room_of(victims)
-        for job, rows in placed:
+        cdef Py_ssize_t misfit  # the position in its job of the first Pod that does not fit
+        if changes.with_rows or changes.with_counts:
+            self.free_room_of(changes.victims)
+        for job, rows in changes.with_rows:
             misfit = self.claim(job, rows)
-            if misfit >= 0:
+            if misfit < len(rows):
                 problem = "has no room for it" if self.allowed_N(job)[rows[misfit]] else "does not take it"
                 raise self.refusal(job, f"gets {self.names[rows[misfit]]} for its Pod {misfit}, but that node {problem}")
-        return placed + [(job, self.pack(job, wanted)) for job, wanted in newcomers if type(wanted) is int]
+        return changes.with_rows + [(job, self.pack(job, count)) for job, count in changes.with_counts]
 
     cdef int free_room_of(self, list victims) except -1:
         """Set ``scratch_NC`` to what is free once these units are suspended."""
@@ -340,8 +364,8 @@ cdef class AllocatingStrategy(Strategy):
                     add_scaled(&self.resources.scratch_NC[row, 0], self.resources.usage_of(pod), 1, self.resources.width)
         return 0
 
-    cdef Py_ssize_t claim(self, Py_ssize_t job, tuple rows) except -2:
-        """Subtract a job's Pods from ``scratch_NC``. Return the index of the first that does not fit, or -1."""
+    cdef Py_ssize_t claim(self, Py_ssize_t job, tuple rows) except -1:
+        """Subtract a job's Pods from ``scratch_NC``, up to the first that does not fit on its row. Return how many were subtracted."""
         cdef Py_ssize_t index, row
         cdef UnitRequest request
         for index, row in enumerate(rows):
@@ -349,7 +373,7 @@ cdef class AllocatingStrategy(Strategy):
             if not self.room_at(row, &request):
                 return index
             self.subtract(row, &request)
-        return -1
+        return len(rows)
 
     cdef tuple pack(self, Py_ssize_t job, Py_ssize_t count):
         """Subtract a number of Pods from ``scratch_NC``, filling one node after another, and return their rows."""

@@ -1,6 +1,6 @@
 """Type stubs for the classes that yield the jobs of a batch queue in order. The .pyx file of the same name has the documentation.
 
-Array suffixes give the dimensions: J jobs, X columns of a job's size (its estimated run time and its requests).
+Array suffixes give the dimensions: J jobs.
 """
 
 from collections.abc import Callable
@@ -8,10 +8,7 @@ from collections.abc import Callable
 import numpy as np
 from numpy.typing import NDArray
 
-from kubesim._core.batch.quota import Quota
-
-class JobFilter:
-    def __init__(self, size_JX: NDArray[np.int64], resource_count: int, quota: Quota | None) -> None: ...
+from kubesim._core.batch.job_filter import JobFilter
 
 class Order: ...
 

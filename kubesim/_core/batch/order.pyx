@@ -1,15 +1,12 @@
 """Yield the jobs of a batch queue in priority order, skipping those that certainly cannot start.
 
-A queue may be long while the cluster is nearly full, so testing every job on every node would be slow. Instead:
+An ``Order`` yields those of its *members* (the jobs that are currently in it) that pass a ``JobFilter``. The filter judges a job by its
+*profile*, a vector of its run time, its requests and its demand for its owner's quota. If a profile passes, so does every smaller one.
 
-- ``ParetoFront`` reduces the nodes' free resources to a few vectors.
-- ``JobFilter`` compares them, and the remaining quota, with a job's *profile*. That is a vector of the job's *size* (its estimated run time
-  and its requests), followed by its demand for quota.
-- An ``Order`` yields its *members* (the jobs that are currently in it) that pass the filter. ``IndexedOrder`` is for priorities that are
-  known in advance, and ``RankedOrder`` for priorities that are recomputed for each *decision* (one scheduling round of the queue).
+``IndexedOrder`` is for priorities that are known in advance, and ``RankedOrder`` for priorities that are recomputed for each *decision*
+(one scheduling round of the queue).
 
-Array suffixes give the dimensions: J jobs, Q members, O quota owners, K resources with a quota, X columns of a job's size, R resources,
-F points of a Pareto front, T tree nodes. In ``IndexedOrder``, a "node" is always a node of its binary tree, never a Kubernetes node.
+Array suffixes give the dimensions: J jobs, Q members, T tree nodes, X columns of a vector. A "node" here is always a node of a binary tree.
 """
 
 cimport cython
@@ -23,152 +20,6 @@ import numpy as np
 
 cdef enum:
     MOVES_PER_ITEM = 32  # insertion sort gives up after this many moves per item
-    FRONT_MAX = 32       # further points of a Pareto front are merged into the last, which only makes the bound looser
-
-
-@cython.final
-cdef class ParetoFront:
-    """A summary of the nodes' free resources: the few vectors (points) that no other node equals or exceeds in every resource.
-
-    For nodes with (4, 8), (2, 16) and (2, 4) of free cpu and memory, the points are (4, 8) and (2, 16). A Pod can fit on a node only if it
-    fits within a point. ``largest_R`` is the largest request of any job; capping the free amounts at it leaves fewer points.
-    """
-
-    def __init__(self, largest_R):
-        self.largest_R = largest_R
-        self.width = len(largest_R)
-        self.points_FR = np.zeros((FRONT_MAX + 1, self.width), np.int64)
-        self.total_R = np.zeros(self.width, np.int64)
-
-    cdef void clear(self) noexcept:
-        cdef Py_ssize_t column
-        self.count = 0
-        for column in range(self.width):
-            self.total_R[column] = 0
-
-    cdef void add(self, const int64_t *free_R) noexcept:
-        """Add the free resources of one node, and drop the points that lie within them."""
-        cdef int64_t *new = &self.points_FR[FRONT_MAX, 0]  # the extra last row is scratch space
-        cdef int64_t free
-        cdef Py_ssize_t column
-        for column in range(self.width):
-            free = max(free_R[column], 0)
-            new[column] = min(free, self.largest_R[column])
-            self.total_R[column] += min(free, INT64_MAX - self.total_R[column])  # a sum that saturates instead of overflowing
-        if self.fits(new, has_totals=False):  # an existing point covers the new one
-            return
-        drop_points_within(self, new)
-        if self.count < FRONT_MAX:  # append the new point
-            for column in range(self.width):
-                self.points_FR[self.count, column] = new[column]
-            self.count += 1
-        else:  # the front is full, so enlarge its last point to cover the new one
-            for column in range(self.width):
-                self.points_FR[FRONT_MAX - 1, column] = max(new[column], self.points_FR[FRONT_MAX - 1, column])
-
-    cdef bint fits(self, const int64_t *size, bint has_totals) noexcept:
-        """Return whether the Pod requests at the start of ``size`` fit within some point of the front.
-
-        With ``has_totals``, they are followed by the summed requests of several Pods, which must fit within the sum over all nodes.
-        """
-        cdef Py_ssize_t position
-        if has_totals and not is_within(size + self.width, &self.total_R[0], self.width):
-            return False
-        for position in range(self.count):
-            if is_within(size, &self.points_FR[position, 0], self.width):
-                return True
-        return False
-
-
-cdef inline void drop_points_within(ParetoFront front, const int64_t *bounds) noexcept:
-    cdef Py_ssize_t position, kept_count = 0
-    for position in range(front.count):
-        if not is_within(&front.points_FR[position, 0], bounds, front.width):
-            memmove(&front.points_FR[kept_count, 0], &front.points_FR[position, 0], front.width * sizeof(int64_t))
-            kept_count += 1
-    front.count = kept_count
-
-
-@cython.final
-cdef class JobFilter:
-    """Necessary conditions for a job to start: enough free resources and enough quota.
-
-    If a profile passes, so does every smaller one. Testing the elementwise minimum of many profiles can therefore rule out all of them.
-
-    ``size_JX`` has each job's size. ``quota`` tracks how much each owner of jobs may still use, and is None without quotas. The caller
-    fills two fronts: ``free_now`` with what is free now, and ``free_beyond`` with what stays free beyond ``until_reservation_ns``, when
-    the resources that backfilling has reserved for a waiting job are needed.
-    """
-
-    def __init__(self, size_JX, Py_ssize_t resource_count, Quota quota):
-        self.size_JX = size_JX
-        self.quota = quota
-        self.size_width = size_JX.shape[1]
-        self.width = self.size_width + (0 if quota is None else quota.width)
-        # The columns of a size: the run time, the requests of the job's smallest Pod, and optionally the summed requests of a gang.
-        largest_R = size_JX[:, 1 : 1 + resource_count].max(axis=0)
-        self.free_now = ParetoFront(largest_R)
-        self.free_beyond = ParetoFront(largest_R)
-        self.skipped_O = np.zeros(0 if quota is None else quota.left_OK.shape[0], np.int64)
-        self.generation = 1  # an owner's jobs are skipped while its entry in ``skipped_O`` equals this number
-
-    cdef void reset(self, bint checks_quota, bint may_borrow) noexcept:
-        """Reset the conditions: stop checking free resources, and stop skipping the owners in ``skipped_O``."""
-        self.generation += 1
-        self.checks_resources = False
-        self.checks_quota = checks_quota and self.quota is not None
-        self.may_borrow = may_borrow
-
-    cdef void skip_owner(self, Py_ssize_t owner) noexcept:
-        """Let no job of an owner pass until ``reset``."""
-        self.skipped_O[owner] = self.generation
-
-    cdef void clear_free(self, int64_t until_reservation_ns) noexcept:
-        """Check free resources from now on. The caller must fill both fronts, which this empties."""
-        self.free_now.clear()
-        self.free_beyond.clear()
-        self.until_reservation_ns = until_reservation_ns
-        self.checks_resources = True
-
-    cdef void ignore_free(self) noexcept:
-        self.checks_resources = False
-
-    cdef void shorten(self, Py_ssize_t job, int64_t run_time_ns) noexcept:
-        """Lower the run time in a job's size, which must not exceed that of any of its units. Call ``Order.update`` afterwards."""
-        if self.size_width:  # a queue that never skips jobs by their size has no such columns
-            self.size_JX[job, 0] = min(self.size_JX[job, 0], run_time_ns)
-
-    cdef void write_profile(self, Py_ssize_t job, int64_t *profile) noexcept:
-        """Write a job's profile to ``profile``. A job that already counts against its quota demands no more of it."""
-        cdef Py_ssize_t column
-        for column in range(self.size_width):
-            profile[column] = self.size_JX[job, column]
-        for column in range(self.width - self.size_width):
-            profile[self.size_width + column] = 0 if self.quota.is_charged(job) else self.quota.demand_JK[job, column]
-
-    cdef bint passes(self, const int64_t *profile, Py_ssize_t owner) noexcept:
-        """Return whether a job with this profile may be able to start. ``owner`` is -1 for several owners, or without quotas."""
-        if owner >= 0 and self.skipped_O[owner] == self.generation:
-            return False
-        if self.checks_quota and not self.quota.covers(profile + self.size_width, owner, self.may_borrow):
-            return False
-        if not self.checks_resources:
-            return True
-        cdef bint has_totals = self.size_width > 1 + self.free_now.width  # whether a size also has the summed requests of a gang
-        cdef int64_t run_time_ns = profile[0]
-        cdef const int64_t *requests = profile + 1
-        # Backfilling reserves resources for a waiting job from some future time. Only a job that ends by then may use them.
-        if run_time_ns <= self.until_reservation_ns:
-            return self.free_now.fits(requests, has_totals)
-        return self.free_beyond.fits(requests, has_totals)
-
-
-cdef inline bint is_within(const int64_t *values, const int64_t *bounds, Py_ssize_t width) noexcept:
-    cdef Py_ssize_t column
-    for column in range(width):
-        if values[column] > bounds[column]:
-            return False
-    return True
 
 
 cdef class Order:
@@ -251,7 +102,7 @@ cdef class IndexedOrder(Order):
     cdef int update(self, Py_ssize_t job, bint is_member) except -1:
         self.is_member_J[job] = is_member
         if not self.is_taken_J[job]:
-            self.set_leaf(job, is_member)
+            self.update_leaf(job)
         return 0
 
     cdef int rewind(self) except -1:
@@ -261,7 +112,7 @@ cdef class IndexedOrder(Order):
             job = self.taken[self.taken_count]
             self.is_taken_J[job] = False
             if self.is_member_J[job]:
-                self.set_leaf(job, is_shown=True)
+                self.update_leaf(job)
         return 0
 
     cdef Py_ssize_t peek(self) except -2:
@@ -275,7 +126,7 @@ cdef class IndexedOrder(Order):
             self.is_taken_J[job] = True
             self.taken[self.taken_count] = job
             self.taken_count += 1
-            self.set_leaf(job, is_shown=False)
+            self.update_leaf(job)
         return job
 
     cdef void search(self, Py_ssize_t node) noexcept:
@@ -298,17 +149,22 @@ cdef class IndexedOrder(Order):
             self.search(right)
             self.search(left)
 
-    cdef void set_leaf(self, Py_ssize_t job, bint is_shown) noexcept:
-        """Show a job to searches or hide it, and update the minima of its ancestors."""
-        cdef Py_ssize_t column, node = self.node_J[job], width = self.minimum_TX.shape[1]
-        cdef int64_t minimum
-        cdef bint has_changed = True
-        if is_shown:
+    cdef void update_leaf(self, Py_ssize_t job) noexcept:
+        """Show a job to searches if it is a member that was not taken, and hide it otherwise."""
+        cdef Py_ssize_t column, node = self.node_J[job]
+        if self.is_member_J[job] and not self.is_taken_J[job]:
             self.minimum_TX[node, 0] = self.rank_J[job]
             self.job_filter.write_profile(job, &self.minimum_TX[node, 0] + 1)
         else:
-            for column in range(width):
+            for column in range(self.minimum_TX.shape[1]):
                 self.minimum_TX[node, column] = INT64_MAX
+        self.update_ancestors(node)
+
+    cdef inline void update_ancestors(self, Py_ssize_t node) noexcept:
+        """Compute the minima above a node again, up to the first that stays the same."""
+        cdef Py_ssize_t column, width = self.minimum_TX.shape[1]
+        cdef int64_t minimum
+        cdef bint has_changed = True
         while node > 1 and has_changed:
             node //= 2
             has_changed = False
@@ -330,11 +186,12 @@ cdef class RankedOrder(Order):
     cdef object keys, members_array
     cdef int64_t[::1] members       # a typed view of ``members_array``, sorted by job index
     cdef Py_ssize_t member_count
-    cdef int64_t[:, ::1] ranked_Q2  # sorted rows of (sort key, job), which are also accessed as ``Item`` structs of (key, value)
+    cdef Item *ranked               # the members of the last decision, sorted; an item's ``value`` is the job
+    cdef int64_t[::1] memory        # owns the memory of ``ranked``
     cdef Py_ssize_t ranked_count
     cdef Py_ssize_t cursor          # the jobs before this index were taken, or have failed the filter
     cdef int64_t[::1] key_J         # each member's sort key, converted by ``sortable``
-    cdef uint8_t[::1] is_ranked_J   # whether the job is in ``ranked_Q2``
+    cdef uint8_t[::1] is_ranked_J   # whether the job is in ``ranked``
     cdef int64_t[::1] profile       # scratch space for one job's profile
 
     def __init__(self, JobFilter job_filter not None, keys):
@@ -343,7 +200,8 @@ cdef class RankedOrder(Order):
         self.keys = keys
         self.is_member_J, self.is_ranked_J = np.zeros((2, count), np.uint8)
         self.members = self.members_array = np.empty(count + 1, np.int64)
-        self.ranked_Q2 = np.empty((count + 1, 2), np.int64)
+        self.memory = np.empty(2 * (count + 1), np.int64)
+        self.ranked = <Item *> &self.memory[0]
         self.key_J = np.empty(count, np.int64)
         self.profile = np.zeros(job_filter.width + 1, np.int64)
 
@@ -366,18 +224,23 @@ cdef class RankedOrder(Order):
 
     cdef int begin(self, int64_t now_ns) except -1:
         cdef const double[::1] key_Q = self.keys(self.members_array[: self.member_count].copy(), now_ns)
-        cdef Item *ranked = <Item *> &self.ranked_Q2[0, 0]
-        cdef Py_ssize_t position, job, count = 0
+        cdef Py_ssize_t position
         for position in range(self.member_count):
             self.key_J[self.members[position]] = sortable(key_Q[position])
-        # Keep the jobs of the last decision that are still members, in their old order but with their new keys.
+        self.refill_ranked()
+        sort(self.ranked, self.ranked_count)
+        return self.rewind()
+
+    cdef inline void refill_ranked(self) noexcept:
+        """Put the present members into ``ranked`` with their new keys: first those of the last decision in its order, then the new ones."""
+        cdef Item *ranked = self.ranked
+        cdef Py_ssize_t position, job, count = 0
         for position in range(self.ranked_count):
             job = ranked[position].value
             self.is_ranked_J[job] = self.is_member_J[job]
             if self.is_member_J[job]:
                 ranked[count] = Item(self.key_J[job], job)
                 count += 1
-        # Append the new members.
         for position in range(self.member_count):
             job = self.members[position]
             if not self.is_ranked_J[job]:
@@ -385,8 +248,6 @@ cdef class RankedOrder(Order):
                 ranked[count] = Item(self.key_J[job], job)
                 count += 1
         self.ranked_count = count
-        sort(ranked, count)
-        return self.rewind()
 
     cdef int rewind(self) except -1:
         self.cursor = 0
@@ -394,7 +255,7 @@ cdef class RankedOrder(Order):
 
     cdef Py_ssize_t peek(self) except -2:
         self.cursor = self.next_passing()
-        return self.ranked_Q2[self.cursor, 1] if self.cursor < self.ranked_count else -1
+        return self.ranked[self.cursor].value if self.cursor < self.ranked_count else -1
 
     cdef bint has_any(self) except -1:
         return self.next_passing() < self.ranked_count
@@ -410,7 +271,7 @@ cdef class RankedOrder(Order):
         cdef Py_ssize_t position, job
         cdef bint passes_all = not self.job_filter.checks_resources and self.job_filter.quota is None
         for position in range(self.cursor, self.ranked_count):
-            job = self.ranked_Q2[position, 1]
+            job = self.ranked[position].value
             if self.is_member_J[job] and (passes_all or self.passes(job)):
                 return position
         return self.ranked_count

@@ -3,8 +3,9 @@
 cimport cython
 from libc.stdint cimport int64_t
 
+from kubesim._core.batch.job_filter cimport JobFilter
 from kubesim._core.batch.node_resources cimport NodeResources
-from kubesim._core.batch.order cimport JobFilter, Order
+from kubesim._core.batch.order cimport Order
 from kubesim._core.batch.quota cimport Quota
 from kubesim._core.batch.timeline cimport Timeline
 

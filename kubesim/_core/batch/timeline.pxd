@@ -33,7 +33,7 @@ cdef class Timeline:
     cdef int64_t[::1] running_free_C          # scratch space while a node's changes are scanned: what is free at the current change
     cdef int64_t[::1] min_free_C              # the minimum of ``running_free_C`` during the last scan
     cdef int64_t[::1] free_now_C              # scratch space for a copy of what is free on a node now
-    cdef int64_t[:, ::1] booked               # one row per reservation and node: the node's row, the start, the end and the amounts
+    cdef int64_t[:, ::1] booked               # one row per reservation and node: a ``Booking``, followed by the reserved amounts
     cdef Py_ssize_t booked_count
 
     cpdef int resize(self) except -1

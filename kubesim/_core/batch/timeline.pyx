@@ -25,8 +25,13 @@ from kubesim._core.replay.position cimport ENDLESS
 
 import numpy as np
 
-cdef enum:  # the columns of ``Timeline.booked``, which lists the reservations with one entry for each node that they use
-    ROW, START_NS, END_NS, AMOUNTS
+
+cdef struct Booking:  # the part of a reservation on one node; in ``Timeline.booked``, the reserved amounts follow it
+    int64_t row, start_ns, end_ns
+
+
+cdef inline int64_t *booked_amounts(Booking *booking) noexcept:
+    return <int64_t *> (booking + 1)
 
 
 # ``Track.changes`` is a flat array in which each change has 1 + ``width`` integers: its time, and the amounts that become free then.
@@ -34,7 +39,7 @@ cdef inline int64_t change_time(const Track *track, Py_ssize_t index, Py_ssize_t
     return track.changes[index * (width + 1)]
 
 
-cdef inline const int64_t *change_amounts(const Track *track, Py_ssize_t index, Py_ssize_t width) noexcept:
+cdef inline int64_t *change_amounts(const Track *track, Py_ssize_t index, Py_ssize_t width) noexcept:
     return track.changes + index * (width + 1) + 1
 
 
@@ -72,7 +77,7 @@ cdef class Timeline:
             self.tracks[row].first_ns = ENDLESS
         self.search_free_NC = np.zeros((count, self.width), np.int64)
         self.min_free_C, self.running_free_C, self.free_now_C = np.zeros((3, self.width), np.int64)
-        self.booked = np.zeros((1, AMOUNTS + self.width), np.int64)
+        self.booked = np.zeros((1, sizeof(Booking) // sizeof(int64_t) + self.width), np.int64)
         self.booked_count = 0
         self.first_ns = ENDLESS
         for pod in self.resources.placed_pods():
@@ -102,14 +107,14 @@ cdef class Timeline:
 
     cdef int clear(self, int64_t now_ns) except -1:
         """Remove all reservations, to begin a new pass over the queue."""
-        cdef const int64_t *booking
+        cdef Booking *booking
         cdef Track *track
         while self.booked_count:
             self.booked_count -= 1
-            booking = &self.booked[self.booked_count, 0]
-            track = &self.tracks[booking[<int> ROW]]
-            add_change(track, booking[<int> START_NS], booking + <int> AMOUNTS, 1, self.width)
-            add_change(track, booking[<int> END_NS], booking + <int> AMOUNTS, -1, self.width)
+            booking = <Booking *> &self.booked[self.booked_count, 0]
+            track = &self.tracks[booking.row]
+            add_change(track, booking.start_ns, booked_amounts(booking), 1, self.width)
+            add_change(track, booking.end_ns, booked_amounts(booking), -1, self.width)
             track.first_ns = ENDLESS
             track.last_ns = 0
         self.now_ns = now_ns
@@ -140,8 +145,7 @@ cdef class Timeline:
             fit_now_count = resources.count_on_node(&resources.free_NC[row, 0], lower) if lower.allowed_N[row] else 0
             limit_N[row] = fit_now_count
             if fit_now_count and self.tracks[row].first_ns < until_ns:  # a reservation begins here before the unit would end
-                min_free_during(self, row, self.now_ns, until_ns)  # sets ``min_free_C`` for the next line
-                limit_N[row] = count_starting_now(self, row, upper)
+                limit_N[row] = count_starting_now(self, row, upper, until_ns)
                 if limit_N[row] < fit_now_count:
                     verdict = WITHIN_LIMITS
             total += limit_N[row]
@@ -206,19 +210,10 @@ cdef class Timeline:
         cdef int64_t end_ns = min(start_ns + length_ns, ENDLESS)
         if self.booked_count == self.booked.shape[0]:
             self.booked = np.concatenate([self.booked, self.booked])
-        cdef int64_t *booking = &self.booked[self.booked_count, 0]
-        cdef int64_t *amounts = booking + <int> AMOUNTS
+        cdef Booking *booking = <Booking *> &self.booked[self.booked_count, 0]
         self.booked_count += 1
-        booking[<int> ROW], booking[<int> START_NS], booking[<int> END_NS] = row, start_ns, end_ns
-        if request.gpu_milli:
-            # Assign GPUs to the Pods one by one. The reserved amounts are what was free before, minus what is left in ``min_free_C``.
-            memcpy(amounts, min_free_during(self, row, start_ns, end_ns), self.width * sizeof(int64_t))
-            for _ in range(pod_count):
-                self.resources.subtract_pod(&self.min_free_C[0], request, &self.resources.free_NC[row, 0], starts_later=True)
-            add_scaled(amounts, &self.min_free_C[0], -1, self.width)
-        else:
-            memset(amounts, 0, self.width * sizeof(int64_t))
-            add_scaled(amounts, request.amounts, pod_count, self.resources.resource_count)
+        booking[0] = Booking(row, start_ns, end_ns)
+        cdef const int64_t *amounts = fill_amounts(self, booking, request, pod_count)
         add_change(track, start_ns, amounts, -1, self.width)
         add_change(track, end_ns, amounts, 1, self.width)
         track.first_ns = min(track.first_ns, start_ns)
@@ -227,8 +222,25 @@ cdef class Timeline:
         return 0
 
 
-cdef const int64_t *min_free_during(Timeline timeline, Py_ssize_t row, int64_t start_ns, int64_t end_ns) noexcept:
-    """Set ``timeline.min_free_C`` to what is free on a node throughout [start_ns, end_ns), and return it."""
+cdef inline const int64_t *fill_amounts(Timeline timeline, Booking *booking, const UnitRequest *request, int64_t pod_count) noexcept:
+    """Set the amounts of a booking to what ``pod_count`` requested Pods take of its node, and return them."""
+    cdef NodeResources resources = timeline.resources
+    cdef int64_t *amounts = booked_amounts(booking)
+    if not request.gpu_milli:
+        memset(amounts, 0, timeline.width * sizeof(int64_t))
+        add_scaled(amounts, request.amounts, pod_count, resources.resource_count)
+        return amounts
+    # Assign GPUs to the Pods one by one. The amounts are what was free before, minus what is left then.
+    cdef int64_t *left_C = min_free_during(timeline, booking.row, booking.start_ns, booking.end_ns)
+    memcpy(amounts, left_C, timeline.width * sizeof(int64_t))
+    for _ in range(pod_count):
+        resources.subtract_pod(left_C, request, &resources.free_NC[booking.row, 0], starts_later=True)
+    add_scaled(amounts, left_C, -1, timeline.width)
+    return amounts
+
+
+cdef int64_t *min_free_during(Timeline timeline, Py_ssize_t row, int64_t start_ns, int64_t end_ns) noexcept:
+    """Return what is free on a node throughout [start_ns, end_ns). The result is scratch space, which the caller may change."""
     cdef Track *track = &timeline.tracks[row]
     cdef Py_ssize_t index = 0, width = timeline.width
     cdef int64_t *free_C = &timeline.running_free_C[0]
@@ -315,10 +327,10 @@ cdef int64_t recount_stale_nodes(
     return total
 
 
-cdef int64_t count_starting_now(Timeline timeline, Py_ssize_t row, const UnitRequest *request) noexcept:
-    """Return how many Pods that start now fit in ``timeline.min_free_C``, given the GPUs that the scheduler will assign to them."""
+cdef int64_t count_starting_now(Timeline timeline, Py_ssize_t row, const UnitRequest *request, int64_t until_ns) noexcept:
+    """Return how many Pods fit on a node from now to ``until_ns``, given the GPUs that the scheduler will assign to them."""
     cdef NodeResources resources = timeline.resources
-    cdef int64_t *min_free_C = &timeline.min_free_C[0]
+    cdef int64_t *min_free_C = min_free_during(timeline, row, timeline.now_ns, until_ns)
     cdef int64_t *free_now_C = &timeline.free_now_C[0]
     cdef int64_t placed_count
     cdef int64_t count_max = resources.count_on_node(min_free_C, request)
@@ -357,33 +369,51 @@ cdef int64_t free_fraction_sum(NodeResources resources, Py_ssize_t row) noexcept
 
 
 cdef int add_change(Track *track, int64_t time_ns, const int64_t *vector, int64_t sign, Py_ssize_t width) except -1:
-    """Add ``sign * vector`` to a track's change at ``time_ns``. A change that becomes zero is removed."""
-    cdef Py_ssize_t stride = width + 1  # the integers of one change
-    cdef Py_ssize_t low = 0, high = track.count, middle, column
+    """Add ``sign * vector`` to a track's change at ``time_ns``. A change whose amounts all become zero is removed."""
     if time_ns >= ENDLESS:
         return 0
-    while low < high:  # binary search for the first change at or after time_ns
+    cdef Py_ssize_t index = first_change_from(track, time_ns, width)
+    if index == track.count or change_time(track, index, width) != time_ns:
+        insert_empty_change(track, index, time_ns, width + 1)
+    cdef int64_t *amounts = change_amounts(track, index, width)
+    cdef Py_ssize_t column
+    add_scaled(amounts, vector, sign, width)
+    for column in range(width):
+        if amounts[column]:
+            return 0
+    remove_change(track, index, width + 1)
+    return 0
+
+
+cdef inline Py_ssize_t first_change_from(const Track *track, int64_t time_ns, Py_ssize_t width) noexcept:
+    """Return the index of the first change at or after ``time_ns``, by binary search."""
+    cdef Py_ssize_t low = 0, high = track.count, middle
+    while low < high:
         middle = (low + high) // 2
         if change_time(track, middle, width) < time_ns:
             low = middle + 1
         else:
             high = middle
+    return low
+
+
+cdef inline int insert_empty_change(Track *track, Py_ssize_t index, int64_t time_ns, Py_ssize_t stride) except -1:
+    """Insert a change whose amounts are zero. ``stride`` is the number of integers in one change."""
     if track.count == track.capacity:
         track.changes = <int64_t *> reallocate(track.changes, (2 * track.capacity + 4) * stride * sizeof(int64_t))
         track.capacity = 2 * track.capacity + 4
-    cdef int64_t *entry = track.changes + low * stride  # entry[0] is the time, and the amounts follow
-    if low == track.count or entry[0] != time_ns:  # there is no change at this time yet, so insert an empty one
-        memmove(entry + stride, entry, (track.count - low) * stride * sizeof(int64_t))
-        memset(entry, 0, stride * sizeof(int64_t))
-        entry[0] = time_ns
-        track.count += 1
-    add_scaled(entry + 1, vector, sign, width)
-    for column in range(1, stride):
-        if entry[column]:
-            return 0
-    track.count -= 1  # all amounts are zero, so remove the change
-    memmove(entry, entry + stride, (track.count - low) * stride * sizeof(int64_t))
+    cdef int64_t *change = track.changes + index * stride
+    memmove(change + stride, change, (track.count - index) * stride * sizeof(int64_t))
+    memset(change, 0, stride * sizeof(int64_t))
+    change[0] = time_ns
+    track.count += 1
     return 0
+
+
+cdef inline void remove_change(Track *track, Py_ssize_t index, Py_ssize_t stride) noexcept:
+    cdef int64_t *change = track.changes + index * stride
+    track.count -= 1
+    memmove(change, change + stride, (track.count - index) * stride * sizeof(int64_t))
 
 
 cdef void *reallocate(void *memory, size_t size) except NULL:

@@ -7,7 +7,6 @@ of the replay. Its times count from the start of the trace, and ``NEVER`` marks 
 """
 
 cimport cython
-from libc.stdint cimport int64_t
 
 from kubesim._core.replay.feed cimport NEVER, STARTING, UNSCHEDULED
 

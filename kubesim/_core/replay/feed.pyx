@@ -10,11 +10,8 @@ Jobs and Pods are indexes into the trace, and a unit is the index of its first P
 P Pods, E dependencies between jobs. feed.pxd explains the fields, and defines NEVER and the states of a Pod, such as COMPLETED.
 """
 
-from libc.stdint cimport int64_t
-
 from kubesim._core.replay.position cimport ENDLESS
-from kubesim._core.replay.progress cimport Progress
-from kubesim._core.replay.steps cimport PRIORITY_DELETION, PRIORITY_NORMAL, PRIORITY_RESUBMIT, Actor, Fifo, Step, pop, push
+from kubesim._core.replay.steps cimport PRIORITY_DELETION, PRIORITY_NORMAL, PRIORITY_RESUBMIT, pop, push
 
 import numpy as np
 
@@ -88,20 +85,7 @@ cdef class TraceFeed(Actor):
         return np.flatnonzero(self.awaited_J[: self.arrived_count]).tolist() if self.has_dependencies else []
 
     cdef int act(self, int action) except -1:
-        """Submit the next interrupted unit again (RESUBMIT), or admit the jobs whose arrival time has come (ARRIVE)."""
-        cdef Py_ssize_t unit, job
-        cdef int64_t now_ns = self.kernel.now_ns - self.origin_ns
-        if action == RESUBMIT:
-            unit = pop(self.interrupted_units)
-            if self.gang_J[self.job_P[unit]]:
-                return self.create_job(self.job_P[unit])
-            return self.create_pod(unit)
-        while self.arrived_count < self.size_J.shape[0] and self.arrival_ns_J[self.arrived_count] <= now_ns:
-            job = self.arrived_count
-            self.arrived_count += 1
-            if not (self.has_dependencies and self.awaited_J[job]):
-                self.admit(job)
-        return self.schedule_next_arrival()
+        return resubmit_next(self) if action == RESUBMIT else admit_arrivals(self)
 
     # ---- creating Pods -------------------------------------------------------------------------------------------------------
 
@@ -231,6 +215,26 @@ cdef class TraceFeed(Actor):
         if self.stops_when_done and self.ended_count == self.size_J.shape[0]:
             self.kernel.stop_requested = True
         return 0
+
+
+cdef inline int admit_arrivals(TraceFeed feed) except -1:
+    """Count the jobs whose arrival time has come, and admit those that wait for no other job."""
+    cdef Py_ssize_t job
+    cdef int64_t now_ns = feed.kernel.now_ns - feed.origin_ns
+    while feed.arrived_count < feed.size_J.shape[0] and feed.arrival_ns_J[feed.arrived_count] <= now_ns:
+        job = feed.arrived_count
+        feed.arrived_count += 1
+        if not (feed.has_dependencies and feed.awaited_J[job]):
+            feed.admit(job)
+    return feed.schedule_next_arrival()
+
+
+cdef inline int resubmit_next(TraceFeed feed) except -1:
+    """Create the Pods of the unit that ``resubmit_later`` has queued first."""
+    cdef Py_ssize_t unit = pop(feed.interrupted_units)
+    if feed.gang_J[feed.job_P[unit]]:
+        return feed.create_job(feed.job_P[unit])
+    return feed.create_pod(unit)
 
 
 cdef int begin_restart(TraceFeed feed, Py_ssize_t job, Py_ssize_t unit, int state) except -1:

@@ -7,11 +7,9 @@ A Pod is identified by its index in the trace. The suffix of an array's name giv
 """
 
 cimport cython
-from libc.stdint cimport int64_t, uint8_t
 from libc.string cimport memcmp
 
 from kubesim._core.scheduler.placement cimport Demand, new_demand
-from kubesim._core.scheduler.pods cimport Facts, PodInfo
 
 import numpy as np
 

@@ -86,10 +86,10 @@ cdef class Progress(Actor):
     cdef int resize(self, Py_ssize_t job, Py_ssize_t unit, int64_t size, list spare_pods) except -1
     cdef void end(self, Py_ssize_t unit) noexcept
 
-    cdef Course course(self, const Unit *unit) noexcept
-    cdef Position position(self, const Unit *unit) noexcept
-    cdef Position position_at(self, const Unit *unit, int64_t time_ns) noexcept
-    cdef void catch_up(self, Unit *unit) noexcept
+    cdef Course course(self, const Unit *entry) noexcept
+    cdef Position position(self, const Unit *entry) noexcept
+    cdef Position position_at(self, const Unit *entry, int64_t time_ns) noexcept
+    cdef void catch_up(self, Unit *entry) noexcept
     cdef void count_sibling(self, Py_ssize_t job, int change) noexcept
     cdef int pause(self, Py_ssize_t unit) except -1
     cdef int set_timer(self, Py_ssize_t unit) except -1

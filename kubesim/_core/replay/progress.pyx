@@ -28,11 +28,9 @@ their indexes.
 cimport cython
 from cpython.mem cimport PyMem_Calloc, PyMem_Free
 from libc.math cimport llround
-from libc.stdint cimport int64_t
 
-from kubesim._core.replay.position cimport ENDLESS, Course, Position, advance, next_checkpoint_ns, time_for, time_to_end
-from kubesim._core.replay.steps cimport PRIORITY_EXIT, Actor, Step, Steps
-from kubesim._core.replay.timers cimport Timers
+from kubesim._core.replay.position cimport ENDLESS, advance, next_checkpoint_ns, time_for, time_to_end
+from kubesim._core.replay.steps cimport PRIORITY_EXIT, Step
 
 import numpy as np
 
@@ -141,7 +139,7 @@ cdef class Progress(Actor):
 
     cdef Py_ssize_t pod_at(self, Py_ssize_t unit, Py_ssize_t index) except -1:
         """Return Pod number ``index`` of a unit, counting from 0. The unit must have been submitted."""
-        if self.spare_pods_J is None:
+        if not has_resized_jobs(self):
             return unit + index
         cdef Py_ssize_t job = self.unit_P[unit].job
         cdef Py_ssize_t own_count = self.nominal_size_J[job]
@@ -159,7 +157,7 @@ cdef class Progress(Actor):
         For example, 10 s at twice the nominal size count as 20 s. All of ``time_ns`` is weighted by the present size, and
         ``correction_ns_JT`` makes up for the attempts that had another size.
         """
-        if self.correction_ns_JT is None:
+        if not has_resized_jobs(self):
             return time_ns
         return llround(time_ns * (<double> self.unit_P[unit].size / self.nominal_size_J[job]) + self.correction_ns_JT[job, total])
 
@@ -250,14 +248,7 @@ cdef class Progress(Actor):
         entry.is_scripted = is_scripted or (entry.is_scripted and entry.running_count > 0)
         entry.running_count += 1
         if entry.running_count == entry.size:
-            entry.is_working = True
-            entry.since_ns = self.kernel.now_ns
-            self.ending_count += will_end(entry)
-            if self.pod_P[pod].has_siblings:
-                self.count_sibling(entry.job, 1)
-            elif self.correction_ns_JT is not None:  # some job has been resized
-                entry.speed = <double> entry.size / self.nominal_size_J[entry.job]
-            self.set_timer(unit)
+            begin_working(self, unit)
         if self.speeds is not None:
             self.speeds.started(pod, node_name)
         return 0
@@ -307,7 +298,7 @@ cdef class Progress(Actor):
         # A gang above its nominal size has returned its spare Pods and borrowed anew, so it goes on even if its size stays the same.
         if size == entry.size and not spare_pods:
             return 0
-        if self.correction_ns_JT is None:
+        if not has_resized_jobs(self):
             self.correction_ns_JT = np.zeros((self.first_pod_J.shape[0], TOTAL_COUNT))
             self.spare_pods_J = [()] * self.first_pod_J.shape[0]
             self.varies = True
@@ -338,27 +329,27 @@ cdef class Progress(Actor):
         """Record that a unit, whose Pods have stopped, is not submitted again."""
         self.unit_P[unit].is_over = True
 
-    cdef Course course(self, const Unit *unit) noexcept:
+    cdef Course course(self, const Unit *entry) noexcept:
         """Return the parameters that the functions of position.pxd need for a unit."""
-        return Course(unit.work_ns, self.checkpoint_ns, self.checkpoint_cost_ns, unit.speed)
+        return Course(entry.work_ns, self.checkpoint_ns, self.checkpoint_cost_ns, entry.speed)
 
-    cdef Position position(self, const Unit *unit) noexcept:
-        return self.position_at(unit, self.kernel.now_ns)
+    cdef Position position(self, const Unit *entry) noexcept:
+        return self.position_at(entry, self.kernel.now_ns)
 
-    cdef Position position_at(self, const Unit *unit, int64_t time_ns) noexcept:
+    cdef Position position_at(self, const Unit *entry, int64_t time_ns) noexcept:
         """Return the position of a unit at ``time_ns``, without changing the unit."""
-        cdef Position now = unit.now, saved = unit.saved
-        cdef Course course = self.course(unit)
-        if unit.is_working:
-            advance(&now, &saved, &course, time_ns - unit.since_ns)
+        cdef Position now = entry.now, saved = entry.saved
+        cdef Course course = self.course(entry)
+        if entry.is_working:
+            advance(&now, &saved, &course, time_ns - entry.since_ns)
         return now
 
-    cdef void catch_up(self, Unit *unit) noexcept:
+    cdef void catch_up(self, Unit *entry) noexcept:
         """Advance the stored positions of a unit to the present time."""
-        cdef Course course = self.course(unit)
-        if unit.is_working:
-            advance(&unit.now, &unit.saved, &course, self.kernel.now_ns - unit.since_ns)
-            unit.since_ns = self.kernel.now_ns
+        cdef Course course = self.course(entry)
+        if entry.is_working:
+            advance(&entry.now, &entry.saved, &course, self.kernel.now_ns - entry.since_ns)
+            entry.since_ns = self.kernel.now_ns
 
     cdef void count_sibling(self, Py_ssize_t job, int change) noexcept:
         """Record that one of a job's several units begins (1) or ceases (-1) to work.
@@ -410,37 +401,55 @@ cdef class Progress(Actor):
         return 0
 
 
-cdef void correct_totals(Progress progress, const Unit *unit, int64_t new_size) noexcept:
+cdef inline int begin_working(Progress self, Py_ssize_t unit) except -1:
+    """Record that all Pods of a unit run now, and set its timer. ``pause`` is the reverse."""
+    cdef Unit *entry = &self.unit_P[unit]
+    entry.is_working = True
+    entry.since_ns = self.kernel.now_ns
+    self.ending_count += will_end(entry)
+    if self.pod_P[unit].has_siblings:
+        self.count_sibling(entry.job, 1)
+    elif has_resized_jobs(self):
+        entry.speed = <double> entry.size / self.nominal_size_J[entry.job]
+    return self.set_timer(unit)
+
+
+cdef inline bint has_resized_jobs(Progress self) noexcept:
+    """Return whether ``resize`` has created ``spare_pods_J`` and ``correction_ns_JT``."""
+    return self.spare_pods_J is not None
+
+
+cdef void correct_totals(Progress progress, const Unit *entry, int64_t new_size) noexcept:
     """Before a resize, make up for ``weighted_ns``, which will weight all of a unit's time so far by its new size."""
-    cdef double change = <double> (unit.size - new_size) / progress.nominal_size_J[unit.job]
-    cdef double *correction_ns_T = &progress.correction_ns_JT[unit.job, 0]
-    correction_ns_T[<int> RUNNING_TOTAL] += change * (unit.now.clock_ns + unit.lost_ns)
-    correction_ns_T[<int> COST_TOTAL] += change * unit.now.paid_ns
-    correction_ns_T[<int> LOST_TOTAL] += change * unit.lost_ns
+    cdef double change = <double> (entry.size - new_size) / progress.nominal_size_J[entry.job]
+    cdef double *correction_ns_T = &progress.correction_ns_JT[entry.job, 0]
+    correction_ns_T[<int> RUNNING_TOTAL] += change * (entry.now.clock_ns + entry.lost_ns)
+    correction_ns_T[<int> COST_TOTAL] += change * entry.now.paid_ns
+    correction_ns_T[<int> LOST_TOTAL] += change * entry.lost_ns
 
 
-cdef inline bint has_run(const Unit *unit) noexcept:
-    return unit.lost_ns + unit.now.clock_ns > 0
+cdef inline bint has_run(const Unit *entry) noexcept:
+    return entry.lost_ns + entry.now.clock_ns > 0
 
 
-cdef inline void charge(Unit *unit, int64_t cost_ns) noexcept:
+cdef inline void charge(Unit *entry, int64_t cost_ns) noexcept:
     """Add ``cost_ns``, which may be negative, to what a paused unit owes, and save its position. Its time limit grows by as much."""
-    unit.now.owed_ns = min(unit.now.owed_ns + cost_ns, ENDLESS)
-    unit.resume_ns = min(unit.resume_ns + cost_ns, ENDLESS)
-    if unit.limit_ns != ENDLESS:
-        unit.limit_ns = min(unit.limit_ns + cost_ns, ENDLESS)
-    unit.saved = unit.now
+    entry.now.owed_ns = min(entry.now.owed_ns + cost_ns, ENDLESS)
+    entry.resume_ns = min(entry.resume_ns + cost_ns, ENDLESS)
+    if entry.limit_ns != ENDLESS:
+        entry.limit_ns = min(entry.limit_ns + cost_ns, ENDLESS)
+    entry.saved = entry.now
 
 
-cdef inline bint will_end(const Unit *unit) noexcept:
-    return unit.work_ns != ENDLESS or unit.limit_ns != ENDLESS
+cdef inline bint will_end(const Unit *entry) noexcept:
+    return entry.work_ns != ENDLESS or entry.limit_ns != ENDLESS
 
 
-cdef inline int64_t within_limit(const Unit *unit, const Position *position, int64_t time_ns) noexcept:
+cdef inline int64_t within_limit(const Unit *entry, const Position *position, int64_t time_ns) noexcept:
     """Return ``time_ns``, but at most what is left of a unit's time limit at ``position``. Return 0 if the unit has ended."""
-    if unit.is_over:
+    if entry.is_over:
         return 0
-    return time_ns if unit.limit_ns == ENDLESS else max(min(time_ns, unit.limit_ns - position.clock_ns), 0)
+    return time_ns if entry.limit_ns == ENDLESS else max(min(time_ns, entry.limit_ns - position.clock_ns), 0)
 
 
 cdef void fill_units(

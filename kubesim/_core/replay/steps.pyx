@@ -12,9 +12,7 @@ with and without the shortcut.
 
 cimport cython
 from cpython.mem cimport PyMem_Free, PyMem_Malloc
-from libc.stdint cimport int64_t, intptr_t
-
-from kubesim._core.kernel.event_queue cimport EventQueue, Wakeup
+from libc.stdint cimport intptr_t
 
 cdef enum:
     FIFO_SIZE = 16

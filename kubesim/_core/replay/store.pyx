@@ -8,13 +8,11 @@ one field of an attempt, such as its state.
 """
 
 cimport cython
-from libc.stdint cimport int64_t
 
-from kubesim._core.replay.attempts cimport READY_NS, SHARED_GPU, STATE, WAIT_REASON, Attempt, AttemptLog
-from kubesim._core.replay.feed cimport NEVER, RUNNING, UNREADY, UNSCHEDULED, PodStore, TraceFeed
-from kubesim._core.replay.steps cimport Fifo, Step, Steps, pop, push
-from kubesim._core.replay.watch cimport BOUND, CREATED, ENDED, OTHER, STARTED, PodWatch
-from kubesim._core.scheduler.pods cimport PodInfo
+from kubesim._core.replay.attempts cimport READY_NS, SHARED_GPU, STATE, WAIT_REASON
+from kubesim._core.replay.feed cimport NEVER, RUNNING, UNREADY, UNSCHEDULED
+from kubesim._core.replay.steps cimport pop, push
+from kubesim._core.replay.watch cimport BOUND, CREATED, ENDED, OTHER, STARTED
 
 
 @cython.final

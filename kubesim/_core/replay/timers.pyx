@@ -9,9 +9,6 @@ changes that entry. The outdated timer stays in the heap, and is dropped when it
 
 cimport cython
 from cpython.mem cimport PyMem_Free, PyMem_Realloc
-from libc.stdint cimport int64_t
-
-from kubesim._core.replay.steps cimport Step
 
 import numpy as np
 

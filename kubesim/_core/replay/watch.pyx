@@ -12,10 +12,8 @@ time, unless it is pending already. watch.pxd lists the kinds of change, such as
 """
 
 cimport cython
-from libc.stdint cimport int64_t
 
-from kubesim._core.replay.attempts cimport Attempt, AttemptLog
-from kubesim._core.replay.steps cimport Actor, Fifo, Step, Steps, pop, push
+from kubesim._core.replay.steps cimport pop, push
 
 from collections import deque
 

@@ -142,11 +142,23 @@ class _Reader(Checker):
         if not isinstance(opcode, str) or opcode not in OPERATIONS:
             self.invalid(f"{at}.opcode", opcode, f"expected one of {', '.join(OPERATIONS)}")
             return None
-        fields, required = OPERATIONS[opcode]
+        entry = self._fields(at, value, OPERATIONS[opcode], workloads)
+        if entry is None:
+            return None
+        self._read_templates(at, entry)
+        if opcode == "createPods":
+            entry.setdefault("podTemplate", default)
+        elif opcode == "createPodSets":
+            inner = {**entry["createPodsOp"], "opcode": "createPods"}
+            entry["createPodsOp"] = self._operation(f"{at}.createPodsOp", inner, default, workloads)
+        return entry
+
+    def _fields(self, at: str, value: Object, schema: Record, workloads: Mapping[str, Workload]) -> Object | None:
+        """Check the fields of an operation and the parameters that they name. Return the fields, or None if they are malformed."""
         # A scalar field ``x`` may be given as ``xParam: $name`` instead, and then ``x`` is not required.
-        param_fields = {f"{name}Param": field_type for name, field_type in fields.items() if field_type in (COUNT, bool, duration)}
-        required = tuple(name for name in required if f"{name}param".lower() not in map(str.lower, value))
-        entry = self.record(at, value, Record({"opcode": str, **fields, **dict.fromkeys(param_fields, str)}, required))
+        param_fields = {f"{name}Param": field_type for name, field_type in schema.fields.items() if field_type in (COUNT, bool, duration)}
+        required = tuple(name for name in schema.required if f"{name}param".lower() not in map(str.lower, value))
+        entry = self.record(at, value, Record({"opcode": str, **schema.fields, **dict.fromkeys(param_fields, str)}, required))
         if entry is None:
             return None
         for name, field_type in param_fields.items():
@@ -155,12 +167,6 @@ class _Reader(Checker):
         for name, item in entry.get("templateParams", {}).items():
             if is_parameter(item):
                 self._check_parameter(f"{at}.templateParams.{name}", item, object, workloads)
-        self._read_templates(at, entry)
-        if opcode == "createPods":
-            entry.setdefault("podTemplate", default)
-        elif opcode == "createPodSets":
-            inner = {**entry["createPodsOp"], "opcode": "createPods"}
-            entry["createPodsOp"] = self._operation(f"{at}.createPodsOp", inner, default, workloads)
         return entry
 
     def _check_parameter(self, at: str, parameter: str, field_type: Any, workloads: Mapping[str, Workload]) -> None:

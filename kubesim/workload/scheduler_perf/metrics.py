@@ -91,7 +91,8 @@ class Collector:
         if self._is_selected is not None:
             raise ValueError("metrics are being collected already; expected stopCollectingMetrics first")
         self._is_selected = is_selected
-        self._add_readings(-1)
+        self._start_ns = self._clock_ns()
+        self._earlier_victim_count = self._testbed.victim_count
 
     def track(self, pod: Object) -> None:
         """Add a Pod to the measured Pods, if metrics are being collected and the Pod is selected."""
@@ -103,12 +104,8 @@ class Collector:
         if self._is_selected is None:
             raise ValueError("no metrics are being collected; expected startCollectingMetrics first")
         self._is_selected = None
-        self._add_readings(1)
-
-    def _add_readings(self, sign: int) -> None:
-        """Subtract (``sign`` -1, at the start) or add (1, at the end) the clock and the victim count, which leaves their increase."""
-        self._outcome.total_ns += sign * self._clock_ns()
-        self._outcome.victim_count += sign * self._testbed.victim_count
+        self._outcome.total_ns += self._clock_ns() - self._start_ns
+        self._outcome.victim_count += self._testbed.victim_count - self._earlier_victim_count
 
     def finish(self) -> None:
         """Fill in the counts, latencies and digest. Measured Pods that were deleted before they were bound are left out."""

@@ -75,8 +75,8 @@ class ObjectTemplate:
             raise refusal(self.source, f"prints a value that is not set; expected one of {', '.join(values)}, or more templateParams")
         return text
 
-    def _validated(self, content: str | Object) -> Object:
-        """Parse ``content`` if it is YAML text, default its apiVersion and kind, and check it against its schema. Raises ManifestError."""
+    def _parsed(self, content: str | Object) -> Object:
+        """Parse ``content`` if it is YAML text, and default its apiVersion and kind. Raises ManifestError for another kind."""
         if isinstance(content, str):
             values = [strict(each, self.source).value for each in parse_documents(content, self.source)]  # rejects duplicate keys
         else:
@@ -89,6 +89,11 @@ class ObjectTemplate:
         # Replace an older API version if the equivalent one has this kind.
         if KINDS.find_gvk(EQUIVALENT_VERSIONS.get(str(obj["apiVersion"]), ""), str(obj["kind"])):
             obj["apiVersion"] = EQUIVALENT_VERSIONS[obj["apiVersion"]]
+        return obj
+
+    def _validated(self, content: str | Object) -> Object:
+        """Return the object in ``content``. Raises ManifestError unless it matches its schema."""
+        obj = self._parsed(content)
         kind = KINDS.find_gvk(str(obj["apiVersion"]), str(obj["kind"]))
         problems = []
         if kind is not None and check(obj, kind.schema):  # it has problems, which may be due only to letter case

@@ -12,6 +12,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import count
 from typing import Any
 
 import numpy as np
@@ -99,8 +100,10 @@ class TraceBuilder:
         self._amounts = _Columns()  # the requests, by resource
         self._order = _Columns()  # the sort keys of jobs that arrive together
         self._extra_columns: defaultdict[str, list[Cells]] = defaultdict(list)  # the columns that are no field, by header
-        self._templates: dict[str, tuple[int, Template]] = {}  # the repr of a template -> (its number, the template)
-        self._owners: dict[str, int] = {}  # an owner -> its number
+        self._templates: dict[str, Template] = {}  # by their repr, in the order of their numbers
+        # These two give each new key (the repr of a template, or an owner) the next number.
+        self._template_numbers = defaultdict[str, int](count().__next__)
+        self._owner_numbers = defaultdict[str, int](count().__next__)
         self._warnings = defaultdict[str, _WarningTotal](_WarningTotal)  # by their text
         self._left_out: list[WorkTotals] = []
         self._after_E2: Edges = None
@@ -108,7 +111,7 @@ class TraceBuilder:
 
     def add(self, frame: Frame, order: Sequence[str] = ()) -> None:
         """Take the jobs of a frame. The numbers in the fields ``order`` decide between jobs that arrive together."""
-        self._frame = frame  # ``build`` takes the file's name and its set of fields from the last piece
+        self._frame = frame  # ``build`` takes the file's name and its extra columns' headers from the last piece
         if len(frame):
             self._add_jobs(frame, order)
         self._left_out += [skipped_totals(each, self._context) for each in frame.skipped]
@@ -121,6 +124,7 @@ class TraceBuilder:
 
     def _add_jobs(self, frame: Frame, order: Sequence[str]) -> None:
         set_job_totals(frame, self._context.mapping.per_node)
+        self._has_totals = "nodes" in frame  # whether the amounts are those of a whole job, and not of each Pod
         parse = partial(parse_jobs, frame, self._context, self.first_arrival_ns, self._selection.warm_start)
         try:
             jobs = parse()
@@ -147,10 +151,11 @@ class TraceBuilder:
     def _renumber(self, jobs: JobColumns, kept: Any) -> None:
         """Change the piece's own numbers for its templates and owners to those of the whole table."""
         columns = jobs.by_name
-        templates = [self._templates.setdefault(repr(each), (len(self._templates), each)) for each in jobs.templates]
-        columns["template_J"] = np.take([number for number, _ in templates], columns["template_J"])
+        self._templates |= {repr(each): each for each in jobs.templates}
+        templates = [self._template_numbers[repr(each)] for each in jobs.templates]
+        columns["template_J"] = np.take(templates, columns["template_J"])
         has_kept_job = np.bincount(columns["owner_J"][kept], minlength=len(jobs.owners)).tolist()  # other owners would only take memory
-        owners = [self._owners.setdefault(each, len(self._owners)) if is_kept else 0 for each, is_kept in zip(jobs.owners, has_kept_job)]
+        owners = [self._owner_numbers[each] if is_kept else 0 for each, is_kept in zip(jobs.owners, has_kept_job)]
         columns["owner_J"] = np.take(owners, columns["owner_J"])
 
     def _rows_to_keep(self, frame: Frame, jobs: JobColumns) -> Any:
@@ -179,7 +184,7 @@ class TraceBuilder:
             self._extra_columns[header].append(Cells(cells.chunks, cells.array) if is_all else cells.take(rows[kept]))
 
     def _work(self, columns: dict[str, Any], amounts: dict[str, Any]) -> Work:
-        return job_work(amounts["cpu"], amounts[GPU_MILLI], columns["size_J"], columns["duration_ns_J"], "nodes" in self._frame)
+        return job_work(amounts["cpu"], amounts[GPU_MILLI], columns["size_J"], columns["duration_ns_J"], self._has_totals)
 
     def build(self, with_share_resource: bool = True) -> Trace:
         """Return the trace, without nodes.
@@ -190,26 +195,22 @@ class TraceBuilder:
         if not self._kept_count:
             raise NeedsAllRows("every row is left out")
         self._give_warnings()
-        rows = self._sorted_rows()
-        columns = self._columns.pop_all(rows)
-        amounts = self._amounts.pop_all(rows)
-        if self._extra_columns:  # they stay in the order of the file, so each job needs its row in them
-            columns["row_J"] = np.arange(self._kept_count)[rows]
+        columns, amounts = self._pop_sorted_jobs()
         selected, read = self._select(columns, amounts)
         # If all jobs are selected in this order, index with a slice, which avoids copying the arrays.
         jobs = slice(None) if np.array_equal(selected.jobs, np.arange(self._kept_count)) else selected.jobs
-        columns |= selected.times._asdict()
+        columns |= selected.times._asdict()  # these arrays have only the selected jobs already
         for name in columns.keys() - Times._fields:
             columns[name] = columns[name][jobs]
         columns["owner_J"] = compact(columns["owner_J"])
         requests = _requests(amounts, with_share_resource)
-        requests_RP = [_per_pod(name, amount_J[jobs], columns["size_J"], "nodes" in self._frame) for name, amount_J in requests.items()]
+        requests_RP = [_per_pod(name, amount_J[jobs], columns["size_J"], self._has_totals) for name, amount_J in requests.items()]
         return Trace.from_columns(
             **columns,
             nodes=[],
             source=self._frame.source,
-            templates=[template for _, template in self._templates.values()],
-            owners=list(self._owners),
+            templates=list(self._templates.values()),
+            owners=list(self._owner_numbers),
             resources=tuple(requests),
             requests_PR=np.stack(requests_RP, axis=1),
             after_E2=selected_edges(self._after_E2, selected.jobs, self._kept_count, selected.times.done_ns_J > 0, self._context.warn),
@@ -223,10 +224,14 @@ class TraceBuilder:
             if total.affected:
                 self._context.warn(f"{total.location}: {what} ({total.affected:,} of {self._read_count + total.skipped_later:,} rows)")
 
-    def _sorted_rows(self) -> Any:
-        """Return an index that sorts the kept jobs by their ``order`` fields."""
+    def _pop_sorted_jobs(self) -> tuple[dict[str, Any], dict[str, Any]]:
+        """Return the columns and the amounts of the kept jobs, sorted by their ``order`` fields."""
         sort_keys = list(self._order.pop_all().values())
-        return np.lexsort(sort_keys) if sort_keys else slice(None)
+        rows = np.lexsort(sort_keys) if sort_keys else slice(None)
+        columns = self._columns.pop_all(rows)
+        if self._extra_columns:  # they stay in the order of the file, so each job needs its row in them
+            columns["row_J"] = np.arange(self._kept_count)[rows]
+        return columns, self._amounts.pop_all(rows)
 
     def _select(self, columns: dict[str, Any], amounts: dict[str, Any]) -> tuple[SelectedJobs, WorkTotals]:
         """Apply the window and the limit to the kept jobs. Also return the total work in the file."""

@@ -145,19 +145,23 @@ def _read(source: Source, name: str | None, context: ReadContext, selection: Sel
     try:
         trace = _build_in_pieces_or_whole(module, content, context, selection)
     except ValueError as error:
-        # No guess from the headers would find Alibaba's units: hundredths of a core, and fractions of a machine's memory.
-        # So if a required column is missing and the user has chosen neither a format nor columns, check whether the rows are Alibaba's.
-        needs_guesses = not name and not context.mapping.columns and "is missing" in str(error)
-        if needs_guesses and any(re.match(alibaba_batch.ROW_START, line) for line in content.head):
-            raise ValueError(
-                f"{content.name}:1: the header is unknown, but the rows are like Alibaba's batch tasks; if they are not, add "
-                "--trace-format table, or else (trace_format= in Python): --trace-format alibaba-batch"
-            ) from None
+        needs_guesses = not name and not context.mapping.columns and "is missing" in str(error)  # a required column
+        if needs_guesses:
+            _reject_alibaba_rows(content)
         raise
     trace.nodes = folder_nodes or trace.nodes
     if "size" in context.machine and not trace.nodes:  # the user has asked for ``size=fit``
         trace.nodes = common.fitting_nodes(trace, context.warn)
     return trace
+
+
+def _reject_alibaba_rows(content: Content) -> None:
+    """Raise ValueError if the rows are like Alibaba's, whose units (hundredths of a core, fractions of a machine) no header shows."""
+    if any(re.match(alibaba_batch.ROW_START, line) for line in content.head):
+        raise ValueError(
+            f"{content.name}:1: the header is unknown, but the rows are like Alibaba's batch tasks; if they are not, add "
+            "--trace-format table, or else (trace_format= in Python): --trace-format alibaba-batch"
+        ) from None
 
 
 def _as_folder(source: Source) -> Path | None:

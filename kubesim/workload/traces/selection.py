@@ -55,32 +55,41 @@ def select(selection: Selection, times: Times, size_J: Ints, after_E2: Edges, wo
     the file, and ``source`` names the file in messages.
     """
     jobs = np.argsort(times.arrival_ns_J, kind="stable")
-    from_ns = 0
+    from_ns, to_ns = _bounds(selection, origin_ns)
     left_out = []
     if selection.window is not None:
-        from_ns, to_ns = _bounds(selection, origin_ns)
         _require_arrivals(times.arrival_ns_J, from_ns, to_ns, source)
         if selection.warm_start and after_E2 is not None:
             times = _with_dependency_waits(times, after_E2, from_ns)
         is_inside_J = in_window(selection, times, origin_ns)
         left_out.append(work.totals(OUTSIDE_WINDOW, ~is_inside_J))
-        jobs = jobs[is_inside_J[jobs]]
-        starts_later_K = times.arrival_ns_J[jobs] + times.recorded_wait_ns_J[jobs] >= from_ns
-        jobs = jobs[np.argsort(starts_later_K, kind="stable")]  # at a warm start, the running jobs come first
+        jobs = _running_first(jobs[is_inside_J[jobs]], times, from_ns)
     if selection.limit is not None:
         earlier_pod_count = size_J[jobs].cumsum() - size_J[jobs]  # for each job, the Pods of all jobs before it
         is_within = earlier_pod_count < selection.limit
         left_out.append(work.totals("jobs past the limit", jobs[~is_within]))
         jobs = jobs[is_within]
+    left_out = [each for each in left_out if each.rows]  # only the reasons that apply to some job
     selected_times = Times(*(compact(each[jobs]) for each in times))
-    left_out = [each for each in left_out if each.rows]  # ``rows`` counts rows of the trace file, here the jobs left out
     if selection.warm_start:
         selected_times, done_ns_K = _remaining_at(selected_times, from_ns)
-        if done_ns_K.any():
-            done = Work(work.millicores_J[jobs], work.gpu_milli_J[jobs], done_ns_K)
-            left_out.append(done.totals("work done before the window")._replace(rows=0))  # only work is left out here, not whole jobs
+        left_out += _work_done(work, jobs, done_ns_K)
     arrival_ns_K = np.maximum(selected_times.arrival_ns_J - from_ns, 0)
     return SelectedJobs(jobs, selected_times._replace(arrival_ns_J=arrival_ns_K), left_out)
+
+
+def _running_first(jobs: Ints, times: Times, from_ns: int) -> Ints:
+    """Move the jobs that had started before ``from_ns``, which only a warm start has, to the front."""
+    starts_later_K = times.arrival_ns_J[jobs] + times.recorded_wait_ns_J[jobs] >= from_ns
+    return jobs[np.argsort(starts_later_K, kind="stable")]
+
+
+def _work_done(work: Work, jobs: Ints, done_ns_K: Ints) -> list[WorkTotals]:
+    """Return the total of what the selected jobs did before the window, if anything. It has no rows, since no whole job is left out."""
+    if not done_ns_K.any():
+        return []
+    done = Work(work.millicores_J[jobs], work.gpu_milli_J[jobs], done_ns_K)
+    return [done.totals("work done before the window")._replace(rows=0)]
 
 
 def in_window(selection: Selection, times: Times, origin_ns: int) -> NDArray[np.bool_]:

@@ -310,8 +310,9 @@ class Trace:
         self.duration_ns_J = np.full(self.job_count, duration_ns, np.int64)
         self.deletion_ns_P = self.after_E2 = None
         # Template i becomes two: 2 * i with restartPolicy Never for jobs that finish, and 2 * i + 1 with Always for the others.
-        self.template_J = 2 * self.template_J + (self.duration_ns_J == NEVER)
         self.templates = [each.restarting(policy) for each in self.templates for policy in ("Never", "Always")]
+        is_endless_J = self.duration_ns_J == NEVER
+        self.template_J = 2 * self.template_J + is_endless_J
 
     def _updated_pod(self, job: int, pod: Object, has_new_duration: bool) -> Object:
         """Return a Pod object with the name of ``job``, and optionally with its duration."""
@@ -363,11 +364,12 @@ class Trace:
 
     def refreshed(self) -> "Trace":
         """Return a trace that reflects any changes that the caller has made to the list ``stays``."""
-        # ``stays`` is cached, so it is in ``vars`` only if it has been used. A copy has no cache, and so gives the unchanged list.
+        if "stays" not in vars(self):  # the cached property has never been read
+            return self
         # Pod objects that were given to the constructor may have been edited in place, which no comparison would show.
-        if "stays" in vars(self) and (self.objects is not None or self.stays != self._copy_with().stays):
-            return Trace(self.nodes, self.stays)
-        return self
+        # For any other trace, a copy builds the list anew.
+        is_unchanged = self.objects is None and self.stays == self._copy_with().stays
+        return self if is_unchanged else Trace(self.nodes, self.stays)
 
     # For compatibility, a trace also behaves like the named tuple (nodes, stays).
 

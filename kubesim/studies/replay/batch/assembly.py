@@ -16,8 +16,9 @@ from kubesim._core.batch.backfill import Reservations
 from kubesim._core.batch.dispatcher import PRIORITY_LAST, Dispatcher
 from kubesim._core.batch.gate import QuotaGate
 from kubesim._core.batch.in_order import InOrderStrategy
+from kubesim._core.batch.job_filter import JobFilter
 from kubesim._core.batch.jobs import Jobs
-from kubesim._core.batch.order import IndexedOrder, JobFilter, Order, RankedOrder
+from kubesim._core.batch.order import IndexedOrder, Order, RankedOrder
 from kubesim._core.batch.quota import Quota
 from kubesim._core.batch.strategy import TRIAL_ALWAYS, TRIAL_IF_TIGHT, FitTest, Strategy
 from kubesim._core.batch.suspending import SuspendingStrategy

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from functools import cached_property, lru_cache
 from itertools import islice
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from kubesim.api.files import source_name, text_blocks
 from kubesim.api.streams import JSON_CUT, JsonReader
@@ -33,6 +33,13 @@ _WRAPPED_ROWS = re.compile(
     r'(?s)\s*\{(?!.*"(?:profiles?|nb_res)"\s*:)[^[{]*"(jobs|tasks|pods|data|rows|records|builds|\w*runs)"\s*:\s*\[\s*\{'
 )
 JsonRow = tuple[int, dict[str, Any]]  # an object, after the line on which it begins
+
+
+class _Line(NamedTuple):
+    """One of the first lines of a text, as a row whose cells this separator divides."""
+
+    number: int = 0  # counted from 0
+    separator: str = ","
 
 
 @lru_cache(maxsize=1024)
@@ -175,19 +182,19 @@ class Content:
             yield from_memory(columns, self.name, piece)
 
     @cached_property
-    def _header_candidates(self) -> dict[tuple[int, str], set[str]]:
-        """For each (line index, separator) in ``head``, the normalised column names if that line were the header."""
+    def _header_candidates(self) -> dict[_Line, set[str]]:
+        """For each line of ``head`` and each separator in it, the normalised column names if that were the header."""
         if self._table or self.has_json_rows:
             header = self._table.header if self._table else self._json_header
-            return {(0, ","): set(map(header_key, header))}
+            return {_Line(): set(map(header_key, header))}
+        likeliest = self._first_row_line
         # The likeliest header is inserted first, so that ``find_header`` picks it if no line has a known name. The loop fills in its names.
-        candidates: dict[tuple[int, str], set[str]] = {self._first_row_place: set()}
-        _, likeliest_separator = self._first_row_place
-        for index, line in enumerate(self.head):
-            for separator in dict.fromkeys(SEPARATORS + likeliest_separator):
-                if separator in line or separator == likeliest_separator:  # a header with a single column has no separator
-                    keys = re.sub(rf"[^\w{separator}]|_", "", line.lower())  # ``header_key`` of all cells at once
-                    candidates[index, separator] = set(keys.split(separator))
+        candidates: dict[_Line, set[str]] = {likeliest: set()}
+        for number, text in enumerate(self.head):
+            for separator in dict.fromkeys(SEPARATORS + likeliest.separator):
+                if separator in text or separator == likeliest.separator:  # a header with a single column has no separator
+                    keys = re.sub(rf"[^\w{separator}]|_", "", text.lower())  # ``header_key`` of all cells at once
+                    candidates[_Line(number, separator)] = set(keys.split(separator))
         return candidates
 
     def has_columns(self, *headers: str) -> bool:
@@ -195,8 +202,8 @@ class Content:
         keys = set(map(header_key, headers))
         return any(keys <= found for found in self._header_candidates.values())
 
-    def find_header(self, known: Collection[str]) -> tuple[int, str]:
-        """Return the index and the separator of the line in ``head`` that has the most of the ``known`` column names."""
+    def find_header(self, known: Collection[str]) -> _Line:
+        """Return the line of ``head`` that has the most of the ``known`` column names."""
         keys = set(map(header_key, known))
         return max(self._header_candidates, key=lambda each: len(keys & self._header_candidates[each]))
 
@@ -220,29 +227,29 @@ class Content:
         return next(self.grids(known))
 
     @cached_property
-    def _first_row_place(self) -> tuple[int, str]:
-        """The index in ``head`` of the first line that has several cells and is no comment, and the commonest separator in it."""
-        lines = [(index, line) for index, line in enumerate(self.head) if not line.startswith("#")]
-        for index, line in lines:
-            if set(line).intersection(SEPARATORS):
-                return index, max(SEPARATORS, key=line.count)
+    def _first_row_line(self) -> _Line:
+        """The first line that has several cells and is no comment, with the commonest separator in it."""
+        lines = [(number, text) for number, text in enumerate(self.head) if not text.startswith("#")]
+        for number, text in lines:
+            if set(text).intersection(SEPARATORS):
+                return _Line(number, max(SEPARATORS, key=text.count))
         # Without any separator, the columns are set apart by spaces, or else there is only one.
-        return next(((index, " ") for index, line in lines if len(line.split()) > 2), (0, ","))
+        return next((_Line(number, " ") for number, text in lines if len(text.split()) > 2), _Line())
 
     def first_row(self) -> list[str]:
         """Return the cells of the first line with several cells."""
-        return self._cells(*self._first_row_place)
+        return self._cells(self._first_row_line)
 
-    def _cells(self, index: int, separator: str) -> list[str]:
-        return next(csv.reader(self.head[index:], delimiter=separator, skipinitialspace=True), [])
+    def _cells(self, line: _Line) -> list[str]:
+        return next(csv.reader(self.head[line.number :], delimiter=line.separator, skipinitialspace=True), [])
 
     def lacks_header(self, known: Collection[str]) -> bool:
         """Whether the line that is most like a header is a row of data: it has a value, and at most one of the ``known`` column names."""
-        place = self.find_header(known)
-        known_count = len(self._header_candidates[place].intersection(map(header_key, known)))
-        return known_count < 2 and not self.has_json_rows and any(map(_VALUE.fullmatch, self._cells(*place)))
+        line = self.find_header(known)
+        known_count = len(self._header_candidates[line].intersection(map(header_key, known)))
+        return known_count < 2 and not self.has_json_rows and any(map(_VALUE.fullmatch, self._cells(line)))
 
     def headless_grids(self, header: Sequence[str]) -> Iterator[Grid]:
         """Like ``grids``, for a file that has no header line."""
-        _, separator = self._first_row_place
+        separator = self._first_row_line.separator
         return self.grids_of(split_csv(self.blocks(), self.name, separator, lines_before=0), separator, header)

@@ -131,10 +131,12 @@ def names(frame: Frame, field: str) -> list[str]:
     """Return the cells as object names."""
     found: list[str] = []
     for chunk in frame.cells[field].joined():
-        found += _simple_names(chunk) or [
-            trace_cells.name(frame.row(row, {field: cell.strip()}), field, default=f"pod-{frame.rows_before + row + 1}")
-            for row, cell in enumerate(chunk.split(JOINER), len(found))
-        ]
+        if simple_names := _simple_names(chunk):
+            found += simple_names
+            continue
+        for index, cell in enumerate(chunk.split(JOINER), start=len(found)):
+            row = frame.row(index, {field: cell.strip()})
+            found.append(trace_cells.name(row, field, default=f"pod-{frame.rows_before + index + 1}"))
     return found
 
 

@@ -31,13 +31,8 @@ def advice(found: Found, missing: Sequence[Sequence[str]] = (), unknown: Sequenc
     One field of each ``missing`` group is still needed. ``demands`` gives the probable field of some unknown columns; the field "ignore"
     marks a column whose field another column has already.
     """
-    chosen: dict[str, TitledColumn] = {}  # the columns that the options will map, by field
-    ignored = [found[field] for field in _unusable_fields(found)]
-    for column, field in demands.items():
-        if field == "ignore" or field in chosen:  # of several columns for one field, the first is chosen
-            ignored.append(column)
-        else:
-            chosen[field] = column
+    chosen, surplus = _one_column_per_field(demands)  # ``chosen`` has the columns that the options will map
+    ignored = [found[field] for field in _unusable_fields(found)] + surplus
     remarks = _interpret_count(found, chosen, unknown)
     free = [column for column in unknown if column not in demands]
     for field, (best, *others) in likely_columns(found, missing, free).items():
@@ -53,6 +48,18 @@ def advice(found: Found, missing: Sequence[Sequence[str]] = (), unknown: Sequenc
     options += [column.option("ignore") for column in ignored if column not in chosen.values()]
     options += [f"--column {group[0]}=const:{CONSTANTS.get(group[0], 1)}" for group in missing if chosen.keys().isdisjoint(group)]
     return f"{remarks}{unit_remarks}check these guesses, and add them (columns= in Python): {' '.join(options)}"
+
+
+def _one_column_per_field(demands: Demands) -> tuple[dict[str, TitledColumn], list[TitledColumn]]:
+    """Return the first column of each field, and all other columns."""
+    chosen: dict[str, TitledColumn] = {}
+    surplus = []
+    for column, field in demands.items():
+        if field == "ignore" or field in chosen:
+            surplus.append(column)
+        else:
+            chosen[field] = column
+    return chosen, surplus
 
 
 def _interpret_count(found: Found, chosen: dict[str, TitledColumn], unknown: Sequence[TitledColumn]) -> str:

@@ -1,0 +1,12 @@
+"""Type stubs for the test that rules out jobs that cannot start. The .pyx file of the same name has the documentation.
+
+Array suffixes give the dimensions: J jobs, X columns of a job's size (its estimated run time and its requests).
+"""
+
+import numpy as np
+from numpy.typing import NDArray
+
+from kubesim._core.batch.quota import Quota
+
+class JobFilter:
+    def __init__(self, size_JX: NDArray[np.int64], resource_count: int, quota: Quota | None) -> None: ...
