@@ -8,9 +8,9 @@ Constants such as ``REVISIONS`` and ``UIDS`` are those rules. Calling one adds i
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator
+from typing import Any
 
 from kubesim.api import meta, quantity
-from kubesim.api.quantity import scaled_value
 from kubesim.api.resources import resources_from_devices
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
@@ -152,9 +152,16 @@ def bounds(deployment: Object) -> tuple[int, int]:
     if strategy.get("type") == "Recreate":
         return 0, replicas
     rolling = strategy.get("rollingUpdate") or {}
-    surge = scaled_value(rolling.get("maxSurge", "25%"), replicas, round_up=True)
-    unavailable = scaled_value(rolling.get("maxUnavailable", "25%"), replicas, round_up=False)
+    surge = _resolve_percent(rolling.get("maxSurge", "25%"), replicas, round_up=True)
+    unavailable = _resolve_percent(rolling.get("maxUnavailable", "25%"), replicas, round_up=False)
     return (surge, unavailable) if surge or unavailable else (0, 1)
+
+
+def _resolve_percent(value: Any, replicas: int, round_up: bool) -> int:
+    """Resolve a number or a percentage of ``replicas``, without the controller's function, whose rounding this checks."""
+    if isinstance(value, int):
+        return value
+    return (int(value.rstrip("%")) * replicas + (99 if round_up else 0)) // 100
 
 
 def is_owned(obj: Object, owner: Object) -> bool:
