@@ -119,9 +119,9 @@ def read_grid(source: Any) -> Grid:
     """Read the cells of a file or table, without parsing them. Raises ValueError."""
     content = Content(_with_index_as_column(source) if hasattr(source, "columns") and hasattr(source, "reset_index") else source)
     # A JSON export of a monitoring tool is converted by ``columns_of``. Bare series are first wrapped like a Prometheus response.
-    is_bare_series = content.has_json_rows and content.has_columns("metric", "values")  # as ``promtool query range -o json`` prints
-    if content.is_json_object or is_bare_series:
-        documents = [document for _, document in content.json_rows()]
+    is_bare_series = content.records.has_rows and content.has_columns("metric", "values")  # as ``promtool query range -o json`` prints
+    if content.records.is_json_object or is_bare_series:
+        documents = [document for _, document in content.records.rows()]
         export = {"data": {"result": documents}} if is_bare_series else documents[0]
         grid = from_memory(columns_of(export, content.name), content.name)
     else:

@@ -41,6 +41,7 @@ TABLES = {
     "a limit beside an end": "submit,start,walltime,stop_time,cpu\n0,0,7200,3600,1\n30,60,7200,960,2",
     "a last update": "run_number,created_at,updated_at,cpu\n5,0,3600,1\n9,30,930,2",
     "a time that is no arrival": "Time,Start Time,Finish Time,cpu\n3600,0,3600,1\n900,30,930,2",
+    "lines of pairs": "Id=1 User=a Submit=2024-05-01 10:00:00 Run=3600 Procs=1\nId=2 User=b Submit=2024-05-01 10:00:30 Run=900 Procs=2 ",
     "hundredths": "submit,duration,plan_cpu\n0,3600,100.0\n30,900,200.0",
     "executors": "submit,duration,executors,coresPerExecutor\n0,3600,1,1\n30,900,2,1",
     "dates between spaces": "job   queued   length   cpu\n1   2024/05/01 10:00:00   3600   1\n2   2024/05/01 10:00:30   900   2",
@@ -302,3 +303,31 @@ def test_small_durations_are_offered_as_seconds_and_hours_are_named_afterwards()
 @pytest.mark.parametrize("text", ["5400 second(s)", "90 minutes", "1 hour, 30 mins", "1.5hrs", "1h 30m"])
 def test_the_units_of_a_duration_may_be_words(text):
     assert read_trace([{"arrival": 0, "duration": text, "cpu": 2}]).read.core_hours == 3
+
+
+def test_the_requests_in_slurms_database_are_read_from_its_numbered_resources():
+    rows = [
+        {"arrival": 0, "duration": 3600, "mem_req": 2**63 + 1024, "tres_req": "1=4,2=4096,4=1,5=4,1001=2"},
+        {"arrival": 0, "duration": 3600, "mem_req": 512, "tres_req": "1=1,2=512,4=1"},
+    ]
+    trace = loaded_with_the_line(rows)
+    assert (trace.read.core_hours, trace.read.gpu_hours, trace.requests_PR[:, 1].tolist()) == (5, 2, [4096 << 20, 512 << 20])
+
+
+def test_lines_of_pairs_are_rows(tmp_path):
+    lines = [
+        'v=1,JobID=7,Submit=2024-05-01T10:00:00,ElapsedRaw=3600,State=COMPLETED,"AllocTRES=cpu=2,gres/gpu=1"',
+        "v=1,JobID=7.batch,Submit=2024-05-01T10:00:00,ElapsedRaw=3600,MaxRSS=5K,AllocTRES=cpu=2",
+    ]
+    (tmp_path / "jobs.csv").write_text("\n".join(lines) + "\n\n")
+    trace = read_trace(tmp_path / "jobs.csv", warn=lambda text: None)
+    assert (trace.job_count, trace.read.core_hours, trace.read.gpu_hours) == (1, 2, 1)
+    for damaged in ('"v=1,JobID=8', "0:00,ElapsedRaw=5"):
+        (tmp_path / "jobs.csv").write_text("\n".join([*lines, damaged]))
+        with pytest.raises(ValueError, match=r"jobs.csv:3: .*expected pairs"):
+            read_trace(tmp_path / "jobs.csv")
+
+
+def test_a_title_of_pairs_above_a_header_is_no_row(tmp_path):
+    (tmp_path / "jobs.csv").write_text("seed=1 jobs=1 load=2 cpus=4 mode=fast\narrival,duration,cpu\n0,3600,2\n")
+    assert read_trace(tmp_path / "jobs.csv").read.core_hours == 2

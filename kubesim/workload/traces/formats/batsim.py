@@ -22,13 +22,13 @@ DEPTH_MAX = 20  # how deeply profiles (Batsim's descriptions of what a job execu
 
 def matches(content: Content) -> bool:
     """Whether this is a JSON object with jobs or profiles near its start."""
-    return content.is_json_object and bool(re.search(r'"(jobs|profiles)"\s*:', content.start))
+    return content.records.is_json_object and bool(re.search(r'"(jobs|profiles)"\s*:', content.start))
 
 
 def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
     """Read the jobs whose profile has a fixed run time. Unless the user gives a size, each of the ``nb_res`` machines has one CPU."""
     members: dict[str, Any] = {}
-    job_count = sum(1 for _ in content.json_jobs(members))  # a first pass, since the profiles may follow the jobs
+    job_count = sum(1 for _ in content.records.wrapped_rows("jobs", members))  # a first pass, since the profiles may follow the jobs
     profiles = members.get("profiles")
     if not job_count or not isinstance(profiles, dict):
         raise ValueError(f'{content.name}: expected at least one object in "jobs", and an object "profiles"')
@@ -41,7 +41,7 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
     node_size = NodeSize(millicores, context.machine.get("memory", 0))
     nodes = make_nodes({node_size: machine_count}, content.name) if context.needs_nodes and isinstance(machine_count, int) else ()
     seconds_by_profile: dict[str, float] = {}
-    for piece in content.json_pieces(content.json_jobs({})):
+    for piece in content.pieces(content.records.wrapped_rows("jobs", {})):
         frame = json_frame(content.name, piece, KEYS)
         names = list(frame.cells["profile"].texts())
         frame.require("profile", np.array([name in profiles for name in names]), 'a name in "profiles"')

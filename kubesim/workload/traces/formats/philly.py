@@ -40,7 +40,7 @@ class _Attempts(NamedTuple):
 
 def matches(content: Content) -> bool:
     """Whether this is a JSON list of jobs with attempts."""
-    return content.has_json_rows and content.has_columns("jobid", "attempts")
+    return content.records.has_rows and content.has_columns("jobid", "attempts")
 
 
 def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
@@ -59,7 +59,7 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
 
 def _jobs(content: Content) -> Iterator[tuple[Frame, _Attempts]]:
     """Yield the jobs and their attempts, a piece at a time."""
-    for piece in content.json_pieces(content.json_rows()):
+    for piece in content.pieces(content.records.rows()):
         frame = json_frame(content.name, piece, KEYS)
         gpu_counts = [_gpus_per_server(job, f"{content.name}:{line}") for line, job in piece.chunks]
         frame.set("nodes", np.array(list(map(len, gpu_counts))))

@@ -25,7 +25,7 @@ PODS_WITHOUT_TIMES = PODS._replace(required=PODS.required[-1:])
 
 def matches(content: Content) -> bool:
     """Return whether the content could be a table. This format is tried last."""
-    return not content.is_json_object
+    return not content.records.is_json_object
 
 
 def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:

@@ -5,34 +5,26 @@ content to recognise its format, and splits it into grids (a header and columns 
 """
 
 import csv
-import json
 import re
 from collections.abc import Collection, Iterator, Sequence
-from contextlib import contextmanager
 from functools import cached_property, lru_cache
 from itertools import islice
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from kubesim.api.files import source_name, text_blocks
-from kubesim.api.streams import JSON_CUT, JsonReader
 from kubesim.workload.traces.csv_rows import ROWS_MAX, Source, Warn
 from kubesim.workload.traces.tables.database import SQLITE, Database
 from kubesim.workload.traces.tables.delimited import Chunk, from_chunks, split_csv, text_lines
 from kubesim.workload.traces.tables.files import TableFiles
 from kubesim.workload.traces.tables.grid import Grid, Piece, from_memory, in_pieces
 from kubesim.workload.traces.tables.parquet import PARQUET, ParquetTable, parquet_files
+from kubesim.workload.traces.tables.records import Record, Records
 
 SEPARATORS = ",;\t|"
 TITLE_LINES_MAX = 50  # how many lines are searched for the header, since titles may precede it
 # A cell that is a value and no title: a number, a date, a clock time, or a duration such as 90s.
 _VALUE = re.compile(r"-?\d[\d.:/ TZ+-]*[smh]?")
-# The start of a JSON object that wraps its rows, as in {"name": "x", "jobs": [{... The lookahead rules out the workloads of the Batsim
-# simulator, which have "jobs" too, but also a key "profile", "profiles" or "nb_res". The group is the key of the rows.
-_WRAPPED_ROWS = re.compile(
-    r'(?s)\s*\{(?!.*"(?:profiles?|nb_res)"\s*:)[^[{]*"(jobs|tasks|pods|data|rows|records|builds|\w*runs)"\s*:\s*\[\s*\{'
-)
-JsonRow = tuple[int, dict[str, Any]]  # an object, after the line on which it begins
 
 
 class _Line(NamedTuple):
@@ -96,96 +88,19 @@ class Content:
         return [line.rstrip("\n") for line in islice(lines, TITLE_LINES_MAX)]
 
     @cached_property
-    def has_json_rows(self) -> bool:
-        """Whether the text is a JSON array of objects, has an object on each line (JSON Lines), or wraps its rows in a list."""
-        # Either "[{", or a line from "{" to "}" that is followed by another "{".
-        return bool(re.match(r'\s*(\[\s*\{|\{\s*".*\}\s*\n\s*\{)', self.start) or _WRAPPED_ROWS.match(self.start))
+    def records(self) -> Records:
+        """The text as rows that name their own cells, as those of JSON do."""
+        return Records(self.name, self.start, self.blocks)
 
-    @cached_property
-    def is_json_object(self) -> bool:
-        """Whether the text is one JSON object."""
-        return bool(re.match(r'\s*\{\s*"', self.start)) and not self.has_json_rows
-
-    @contextmanager
-    def json_reader(self) -> Iterator[JsonReader]:
-        """Read the text as JSON from its start."""
-        reader = JsonReader(self.blocks(JSON_CUT))
-        try:
-            yield reader
-        except json.JSONDecodeError as error:
-            cause = error.msg.removesuffix(" at").removesuffix(" starting")  # the position would follow
-            raise ValueError(f"{self.name}:{error.lineno}: {cause}; expected complete JSON") from None
-        except RecursionError:
-            raise ValueError(f"{self.name}:{reader.line}: the JSON is nested too deeply") from None
-
-    def json_rows(self) -> Iterator[JsonRow]:
-        """Yield the objects of a JSON array, of JSON Lines, or of a list such as "jobs" in a JSON object."""
-        if wrapper := _WRAPPED_ROWS.match(self.start):
-            yield from self.json_jobs({}, wrapper[1])
-            return
-        with self.json_reader() as reader:
-            while first_character := reader.peek():
-                # An array has a row for each element, and any other value is one row. ``line`` is the number of the line where it begins.
-                for line in reader.elements() if first_character == "[" else [reader.line]:
-                    yield self.json_row(line, reader)
-
-    def json_jobs(self, members: dict[str, Any], rows_key: str = "jobs") -> Iterator[JsonRow]:
-        """Yield the items of the list ``rows_key`` in a JSON object. Its other members are put into ``members``."""
-        with self.json_reader() as reader:
-            for _ in reader.elements():  # once for each member of the object
-                key = str(reader.value())
-                reader.take(":")
-                if reader.peek() == "[" and key == rows_key:
-                    yield from (self.json_row(line, reader) for line in reader.elements())
-                else:
-                    members[key] = reader.value()
-            if reader.peek():
-                raise ValueError(f"{self.name}:{reader.line}: there is more text after the workload; expected one JSON object")
-
-    def json_row(self, line: int, reader: JsonReader) -> JsonRow:
-        """Read the next value, which must be an object."""
-        row = reader.value()
-        if not isinstance(row, dict):
-            raise ValueError(f"{self.name}:{line}: {row!r:.80} is no row; expected a JSON object")
-        return line, row
-
-    def json_pieces(self, rows: Iterator[JsonRow]) -> Iterator[Piece]:
-        """Group JSON rows into pieces. Each item of a piece's ``chunks`` is one row."""
-        return in_pieces(rows, bool, self.piece_rows, self.name)  # ``bool`` returns True, so each item counts as one row
-
-    @cached_property
-    def _json_header(self) -> list[str]:
-        """The keys of all JSON rows. Finding them takes a pass over the file, since any row may bring a new one."""
-        keys: dict[str, object] = {}
-        for _, row in self.json_rows():
-            keys |= row
-        return list(keys)
-
-    def _inner_keys(self, known: Collection[str]) -> dict[str, tuple[str, str]]:
-        """Return a title, such as "time.start", for each plain member of the objects in the first JSON rows, with its outer and inner key.
-
-        Objects in a ``known`` column, such as labels, stay whole. A title with a slash would pass for an extended resource.
-        """
-        inner_keys: dict[str, tuple[str, str]] = {}
-        for _, row in islice(self.json_rows(), TITLE_LINES_MAX):
-            for key, value in row.items():
-                if isinstance(value, dict) and key not in known:
-                    inner_keys |= {f"{key}.{inner}": (key, inner) for inner in value if "/" not in inner and type(value[inner]) is not dict}
-        return inner_keys
-
-    def _json_grids(self, known: Collection[str]) -> Iterator[Grid]:
-        inner_keys = self._inner_keys(known)
-        for piece in self.json_pieces(self.json_rows()):
-            columns = {key: [row.get(key) for _, row in piece.chunks] for key in self._json_header}
-            for title, (key, inner) in inner_keys.items():
-                columns[title] = [value.get(inner) if isinstance(value, dict) else None for value in columns[key]]
-            yield from_memory(columns, self.name, piece)
+    def pieces(self, rows: Iterator[Record]) -> Iterator[Piece]:
+        """Group records into pieces. Each item of a piece's ``chunks`` is one record."""
+        return in_pieces(rows, bool, self.piece_rows, self.name)  # ``bool`` returns True, so each record counts as one row
 
     @cached_property
     def _header_candidates(self) -> dict[_Line, set[str]]:
         """For each line of ``head`` and each separator in it, the normalised column names if that were the header."""
-        if self._table or self.has_json_rows:
-            header = self._table.header if self._table else self._json_header
+        if self._table or self.records.has_rows:
+            header = self._table.header if self._table else self.records.header
             return {_Line(): set(map(header_key, header))}
         likeliest = self._first_row_line
         # The likeliest header is inserted first, so that ``find_header`` picks it if no line has a known name. The loop fills in its names.
@@ -214,8 +129,8 @@ class Content:
             return iter([self._table])
         if self._table:
             return self._table.grids(self.piece_rows)
-        if self.has_json_rows:
-            return self._json_grids(known)
+        if self.records.has_rows:
+            return self.records.grids(self.pieces(self.records.rows()), known)
         return self.grids_of(split_csv(self.blocks(), self.name, separator, skipped), separator)
 
     def grids_of(self, chunks: Iterator[Chunk], separator: str, header: Sequence[str] | None = None) -> Iterator[Grid]:
@@ -247,7 +162,7 @@ class Content:
         """Whether the line that is most like a header is a row of data: it has a value, and at most one of the ``known`` column names."""
         line = self.find_header(known)
         known_count = len(self._header_candidates[line].intersection(map(header_key, known)))
-        return known_count < 2 and not self.has_json_rows and any(map(_VALUE.fullmatch, self._cells(line)))
+        return known_count < 2 and not self.records.has_rows and any(map(_VALUE.fullmatch, self._cells(line)))
 
     def headless_grids(self, header: Sequence[str]) -> Iterator[Grid]:
         """Like ``grids``, for a file that has no header line."""

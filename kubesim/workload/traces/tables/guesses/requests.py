@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence, Set
 from itertools import product
 
+from kubesim.workload.traces.cells import AMOUNT_MAX
 from kubesim.workload.traces.tables.cells import Cells
 from kubesim.workload.traces.tables.guesses.units import without_unit
 from kubesim.workload.traces.tables.titled import REQUEST_FIELDS, TitledColumn, words
@@ -17,7 +18,7 @@ from kubesim.workload.traces.tables.titled import REQUEST_FIELDS, TitledColumn, 
 Demands = Mapping[TitledColumn, str]  # a column -> the field that it probably gives
 _FILLER_WORDS = (  # words that may surround the name of a resource in a header
     "(?:n|nb|no|nr|num|number|of|count|cnt|total|amount|size|per|job|pod|task|vm"
-    "|req|requests?|requested|required|requirements?|needed|demand|plan|alloc|allocated|allocation|reserved)"
+    "|req|requests?|requested|required|requirements?|needed|demand|plan|alloc|allocated|allocation|reserved|capacity)"
 )
 REQUEST_HEADERS = {  # field -> a pattern for the words in a header that suggest this field
     "gpu": r"v?gpus?|acc|accelerators?|cards",
@@ -25,13 +26,15 @@ REQUEST_HEADERS = {  # field -> a pattern for the words in a header that suggest
     "memory": r"(?:mem|memory|ram)(?:[kmgt]i?b|bytes)?",
     "instances": r"instances?|inst|replicas?|workers?|executors|tasks|pods|nodes?|hosts|machines|servers|parallelism|worldsize",
 }
-_LIST_HEADER = r"(?i).*(?:[gt]res|resources?|requests?)"  # of a column whose cells may list several requests by name
+_LIST_HEADER = r"(?i).*(?:[gt]res(?:_req|_alloc)?|resources?|requests?)"  # of a column whose cells may list several requests by name
 # Matches a whole cell that is such a list. The group is the amount of the resource "{}", if the list has it.
 _LISTED_AMOUNT = r"""(?x)
     ^(?= \W*[a-z] .* [:=][ '"]*\d )     # a list begins with a name, and has a number after a colon or an equals sign
     (?: .*? \b(?:{}) (?::[\w.-]+)?      # the resource, perhaps with a model, as in gpu:v100:2
         ['"]?[:=][ '"]* (\d[\w.+-]*) )?  # its amount, with any unit or exponent
     .*"""
+# Slurm's 4G is 4Gi. Its database numbers the resources: 1 is cpu, 2 is memory in MiB, and a site's own, usually GPUs, begin at 1001.
+_SLURM_SPELLINGS = {r"mem=[\d.]+[KMGT]\b": r"\g<0>i", "^1=": "cpu=", r",2=(\d+)": r",mem=\1Mi", r",100\d=": ",gpu="}
 _NO_IDENTIFIER = "(?!(?:node|instance|worker|replica|inst)$)"  # as a whole header, these words are identifiers, not counts
 
 
@@ -68,8 +71,8 @@ def demands_in_lists(unknown: Iterable[TitledColumn], supplied: Set[str]) -> dic
     """Return the amounts of each request that is not ``supplied``, but that an unknown column such as "req_tres" lists."""
     demands = {}
     for column, field in product(unknown, REQUEST_FIELDS):
-        # Looking for "cpu", "mem" or "gpu" is much quicker than parsing the lists.
-        if field not in supplied and re.fullmatch(_LIST_HEADER, column.title) and column.cells.has(field[:3]):
+        # Looking for "cpu", "mem", "gpu" or a numbered resource is much quicker than parsing the lists.
+        if field not in supplied and re.fullmatch(_LIST_HEADER, column.title) and any(map(column.cells.has, (field[:3], "1="))):
             amounts = listed_amounts(column, field)
             if _has_amounts(amounts.cells, field):
                 demands[amounts] = field
@@ -84,15 +87,21 @@ def listed_amounts(column: TitledColumn, field: str) -> TitledColumn:
     if field not in REQUEST_FIELDS or not any(map(column.cells.has, ":=")):
         return column
     pattern = _LISTED_AMOUNT.format(REQUEST_HEADERS[field])
-    texts = (re.sub(r"mem=[\d.]+[KMGT]\b", r"\g<0>i", text) for text in column.cells.texts())  # Slurm's 4G is 4Gi
-    return column._replace(cells=Cells.of(re.sub(pattern, r"\1", text) for text in texts))
+    codes, distinct_texts = column.cells.factorized
+    for spelling, replacement in _SLURM_SPELLINGS.items():
+        distinct_texts = [re.sub(spelling, replacement, text) for text in distinct_texts]
+    amounts = Cells.of(re.sub(pattern, r"\1", text) for text in distinct_texts)
+    return column._replace(cells=amounts.take(codes))
 
 
 def _has_amounts(cells: Cells, field: str) -> bool:
     """Whether a column has a number that would change the demand: any but 0, and for a number of Pods any but 0 and 1.
 
-    Slurm's amounts per node or per core, such as 4Gn and 4Gc, do not count, since no option could read them.
+    Slurm's amounts per node or per core, such as 4Gn and 4Gc, do not count, since no option could read them. Nor does a
+    column with numbers beyond any amount: Slurm's database marks memory per core with the highest of 64 bits.
     """
+    if cells.as_floats is not None and (cells.as_floats > AMOUNT_MAX).any():
+        return False
     harmless = r"[01](\.0)?" if field == "instances" else r"0(\.0)?"
     _, distinct_texts = cells.factorized
     # A cell counts if it begins with a digit or a point, is not harmless, and does not end in "n" or "c".
