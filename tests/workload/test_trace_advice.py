@@ -42,6 +42,7 @@ TABLES = {
     "a last update": "run_number,created_at,updated_at,cpu\n5,0,3600,1\n9,30,930,2",
     "a time that is no arrival": "Time,Start Time,Finish Time,cpu\n3600,0,3600,1\n900,30,930,2",
     "lines of pairs": "Id=1 User=a Submit=2024-05-01 10:00:00 Run=3600 Procs=1\nId=2 User=b Submit=2024-05-01 10:00:30 Run=900 Procs=2 ",
+    "a span": "start_to_end,launched,cpu\n3600,0,1\n900,30,2",
     "hundredths": "submit,duration,plan_cpu\n0,3600,100.0\n30,900,200.0",
     "executors": "submit,duration,executors,coresPerExecutor\n0,3600,1,1\n30,900,2,1",
     "dates between spaces": "job   queued   length   cpu\n1   2024/05/01 10:00:00   3600   1\n2   2024/05/01 10:00:30   900   2",

@@ -15,12 +15,14 @@ from kubesim.workload.traces.tables.titled import Found, TitledColumn, words
 
 # Words that may end the header of a time, as in "created_at".
 _TIME = "(?:time|timestamp|ts|date|datetime|at|on)"
-_START = r"(?!.*restart).*(?:start|begin|launch|spawn).*"
+_SPAN = ".*start(?:to)?(?:stop|end|finish).*"  # a title such as "start_to_end" names a duration, and no moment
+_START = f"(?!.*restart|{_SPAN}).*(?:start|begin|launch|spawn).*"
 TIME_HEADERS = {  # field -> patterns for a header without its unit, the likeliest first
     # A word for submitting, or a short form such as "qtime". Failing that, a start or a timestamp, and last a plain "time".
     "arrival": (rf".*(?:submi|arriv|creat|queued|enqueue|release).*|(?:sub|q|c){_TIME}", f"{_START}|(?:job)?(?!time$){_TIME}", "time|t"),
     # The lookahead rules out requested, estimated, CPU and waiting times.
     "duration": (
+        _SPAN,
         r"(?!.*(?:req|limit|max|est|pred|cpu|gpu|wait|queue)).*(?:duration|(?:run|running|real)time|exec|elapsed|length|servicetime|lifetime|wallclock).*",
     ),
     # The lookahead rules out words that merely contain "end", such as "suspended". A record is last updated when its job ends.
