@@ -320,7 +320,7 @@ def test_lines_of_pairs_are_rows(tmp_path):
         'v=1,JobID=7,Submit=2024-05-01T10:00:00,ElapsedRaw=3600,State=COMPLETED,"AllocTRES=cpu=2,gres/gpu=1"',
         "v=1,JobID=7.batch,Submit=2024-05-01T10:00:00,ElapsedRaw=3600,MaxRSS=5K,AllocTRES=cpu=2",
     ]
-    (tmp_path / "jobs.csv").write_text("\n".join(lines) + "\n\n")
+    (tmp_path / "jobs.csv").write_text("\n".join(lines) + "\n\n  \n")
     trace = read_trace(tmp_path / "jobs.csv", warn=lambda text: None)
     assert (trace.job_count, trace.read.core_hours, trace.read.gpu_hours) == (1, 2, 1)
     for damaged in ('"v=1,JobID=8', "0:00,ElapsedRaw=5"):

@@ -90,7 +90,7 @@ class Records:
 
     def _rows_of_pairs(self, separator: str) -> Iterator[Record]:
         """Yield each line that is not blank. A pair may be in quotes, as a cell of CSV may."""
-        reader = csv.reader(text_lines(self._blocks("\n")), delimiter=separator, strict=True)
+        reader = csv.reader(text_lines(self._blocks("\n")), delimiter=separator, skipinitialspace=True, strict=True)
         try:
             for cells in filter(any, reader):
                 row = {}
