@@ -22,7 +22,7 @@ ADDED_NODES_MAX = 3
 INITIAL_FAULTS_MAX = 3
 # A request fault makes one API request or watch event of a controller go wrong. ``st.runner()`` draws the running machine itself.
 _REQUEST_FAULTS = st.runner().flatmap(lambda machine: request_faults(machine.fault_kinds))
-_INITIAL_FAULTS = st.runner().flatmap(lambda machine: st.lists(request_faults(machine.fault_kinds), max_size=machine._initial_faults_max))
+_INITIAL_FAULTS = st.runner().flatmap(lambda machine: machine._initial_faults())
 
 
 class ClusterMachine(HealingMachine):
@@ -53,8 +53,10 @@ class ClusterMachine(HealingMachine):
         self._drawn_options: dict[str, Any] = {}  # the arguments of ``Cluster`` that ``choose_seed`` has drawn
         self._added_nodes: list[str] = []  # the added nodes that are still there, oldest first
         self._added_count = 0  # how many were ever added, so that each gets a new name
-        # This is 0 if ``fault_kinds`` has no kind that applies to requests. That also turns off the rule ``fail_request``.
-        self._initial_faults_max = 0 if request_faults(self.fault_kinds).is_empty else INITIAL_FAULTS_MAX
+        self._has_request_faults = not request_faults(self.fault_kinds).is_empty  # whether any of ``fault_kinds`` applies to requests
+
+    def _initial_faults(self) -> st.SearchStrategy[list[RequestFault]]:
+        return st.lists(request_faults(self.fault_kinds), max_size=INITIAL_FAULTS_MAX if self._has_request_faults else 0)
 
     @cached_property
     def cluster(self) -> Cluster:
@@ -111,7 +113,7 @@ class ClusterMachine(HealingMachine):
         self.cluster.inject(**fault)
         self.cluster.run_for(0)
 
-    @precondition(lambda self: self._initial_faults_max > 0 and bool(self.cluster.supervisor.controllers))
+    @precondition(lambda self: self._has_request_faults and bool(self.cluster.supervisor.controllers))
     @rule(fault=_REQUEST_FAULTS)
     def fail_request(self, fault: RequestFault) -> None:
         """Arm a fault for one of the controllers' next requests or watch events."""

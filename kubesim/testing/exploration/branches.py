@@ -37,7 +37,7 @@ class BranchingRunner:
     def __init__(self, checker: RunChecker) -> None:
         self._checker = checker
         self._trials = Trials(checker)
-        self._steps = {step for step, revision in checker.revisions_at_copyable_steps.items() if revision >= REVISIONS_MIN}
+        self._steps = {step for step, revision in checker.revisions_at_forkable_steps.items() if revision >= REVISIONS_MIN}
 
     def __call__(self, plans: Sequence[Plan]) -> Iterator[Outcome]:
         """Yield the outcome of each plan."""
@@ -56,10 +56,13 @@ class BranchingRunner:
         # With a watch that stays stalled into a later step (``through``), the steps before that one wait differently from the trunk's.
         if any(each.verb == "watch" and each.through for each in plan):
             return None
-        point = self._checker.trace.point_of(plan[0])  # the request or event of the first fault, in the run without faults
-        if point is None and plan[0].verb:  # a fault at a request that the run without faults does not make
+        first_fault = plan[0]
+        if first_fault.is_at_step:
+            fault_step = first_fault.after
+        elif point := self._checker.trace.point_of(first_fault):  # its request or event in the run without faults
+            fault_step = point.step
+        else:
             return None
-        fault_step = point.step if point else plan[0].after  # a fault without a verb is placed at the step ``after``
         return max((step for step in self._steps if step <= fault_step), default=None)
 
     def _try_in_branches(self, plans: Sequence[Plan]) -> dict[Plan, Outcome]:

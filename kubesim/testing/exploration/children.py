@@ -57,12 +57,11 @@ def child_plans(trace: Trace, steady_states: Mapping[int, State]) -> Iterator[Pl
 
 def try_child(reference: Reference, fault: Injection) -> Evidence:
     """Run the scenario up to the fault's step, and delete or edit the child. If it is repaired, ``checked`` has its ``child_key``."""
-    run = Run(replace(reference.setup, steps=fault.after + 1, invariants=()))
+    run = Run(replace(reference.setup, step_limit=fault.after + 1, invariants=()))
     with run.cluster:
         run.play()
         run.injector.plan = (fault,)  # only for the report
-        wanted = fault._replace(kind="", after=0)  # the child, in the form in which ``_children`` identifies it
-        creation = next((write for each, write in _children(run.trace) if each == wanted), None)
+        creation = next((write for each, write in _children(run.trace) if child_key(each) == child_key(fault)), None)
         child = creation and run.state().objects_by_uid.get(creation.uid)
         evidence = _disturb_and_restart(reference, run, fault, child) if child and run.finding is None else Evidence()
     # A failure of this run may come from cutting the scenario off, or from disturbing the child. So it is only a doubt, and no finding.
@@ -98,10 +97,9 @@ def repaired_uids(trace: Trace, checked: set[str]) -> set[str]:
 
 
 def _children(trace: Trace) -> Iterator[tuple[Injection, Write]]:
-    """Yield a reference to each child, and the write that created it.
+    """Yield for each child a fault that hits it, still without a kind and a step, and the write that created it.
 
-    The reference is an ``Injection`` without a kind. It identifies the child by its position among the controller's creations, since the
-    child's name may be random.
+    The fault identifies the child by its position among the controller's creations, since the child's name may be random.
     """
     counts: Counter[tuple[str, str]] = Counter()
     for each in trace.controller_creations:
@@ -141,8 +139,10 @@ def _damage(run: Run, fault: Injection, child: Object) -> int:
     objects = [each for each in run.cluster.apiserver.peek_all(fault.resource, meta.namespace_of(child)) if not meta.is_terminating(each)]
     if fault.kind == EDIT_CHILD:
         edits = {*fields.flatten(_edit_of(child))}
-        return sum(field in edits for each in objects if meta.uid_of(each) == meta.uid_of(child) for field in fields.flatten(each))
+        current_fields = (field for each in objects if meta.uid_of(each) == meta.uid_of(child) for field in fields.flatten(each))
+        return sum(field in edits for field in current_fields)
     # The child counts as recreated if any object of its resource and namespace was created after the deletion, under whatever name.
     creations = run.trace.creations
     deletion = run.trace.deletions[meta.uid_of(child)]
-    return int(not any(creations[uid].revision > deletion.revision for uid in map(meta.uid_of, objects) if uid in creations))
+    is_recreated = any(creations[uid].revision > deletion.revision for uid in map(meta.uid_of, objects) if uid in creations)
+    return 0 if is_recreated else 1

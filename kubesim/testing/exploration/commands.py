@@ -24,7 +24,7 @@ class _Command(NamedTuple):
 
     target: str  # namespace/pod/container
     words: tuple[str, ...]
-    change_count: int  # the scenario's writes before it
+    scenario_write_count: int  # how many writes the scenario had made before it
     step: int
 
     def __str__(self) -> str:
@@ -82,7 +82,7 @@ class ExpectedCommands:
         found = _succeeded(state)
         values = self._generated.source_values(state)
         for each in (command for command in self._commands if command.step not in missed_steps):
-            if not any(each.matches(ran) and ran.change_count >= each.change_count for ran in found):
+            if not any(each.matches(ran) and ran.scenario_write_count >= each.scenario_write_count for ran in found):
                 problem = f"does not succeed in or after step {each.step + 1}"
             elif field := next((field for field in self._copied_fields[each] if not each.has_run_with(values[field], found)), None):
                 object_name, path = field
@@ -90,7 +90,8 @@ class ExpectedCommands:
             else:
                 continue
             summary = f"{each} {problem}, as it does in the run without faults"
-            yield each.finding("lost-command", summary), each.change_count == len(state.trace.scenario_writes)
+            follows_last_write = each.scenario_write_count == len(state.trace.scenario_writes)
+            yield each.finding("lost-command", summary), follows_last_write
 
     def extra(self, state: State) -> Iterator[Finding]:
         """Yield a warning for each command that runs only under faults. It may be proper recovery, which kubesim cannot tell."""
@@ -105,7 +106,7 @@ def _succeeded(state: State) -> list[_Command]:
     for each in state.trace.commands:
         if not each.exit_code and each.text and not state.ignore.ignores_command(each.text):
             words = tuple(state.normalize(each.text).split())
-            commands.append(_Command(state.normalize(each.target), words, each.change_count, each.step))
+            commands.append(_Command(state.normalize(each.target), words, each.scenario_write_count, each.step))
     return list(dict.fromkeys(commands))
 
 
@@ -115,8 +116,8 @@ def _generalized(command: _Command, own: Sequence[_Command], others: Sequence[_C
     ``own`` are all commands of the run that has ``command``, and ``others`` those of the other run.
     """
     # The peers are the commands of the other run with the same container, moment in the scenario, and executable.
-    place = command.target, command.change_count, command.words[0]
-    peers = [each for each in others if (each.target, each.change_count, each.words[0]) == place]
+    place = command.target, command.scenario_write_count, command.words[0]
+    peers = [each for each in others if (each.target, each.scenario_write_count, each.words[0]) == place]
     if any(map(command.matches, peers)):
         return command
     # A peer that both runs have is another command, and no variant of this one. Of the others, choose the one that needs the fewest

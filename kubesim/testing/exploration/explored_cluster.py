@@ -70,9 +70,9 @@ class ExploredCluster(Cluster):
             except NotConverged:
                 if not run.injector.is_controller_down:
                     raise
-                # The condition cannot come true while the controller is down, so go on as a user would. ``is_misled`` keeps the controller
-                # from being blamed if a later assertion of the scenario fails.
-                run.is_misled = True
+                # The condition cannot come true while the controller is down, so go on as a user would. The controller is then not blamed
+                # if a later assertion of the scenario fails.
+                run.has_checked_in_downtime = True
                 return self
 
     def run_until_converged(self, timeout: Duration = "1h", progress: OnProgress = None) -> Self:

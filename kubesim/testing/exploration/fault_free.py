@@ -37,7 +37,7 @@ def check(run: Run, warnings: dict[str, str]) -> list[Finding]:
         may_be_caused_by_failures = run.finding.oracle == "convergence"
         raise run.violation(serious[0] if serious and may_be_caused_by_failures else _with_periodic_hint(run, run.finding))
     # An invariant that has raised a 404 at each call has checked nothing, and would let every run pass.
-    for error in filter(None, run.invariants.unevaluated.values()):
+    if error := next(filter(None, run.invariants.unevaluated.values()), None):
         raise run.violation(Finding("invariant", f"an invariant never found its object: {error}", cause=error))
     return (serious or _check_controllers_did_work(run, warnings)) + _stuck_or_leaked(run)
 

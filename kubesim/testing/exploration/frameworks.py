@@ -1,7 +1,12 @@
 """Recognizes the requests that the operator framework kopf sends itself, and two failures of kopf that no handler can prevent.
 
 kubesim's ``explore`` reruns a test of an operator with faults injected into its API requests. It reports those two failures as warnings
-and not as violations, since the user cannot fix them.
+and not as violations, since the user cannot fix them:
+
+- ``SPLIT_STATUS``: kopf patches an object, and then its status in a second request. A crash between the two loses the status.
+- ``LOST_FINALIZER``: if the response to the patch that adds its finalizer is lost, kopf does not call the handlers.
+
+kopf's *bookkeeping* is its finalizer, and the record of its progress in annotations and in ``status.kopf``.
 """
 
 from typing import Any
@@ -52,36 +57,44 @@ class KopfObserver:
     def __init__(self) -> None:
         self.split_spans: list[range] = []
         self.known_failure = ""
-        # Both are by resource, namespace, name and user.
+        # For ``_track_span``. An object's key is its resource, namespace and name, and the user.
         self._span_starts: dict[tuple[str, ...], int] = {}  # of the spans that have not ended
-        self._is_retry_due: dict[tuple[str, ...], bool] = {}  # whether a fault has hit the last patch of the object itself
-        self._patch_faults: dict[str, str] = {}  # the users whose last write request is kopf's patch, each with its kind of fault or ""
+        self._awaiting_retry: set[tuple[str, ...]] = set()  # the objects whose last patch, other than of the status, was hit by a fault
+        # For ``classify_write``.
+        self._fault_at_kopf_patch: dict[str, str] = {}  # by user, if its last write request is a patch from kopf; "" without a fault
         self._latest_objects: dict[str, Object] = {}  # by uid
 
     def on_write_request(self, request: RequestInfo, number: int, fault: str) -> None:
         """Observe a controller's write request. ``fault`` is the kind of the fault that was injected into it, or empty."""
-        self._patch_faults.pop(request.user, None)
-        if request.verb != "patch" or not is_kopf(request):
-            return
-        self._patch_faults[request.user] = fault
-        key = request.resource, request.namespace, request.name, request.user
-        is_retry = self._is_retry_due.pop(key, False)
-        if not request.subresource:  # a patch of the object starts a span
-            self._is_retry_due[key] = bool(fault)
+        if request.verb == "patch" and is_kopf(request):
+            self._fault_at_kopf_patch[request.user] = fault
+            self._track_span(request, number, has_failed=bool(fault))
+        else:
+            self._fault_at_kopf_patch.pop(request.user, None)
+
+    def _track_span(self, patch: RequestInfo, number: int, has_failed: bool) -> None:
+        """Start a span at a patch of an object, and end it at the patch of its status. kopf retries a failed patch in the same span."""
+        key = patch.resource, patch.namespace, patch.name, patch.user
+        is_retry = key in self._awaiting_retry
+        self._awaiting_retry.discard(key)
+        if not patch.subresource:
             if not is_retry:
                 self._span_starts[key] = number
-        elif key in self._span_starts:  # a patch of the status ends it
+            if has_failed:
+                self._awaiting_retry.add(key)
+        elif key in self._span_starts:
             self.split_spans.append(range(self._span_starts[key], number))
-            if not fault:  # otherwise kopf retries this patch, and the span goes on
+            if not has_failed:
                 del self._span_starts[key]
 
-    def is_bookkeeping(self, user: str, obj: Object) -> bool:
-        """Observe a stored object, and return whether kopf itself has changed only its finalizers and the record of its progress."""
+    def classify_write(self, user: str, obj: Object) -> bool:
+        """Observe a stored object, and return whether the write is only kopf's bookkeeping. This also notes a ``LOST_FINALIZER``."""
         before = self._latest_objects.get(meta.uid_of(obj))
         self._latest_objects[meta.uid_of(obj)] = obj
-        if before is None or user not in self._patch_faults or _without_bookkeeping(before) != _without_bookkeeping(obj):
+        is_by_kopf = user in self._fault_at_kopf_patch
+        if before is None or not is_by_kopf or _without_bookkeeping(before) != _without_bookkeeping(obj):
             return False
         added_finalizers = {*meta.finalizers_of(obj)} - {*meta.finalizers_of(before)}
-        if added_finalizers and self._patch_faults[user] == LOST_ANSWER:
+        if added_finalizers and self._fault_at_kopf_patch[user] == LOST_ANSWER:
             self.known_failure = LOST_FINALIZER
         return True

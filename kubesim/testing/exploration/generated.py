@@ -18,10 +18,9 @@ from posixpath import commonprefix
 
 from kubesim.api import meta
 from kubesim.testing.exploration.normalizer import NamePattern
-from kubesim.testing.exploration.state import Mask, State
+from kubesim.testing.exploration.state import Mask, ObjectField, State
 from kubesim.testing.search.difference import Difference
 
-ObjectField = tuple[str, str]  # the name of an object, as in a Difference, and a path
 COPY_CHARS_MIN = 6  # shorter values, such as revisions and ports, are often equal by chance
 # Matches a Unix time, a date such as 2024-01-31, or a time of day.
 TIME_LIKE = re.compile(r"(?<!\d)1[6-9]\d{8}|20\d\d[-/]?[01]\d[-/]?[0-3]\d|\d\d:\d\d:\d\d")
@@ -40,13 +39,13 @@ class GeneratedValues:
         self._mask = _generated_fields(*states)
 
         # Among the generated fields that are always set, find the pairs in which one contains the value of the other in every run.
-        fields = sorted(field for field, is_required in self._mask.items() if is_required)
-        samples = {field: [_values(state, field) for state in states] for field in fields}
-        self._sources = _find_sources(samples, states[0])
+        fields = sorted(self._mask.required)
+        values_by_run = {field: [_values(state, field) for state in states] for field in fields}
+        self._sources = _find_sources(values_by_run, states[0])
         self._copied_fields = [
             (source, copy)
             for source, copy in permutations(fields, 2)
-            if source in self._sources and all(map(_is_copied, samples[source], samples[copy]))
+            if source in self._sources and all(map(_is_copied, values_by_run[source], values_by_run[copy]))
         ]
 
     def source_values(self, state: State) -> dict[ObjectField, list[str]]:
@@ -81,7 +80,7 @@ class GeneratedValues:
 
 
 def _generated_fields(reference: State, *variations: State) -> Mask:
-    """Return the fields that have another value in some variation, each with whether it is set in all runs."""
+    """Return the fields that have another value in some variation. Those that are set in all runs are required."""
     changed = set()
     sometimes_unset = set()
     for state in variations:
@@ -91,17 +90,17 @@ def _generated_fields(reference: State, *variations: State) -> Mask:
                     changed.add((difference.name, path))
                 else:
                     sometimes_unset.add((difference.name, path))
-    return {field: field not in sometimes_unset for field in changed}
+    return Mask(any_value=changed, required=changed - sometimes_unset)
 
 
-def _find_sources(samples: dict[ObjectField, list[list[str]]], reference: State) -> list[ObjectField]:
-    """Return the fields whose copies can be recognized. ``samples`` has each field's values in each run.
+def _find_sources(values_by_run: dict[ObjectField, list[list[str]]], reference: State) -> list[ObjectField]:
+    """Return the fields whose copies can be recognized. ``values_by_run`` has each field's values in each run.
 
     Timestamps and node names are never sources, since they can be equal by chance.
     """
     nodes = {meta.name_of(node) for node in reference.objects["nodes"]}
     sources = []
-    for field, runs in samples.items():
+    for field, runs in values_by_run.items():
         values = [value for run in runs for value in run]
         is_distinctive = all(len(each) >= COPY_CHARS_MIN and each not in nodes for each in values)
         if is_distinctive and not all(map(TIME_LIKE.search, values)):

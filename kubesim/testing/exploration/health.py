@@ -72,14 +72,14 @@ class HealthCheck:
         It is serious only if the container lacks the program. Otherwise an exit code other than 0 may be a proper answer.
         """
         commands = [each for each in self._trace.commands if each.text]
-        has_succeeded = {each.text for each in commands if not each.exit_code}
-        counts = Counter(each.text for each in commands if each.text not in has_succeeded)
-        last_runs = {each.text: each for each in commands if counts[each.text] >= FAILURES_MAX}
+        succeeded = {each.text for each in commands if not each.exit_code}
+        failure_counts = Counter(each.text for each in commands if each.text not in succeeded)
+        last_runs = {each.text: each for each in commands if failure_counts[each.text] >= FAILURES_MAX}
         for text, last in last_runs.items():
-            remedy = "; set its result with on_exec, or with exec in a scenario file" if last.is_unknown else ""
-            summary = f"{last.user} keeps failing: `{text}` exited {counts[text]} times, at last with {last.exit_code}{remedy}"
+            remedy = "; set its result with on_exec, or with exec in a scenario file" if last.lacks_program else ""
+            summary = f"{last.user} keeps failing: `{text}` exited {failure_counts[text]} times, at last with {last.exit_code}{remedy}"
             program = text.split()[0].rpartition("/")[2]
-            yield Finding("failing", summary, symptom=f"exec-{program}"), last.is_unknown
+            yield Finding("failing", summary, symptom=f"exec-{program}"), last.lacks_program
 
     def idle_findings(self) -> Iterator[Finding]:
         """Yield a finding if the controllers' only writes, if any, are *bookkeeping*: kopf's own annotations and finalizer."""
@@ -92,9 +92,9 @@ class HealthCheck:
 
     def _only_trouble_reported(self) -> Iterator[Finding]:
         """Yield a finding if the controllers have written only to the scenario's objects, and have never reported anything but trouble."""
-        own_uids = {each.uid for each in self._trace.scenario_writes}
+        scenario_uids = {each.uid for each in self._trace.scenario_writes}
         writes = self._trace.controller_writes
-        if any(each.uid not in own_uids for each in writes):
+        if any(each.uid not in scenario_uids for each in writes):
             return
         verdicts = [(write.obj, trouble) for write in writes for trouble in _status_verdicts(write.obj)]
         if verdicts and all(trouble for _, trouble in verdicts):

@@ -2,9 +2,9 @@
 
 The run plays the user's test function, in which each ``run_*`` call is a *step*. There are two ways to place a fault:
 
-- A fault at a request or a watch event has a ``verb``. It is handed to the cluster's interceptor of API faults, which lets ``after``
-  matching requests pass and then fails the next one.
-- A fault at a step has no ``verb``. It is started here when step number ``after`` begins or, for a restart, when that step ends.
+- At a request or a watch event. The fault is handed to the cluster's interceptor of API faults, which lets ``after`` matching requests pass
+  and then fails the next one.
+- At a step. A crash or a pause is started here when step number ``after`` begins, and a restart when that step ends.
 
 Steps are numbered from 0. A fault with ``through`` lasts until that many steps have finished. A fault's ``user`` is the name of the
 controller that it hits, and its ``lag`` is how many revisions the apiserver is behind when that controller restarts.
@@ -25,6 +25,8 @@ from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import SECOND
 from kubesim.testing.exploration.trace import Trace
 from kubesim.testing.search.plan import LOSE_LEASE, Injection, Plan
+
+RESTART_KINDS = ("restart", "stale-restart")
 
 
 class Injector:
@@ -47,24 +49,24 @@ class Injector:
 
     def can_adopt(self, plan: Plan) -> bool:
         """Whether the run can still take on a plan, because none of its faults was due before now."""
-        return all(each.after >= (self._trace.count_of(each) if each.verb else self._trace.step) for each in plan)
+        return all(each.after >= (self._trace.step if each.is_at_step else self._trace.count_of(each)) for each in plan)
 
     def adopt(self, plan: Plan) -> None:
-        """Take on a plan, and register its faults at requests and events.
-
-        A forked run (see ``branches.py``) takes on its plan in the middle of the scenario. So each fault is told, as ``seen``, how many of
-        the requests that it counts have passed already.
-        """
+        """Take on a plan, and register its faults at requests and events."""
         self.plan = plan
         self._trace.planned_kinds = {*map(_first_effect, plan)}
         # The interceptor stops at the first fault that fails a request. So the later fault is added first, and counts that request too.
-        self._supervisor.faults.add(
-            Fault(
-                _first_effect(each), verbs=(each.verb,), resources=(each.resource,), users=(each.user,), after=each.after, times=1,
-                delay_ns=each.seconds * SECOND, lag=each.lag, seen=self._trace.count_of(each),
-            )
-            for each in reversed(self.plan)
-            if each.verb
+        self._supervisor.faults.add(self._api_fault(each) for each in reversed(plan) if not each.is_at_step)
+
+    def _api_fault(self, fault: Injection) -> Fault:
+        """Return a fault at a request or a watch event in the form that the interceptor takes.
+
+        A forked run (see ``branches.py``) takes on its plan in the middle of the scenario. So ``seen`` tells how many of the requests that
+        the fault counts have passed already.
+        """
+        return Fault(
+            _first_effect(fault), verbs=(fault.verb,), resources=(fault.resource,), users=(fault.user,), after=fault.after, times=1,
+            delay_ns=fault.seconds * SECOND, lag=fault.lag, seen=self._trace.count_of(fault),
         )  # fmt: skip
 
     @property
@@ -73,22 +75,22 @@ class Injector:
         return self._end_suspension is not None
 
     @contextmanager
-    def around_step(self, is_cut_off: bool) -> Iterator[None]:
-        """Inject the faults of the current step: a restart after the enclosed code, and all others before it.
+    def around_step(self, is_past_step_limit: bool) -> Iterator[None]:
+        """Inject the faults of the current step: a crash or a pause before the enclosed code, and a restart after it.
 
-        ``is_cut_off`` means that the scenario was ended early, so that this step is not the one for which they were planned.
+        ``is_past_step_limit`` means that the scenario was ended early, so that this step is not the one for which they were planned.
         """
-        due = [each for each in self.plan if not each.verb and each.after == self._trace.step]
-        faults = [each for each in due if each.user in self._supervisor.controllers and not is_cut_off]
+        planned = [each for each in self.plan if each.is_at_step and each.after == self._trace.step]
+        faults = [] if is_past_step_limit else [each for each in planned if each.user in self._supervisor.controllers]
         if self._trace.step == self.missed_steps.stop:
             self.resume_controller()
-        for each in faults:
-            if not each.kind.endswith("restart"):
-                self._inject(each)
+        for fault in faults:
+            if fault.kind not in RESTART_KINDS:
+                self._crash_or_pause(fault)
         yield
-        for each in faults:
-            if each.kind.endswith("restart"):
-                self._inject(each)
+        for fault in faults:
+            if fault.kind in RESTART_KINDS:
+                self._restart_after_step(fault)
 
     def restart(self, *names: str) -> None:
         """Restart controllers, and wait until they are up."""
@@ -96,26 +98,25 @@ class Injector:
             self._supervisor.restart(name, SECOND)
         Cluster.run_for(self._cluster, Nanoseconds(2 * CATCH_UP_NS))  # the base class's method does not count as a step
 
-    def _inject(self, fault: Injection) -> None:
-        """Start a fault that is placed at a step.
-
-        A restart comes at the end of its step, so it is followed by a wait until the controller is up and its apiserver has caught up. If
-        the step had left the cluster converged, the cluster converges again, since the scenario may rely on that.
-        """
+    def _crash_or_pause(self, fault: Injection) -> None:
+        """Take the controller down until a later step, or else for the fault's ``seconds``."""
         self._trace.on_fault(f"{fault.kind} of {fault.user}")
         if fault.through:
             self._suspend_controller(fault)
-        elif fault.kind.endswith("restart"):
-            was_converged = self._cluster.converged
-            if fault.lag:
-                self._cluster.inject(fault.kind, component=fault.user, lag=self._lag_of(fault))
-                Cluster.run_for(self._cluster, Nanoseconds(2 * CATCH_UP_NS))
-            else:
-                self.restart(fault.user)
-            if was_converged:
-                self._converge()
         else:
             self._cluster.faults.start({"fault": fault.kind, "component": fault.user, "duration": fault.seconds})
+
+    def _restart_after_step(self, fault: Injection) -> None:
+        """Restart the controller, and wait until it is up and its apiserver has caught up."""
+        self._trace.on_fault(f"{fault.kind} of {fault.user}")
+        was_converged = self._cluster.converged
+        if fault.lag:
+            self._cluster.inject(fault.kind, component=fault.user, lag=self._lag_of(fault))
+            Cluster.run_for(self._cluster, Nanoseconds(2 * CATCH_UP_NS))
+        else:
+            self.restart(fault.user)
+        if was_converged:  # the scenario may rely on that
+            self._converge()
 
     def _lag_of(self, fault: Injection) -> int:
         """Return by how many revisions of the store the apiserver must be behind for a fault.
@@ -128,14 +129,14 @@ class Injector:
         unseen_revisions = self._trace.revisions[-fault.lag :]  # the last ``lag`` writes, other than those to Leases and Events
         return self._cluster.parts.store.revision - unseen_revisions[0] + 1
 
-    def on_request(self, request: RequestInfo, kind: str) -> None:
-        """Observe a request. If a planned fault of this ``kind`` has hit it and has a lasting effect, begin that effect."""
+    def on_request(self, request: RequestInfo, injected_kind: str) -> None:
+        """Observe a request. If a planned fault with a lasting effect was injected into it, begin that effect."""
         for each in self.plan:
             # A lost Lease begins with one failed renewal. From then on, all requests of that controller for Leases fail.
-            if each.kind == LOSE_LEASE and kind == INTERNAL and each.target == (request.user, request.verb, request.resource):
+            if each.kind == LOSE_LEASE and injected_kind == INTERNAL and each.target == (request.user, request.verb, request.resource):
                 self._cluster.faults.start({"fault": UNAVAILABLE, "user": each.user, "resource": each.resource, "duration": each.seconds})
             # A fault that lasts until a later step either stalls a watch, or is a crash after which the controller stays down.
-            if each.through and each.kind == kind:
+            if each.through and each.kind == injected_kind:
                 if each.verb == "watch":
                     self.is_watch_stalled = True
                 else:

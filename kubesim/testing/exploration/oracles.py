@@ -58,15 +58,14 @@ def find_leaked(state: State) -> Iterator[Finding]:
     remaining_names = [meta.name_of(obj) for uid, obj in scenario_objects.items() if uid in state.objects_by_uid]
     deletions = [write for write in trace.scenario_writes if write.verb == "delete" and write.uid not in state.objects_by_uid]
     last_write_by_uid = {write.uid: write for write in trace.controller_writes}
-    # Consider only the existing objects whose last writer among the controllers is also their creator.
     for uid, last_write in last_write_by_uid.items():
         obj = state.objects_by_uid.get(uid)
-        creation = trace.creations.get(uid)
-        if obj is None or creation is None or creation.user != last_write.user:
+        is_by_creator = uid in trace.creations and trace.creations[uid].user == last_write.user
+        if obj is None or not is_by_creator:
             continue
         is_in_use = any(_mentions(obj, each) for each in remaining_names)
-        # The owners are those that the controller last wrote. It is no leak if a deletion that orphans its dependents has removed them.
-        if is_in_use or meta.owner_references_of(last_write.obj) or state.ignore.ignores_object(obj):
+        had_owner = meta.owner_references_of(last_write.obj)  # it is no leak if a deletion has orphaned the object since
+        if is_in_use or had_owner or state.ignore.ignores_object(obj):
             continue
         for deletion in deletions:  # an object that the controller has written since the deletion is taken to be kept on purpose
             if last_write.revision < deletion.revision and _mentions(obj, meta.name_of(deletion.obj)):
@@ -82,13 +81,13 @@ def _mentions(obj: Object, name: str) -> bool:
     return re.search(rf"(?<![a-z0-9]){re.escape(name)}(?![a-z0-9])", texts) is not None
 
 
-def find_lost(reference: State, state: State) -> Finding | None:
+def find_recreated(reference: State, state: State) -> Finding | None:
     """Find an object that the fault-free run keeps, but that was deleted and recreated here.
 
     Any such deletion of a PersistentVolumeClaim is data loss: a new claim looks the same, but its volume is empty.
     """
     trace = state.trace
-    losses = []
+    data_losses = []
     recreations = []
     # The objects that were deleted more often than in the run without faults. Uids can differ between runs, so they are counted by
     # ``object_key``, which is their resource, namespace and name.
@@ -104,10 +103,10 @@ def find_lost(reference: State, state: State) -> Finding | None:
             description = f"{deletion.user} deleted {display_name(deletion.obj)}"
             about = partial(finding_about, state, deletion.obj)
             if deletion.resource == CLAIMS:
-                losses.append(about("data-loss", f"{description}, which keeps its data in the run without faults"))
+                data_losses.append(about("data-loss", f"{description}, which keeps its data in the run without faults"))
             elif _was_recreated(trace, creation, deletion):
                 recreations.append(about("recreated", f"{description} and it was made again; the run without faults keeps it"))
-    return combined(losses or recreations)
+    return combined(data_losses or recreations)
 
 
 def find_surplus(reference: Trace, trace: Trace, ignore: Ignore) -> list[Finding]:

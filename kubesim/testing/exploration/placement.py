@@ -37,30 +37,30 @@ def placement_of(nodes: Iterable[Object], scheduled: Mapping[str, str], existing
 def without_placement(changes: list[FieldChange], expected: Placement, found: Placement) -> list[FieldChange]:
     """Return the changes (path, expected value, found value) of one object that the choice of nodes does not explain.
 
-    The nodes are masked on both sides, also in the paths, since a node may be the key of a map. If the fields that name a node are then
-    equal, they are explained. Otherwise none is.
+    On each side, take the fields that name a node, and put "<node>" in its place. If both sides then have the same fields, those are
+    explained. Otherwise no change is.
     """
+    expected_values = {path: value for path, value, _ in changes if value}
+    found_values = {path: value for path, _, value in changes if value}
     former_nodes = expected.ever - expected.now
-    allows_stale_copy = any(_words(path, old) & former_nodes for path, old, _ in changes)  # the run without faults has one too
-    found_nodes = found.ever if allows_stale_copy else found.now
-    old_texts = [_masked(path, old, expected.ever) for path, old, _ in changes]
-    new_texts = [_masked(path, new, found_nodes) for path, _, new in changes]
-    if sorted(filter(None, old_texts)) != sorted(filter(None, new_texts)):
+    allows_stale_copy = bool(_node_fields(expected_values, former_nodes))  # the run without faults has one too
+    expected_texts = _node_fields(expected_values, expected.ever)
+    found_texts = _node_fields(found_values, found.ever if allows_stale_copy else found.now)
+    if sorted(expected_texts.values()) != sorted(found_texts.values()):
         return changes
-    unexplained = []
-    for (path, old, new), old_text, new_text in zip(changes, old_texts, new_texts):
-        if (old and not old_text) or (new and not new_text):  # a value that names no node
-            unexplained.append((path, old, new))
-    return unexplained
+    paths_without_node = (expected_values.keys() - expected_texts) | (found_values.keys() - found_texts)
+    return [(path, old, new) for path, old, new in changes if path in paths_without_node]
 
 
-def _words(path: str, value: str | None) -> set[str]:
-    """Return the pieces of a field's path and value that could be a node's name or address. An absent field has none."""
-    return set() if value is None else {*_WORD.findall(f"{path} {value}"), *re.split(r"[.\[\]]", path)}
+def _node_fields(values: Mapping[str, str], nodes: set[str]) -> dict[str, str]:
+    """Return by path the fields that name one of ``nodes``, each as the text "path value" with "<node>" in place of the node.
 
-
-def _masked(path: str, value: str | None, nodes: set[str]) -> str:
-    """Return a field's path and value with "<node>" in place of each of ``nodes``, or "" if it names none of them."""
-    longest_first = sorted(_words(path, value) & nodes, key=len, reverse=True)  # so that node-1 does not match within node-10
-    pattern = "|".join(map(re.escape, longest_first))
-    return re.sub(pattern, "<node>", f"{path} {value}") if pattern else ""
+    The path is searched too, since a node may be the key of a map.
+    """
+    texts = {}
+    for path, value in values.items():
+        text = f"{path} {value}"
+        words = {*_WORD.findall(text), *re.split(r"[.\[\]]", path)}
+        if named_nodes := sorted(words & nodes, key=len, reverse=True):  # the longest first, so that node-1 does not match in node-10
+            texts[path] = re.sub("|".join(map(re.escape, named_nodes)), "<node>", text)
+    return texts

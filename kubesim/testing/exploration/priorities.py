@@ -70,16 +70,17 @@ def _classify(plan: Plan, trace: Trace, first_effects: set[int]) -> tuple[int, s
     family = "+".join(each.kind for each in plan)
     if fault.kind == "stale-restart":
         is_distinct = any(each.number in first_effects for each in _points_of_stale_state(fault, trace))
-        return LIKELY if is_distinct else PLAUSIBLE, family
+        return (LIKELY if is_distinct else PLAUSIBLE), family
     if fault.kind in CHILD_KINDS:  # it deletes or edits an object that the controller has created
         return LAST, family
     if point is None or fault.through:  # it is placed at a step, or lasts until one
-        return LIKELY if fault.kind in ("pause", "crash") else PLAUSIBLE, "missed-step"
+        return (LIKELY if fault.kind in ("pause", "crash") else PLAUSIBLE), "missed-step"
+    is_distinct = point.number in first_effects
     if fault.lag:  # after a crash, the controller reads from an apiserver that lacks its last write
-        return PLAUSIBLE if point.number in first_effects else UNLIKELY, "stale-own-write"
-    if point.number in first_effects and fault.kind != api.CRASH_BEFORE:  # a crash before a write is much like one after the last
-        return LIKELY if fault.kind == api.CRASH_AFTER else PLAUSIBLE, family
-    return PLAUSIBLE if fault.kind == api.COALESCE else UNLIKELY, family
+        return (PLAUSIBLE if is_distinct else UNLIKELY), "stale-own-write"
+    if is_distinct and fault.kind != api.CRASH_BEFORE:  # a crash before a write is much like one after the last
+        return (LIKELY if fault.kind == api.CRASH_AFTER else PLAUSIBLE), family
+    return (PLAUSIBLE if fault.kind == api.COALESCE else UNLIKELY), family
 
 
 def _rank_in_family(fault: Injection, trace: Trace) -> tuple[int, int]:
@@ -96,7 +97,7 @@ def _rank_of_point(point: FaultPoint) -> tuple[int, int]:
     request = point.request
     if request.verb.startswith("delete"):
         return 0, -point.step
-    return 2 if request.subresource == "status" else 1, -point.step
+    return (2 if request.subresource == "status" else 1), -point.step
 
 
 def _points_of_stale_state(fault: Injection, trace: Trace) -> list[FaultPoint]:

@@ -48,12 +48,11 @@ def is_fault_misplaced(run: Run, reference: Trace) -> bool:
     A fault is planned as the n-th request of its kind in ``reference``, the record of the run without faults. If that run had no such
     request, there is nothing to compare with, and the result is False.
     """
-    fault = run.plan[0] if run.plan else None
-    if fault is None or not fault.verb:  # only a fault that targets a request or a watch event has a verb
+    planned = reference.point_of(run.plan[0]) if run.plan else None  # None for a fault at a step, too
+    if planned is None:
         return False
-    planned = reference.point_of(fault)
-    if planned is None or run.trace.first_request_fault is None:
-        return planned is not None
+    if run.trace.first_request_fault is None:
+        return True
     step, time_ns = run.trace.first_request_fault
     # Tolerate one minute, plus 1 % of the time since the start of the run.
     return step != planned.step or abs(time_ns - planned.time_ns) > MINUTE + planned.time_ns // 100
@@ -68,7 +67,7 @@ def late_timer_warnings(setup: Setup, trace: Trace) -> Iterator[tuple[str, str]]
     # A write's ``step`` is the number of steps that were over when it was made, and ``trace.step`` is the number of all steps.
     steps = sorted({each.step for each in trace.scenario_writes} - {0} | {trace.step})
     for step_count in steps:
-        run = Run(replace(setup, steps=step_count))
+        run = Run(replace(setup, step_limit=step_count))
         with run.cluster:
             run.play()
             found = None if run.finding else _find_late_write(run)

@@ -52,7 +52,7 @@ class Reference:
         self.is_deterministic = all(each.is_deterministic for each in self.controllers.values())
         self._variation_count = variation_count if self.is_deterministic else 1
         # Whether a run can be forked (see ``branches.py``), which requires that all controllers are plain reconcile functions.
-        self.can_be_copied = all(Capability.CALLED_DIRECTLY in each.capabilities for each in self.controllers.values())
+        self.can_be_forked = all(Capability.CALLED_DIRECTLY in each.capabilities for each in self.controllers.values())
 
     def prepare(self) -> None:
         """Call this after closing the run's cluster.

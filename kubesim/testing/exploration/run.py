@@ -8,7 +8,7 @@ A *step* is one ``run_*`` call of the scenario. Calls of the form ``Cluster.run_
 the count of those that are over. ``Run.play`` adds a last step of its own, in which the cluster converges.
 
 A fault can keep a controller down while the scenario goes on. An assertion of the scenario may then fail although the controller has no
-bug. Such a failure is recorded as an ``interruption``, and not as the run's ``finding``.
+bug. Such a failure is recorded as the ``excused_failure``, and not as the run's ``finding``.
 
 A *variation* is a run with another seed, start time and revision numbers. Comparing variations shows which values are random.
 """
@@ -60,14 +60,14 @@ class Setup:
     max_writes: int  # this many controller writes without a pause count as a hot loop
     selection: Selection
     deadline: Deadline
-    steps: int = 0  # if not 0, the scenario ends after this many steps
+    step_limit: int = 0  # if not 0, the scenario ends after this many steps
     variation: int = 0  # if not 0, varies the seed and shifts times and revisions
     shuffles_work: bool = False  # if True, objects that are queued together are reconciled in random order
     converges_after_each_step: bool = False  # if True, each step also waits until the cluster has converged
     wall_clock_ns: Callable[[], int] | None = None  # if set, each cluster starts at the time that this returns
     accepts_idle: bool = False  # if True, an operator may act only outside the cluster
     edits: Sequence[str] = ()  # in a search of edits, the patterns of their fields
-    skips_last_wait: bool = False  # if True, the scenario ends when the last of ``steps`` begins, and the cluster converges instead
+    skips_last_wait: bool = False  # if True, the scenario ends when its last allowed step begins; the cluster converges instead
     substitute: Callable[[Item], Item | None] = lambda item: item  # returns what to apply in place of an object of the scenario
 
 
@@ -82,12 +82,13 @@ class Run:
 
     Attributes:
         expects_faults: Whether the run has a plan, or may get one from ``before_step``.
-        revisions_at_copyable_steps: By step, the revision at its start, if ``branches.py`` could fork the cluster then.
+        revisions_at_forkable_steps: By step, the revision at its start, if ``branches.py`` could fork the cluster then.
         applied: What the scenario has applied, as it gave it.
         finding: The first failure, or None.
-        interruption: What the scenario raised after ``scenario_ran_ahead`` was set. The controller is not blamed for this.
-        interrupted_step: How many steps were over at the ``interruption``.
-        is_misled: Whether the scenario has read a controller's output while a fault kept the controller down. Its later checks are void.
+        excused_failure: What the scenario raised because it checked before the controller could have recovered from a fault.
+        excused_step: The step of the ``excused_failure``.
+        has_checked_in_downtime: Whether the scenario has looked for a controller's work while a fault kept the controller down. Its later
+            checks are void.
         step_states: The state at the end of each step; in a run with faults, from the first fault on.
         step_ends_ns: The time at which each step ended.
         steady_steps: In a run without faults, the steps at whose end the cluster had converged, or was unchanged for ``STEADY_NS``.
@@ -103,12 +104,12 @@ class Run:
         self.setup = setup
         self.expects_faults = bool(plan or before_step)
         self._before_step = before_step
-        self.revisions_at_copyable_steps: dict[int, int] = {}
+        self.revisions_at_forkable_steps: dict[int, int] = {}
         self.applied: list[Item] = []
         self.finding: Finding | None = None
-        self.interruption: Finding | None = None
-        self.interrupted_step = 0
-        self.is_misled = False
+        self.excused_failure: Finding | None = None
+        self.excused_step = 0
+        self.has_checked_in_downtime = False
         self._has_outrun_recovery = False  # a step has ended before the cluster had recovered from a fault
         self._has_scenario_ended = False
         self.step_states: dict[int, State] = {}
@@ -176,13 +177,11 @@ class Run:
         return self._has_outrun_recovery or self.injector.missed_steps.stop > 0
 
     def note_request(self, resource: str) -> None:
-        """Note that the scenario has made a request, and set ``is_misled`` if it may have looked for work that the controller could not do.
-
-        That is so if the controller is down, and the request is for a resource that the scenario itself has never written. A request does
-        not count if an invariant makes it, or if it is made from inside an event, while the kernel is running.
-        """
-        if self.injector.is_controller_down and not self.invariants.is_checking and not self.cluster.kernel.is_running:
-            self.is_misled |= all(each.resource != resource for each in self.trace.scenario_writes)
+        """Set ``has_checked_in_downtime`` if the scenario asks for a resource that it has never written, while the controller is down."""
+        is_from_scenario = not self.invariants.is_checking and not self.cluster.kernel.is_running  # not from an invariant or a callback
+        if is_from_scenario and self.injector.is_controller_down:
+            own_resources = {each.resource for each in self.trace.scenario_writes}
+            self.has_checked_in_downtime |= resource not in own_resources
 
     # -- playing the scenario
 
@@ -234,26 +233,26 @@ class Run:
             return
         setup = self.setup
         trace = self.trace
-        is_last = trace.step + 1 == setup.steps and not self._has_scenario_ended  # the scenario is cut off at this step
-        is_after_cut = 0 < setup.steps <= trace.step  # then ``play`` has added this step, and the planned faults are not meant for it
-        if is_last and setup.skips_last_wait:
+        is_last_allowed = trace.step + 1 == setup.step_limit and not self._has_scenario_ended
+        is_past_step_limit = 0 < setup.step_limit <= trace.step  # only the step that ``play`` adds can be
+        if is_last_allowed and setup.skips_last_wait:
             raise _StopScenario
         self._begin_step()
         try:
-            with self.injector.around_step(is_after_cut):
+            with self.injector.around_step(is_past_step_limit):
                 yield
             is_before_first_fault = self.plan and not trace.fault_count  # an extra wait could make that fault miss its request
             if setup.converges_after_each_step and not is_before_first_fault:
                 self._run_until_converged()
         finally:
             self._end_step()
-        if is_last:
+        if is_last_allowed:
             raise _StopScenario
 
     def _begin_step(self) -> None:
         step = self.trace.step
         if not self.cluster.copy_obstacle:  # nothing keeps the cluster from being forked
-            self.revisions_at_copyable_steps[step] = self.cluster.parts.store.revision
+            self.revisions_at_forkable_steps[step] = self.cluster.parts.store.revision
         if self._before_step is not None:
             self._before_step(self)
         for name in self._supervisor.controllers:
@@ -310,7 +309,7 @@ class Run:
 
     @contextmanager
     def _recording_failure(self) -> Iterator[None]:
-        """Catch the failures of the enclosed code and record them in ``finding`` or ``interruption``."""
+        """Catch the failures of the enclosed code and record them in ``finding`` or ``excused_failure``."""
         try:
             with self.setup.deadline.interrupting():
                 yield
@@ -326,20 +325,22 @@ class Run:
             self._on_error(error)
 
     def _on_error(self, error: BaseException) -> None:
-        """Record an error of the scenario as the ``finding``, or as an ``interruption`` if a fault excuses it."""
-        is_down = self.injector.is_controller_down
-        if isinstance(error, NotConverged) and not is_down:
+        """Record an error of the scenario as the ``finding``, or as the ``excused_failure``. The first of each is kept."""
+        if isinstance(error, NotConverged) and not self.injector.is_controller_down:
             self.finding = self.finding or self._convergence_finding(error)
             return
         finding = scenario_finding(error, _error_symptom(error))
-        lacked_time = self.scenario_ran_ahead and not self.setup.converges_after_each_step  # for the controller to recover
-        has_checked_too_early = is_down or self.is_misled or lacked_time
         is_from_controller = error is self._supervisor.last_failure  # no fault excuses that
-        if is_from_controller or not has_checked_too_early:
+        if is_from_controller or not self._has_checked_too_early():
             self.finding = self.finding or finding
-        elif self.interruption is None:
-            self.interruption = finding
-            self.interrupted_step = self.trace.step
+        elif self.excused_failure is None:
+            self.excused_failure = finding
+            self.excused_step = self.trace.step
+
+    def _has_checked_too_early(self) -> bool:
+        """Whether a check of the scenario may fail now only because the controller has not recovered from a fault."""
+        lacked_time = self.scenario_ran_ahead and not self.setup.converges_after_each_step
+        return lacked_time or self.injector.is_controller_down or self.has_checked_in_downtime
 
     def _convergence_finding(self, error: NotConverged) -> Finding:
         """Return the finding for a cluster that does not converge.
@@ -361,13 +362,17 @@ class Run:
             return
         self.trace.on_write(request, obj, revision)
         if self.trace.burst_count > self.setup.max_writes:
-            summary = f"{request.user} does not converge: {self.setup.max_writes} writes (max_writes) without a pause"
-            places = [(symptoms.object_of(self.state().normalize(display_name(obj))), "")] if self.trace.fault_count else []
-            hint = causes.fight_hint(self.trace, self.setup.ignore)
-            self._fail(Finding("hot-loop", f"hot loop: {summary}, the last to {display_name(obj)}{hint}", places=places))
+            self._fail(self._hot_loop_finding(request.user, display_name(obj)))
         if self.setup.invariants and self._supervisor.controllers:
             for finding in self.invariants.findings(self.cluster, f"{request.verb} {display_name(obj)} by {request.user}"):
                 self._fail(finding)
+
+    def _hot_loop_finding(self, user: str, object_name: str) -> Finding:
+        """Return the finding for a controller that writes without a pause. After a fault, it is named after the last object written."""
+        summary = f"{user} does not converge: {self.setup.max_writes} writes (max_writes) without a pause"
+        places = [(symptoms.object_of(self.state().normalize(object_name)), "")] if self.trace.fault_count else []
+        hint = causes.fight_hint(self.trace, self.setup.ignore)
+        return Finding("hot-loop", f"hot loop: {summary}, the last to {object_name}{hint}", places=places)
 
     def stop_if_failing(self, step: int) -> None:
         """End the run if it is still in this step, and a controller keeps failing. ``edits/comparison.py`` calls this from a timer."""

@@ -6,8 +6,8 @@ a violation, or *doubts* if a check could not be decided.
 The run without faults is checked first (``fault_free.py``), and becomes the *reference*. Each run with faults has to reach the same objects
 as the reference: at its end, which is checked here, and after each *step*, that is, each ``run_*`` call (``step_states.py``).
 
-An assertion of the scenario may fail only because the controller is still recovering from a fault. Such a failure, the run's
-``interruption``, is *set aside* as a doubt. ``script.py`` then makes the scenario's remaining writes, so that the other checks can go on.
+An assertion of the scenario may fail only because the controller is still recovering from a fault. Such an *excused failure* is *set aside*
+as a doubt. ``script.py`` then makes the scenario's remaining writes, so that the other checks can go on.
 
 ``check`` is the core. It makes these checks in order, and stops at the first finding: the failures during the run itself, the end state,
 the controllers' health, their commands and generated values, and the state after each step. A run that passes offers *extensions* to the
@@ -24,7 +24,8 @@ from kubesim.kernel.rng import Stream
 from kubesim.testing.exploration import children, fault_free, frameworks, generated, oracles, priorities, programs, script, symptoms
 from kubesim.testing.exploration.blind_spots import blind_spots
 from kubesim.testing.exploration.candidates import candidates
-from kubesim.testing.exploration.edits.comparison import EditComparison, EditResult
+from kubesim.testing.exploration.edits.comparison import EditComparison
+from kubesim.testing.exploration.edits.results import EditResult
 from kubesim.testing.exploration.edits.samples import Samples
 from kubesim.testing.exploration.explored_cluster import NeedsWallClock
 from kubesim.testing.exploration.reference import Reference, end_state, kill_exclusive_programs
@@ -47,7 +48,7 @@ class RunChecker(Subject):
         trace: Its record of requests and writes.
         reference: Its end state, with the methods that compare another run with it.
         warnings: Its warnings, by name.
-        revisions_at_copyable_steps: The steps at which ``branches.py`` may fork a run, each with the revision at its start.
+        revisions_at_forkable_steps: The steps at which ``branches.py`` may fork a run, each with the revision at its start.
     """
 
     def __init__(self, setup: Setup) -> None:
@@ -60,14 +61,14 @@ class RunChecker(Subject):
                 setup = replace(setup, wall_clock_ns=needed.args[0])  # the exception's argument reads that clock
         self.reference.prepare()
         self.fault_free = run
-        self._is_script_faithful = cache(self._test_script)  # cached by its argument, since each answer takes a run
+        self._can_script_replace_scenario = cache(self._test_script)  # each answer takes a run
         self.setup = setup
         self.trace = run.trace
         self.seed = setup.config.seed
         self.is_deterministic = self.reference.is_deterministic
         self.combinations = min((each.combinations for each in self.reference.controllers.values()), default=0)
-        self._steps = StepStates(run, self.reference, self._run_truncated)
-        self.revisions_at_copyable_steps = run.revisions_at_copyable_steps if self.reference.can_be_copied else {}
+        self._step_states = StepStates(run, self.reference, self._run_truncated)
+        self.revisions_at_forkable_steps = run.revisions_at_forkable_steps if self.reference.can_be_forked else {}
 
     def _run_fault_free(self, setup: Setup) -> Run:
         """Make and check the run without faults, and set ``reference`` and the other attributes that come from it."""
@@ -87,7 +88,7 @@ class RunChecker(Subject):
         return Coverage(writes=writes, events=verbs["event"], reads=reads, execs=len(self.trace.commands), warnings=dict(self.warnings))
 
     def candidates(self) -> list[Plan]:
-        return [*candidates(self.trace, self.reference.controllers), *children.child_plans(self.trace, self._steps.steady_states)]
+        return [*candidates(self.trace, self.reference.controllers), *children.child_plans(self.trace, self._step_states.steady_states)]
 
     def prioritize(self, plans: Sequence[Plan]) -> list[Plan]:
         return priorities.likeliest_first(priorities.without_repeats(plans, self.trace), self.trace)
@@ -150,25 +151,25 @@ class RunChecker(Subject):
             run.play(self._finish_scenario)
             finding = run.finding or self._check_end_state(self.reference, run) or self._check_health(run) or self._check_history(run)
             violation = finding and run.violation(finding)
-        if run.interruption is not None:
-            run.doubts.append(set_aside(run.interruption, RAN_AHEAD_REASON))
-            violation = self._violation_after_interruption(run, violation)
-        violation = violation or self._steps.check(run)
+        if run.excused_failure is not None:
+            run.doubts.append(set_aside(run.excused_failure, RAN_AHEAD_REASON))
+            violation = self._violation_after_excused_failure(run, violation)
+        violation = violation or self._step_states.check(run)
         if violation is None:
             return self._evidence_of_pass(run)
         if name := run.trace.kopf.known_failure:  # a bug of the operator framework kopf, which the user cannot fix
             return Evidence(doubts=[Finding(name, frameworks.EXPLANATIONS[name])])
         return Evidence(violation)
 
-    def _violation_after_interruption(self, run: Run, violation: Violation | None) -> Violation | None:
+    def _violation_after_excused_failure(self, run: Run, violation: Violation | None) -> Violation | None:
         """Return what counts against a run in which an assertion was set aside. ``violation`` is what the checks at its end found."""
-        # If repeating the scenario's writes is no substitute for the scenario, nothing after the interruption can be judged.
-        if not self._is_script_faithful(run.interrupted_step):
+        # If repeating the scenario's writes is no substitute for the scenario, nothing after that assertion can be judged.
+        if not self._can_script_replace_scenario(run.excused_step):
             violation = None
-            run.step_states = {step: state for step, state in run.step_states.items() if step < run.interrupted_step}
+            run.step_states = {step: state for step, state in run.step_states.items() if step < run.excused_step}
         # Try the plan again with time to recover after each step. If the assertion still fails, the bug is real. That proves nothing if the
-        # scenario has looked for the controller's work while a fault kept it down (``is_misled``), or if the waits alone make it fail.
-        if not run.is_misled and self._passes_with_convergence:
+        # scenario has looked for the controller's work while a fault kept it down, or if the waits alone make it fail.
+        if not run.has_checked_in_downtime and self._passes_with_convergence:
             return self._run_with_convergence(run.plan) or violation
         return violation
 
@@ -178,14 +179,14 @@ class RunChecker(Subject):
         is_reached = run.trace.fault_count >= len(run.plan) and not is_misplaced
         if not is_reached:
             return Evidence(doubts=run.doubts)
-        is_compared = run.interruption is None and self.reference.is_comparable(run)
+        is_compared = run.excused_failure is None and self.reference.is_comparable(run)
         warnings = [*run.warnings, *oracles.find_surplus(self.trace, run.trace, run.setup.ignore)] if is_compared else []
         extensions, retries = self._extensions(run)
         return Evidence(None, run.doubts, is_reached, is_compared, warnings, extensions=extensions, retry_extensions=retries)
 
     def _finish_scenario(self, run: Run) -> None:
         """If a failure of the scenario was set aside, make its remaining writes, so that the other checks can go on."""
-        if run.interruption is not None:
+        if run.excused_failure is not None:
             script.follow(self.fault_free, run)
 
     def _test_script(self, steps: int) -> bool:
@@ -194,11 +195,11 @@ class RunChecker(Subject):
         It cannot if the scenario does more than write there, such as change a mock or start a program. To find out, this makes a run
         without faults with that replacement, and compares its end with the reference.
         """
-        control = Run(replace(self.setup, steps=steps))
+        control = Run(replace(self.setup, step_limit=steps))
         with control.cluster:
             control.play(partial(script.follow, self.fault_free))
             has_all_programs = control.cluster.supervisor.controllers.keys() == self.reference.controllers.keys()
-        # ``Setup.steps`` cannot cut a scenario off before its first step: 0 means no cut. So the control run then shows nothing.
+        # A scenario cannot be cut off before its first step, since a ``step_limit`` of 0 means none. The control run then shows nothing.
         is_complete = bool(steps) and has_all_programs and control.finding is None
         return is_complete and self.reference.matches_except_generated(control.state())
 
@@ -219,14 +220,16 @@ class RunChecker(Subject):
         """Return two lists of plans that add one fault to the plan of a run.
 
         The first is a random sample. The second has the plan in which the retry of the last failed request fails too, if there is such a
-        retry. Both are empty if the plan has a fault that lasts until a later step (``through``).
+        retry. Both are empty if the plan has a fault that lasts until a later step.
         """
         plan = run.plan
-        if not 0 < len(plan) < FAULTS_MAX or any(each.through for each in plan):
+        has_lasting_fault = any(each.through for each in plan)
+        if not plan or len(plan) >= FAULTS_MAX or has_lasting_fault:
             return [], []
         next_plans = [*filter(self.setup.selection.allows, candidates(run.trace, self.reference.controllers))]
         retry = (plan[-1]._replace(after=plan[-1].after + 1),)  # the same fault at the next such request
-        retry_extensions = [plan + retry] if retry in next_plans and plan[-1].kind in (INTERNAL, LOST_ANSWER) else []
+        is_retried = plan[-1].kind in (INTERNAL, LOST_ANSWER) and retry in next_plans
+        retry_extensions = [plan + retry] if is_retried else []
         Stream(self.seed, encode(self.seed, plan)).shuffle(next_plans)
         return [plan + each for each in next_plans[:EXTENSIONS_PER_RUN] if each != retry], retry_extensions
 
@@ -236,7 +239,7 @@ class RunChecker(Subject):
             return None
         differences = reference.differences(run)  # this may run an extra hour, in which the run can fail
         if run.finding is not None or not differences:
-            return run.finding or oracles.find_lost(reference.state, run.state())
+            return run.finding or oracles.find_recreated(reference.state, run.state())
         # An object that is stuck terminating only under faults says more about the bug than the differences do.
         stuck = oracles.combined(oracles.find_stuck(run.state()))
         if stuck is not None and not any(oracles.find_stuck(reference.state)):
@@ -251,10 +254,10 @@ class RunChecker(Subject):
         """
         kinds = self.trace.written_kinds | run.trace.written_kinds
         symptom = symptoms.symptom_of(differences, kinds)
-        state = f"the state after step {reference.setup.steps}" if reference.setup.steps else "the end state"
+        state = f"the state after step {reference.setup.step_limit}" if reference.setup.step_limit else "the end state"
         missed = reference.missed_changes  # what a mere restart of the controller changes at the end of the run without faults
         wrong = [each for each in differences if not _undoes_one_of(each, missed)]
-        if not wrong:
+        if not wrong:  # the fault has changed only what a restart changes too
             summary = (
                 f"without faults, {state} is outdated: a mere restart changes it, so the controller lacks a watch for what it depends on"
             )

@@ -97,12 +97,22 @@ def _checked_exploration(path: str, document: Document) -> Any:
     In the schema, a tuple lists the allowed values of a field, and a function checks and converts its value.
     """
     resolve = partial(_resolve_sources, Path(path).parent)
-    step_fields = {"apply": resolve, "patch": PATCH_SCHEMA, "delete": DELETE_SCHEMA, "runFor": read_duration, "waitFor": _check_condition}
-    fields: dict[str, Any] = {"apiVersion": (API_VERSION,), "kind": (KIND,), "metadata": dict, "setup": resolve}
-    fields |= {"serviceAccount": str, "role": resolve, "services": dict, "exec": list_of(EXEC_SCHEMA)}
-    fields |= dict.fromkeys(LIST_ARGUMENTS, _as_list)
-    fields |= {"nodes": lambda nodes: resolve(nodes)[0] if isinstance(nodes, str) else nodes, "steps": satisfying(bool, "a list of steps")}
+    fields: dict[str, Any] = {
+        "apiVersion": (API_VERSION,),
+        "kind": (KIND,),
+        "metadata": dict,
+        "setup": resolve,
+        "serviceAccount": str,
+        "role": resolve,
+        "services": dict,
+        "exec": list_of(EXEC_SCHEMA),
+        **dict.fromkeys(LIST_ARGUMENTS, _as_list),
+        "nodes": lambda nodes: resolve(nodes)[0] if isinstance(nodes, str) else nodes,  # a string is the path of a file
+        "steps": satisfying(bool, "a list of steps"),
+    }
     exploration = check(document.value, Record(fields, ("apiVersion", "kind", "steps")), path, document)
+
+    step_fields = {"apply": resolve, "patch": PATCH_SCHEMA, "delete": DELETE_SCHEMA, "runFor": read_duration, "waitFor": _check_condition}
     checker = Checker(path, document)
     steps = checker.value("steps", _as_list(exploration["steps"]), list_of(Record(step_fields)))
     for index, each in enumerate(steps):  # a step is None if the checker has already recorded a problem with it
@@ -115,18 +125,19 @@ def _checked_exploration(path: str, document: Document) -> Any:
 def _from_exploration(path: str, document: Document) -> ScenarioFile:
     """Turn the setup, the ``exec`` rules and the steps of an Exploration into actions."""
     exploration = _checked_exploration(path, document)
-    steps = exploration["steps"]
-    scenario = ScenarioFile(
-        nodes=exploration.get("nodes", ScenarioFile.nodes), **{name: exploration.get(key, []) for key, name in LIST_ARGUMENTS.items()}
-    )
+    list_arguments = {name: exploration.get(key, []) for key, name in LIST_ARGUMENTS.items()}
+    scenario = ScenarioFile(nodes=exploration.get("nodes", ScenarioFile.nodes), **list_arguments)
     with scenario_actions.located("setup"):
         scenario.setup = [partial(scenario_actions.set_up, load(*exploration.get("setup", ()), render=render))]
     scenario.setup += map(_exec_rule, exploration.get("exec", ()))
     scenario.operator_options = {name: exploration[key] for key, name in OPERATOR_ARGUMENTS.items() if key in exploration}
-    for index, each in enumerate(steps):
-        if index and not any(wait in each or wait in steps[index - 1] for wait in WAIT_STEPS):
-            scenario.steps.append(CONVERGE)  # between two changes that have no explicit wait between them
-        [(verb, argument)] = each.items()
+    follows_change = False
+    for index, step in enumerate(exploration["steps"]):
+        [(verb, argument)] = step.items()
+        is_change = verb not in WAIT_STEPS
+        if is_change and follows_change:  # the file has no wait between the two
+            scenario.steps.append(CONVERGE)
+        follows_change = is_change
         location = f"steps[{index}].{verb}"
         with scenario_actions.located(location):
             scenario.steps.append(partial(scenario_actions.run_with_location, location, _action(verb, argument)))

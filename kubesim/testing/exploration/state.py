@@ -33,7 +33,17 @@ VOLATILE_FIELDS = (
 )  # fmt: skip
 CRD_RESOURCE = "customresourcedefinitions.apiextensions.k8s.io"
 Fields = tuple[tuple[str, str], ...]  # the path and the normalized value of each field of an object
-Mask = Mapping[tuple[str, str], bool]  # the object name and path of each field that may have any value -> whether it must be set
+ObjectField = tuple[str, str]  # the normalized name of an object, and a path
+
+
+class Mask(NamedTuple):
+    """The fields whose values are not compared."""
+
+    any_value: set[ObjectField]
+    required: set[ObjectField]  # those among them that must be set all the same
+
+
+NO_MASK = Mask(set(), set())
 
 
 class _NormalizedObject(NamedTuple):
@@ -124,7 +134,7 @@ class State:
         """Return each object whose normalized name is ``name``, with its value of the field ``path``."""
         return [(obj, value) for fields, obj in self._objects_called(name) for own_path, value in fields if own_path == path]
 
-    def differences(self, other: "State", mask: Mask | None = None) -> list[Difference]:
+    def differences(self, other: "State", mask: Mask = NO_MASK) -> list[Difference]:
         """Return how ``other`` differs, in the kinds that the scenario or a controller wrote. The fields of ``mask`` may have any value."""
         result = []
         for resource in sorted(self._written_resources | other._written_resources):
@@ -145,12 +155,12 @@ class State:
         return placement_of(self.objects["nodes"], self.trace.scheduled, self.objects_by_uid)
 
 
-def _changed_fields(name: str, expected: list[_NormalizedObject], found: list[_NormalizedObject], mask: Mask | None) -> list[FieldChange]:
+def _changed_fields(name: str, expected: list[_NormalizedObject], found: list[_NormalizedObject], mask: Mask) -> list[FieldChange]:
     """Return the path and both values of each field in which the objects called ``name`` differ; nothing if their numbers differ.
 
     Several objects can have one normalized name, as the Pods of a ReplicaSet do. So they are compared as multisets.
     """
-    old, new = (Counter(_masked(name, each.fields, mask) if mask else each.fields for each in side) for side in (expected, found))
+    old, new = (Counter(_masked(name, each.fields, mask) for each in side) for side in (expected, found))
     if old == new or len(expected) != len(found):
         return []
     old_values = _values_by_path(old - new)
@@ -161,8 +171,11 @@ def _changed_fields(name: str, expected: list[_NormalizedObject], found: list[_N
 
 def _masked(name: str, fields: Fields, mask: Mask) -> Fields:
     """Drop the fields of the object ``name`` that may have any value. Those that must be set remain, as "<any value>"."""
-    required = dict.fromkeys((path, "<any value>") for path, _ in fields if mask.get((name, path)))
-    return (*((path, value) for path, value in fields if (name, path) not in mask), *required)
+    if not mask.any_value:
+        return fields
+    compared = ((path, value) for path, value in fields if (name, path) not in mask.any_value)
+    required = dict.fromkeys((path, "<any value>") for path, _ in fields if (name, path) in mask.required)
+    return (*compared, *required)
 
 
 def _values_by_path(objects: Counter[Fields]) -> dict[str, str]:

@@ -122,7 +122,7 @@ class StepStates:
 
     def _make_truncated_reference(self, steps: int) -> Reference | None:
         """Return the reference for a scenario that is cut off after ``steps`` steps, or None if that run fails."""
-        run = Run(replace(self._full_reference.setup, steps=steps))
+        run = Run(replace(self._full_reference.setup, step_limit=steps))
         with run.cluster:
             run.play()
             if run.finding is not None:

@@ -63,9 +63,9 @@ class Command(NamedTuple):
     target: str  # namespace/pod/container
     text: str
     exit_code: int
-    is_unknown: bool  # the container lacks a program that it needs
+    lacks_program: bool  # whether the container lacks a program that the command needs
     step: int
-    change_count: int  # how many writes the scenario had made before it
+    scenario_write_count: int  # how many writes the scenario had made before it
 
 
 class Trace:
@@ -253,7 +253,8 @@ class Trace:
         user = request.user
         verb = f"{request.verb} {request.subresource}".rstrip()
         now_ns = self._kernel.now_ns
-        write = Write(user, verb, request.resource, obj, self.step, revision, now_ns, self.kopf.is_bookkeeping(user, obj), request)
+        is_bookkeeping = self.kopf.classify_write(user, obj)
+        write = Write(user, verb, request.resource, obj, self.step, revision, now_ns, is_bookkeeping, request)
         self.revisions.append(revision)
         self.recent_writes.append(write)
         self._note_lifecycle(write)

@@ -31,7 +31,7 @@ class ExploredQuorum(Quorum):
     @property
     def virtual_seconds(self) -> float:
         """The scenario's clock leaves out the waits for recovery, so that its steps last as long as without faults."""
-        waited_ns = 0 if self._environment.process_name() else self._exploration_run.waited_ns
+        waited_ns = 0 if self._environment.process_name() else sum(self._exploration_run.finished_waits.values())
         return self._environment.elapsed_seconds - waited_ns / SECOND
 
     def _end_step(self) -> Self:

@@ -117,7 +117,7 @@ class Injector:
         if self.hits:  # a fault that the scenario injects itself needs no allowance, unless a planned one has hit
             backoff_ns = min(end_ns - self._kernel.now_ns, BACKOFF_NS_MAX)
             self._allow_recovery(end_ns + backoff_ns)
-            self.supervisor.faults_end_ns = self.recovered_ns
+            self.supervisor.recovered_ns = self.recovered_ns
 
     def _allow_recovery(self, start_ns: int) -> None:
         """Extend the recovery, counted from ``start_ns``, until each call has timed out and each earlier lease has ended."""

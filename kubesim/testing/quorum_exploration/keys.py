@@ -19,7 +19,6 @@ from kubesim._core.store.records import KeyValue
 from kubesim.quorum.aimed_faults import COMPACTOR_KEY
 from kubesim.testing.search.report import DIFFERENCES_SHOWN_MAX, Finding
 
-Row = tuple[bytes, str, object, object]  # a key, what is wrong with it, the expected value and the found one
 _PORT = re.compile(rb"(?:(?<=127\.0\.0\.1:)|(?<=localhost:))[3-6]\d{4}\b")  # a local port that the system has chosen, which varies
 
 
@@ -34,6 +33,13 @@ class Keys(NamedTuple):
 
     values: dict[bytes, bytes]
     leased: Counter[str]
+
+
+class _Mismatch(NamedTuple):
+    key: bytes
+    problem: str  # "missing", "extra" or "value"
+    expected: object
+    found: object
 
 
 def keys_of(records: Iterable[KeyValue], ignore: Sequence[str]) -> Keys:
@@ -71,16 +77,18 @@ class ExpectedKeys:
 
     def compare(self, found: Keys) -> Finding | None:
         """Return a finding if the keys of a run differ."""
-        rows = [*self._value_rows(found), *self._leased_rows(found)]
-        if not rows:
+        mismatches = [*self._value_mismatches(found), *self._leased_mismatches(found)]
+        if not mismatches:
             return None
         headline = "the end state differs from that of the run without faults (if a key may differ, list it in ignore)"
-        lines = [f"  {key!r}: expected {old!r:.60}, found {new!r:.60}" for key, _, old, new in rows[:DIFFERENCES_SHOWN_MAX]]
-        # A key that the run without faults lacks may have a revision or a time in its name.
-        places = [(key_pattern(key) if problem == "extra" else key.decode("ascii", "replace"), problem) for key, problem, _, _ in rows]
-        return Finding("end-state", "\n".join([headline, *lines]), symptom=key_pattern(rows[0][0]), places=places)
+        lines = [f"  {key!r}: expected {old!r:.60}, found {new!r:.60}" for key, _, old, new in mismatches[:DIFFERENCES_SHOWN_MAX]]
+        places = []
+        for key, problem, _, _ in mismatches:
+            name = key_pattern(key) if problem == "extra" else key.decode("ascii", "replace")  # an extra key may have a time in its name
+            places.append((name, problem))
+        return Finding("end-state", "\n".join([headline, *lines]), symptom=key_pattern(mismatches[0].key), places=places)
 
-    def _value_rows(self, found: Keys) -> Iterable[Row]:
+    def _value_mismatches(self, found: Keys) -> Iterable[_Mismatch]:
         """Yield each key without a lease that differs."""
         if self._values is None:
             return
@@ -89,9 +97,9 @@ class ExpectedKeys:
             new = found.values.get(key)
             if old != new:
                 problem = "missing" if new is None else "extra" if old is None else "value"
-                yield key, problem, old, new
+                yield _Mismatch(key, problem, old, new)
 
-    def _leased_rows(self, found: Keys) -> Iterable[Row]:
+    def _leased_mismatches(self, found: Keys) -> Iterable[_Mismatch]:
         """Yield each pattern of keys with a lease whose number of keys differs.
 
         One difference is allowed: a directory may have lost some keys and gained as many with another name. The name of such a key may be
@@ -110,7 +118,8 @@ class ExpectedKeys:
             change = found.leased[pattern] - expected[pattern]
             is_renamed = 0 < new_keys[_directory(pattern)] == lost_keys[_directory(pattern)]
             if change and not is_renamed:
-                yield pattern.encode(), "missing" if change < 0 else "extra", f"{expected[pattern]} with a lease", found.leased[pattern]
+                problem = "missing" if change < 0 else "extra"
+                yield _Mismatch(pattern.encode(), problem, f"{expected[pattern]} with a lease", found.leased[pattern])
 
 
 def _directory(pattern: str) -> str:

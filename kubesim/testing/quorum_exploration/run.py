@@ -14,7 +14,6 @@ the programs get a *last chance* of some more minutes.
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from functools import partial
 from itertools import groupby
 from typing import Any, Self
 
@@ -72,17 +71,17 @@ class Run:
         finding: The first check that failed, or None.
         report: The violation of ``finding``. The caller sets it before the quorum is closed.
         doubt: Why the run could not be checked, or None.
-        is_premature: Whether the scenario has raised before the programs had recovered, or with other leases than without faults.
+        has_failed_early: Whether the scenario has raised before the programs had recovered, or with other leases than without faults.
         has_ended_early: Whether the scenario has returned before the programs had recovered.
-        waits: At first the argument. When a wait ends, its entry becomes the time that it took, so that another run can wait as long.
-        waited_ns: The total time of the waits so far.
+        planned_waits: The argument ``waits``.
+        finished_waits: By step, the time in ns that its wait has taken.
         step_leases: For each step so far, the numbers of the scenario's leases that existed at its end.
     """
 
     def __init__(self, setup: Setup, plan: Plan = (), waits: Mapping[int, int] = {}, expected_leases: Sequence[set[int]] = ()) -> None:
         self.setup = setup
         self.plan = plan
-        self.waits = dict(waits)
+        self.planned_waits = dict(waits)
         self.quorum = quorum = ExploredQuorum(seed=setup.seed, **setup.options)
         quorum._exploration_run = self
         # Unless the user has chosen, the programs' clients then behave like clientv3, and do not know which members are healthy.
@@ -92,9 +91,9 @@ class Run:
         self.finding: Finding | None = None
         self.report: Violation | None = None
         self.doubt: Finding | None = None
-        self.is_premature = False
+        self.has_failed_early = False
         self.has_ended_early = False
-        self.waited_ns = 0
+        self.finished_waits: dict[int, int] = {}
         self.step_leases: list[set[int]] = []
         self._expected_leases = dict(enumerate(expected_leases, 1))
         self._environment = environment = quorum._environment
@@ -123,29 +122,28 @@ class Run:
     @property
     def could_have_waited(self) -> bool:
         """Whether a step has ended, and the last such step had no wait."""
-        return self.last_step > 0 and self.last_step not in self.waits
+        return self.last_step > 0 and self.last_step not in self.planned_waits
 
     def end_step(self) -> None:
         """End a step, after its wait if it has one, and record which of the scenario's leases exist."""
         if self.injector.is_settling:
             return
         step = self.last_step + 1
-        if step in self.waits:
+        if step in self.planned_waits:
             self._wait(step)
         self.step_leases.append({*self._scenario_leases()})
 
     def _wait(self, step: int) -> None:
         """Run until the programs have recovered, and until each lease has expired that does so in this step of the run without faults."""
         start_ns = self._kernel.now_ns
-        span_ns = self.waits[step]
+        span_ns = self.planned_waits[step]
         for number, lease in self._scenario_leases().items():
             if number not in self._expected_leases.get(step, ()):
                 expiry_seconds = min(lease.ttl_seconds, LONG_SECONDS_MAX) + BEYOND_LEASE_SECONDS
                 span_ns = max(span_ns, expiry_seconds * SECOND)
         with self.renewing_leases():
             self._run_until_recovered(span_ns)
-        self.waits[step] = self._kernel.now_ns - start_ns
-        self.waited_ns += self.waits[step]
+        self.finished_waits[step] = self._kernel.now_ns - start_ns
 
     @contextmanager
     def renewing_leases(self) -> Iterator[None]:
@@ -156,7 +154,7 @@ class Run:
         timer = Timer(environment.kernel)
 
         def renew_every_second(client: EtcdClient) -> None:
-            if self.injector.is_recovering or step in self.waits:
+            if self.injector.is_recovering or step in self.planned_waits:
                 for lease_id in kept_ids:
                     client.submit(KeepAlive(lease_id), lambda response, error: None)
             timer.start(SECOND, renew_every_second, client)
@@ -192,18 +190,21 @@ class Run:
 
     def play(self) -> None:
         """Run the scenario, let the programs recover and settle, and make the checks that need no other run."""
-        self.attempt(self._play)
-        self.finding = self._broken_invariant() or self.finding
+        with self.recording_failure():
+            self.setup.scenario(self.quorum)
+            self._settle()
+            self.quorum.check()
+        if self.setup.invariants:
+            self.finding = self._broken_invariant() or self.finding
 
-    def _play(self) -> None:
-        self.setup.scenario(self.quorum)
+    def _settle(self) -> None:
+        """Run on after the scenario, until the programs have recovered from all faults."""
         self.injector.is_settling = True
         self.has_ended_early = self.injector.is_recovering
         self._run_until_recovered(self.injector.settle_ns)
         if self.quorum.faults.active():  # faults that the scenario has injected itself
             recover(self.quorum)
             self._run_until_recovered(self.injector.settle_ns)
-        self.quorum.check()
 
     def _run_until_recovered(self, span_ns_min: int) -> None:
         """Run for at least ``span_ns_min``, and then until the recovery is over. A further fault may extend it meanwhile."""
@@ -213,15 +214,17 @@ class Run:
 
     def give_last_chance(self) -> None:
         """Run on for some minutes, so that a program that is only late can catch up."""
-        self.attempt(partial(self._run_until_recovered, LAST_CHANCE_SECONDS * SECOND))
+        with self.recording_failure():
+            self._run_until_recovered(LAST_CHANCE_SECONDS * SECOND)
 
     # -- checks
 
-    def attempt(self, action: Callable[[], object]) -> None:
-        """Call an action that runs the quorum, and turn its exception into ``finding`` or ``doubt``."""
+    @contextmanager
+    def recording_failure(self) -> Iterator[None]:
+        """Turn an exception of the enclosed code, which runs the quorum, into ``finding`` or ``doubt``."""
         try:
             with self.setup.deadline.interrupting():
-                action()
+                yield
         except BaseException as error:
             if not is_failure(error):
                 raise
@@ -249,7 +252,7 @@ class Run:
         else:
             self.finding = scenario_finding(error, symptom)
             has_other_leases = self.last_step > 0 and self.step_leases[-1] != self._expected_leases.get(self.last_step, set())
-            self.is_premature = bool(self.injector.hits) and (self.injector.is_recovering or has_other_leases)
+            self.has_failed_early = bool(self.injector.hits) and (self.injector.is_recovering or has_other_leases)
 
     def _broken_invariant(self) -> Finding | None:
         """Call the invariants with the keys at each revision.
@@ -257,7 +260,7 @@ class Run:
         This is done after the run, by replaying the recorded changes. ``invariant_finding`` puts the invariant's name in place of ``{}``.
         """
         invariants = self.setup.invariants
-        for revision, keys in _keys_by_revision(self.changes_after(0)) if invariants else ():
+        for revision, keys in _keys_by_revision(self.changes_after(0)):
             for index, invariant in enumerate(invariants):
                 try:
                     if invariant(dict(keys)) is False:

@@ -60,7 +60,7 @@ class RunChecker(Subject):
         self.combinations = min(each.combinations for each in programs)
         self.fixed_ports = {port for each in programs for port in each.listening_ports()}
         self._daemons = {each.name for each in programs if each.is_alive}
-        self._ending = {each.name for each in programs} - self._daemons  # the programs that end by themselves
+        self._finite_programs = {each.name for each in programs} - self._daemons  # those that end by themselves
         # Whether all programs follow the virtual clock. Only then is the long fault "outage" tried, or a control run prolonged.
         self._is_virtual = all(Capability.VIRTUAL_CLOCK in each.capabilities for each in programs)
         self._repeats_max = max(2 * run.supervisor.most_repeats, REPEATS_MIN)  # so many equal requests without a pause are a hot loop
@@ -116,8 +116,9 @@ class RunChecker(Subject):
     def _faults_at(self, place: Injection) -> Iterator[Injection]:
         """Yield each fault that is worth trying at a message."""
         is_write = place.verb != EVENT and place.verb not in READ_VERBS
+        is_from_program = place.user in self._daemons | self._finite_programs  # and not from another client that a program has created
         for name, kind in KINDS.items():
-            if place.verb not in kind.verbs or (kind.needs_program and place.user not in self._daemons | self._ending):
+            if place.verb not in kind.verbs or (kind.needs_program and not is_from_program):
                 continue
             if name == "outage" and (place.after or not self._is_virtual):  # it is long, and its exact start matters little
                 continue
@@ -136,13 +137,13 @@ class RunChecker(Subject):
         if not 0 < len(run.plan) < FAULTS_MAX:
             return [], []
         stream = Stream(self.seed, encode(self.seed, run.plan))
-        own = [place for place in run.injector.places if place.user == run.plan[-1].user]
+        own_places = [place for place in run.injector.places if place.user == run.plan[-1].user]
         chosen = []
-        for places in (own[:RECOVERY_PLACES], run.injector.places[:100]):
+        for places in (own_places[:RECOVERY_PLACES], run.injector.places[:100]):
             plans = self._extended(run.plan, (fault for place in places for fault in self._faults_at(place)))
             stream.shuffle(plans)
             chosen += plans[: EXTENSIONS_PER_RUN // 2]
-        writes = [place for place in own if place.verb not in (EVENT, "keep-alive", *READ_VERBS)][:RECOVERY_PLACES]
+        writes = [place for place in own_places if place.verb not in (EVENT, "keep-alive", *READ_VERBS)][:RECOVERY_PLACES]
         retries = self._extended(run.plan, (place._replace(kind="lost-request") for place in writes))
         return [plan for plan in dict.fromkeys(chosen) if plan not in retries], retries
 
@@ -155,13 +156,13 @@ class RunChecker(Subject):
     def run(self, plan: Plan) -> Evidence:
         """Run a plan, and check it."""
         run, doubts = self._play_with_waits(plan)
-        if run.finding is None:
-            if violation := self._violation_after_end(run):
-                return Evidence(violation)
-        elif reason := self._excuse(run, run.finding):
-            doubts.insert(0, set_aside(run.finding, reason))
-        else:
-            return Evidence(run.report)
+        if run.finding is not None:
+            excuse = self._excuse(run, run.finding)
+            if not excuse:
+                return Evidence(run.report)
+            doubts.insert(0, set_aside(run.finding, excuse))
+        elif violation := self._violation_after_end(run):
+            return Evidence(violation)
         doubts += filter(None, [run.doubt])
         is_reached = len(run.injector.hits) == len(plan)
         is_compared = run.finding is None
@@ -178,7 +179,8 @@ class RunChecker(Subject):
         doubts: list[Finding] = []
         while True:
             run = self._play(plan, waits)
-            if run.finding is None or not run.is_premature or not run.could_have_waited:
+            could_wait_help = run.has_failed_early and run.could_have_waited
+            if run.finding is None or not could_wait_help:
                 return run, doubts
             if not isinstance(run.finding.cause, Unavailable):  # that is no failed check, but the fault's effect on the scenario's client
                 doubts.append(set_aside(run.finding, LATE_REASON))
@@ -193,7 +195,7 @@ class RunChecker(Subject):
         """
         if not run.has_ended_early or not run.could_have_waited:
             return None
-        repeated = self._play(run.plan, dict.fromkeys([*run.waits, run.last_step], 0))
+        repeated = self._play(run.plan, dict.fromkeys([*run.planned_waits, run.last_step], 0))
         return None if repeated.finding is None or self._excuse(repeated, repeated.finding) else repeated.report
 
     def _play(self, plan: Plan, waits: Mapping[int, int]) -> Run:
@@ -215,29 +217,30 @@ class RunChecker(Subject):
         passing of time may be the cause, which is tested if the run had waits, or if its keys differ.
         """
         keys_differ = finding.oracle == "end-state"
-        if run.is_premature or (keys_differ and run.scenario_writes() != self._scenario_writes):
+        if run.has_failed_early or (keys_differ and run.scenario_writes() != self._scenario_writes):
             return UNSETTLED_REASON
-        if keys_differ or run.waits:
+        if keys_differ or run.planned_waits:
             control_finding = self._control_finding(run, keys_differ)
             if control_finding and {*finding.places} <= {*control_finding.places}:  # it fails in all the same objects and fields
                 return WAITED_REASON
         return ""
 
     def _control_finding(self, run: Run, keys_differ: bool) -> Finding | None:
-        """Return how a run without faults fails if it has the waits of ``run``."""
-        with Run(self.setup, (), run.waits, self._step_leases) as control:
+        """Return how a run without faults fails if it waits for as long as ``run`` has."""
+        with Run(self.setup, (), run.planned_waits | run.finished_waits, self._step_leases) as control:
             control.play()
             if control.finding is not None or not keys_differ or not self._is_virtual:
                 return control.finding
             # The keys may depend on the time, so let the control run last as long as the failed run before comparing them.
             left_ns = run.quorum._environment.kernel.now_ns - control.quorum._environment.kernel.now_ns
-            control.attempt(lambda: control.pass_time(max(left_ns, 0)))
+            with control.recording_failure():
+                control.pass_time(max(left_ns, 0))
             return control.finding or self._end_state_finding(control)
 
     def _end_state_finding(self, run: Run) -> Finding | None:
         """Return a finding if a program that should have ended still runs, or if the keys differ from those of the run without faults."""
         alive = {each.name for each in run.quorum.processes if each.is_alive}
-        if stuck := sorted(alive & self._ending):
+        if stuck := sorted(alive & self._finite_programs):
             summary = f"{', '.join(stuck)} ends without faults, but is still running long after them"
             return Finding("stuck", summary, places=[(name, "") for name in stuck])
         return self._keys.compare(run.keys())
@@ -255,7 +258,8 @@ def _keys_at_rest(run: Run) -> ExpectedKeys:
     first = run.keys()
     change_count = len(run.changes_after(0))
     if run.finding is None:
-        run.attempt(lambda: run.pass_time(run.injector.settle_ns))
+        with run.recording_failure():
+            run.pass_time(run.injector.settle_ns)
     # Run on for even longer, unless it is clear by now that there is nothing to compare: the keys change, and none has a lease.
     if run.finding is None and (first.leased or run.keys() == first):
         run.give_last_chance()

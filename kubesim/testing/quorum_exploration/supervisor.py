@@ -30,14 +30,15 @@ class Supervisor:
         daemons: The programs that never end without faults. They are also restarted if they return.
         repeats_max: So many equal requests without a pause are a hot loop.
         most_repeats: The most equal requests that a program has made without a pause.
-        faults_end_ns: When the programs should have recovered from the faults so far; 0 before the first.
+        recovered_ns: When the programs should have recovered from the faults so far; 0 before the first.
         warnings: One for each exit.
     """
 
     def __init__(self, quorum: Quorum, on_restart: Callable[[int], object]) -> None:
         self.daemons: Container[str] = ()
         self.repeats_max = REPEATS_MAX
-        self.most_repeats = self.faults_end_ns = 0
+        self.most_repeats = 0
+        self.recovered_ns = 0
         self.warnings: list[Finding] = []
         self._quorum = quorum
         self._kernel = quorum._environment.kernel
@@ -45,7 +46,7 @@ class Supervisor:
         self._pause_ns = max(PAUSE_LATENCIES * quorum._environment.etcd.link.latency_ns, PAUSE_NS_MIN)
         self._last_request_ns: dict[str, int] = {}
         self._repeats: defaultdict[str, Counter[tuple[str, bytes]]] = defaultdict(Counter)  # by host, since its last pause
-        # By program and ``faults_end_ns``, so that the count starts again when a further fault moves that time.
+        # By program and ``recovered_ns``, so that the count starts again when a further fault moves that time.
         self._exit_counts: Counter[tuple[str, int]] = Counter()
 
     def on_request(self, host: str, verb: str, key: bytes) -> None:
@@ -66,11 +67,12 @@ class Supervisor:
 
         It is not restarted if no fault has hit yet, if one of its own assertions has failed, if it hangs, or if it keeps exiting.
         """
-        key = program.name, self.faults_end_ns
-        if self._kernel.now_ns >= self.faults_end_ns:  # an exit during the recovery is not counted
+        key = program.name, self.recovered_ns
+        if self._kernel.now_ns >= self.recovered_ns:  # an exit during the recovery is not counted
             self._exit_counts[key] += 1
         is_exit = program.name in self.daemons if error is None else _is_crash(error)  # a return is an exit only for a daemon
-        if not self.faults_end_ns or not is_exit or self._exit_counts[key] > EXITS_MAX:
+        is_before_faults = self.recovered_ns == 0
+        if is_before_faults or not is_exit or self._exit_counts[key] > EXITS_MAX:
             return False
         how = "returned" if error is None else f"exited with {error!r:.120}"
         self.warnings.append(Finding("exited", f"{program.name} has {how} after a fault, and was restarted", symptom=program.name))

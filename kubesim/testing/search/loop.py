@@ -141,53 +141,57 @@ class _Search:
         return workers
 
     def _replay(self, runner: Runner, replay: Replay) -> str:
-        """Try the plan of a replay string. Return why nothing was tested, or "".
+        """Try the plan of a replay string, and return the shortfall."""
+        [outcome] = runner([replay.plan])
+        lacks_finding = replay.finding_part and not _shows(outcome, replay.finding_part)
+        is_found_nearby = lacks_finding and self._try_moved_plans(runner, replay)
+        self._record(outcome)  # last, since this may raise another violation than the one that the replay is for
+        if outcome.verdict == "unreached" and not is_found_nearby:
+            return "the replay no longer reaches its fault; search again for a new one"
+        return ""
 
-        If its finding does not show, the program may have gained or lost a request since the string was made. The same faults are then
-        tried at the neighbouring requests, until one of those runs shows the finding.
+    def _try_moved_plans(self, runner: Runner, replay: Replay) -> bool:
+        """Try the faults of a replay at the neighbouring requests, until a run shows its finding. Return whether one does.
 
-        The outcome of the plan itself, ``first``, is recorded last. If it has another violation, recording it may raise that one, and the
-        finding that the replay is for must come before it. Until then, ``coverage.runs`` counts only the ``others``.
+        The program may have gained or lost a request since the replay string was made.
         """
-        [first] = runner([replay.plan])
-        others = moved_plans(replay.plan, self._subject.candidates()) if replay.part and not _shows(first, replay.part) else []
-        self._planned_run_count += len(others)
-        for outcome in self._until_deadline(runner(others)):
-            if _shows(outcome, replay.part):
+        plans = moved_plans(replay.plan, self._subject.candidates())
+        self._planned_run_count += len(plans)
+        tried_count = 0
+        for outcome in self._until_deadline(runner(plans)):
+            if _shows(outcome, replay.finding_part):
                 self._record(outcome)
-                self._record(first)
-                return ""
+                return True
+            tried_count += 1
             self._count(outcome)
             if outcome.evidence.violation is not None:  # another bug, which does not fail this replay
                 self._coverage.accepted[outcome.evidence.violation.name] += 1
-        self._skip(others[self._coverage.runs :])
-        self._record(first)
-        return "the replay no longer reaches its fault; search again for a new one" if first.verdict == "unreached" else ""
+        self._skip(plans[tried_count:])
+        return False
 
     def _try_all_plans(self, runner: Runner) -> str:
-        """Try the systematic plans, and then combinations. Return why nothing was tested, or ""."""
+        """Try the systematic plans, and then combinations. Return the shortfall."""
         options = self._options
         coverage = self._coverage
         plans = self._systematic_plans()
-        budget = self._subject.combinations if options.budget is None else options.budget
+        budget = self._subject.combinations if options.budget is None else options.budget  # the number of combinations to try
         self._planned_run_count = len(plans) + budget
         tried_count = self._try_plans(runner, plans)
         self._skip(plans[tried_count:])
-        while not options.deadline.has_passed and (plans := self._draw_combinations(min(budget - coverage.combinations, BATCH_SIZE))):
-            coverage.combinations += self._try_plans(runner, plans)
+        while not options.deadline.has_passed and (batch := self._draw_combinations(min(budget - coverage.combinations, BATCH_SIZE))):
+            coverage.combinations += self._try_plans(runner, batch)
         if options.deadline.has_passed:
             coverage.left += Counter(combinations=budget - coverage.combinations)
             coverage.warnings["time-limit"] = f"the time was up after {coverage.runs} of {coverage.runs + coverage.left.total()} runs"
-        # Only a complete search, with no plan left over or excluded, can tell that an accepted finding no longer occurs.
-        for pattern in options.accept:
-            if not coverage.left and not coverage.excluded and pattern not in self._findings.used_patterns:
-                coverage.warnings[f"not-found/{pattern}"] = "no run has this accepted finding; if it is fixed, stop accepting it"
-        if coverage.edits and not coverage.has_verdict:
-            return "no edit could be compared"
-        if coverage.runs:
-            return ""
-        cause = "max_runs is 0" if coverage.skipped else "the scenario gives the program nothing to do"
-        return f"no run with faults was made, since {cause}; the replay {encode(self._subject.seed, ())} makes only the run without faults"
+        if not coverage.left and not coverage.excluded:
+            self._warn_of_unused_accepts()
+        return _shortfall(coverage, self._subject.seed)
+
+    def _warn_of_unused_accepts(self) -> None:
+        """Warn of each accepted finding that no longer occurs. Only a search that has tried every plan can tell."""
+        for pattern in self._options.accept:
+            if pattern not in self._findings.used_patterns:
+                self._coverage.warnings[f"not-found/{pattern}"] = "no run has this accepted finding; if it is fixed, stop accepting it"
 
     def _systematic_plans(self) -> list[Plan]:
         """Return the systematic plans to try, the likeliest first. Count those that are excluded, repeats, or beyond ``max_runs``."""
@@ -282,7 +286,17 @@ class _Search:
                 self._options.on_finding(violation)
 
 
-def _shows(outcome: Outcome, part: str) -> bool:
-    """Whether a run has the violation that a replay is for. ``part`` is one of the components of a violation's name."""
+def _shortfall(coverage: Coverage, seed: int) -> str:
+    """Return why a finished search has tested nothing, or ""."""
+    if coverage.edits and not coverage.has_verdict:
+        return "no edit could be compared"
+    if coverage.runs:
+        return ""
+    cause = "max_runs is 0" if coverage.skipped else "the scenario gives the program nothing to do"
+    return f"no run with faults was made, since {cause}; the replay {encode(seed, ())} makes only the run without faults"
+
+
+def _shows(outcome: Outcome, finding_part: str) -> bool:
+    """Whether a run has the violation that a replay is for. ``finding_part`` names one of its wrong fields."""
     violation = outcome.evidence.violation
-    return violation is not None and part in violation.identity.parts
+    return violation is not None and finding_part in violation.identity.parts

@@ -8,7 +8,7 @@ custom resource of the user's test, which ``explore --edits`` edits.
 """
 
 import re
-from collections.abc import Container, Iterable
+from collections.abc import Container, Iterable, Iterator
 from typing import NamedTuple
 
 from kubesim.faults.registry import all_kinds
@@ -53,6 +53,11 @@ class Injection(NamedTuple):
     child: int = 0
 
     @property
+    def is_at_step(self) -> bool:
+        """Whether the fault is placed at a step, and not at a request or a watch event."""
+        return not self.verb
+
+    @property
     def target(self) -> tuple[str, str, str]:
         """The user, verb and resource of the requests that ``after`` counts."""
         return self.user, self.verb, self.resource
@@ -61,7 +66,7 @@ class Injection(NamedTuple):
         if self.kind in EDIT_KINDS:
             return f"{self.resource or DELETION} of {self.user}"
         what = "event" if self.verb == "watch" else self.verb
-        place = f"{what} {self.after + 1} of {self.resource}" if self.verb else f"step {self.after + 1}"
+        place = f"step {self.after + 1}" if self.is_at_step else f"{what} {self.after + 1} of {self.resource}"
         duration = f", for {self.seconds}s" if self.seconds else ""
         span = f", until step {self.through + 1}" if self.through else duration
         lag = f", restarting on an apiserver {self.lag} revision(s) behind" if self.lag else ""
@@ -73,11 +78,11 @@ Plan = tuple[Injection, ...]
 
 
 class Replay(NamedTuple):
-    """A decoded replay string. ``part`` is the first part of its finding's identity, or empty."""
+    """A decoded replay string."""
 
     seed: int
     plan: Plan
-    part: str
+    finding_part: str  # the first wrong field of its finding, such as ``end-state/Secret/default/admin/missing``; may be empty
 
 
 def shifted(plan: Plan, like: Injection, count: int) -> Plan:
@@ -86,49 +91,56 @@ def shifted(plan: Plan, like: Injection, count: int) -> Plan:
 
 
 def moved_plans(plan: Plan, candidates: Iterable[Plan]) -> list[Plan]:
-    """Return the plans that ``plan`` may have become because requests were added or removed, the nearest first.
+    """Return the plans that ``plan`` may have become because the program has gained or lost requests, the nearest first.
 
-    These are the ``candidates`` that begin with the same faults at other positions. In a plan of several faults, the later ones are also
-    shifted a little against the first.
+    ``candidates`` are the plans that a new search of the program would begin with.
     """
 
-    def shape(fault: Injection) -> tuple[object, ...]:
-        """Return what stays the same when a fault moves to another position."""
-        return fault.kind, fault.target, fault.through, bool(fault.lag)
-
     def distance(other: Plan) -> int:
-        """Return how far the faults of ``other`` are from those of ``plan``."""
         return sum(abs(one.after - two.after) + abs(one.lag - two.lag) + abs(one.child - two.child) for one, two in zip(plan, other))
 
-    # A candidate may be shorter than the plan. The rest of the plan is then appended, and moved as far as the first fault was.
-    moved = []
-    for each in candidates if plan else ():
-        if [*map(shape, each)] == [*map(shape, plan[: len(each)])]:
-            moved.append(each + shifted(plan[len(each) :], plan[0], each[0].after - plan[0].after))
-    # In each plan so far, also move the faults from the second on, from the third on, and so on, by one or two requests.
-    for start in [plan, *moved]:
-        moved += [start[:index] + shifted(start[index:], start[index], count) for index in range(1, len(plan)) for count in (1, -1, 2)]
-    return sorted((each for each in dict.fromkeys(moved) if each != plan), key=distance)[:MOVED_PLANS_MAX]
+    moved = [_moved_to(each, plan) for each in candidates if _shapes(each) == _shapes(plan[: len(each)])]
+    varied = [variant for each in (plan, *moved) for variant in _with_later_faults_shifted(each)]
+    others = (each for each in dict.fromkeys(moved + varied) if each != plan)
+    return sorted(others, key=distance)[:MOVED_PLANS_MAX]
 
 
-def encode(seed: int, plan: Plan, part: str = "") -> str:
+def _shapes(plan: Plan) -> list[object]:
+    """Return for each fault what stays the same when it moves to another position."""
+    return [(fault.kind, fault.target, fault.through, bool(fault.lag)) for fault in plan]
+
+
+def _moved_to(beginning: Plan, plan: Plan) -> Plan:
+    """Return ``plan`` with ``beginning`` in place of its first faults. The remaining ones move as far as the first has."""
+    offset = beginning[0].after - plan[0].after
+    return beginning + shifted(plan[len(beginning) :], plan[0], offset)
+
+
+def _with_later_faults_shifted(plan: Plan) -> Iterator[Plan]:
+    """Yield the plan with the faults from the second on moved by one or two requests, then those from the third on, and so on."""
+    for index in range(1, len(plan)):
+        for offset in (1, -1, 2):
+            yield plan[:index] + shifted(plan[index:], plan[index], offset)
+
+
+def encode(seed: int, plan: Plan, finding_part: str = "") -> str:
     """Return the replay string of a run. It needs no quoting in a shell.
 
     Each fault is written as the fields of its ``Injection`` in order. A 0 is left empty, and empty fields at the end are dropped. So
     ``Injection("restart", "operator", after=2)`` with seed 0 gives ``v1:0+restart,operator,,,2``.
     """
     faults = (",".join(str(field or "") for field in each).rstrip(",") for each in plan)
-    return "+".join([f"{REPLAY_FORMAT_VERSION}:{seed}", *faults]) + (FINDING_PREFIX + part if plan and part else "")
+    return "+".join([f"{REPLAY_FORMAT_VERSION}:{seed}", *faults]) + (FINDING_PREFIX + finding_part if plan and finding_part else "")
 
 
 def decode(text: str, kinds: Container[str] | None = None) -> Replay:
     """Read a replay string. ``kinds`` replaces the kinds of fault of a cluster. Raises ValueError."""
-    run, _, part = str(text).strip().partition(FINDING_PREFIX)
+    run, _, finding_part = str(text).strip().partition(FINDING_PREFIX)
     head, *entries = run.split("+")
     try:
         if not re.fullmatch(rf"{REPLAY_FORMAT_VERSION}:\d+", head):
             raise ValueError(head)
-        return Replay(int(head.partition(":")[2]), tuple(_parse_injection(entry, kinds) for entry in entries), part)
+        return Replay(int(head.partition(":")[2]), tuple(_parse_injection(entry, kinds) for entry in entries), finding_part)
     except (ValueError, TypeError):
         raise ValueError(
             f"replay is {text!r:.200}; expected the replay string of a Violation, which starts with {REPLAY_FORMAT_VERSION}:"
@@ -139,7 +151,7 @@ def _parse_injection(text: str, kinds: Container[str] | None) -> Injection:
     """Read one fault of a replay string: the four text fields of an ``Injection``, and then its numbers, separated by commas."""
     fields = text.split(",")
     injection = Injection(*fields[:4], *(int(each or 0) for each in fields[4:]))  # type: ignore[arg-type]
-    cluster_kinds = (*all_kinds(), LOSE_LEASE) if injection.verb else STEP_KINDS + EDIT_KINDS
+    cluster_kinds = STEP_KINDS + EDIT_KINDS if injection.is_at_step else (*all_kinds(), LOSE_LEASE)
     if injection.kind not in (kinds or cluster_kinds):
         raise ValueError(injection.kind)
     return injection

@@ -95,22 +95,24 @@ class Violation(PicklableError, AssertionError):
     def _text(self, evidence: ReportData) -> str:
         """Return the report: the summary, a section for each kind of evidence, and the name and the replay string."""
         lines = [self.summary if self.faults or self.oracle == "determinism" else f"the scenario fails without faults: {self.summary}"]
-        hidden = len(self.differences) - DIFFERENCES_SHOWN_MAX
-        differences = [*self.differences[:DIFFERENCES_SHOWN_MAX], *([f"... {hidden} more"] if hidden > 0 else [])]
-        logs = {f"log of {name}": each for name, each in evidence.logs.items()}
-        faults = [each for each in self.faults if each.kind not in EDIT_KINDS]
-        sections: dict[str, Sequence[object]] = {"faults": faults, "differences": differences, "timeline": self.timeline, **logs}
-        for heading, items in {**sections, "scenario": self.scenario.splitlines()}.items():
-            lines += _section(heading, items)
+        lines += _section("faults", [each for each in self.faults if each.kind not in EDIT_KINDS])
+        lines += _section("differences", self.differences[:DIFFERENCES_SHOWN_MAX])
+        if (hidden_count := len(self.differences) - DIFFERENCES_SHOWN_MAX) > 0:
+            lines.append(f"  ... {hidden_count} more")
+        lines += _section("timeline", self.timeline)
+        for name, log in evidence.logs.items():
+            lines += _section(f"log of {name}", log)
+        lines += _section("scenario", self.scenario.splitlines())
         if not self.log and self.last_error not in self.summary:  # an empty ``last_error`` is in every summary, and so adds no line
             lines.append(self.last_error)
-        # A slow program does not explain a run in which every difference is more objects than expected.
-        has_only_extra_objects = bool(self.differences) and all(len(each.found) > len(each.expected) > 0 for each in self.differences)
-        if evidence.patience and self.oracle in TIMING_SENSITIVE_ORACLES and not has_only_extra_objects:
-            lines.append(
-                f"If the program was only slow, as in a long back-off, raise --patience (patience=) from {evidence.patience:g} s."
-            )
+        if evidence.patience and self._may_be_only_slow():
+            lines.append(f"If the program was only slow, as in a long back-off, raise --patience (patience=) from {evidence.patience:g} s.")
         return "\n".join([*lines, f"name: {self.name}", f"replay: {self.replay}"])
+
+    def _may_be_only_slow(self) -> bool:
+        """Whether a slow program could explain the violation. It cannot if every difference is that an object exists too many times."""
+        has_only_duplicates = bool(self.differences) and all(len(each.found) > len(each.expected) > 0 for each in self.differences)
+        return self.oracle in TIMING_SENSITIVE_ORACLES and not has_only_duplicates
 
     @property
     def findings(self) -> list["Violation"]:

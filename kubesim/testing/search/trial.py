@@ -107,4 +107,4 @@ def _without_one_fault(plan: Plan) -> Iterator[Plan]:
         yield earlier + later
         yield earlier + shifted(later, fault, -1)  # without the fault, its request is not retried, so there is one fewer
         # Without a crash, the controller does not start over, so a later fault may have to hit the first such request.
-        yield earlier + tuple(each._replace(after=0) if each.verb else each for each in later)
+        yield earlier + tuple(each if each.is_at_step else each._replace(after=0) for each in later)

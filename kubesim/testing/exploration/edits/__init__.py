@@ -1,6 +1,6 @@
 """Checks that an operator applies edits: "create A, then change it to B" has to end as "create B" does in a new cluster.
 
 A *sample* is an object that the scenario applies. Its *body* is what a user edits: all but its type, metadata and status. ``samples.py``
-finds the samples, ``drawing.py`` draws edits from their schemas, ``comparison.py`` checks one edit by the rules of
-``differences.py``, and ``checker.py`` offers all of them to the search. No fault is injected.
+finds the samples, ``drawing.py`` draws edits from their schemas, ``comparison.py`` makes the runs for one edit, ``results.py`` judges them
+by the rules of ``differences.py``, and ``checker.py`` offers all edits to the search. No fault is injected.
 """

@@ -23,8 +23,9 @@ from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import create
 from kubesim.cluster.cluster import Cluster
 from kubesim.faults.scenario import API_VERSION
-from kubesim.testing.exploration.edits.comparison import COMPARED, SKIPPED, EditComparison
+from kubesim.testing.exploration.edits.comparison import EditComparison
 from kubesim.testing.exploration.edits.drawing import Change, Drawing
+from kubesim.testing.exploration.edits.results import COMPARED, SKIPPED
 from kubesim.testing.exploration.edits.samples import Edit, Sample, body_of
 from kubesim.testing.exploration.run import Run, Setup
 from kubesim.testing.exploration.run_checker import RunChecker
@@ -60,7 +61,7 @@ class EditChecker(RunChecker):
         self._edits: dict[Injection, Edit] = {}
         counts: Counter[Injection] = Counter()
         for edit in self._all_edits():
-            kind = EDIT if edit.field else DELETE_SAMPLE
+            kind = DELETE_SAMPLE if edit.is_deletion else EDIT
             field = re.sub(r"[^\w./-]+", "-", edit.field)  # only the characters that a replay string may have
             place = Injection(kind, edit.sample.name, resource=field)
             self._edits[place._replace(after=counts[place])] = edit
@@ -126,7 +127,7 @@ class EditChecker(RunChecker):
             return Evidence(is_reached=not plan, is_compared=not plan)  # an empty plan passes; an unknown edit is "unreached"
         result = self._comparison.check(edit)
         is_compared = result.outcome == COMPARED
-        outcome = DELETION if is_compared and not edit.field else result.outcome
+        outcome = DELETION if is_compared and edit.is_deletion else result.outcome
         if result.finding is not None:
             report = result.report._replace(scenario=self._scenario_text(result.edit))
             return Evidence(Violation(result.finding, self.seed, plan, report), edit_outcome=outcome)
@@ -147,7 +148,8 @@ class EditChecker(RunChecker):
         _, namespace, name = sample.key
         others = (_json(_source_of(each, sample)) for each in self.samples.applied if each is not sample)
         target: Object = {"kind": sample.kind, "name": name, "namespace": namespace}
-        step = f"patch: {_json(target | {'body': _merge_patch(edit.before, edit.after)})}" if edit.field else f"delete: {_json(target)}"
+        patch = target | {"body": _merge_patch(edit.before, edit.after)}
+        step = f"delete: {_json(target)}" if edit.is_deletion else f"patch: {_json(patch)}"
         return "\n".join([
             f"apiVersion: {API_VERSION}",
             "kind: Exploration",

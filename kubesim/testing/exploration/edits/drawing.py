@@ -61,11 +61,14 @@ class Drawing:
     def __init__(self, names: Mapping[str, Sequence[str]]) -> None:
         self._names = names
 
-    def changes(self, schema: Object, value: Json, peers: Sequence[Json], name: str = "", depth: int = 0) -> Iterator[Change]:
-        """Yield the changes of the field ``name``, which has ``value``. ``depth`` counts the absent objects that were added around it."""
+    def changes(self, schema: Object, value: Json, peers: Sequence[Json], name: str = "", added_depth: int = 0) -> Iterator[Change]:
+        """Yield the changes of the field ``name``, which has ``value``.
+
+        ``added_depth`` is 0 for a field of the sample. In an object that the sample lacks, it counts the added objects around the field.
+        """
         peers = [each for each in peers if type(each) is type(value)]
         if isinstance(value, dict):
-            yield from self._object_changes(schema, value, peers, depth)
+            yield from self._object_changes(schema, value, peers, added_depth)
         elif isinstance(value, list):
             yield from self._list_changes(schema.get("items", {}), value, peers, name)
         else:
@@ -74,18 +77,18 @@ class Drawing:
             if value == 2:  # also try 1, since an operator often creates other objects for one replica than for several
                 yield Change((), [1])
 
-    def _object_changes(self, schema: Object, obj: Object, peers: Sequence[Object], depth: int) -> Iterator[Change]:
+    def _object_changes(self, schema: Object, obj: Object, peers: Sequence[Object], added_depth: int) -> Iterator[Change]:
         """Yield the changes of each field of an object: its addition if it is absent, and otherwise its removal and its new values."""
         for name, field in _editable_fields(schema, (obj, *peers)).items():
             peer_values = [each[name] for each in peers if each.get(name) is not None]
             if obj.get(name) is None:
-                changes = self._additions(field, peer_values, name, depth)
+                changes = self._additions(field, peer_values, name, added_depth)
             else:
                 # Without its schema, a field such as ``affinity`` is edited only where the sample has values.
-                changes = self.changes({} if name in CORE_VALUES else field, obj[name], peer_values, name, depth)
-                # Remove the field, unless it is required, or is part of an object that was only just added.
-                if not depth and name not in (*schema.get("required", ()), *ESSENTIAL_FIELDS):
-                    yield Change((name,), [{key: value for key, value in obj.items() if key != name}])
+                changes = self.changes({} if name in CORE_VALUES else field, obj[name], peer_values, name, added_depth)
+                is_optional = name not in (*schema.get("required", ()), *ESSENTIAL_FIELDS)
+                if is_optional and added_depth == 0:
+                    yield Change((name,), [{key: value for key, value in obj.items() if key != name}])  # its removal
             for path, values in changes:
                 yield Change((name, *path), [{**obj, name: each} for each in values])
 
@@ -107,20 +110,20 @@ class Drawing:
         for path, values in self.changes(item_schema, items[0], [each[0] for each in peers if each], name):
             yield Change(("0", *path), [[each, *items[1:]] for each in values])
 
-    def _additions(self, schema: Object, peers: Sequence[Json], name: str, depth: int) -> Iterator[Change]:
+    def _additions(self, schema: Object, peers: Sequence[Json], name: str, added_depth: int) -> Iterator[Change]:
         """Yield the changes that add an absent field.
 
         The first gives the field a value with only its required parts. If the field is an object, each further change also sets one of that
-        object's own fields. ``depth`` counts the absent objects that were added around it.
+        object's own fields.
         """
         values = [*peers, *self._examples(schema, name)]
-        if values != [{}] or depth == 0:  # an empty object within an added one is not worth a run
+        if values != [{}] or added_depth == 0:  # an empty object within an added one is not worth a run
             yield Change((), values)
         if values == [True] and "default" not in schema:  # the operator, or the default of the parent, may take an absent flag for true
             yield Change((), [False])
-        if schema.get("properties") and name not in CORE_VALUES and depth < ABSENT_DEPTH_MAX:
+        if schema.get("properties") and name not in CORE_VALUES and added_depth < ABSENT_DEPTH_MAX:
             # Walk the likeliest value of the added object, as if the sample had it.
-            yield from self._object_changes(schema, values[0], (), depth + 1)
+            yield from self._object_changes(schema, values[0], (), added_depth + 1)
 
     def _examples(self, schema: Object, name: str) -> list[Json]:
         """Return values for a schema that differ from its default, the likeliest to be valid first."""
@@ -135,12 +138,16 @@ class Drawing:
         if isinstance(schema.get("additionalProperties"), dict):
             key = "cpu" if name in ("limits", "requests") else "edited"
             return [{key: each} for each in self._examples(schema["additionalProperties"], key)]
-        if schema.get("type") == "object":
-            properties = schema.get("properties", {})
-            # Fill in the required fields. The n-th example takes the n-th value of each field, starting over where a field has fewer.
-            parts = {each: self._examples(properties.get(each, {}), each) or [None] for each in schema.get("required", ())}
-            count = max(map(len, parts.values()), default=1)
-            return [{key: values[index % len(values)] for key, values in parts.items()} for index in range(count)]
+        return self._object_examples(schema) if schema.get("type") == "object" else self._scalar_examples(schema, name)
+
+    def _object_examples(self, schema: Object) -> list[Json]:
+        """Return objects with only their required fields. The n-th takes the n-th example of each field, starting over if it has fewer."""
+        properties = schema.get("properties", {})
+        examples = {name: self._examples(properties.get(name, {}), name) or [None] for name in schema.get("required", ())}
+        count = max(map(len, examples.values()), default=1)
+        return [{name: values[index % len(values)] for name, values in examples.items()} for index in range(count)]
+
+    def _scalar_examples(self, schema: Object, name: str) -> list[Json]:
         if "default" in schema or "enum" in schema:
             return _next_values(schema, schema.get("default"))
         if schema.get("type") == "boolean":

@@ -70,6 +70,11 @@ class Edit(NamedTuple):
     before: Object
     after: Object
 
+    @property
+    def is_deletion(self) -> bool:
+        """Whether the sample is deleted, and not changed."""
+        return not self.field
+
     def reversed(self) -> "Edit":
         """Return the edit that undoes this one."""
         return self._replace(before=self.after, after=self.before)
@@ -92,18 +97,11 @@ class Samples:
         custom_uids = {each.uid for each in writes if each.verb == "create" and each.resource in custom_resources}
         # The cluster is being built until the first step that changes or deletes a custom resource.
         change_steps = [each.step for each in writes if each.verb != "create" and each.uid in custom_uids]
-        end = min(change_steps, default=run.trace.step)
-        creations = [each for each in writes if each.verb == "create" and each.step < end]
-        start_steps = [step for step in run.trace.first_steps.values() if step < end]  # the steps in which an operator was started
-        self.steps = 1 + max([0, *start_steps, *(each.step for each in creations)])
-        # Pair each creation with the manifest item that has caused it.
-        self.applied: list[Sample] = []
-        for creation in creations if start_steps else ():  # without a running operator, there is no sample
-            for item in run.applied:
-                sample = Sample(item, creation)
-                if sample.matches(item):
-                    self.applied.append(sample)
-                    break
+        first_change_step = min(change_steps, default=run.trace.step)
+        creations = [each for each in writes if each.verb == "create" and each.step < first_change_step]
+        operator_start_steps = [step for step in run.trace.first_steps.values() if step < first_change_step]
+        self.steps = 1 + max([0, *operator_start_steps, *(each.step for each in creations)])
+        self.applied = _samples_of(creations, run.applied) if operator_start_steps else []  # there is no sample without an operator
         self.custom = [each for each in self.applied if each.creation.uid in custom_uids]
         self.own_edits = [edit for sample in self.custom for edit in _edits_of(sample, writes)][:OWN_EDITS_MAX]
 
@@ -116,6 +114,18 @@ def defined_resources(state: State) -> set[str]:
 def body_of(obj: Object) -> Object:
     """Return the part of an object that an edit may change."""
     return {key: value for key, value in obj.items() if key not in NOT_BODY}
+
+
+def _samples_of(creations: list[Write], items: list[Item]) -> list[Sample]:
+    """Pair each creation with the first manifest item that describes its object. A creation without one is left out."""
+    samples = []
+    for creation in creations:
+        for item in items:
+            sample = Sample(item, creation)
+            if sample.matches(item):
+                samples.append(sample)
+                break
+    return samples
 
 
 def _edits_of(sample: Sample, writes: list[Write]) -> list[Edit]:

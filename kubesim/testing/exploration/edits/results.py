@@ -1,0 +1,134 @@
+"""The result of an edit in ``explore --edits``, and the decision whether it shows a bug.
+
+The *sample* is the custom resource under test, and the operator's *children* are the objects that it makes for the sample. An edited
+sample must end as it does in a *new cluster*, in which it was created with the edited *body* (all but its type, metadata and status).
+``comparison.py`` makes those runs, and lists how they differ. A *finding* is a difference that counts as a bug. One that only shows the
+object's history does not.
+"""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from kubesim.api import meta
+from kubesim.testing.exploration import symptoms
+from kubesim.testing.exploration.edits.differences import is_old_job, may_be_generated, shared, significant, without_history
+from kubesim.testing.exploration.edits.samples import Edit
+from kubesim.testing.exploration.reference import Reference
+from kubesim.testing.exploration.state import State
+from kubesim.testing.search.difference import Difference
+from kubesim.testing.search.report import Finding, ReportData
+
+# The outcomes of an edit.
+COMPARED = "compared"  # it was made and checked; the result may have a finding
+SKIPPED = "skipped"  # it could not be checked, as when the operator fails on one of the bodies
+IMMUTABLE = "immutable"  # the apiserver refused it
+WITHOUT_EFFECT = "without effect"  # the operator makes the same children for both bodies
+LONG_RUNNING_KINDS = {"Deployment", "StatefulSet", "DaemonSet"}
+
+
+class NewCluster(NamedTuple):
+    """The end of a run in which a sample was created with some body and never edited, or was not created at all."""
+
+    reference: Reference  # its ``state``, and the means to compare states apart from values that are random or read from the clock
+    problem: str  # how the operator fails; empty if it is healthy
+    written: set[str]  # the names of the objects that the controllers have written
+
+
+class NewClusters(NamedTuple):
+    """The three runs with which one edit is compared."""
+
+    before: NewCluster  # the sample was created with the body that it has before the edit
+    after: NewCluster  # it was created with the edited body
+    absent: NewCluster  # it was not created
+
+
+class EditResult(NamedTuple):
+    """What has become of an edit.
+
+    Attributes:
+        outcome: COMPARED, SKIPPED, IMMUTABLE or WITHOUT_EFFECT.
+        edit: The edit, in the direction that the result is about.
+        report: The writes and the log of the run. It is empty if the edit has led only to ``differences``, which say more.
+        reason: Why it was skipped.
+        differences: All that differs from the new cluster, even if it is no finding.
+        states: The state of the new cluster, and the state after the edit.
+    """
+
+    outcome: str
+    edit: Edit
+    report: ReportData = ReportData([], "", {}, 0)
+    reason: str = ""
+    finding: Finding | None = None
+    differences: Sequence[Difference] = ()
+    states: tuple[State, ...] = ()
+
+    @property
+    def summary(self) -> str:
+        """The headline of a finding about the differences."""
+        return f"after an edit of {self.edit.field}, {self.edit.sample.name} does not end as in a new cluster"
+
+    @property
+    def is_exact(self) -> bool:
+        """Whether the edit has ended exactly as in a new cluster, even in status and history."""
+        return self.outcome == COMPARED and self.finding is None and not self.differences
+
+    def explains(self, differences: Sequence[Difference]) -> bool:
+        """Whether a run with faults is right although it has these ``differences`` from the run without faults.
+
+        It is right if the fault has made the operator apply an edit that it otherwise ignores, so that it ends as the new cluster does.
+        """
+        # Say that an edit from 1 to 3 replicas is ignored. Then ``self.differences`` expects 3 and finds 1, while ``differences`` expects 1
+        # and finds 3. So reverse the latter. Each of them must be in an object and a field that ``self.differences`` has too.
+        undone = without_history([each.reversed() for each in differences])
+        return bool(undone) and shared(undone, self.differences) == undone
+
+
+def most_telling(results: list[EditResult], clusters: NewClusters, sample_kinds: set[str]) -> EditResult:
+    """Judge the results of one edit, and return the one to report: a finding if there is one, or else a completed comparison.
+
+    ``results`` are those of the edit itself, and possibly of a deletion after it and of the reverse edit. ``sample_kinds`` are the kinds of
+    all the scenario's samples.
+    """
+    before, after, _ = clusters
+    # The effects of the edit are how the children differ between the two new clusters.
+    changes = without_history(before.reference.differences_between(before.reference.state, after.reference.state))
+    effects = [each for each in changes if each.name != results[0].edit.sample.display_name]
+    written_kinds = {name.partition(" ")[0] for name in after.written | before.written}
+    # A Job is usually a step of the setup, such as a restore, and rightly stays as it was before the edit. But if the operator has no
+    # long-running workload, and the edit affects only Jobs, then they are its real work.
+    are_jobs_the_work = written_kinds.isdisjoint(LONG_RUNNING_KINDS) and all(map(is_old_job, effects))
+
+    judged = []
+    for result in results:
+        bugs = _bugs_in(result, after, are_jobs_the_work)
+        judged.append(result._replace(finding=_finding_of(bugs, result, written_kinds, sample_kinds)) if bugs else result)
+    best = max(judged, key=lambda each: (each.finding is not None, each.outcome == COMPARED))
+    if effects or best.finding or best.outcome == IMMUTABLE:
+        return best
+    return best._replace(outcome=WITHOUT_EFFECT)
+
+
+def _bugs_in(result: EditResult, after: NewCluster, are_jobs_the_work: bool) -> list[Difference]:
+    """Return the differences of a result, without those that only show history, an old Job, or a random value."""
+    bugs = significant(result.differences, result.edit.sample.display_name)
+    if not are_jobs_the_work:
+        bugs = [each for each in bugs if not is_old_job(each)]
+    # The new body may add generated values, as when it turns on a random password. Only the reference of ``after`` knows those. Asking
+    # it takes a further run, so do that only if such a value could explain a difference.
+    if any(may_be_generated(each, result.edit.after) for each in bugs):
+        return shared(bugs, after.reference.differences_between(*result.states))
+    return bugs
+
+
+def _finding_of(bugs: list[Difference], result: EditResult, written_kinds: set[str], sample_kinds: set[str]) -> Finding:
+    """Return the finding about the ``bugs`` of a result. Its ``places`` are the kinds and fields after which it is named."""
+    edited_kind = result.edit.sample.kind
+    summary = result.summary
+    places = symptoms.edit_places(bugs, written_kinds)
+    children = (obj for each in bugs for obj in each.found)
+    owner_kinds = {owner["kind"] for obj in children for owner in meta.owner_references_of(obj)}
+    if owner_kinds and owner_kinds <= sample_kinds - {edited_kind}:
+        # Only the children of other samples differ. The operator does not pass on a change of this one, whichever field it is in.
+        summary += "\nhint: Only the children of other objects differ. Accept that if it is a template for new ones."
+        places = [(edited_kind, "not-propagated")]
+    return Finding("edit", summary, bugs, symptom=symptoms.symptom_of(bugs, written_kinds), places=places)
