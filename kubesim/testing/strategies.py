@@ -62,15 +62,15 @@ def histories(node_count: int, steps_max: int = 12) -> st.SearchStrategy[list[St
     """Random interleavings of create, scale, update, delete, node failure and node return; the first step creates something."""
     names = st.sampled_from(NAMES)
     replicas = st.integers(0, REPLICAS_MAX)
-    nodes = st.integers(1, node_count)
+    node_numbers = st.integers(1, node_count)
     create = _step("create", names, replicas, rollouts())
     any_step = st.one_of(
         create,
         _step("scale", names, replicas),
         _step("update", names, st.sampled_from(IMAGES)),
         _step("delete", names),
-        _step("fail", nodes),
-        _step("restore", nodes),
+        _step("fail", node_numbers),
+        _step("restore", node_numbers),
     )
     return st.builds(lambda first, rest: [first, *rest], create, st.lists(any_step, max_size=steps_max - 1))
 

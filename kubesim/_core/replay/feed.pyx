@@ -120,7 +120,7 @@ cdef class TraceFeed(Actor):
         cdef Py_ssize_t index
         self.unfinished_J[job] = self.size_J[job]
         self.is_restarting_J[job] = False
-        for index in range(self.size_J[job]):
+        for index in range(self.size_J[job]):  # ``pod_at`` finds each Pod, since those of a job that has grown are not consecutive
             self.create_pod(self.progress.pod_at(self.first_pod_J[job], index))
         return 0
 
@@ -134,6 +134,7 @@ cdef class TraceFeed(Actor):
         cdef int64_t time_ns
         if self.deletion_ns_P[pod] != NEVER:
             time_ns = max(self.origin_ns + self.deletion_ns_P[pod], self.kernel.now_ns + LIFETIME_NS_MIN)
+            # The cast gives the bound Python method, which the event queue can call.
             self.kernel.insert(time_ns, PRIORITY_DELETION, (<object> self.store).interrupt, (pod, DELETED))
         return 0
 
@@ -155,7 +156,7 @@ cdef class TraceFeed(Actor):
         return self.end_pod(pod, state)
 
     cdef int end_pod(self, Py_ssize_t pod, int state) except -1:
-        """Implement ``handle_end``: update the progress record, and then restart or end the Pod's unit."""
+        """Implement ``handle_end``; compiled callers come here directly. Update the progress, and then restart or end the Pod's unit."""
         cdef Py_ssize_t job = self.job_P[pod]
         cdef Py_ssize_t unit = self.progress.pod_P[pod].unit
         cdef bint has_finished = state == COMPLETED or state == TIMED_OUT

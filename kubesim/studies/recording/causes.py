@@ -6,6 +6,8 @@ ReplicaSet creates, and is left to the simulated controllers.
 Changes are found by comparing each object with its previous version, in the log or else in the dump that precedes it, and not by who wrote
 them. So this also works for watch events, and for logs in which all clients have the same user name. ``GAP`` is the warning about a write
 that the log has missed.
+
+``defaulted_object`` gives a write's object its kind, name and defaults, as in a dump. ``redacted`` copies only what a snapshot keeps of it.
 """
 
 import re
@@ -25,7 +27,7 @@ from kubesim.studies.recording.changes import (
     TEMPLATE,
     Fields,
     changed_fields,
-    completed,
+    defaulted_object,
     has_autoscaler_taint,
     is_cordoned,
     is_effect,
@@ -154,12 +156,12 @@ class ObjectCauses:
 
     def _on_creation(self, write: Write) -> None:
         """Add the creation of an object that was not known."""
-        new = self.latest[write.identity] = completed(write)
+        new = self.latest[write.identity] = defaulted_object(write)
         cause = self.add(write, CREATE)
         # An update of an unknown object means that the log lacks its creation. But GKE also logs a server-side apply that creates
         # the object as a patch, which shows in a fresh creationTimestamp.
         created = new["metadata"].get("creationTimestamp")
-        is_young = created and write.time_ns - parse_time(created) <= STATUS_LAG_NS
+        is_young = created and write.time_ns - parse_time(created) <= STATUS_LAG_NS  # at most a few seconds old
         if write.verb != CREATE and not is_young:
             self._notes.add(GAP, write.subject)
         self._attach_object(cause, new)
@@ -168,11 +170,11 @@ class ObjectCauses:
             # is any new node of a log that does not name its clients.
             cause.by_autoscaler = not write.actor.strip() or write.is_by_control_plane or _concerns_autoscaler(write, new)
             self._booting[write.name] = cause
-            self._on_node(write, old=new, new=new)
+            self._on_node(write, old=new, new=new)  # a node that is created ready ends its boot at once
 
     def _on_update(self, write: Write, old: Object) -> None:
         """Add an update if the new version of ``old`` differs in a field that is replayed."""
-        new = self.latest[write.identity] = completed(write)
+        new = self.latest[write.identity] = defaulted_object(write)
         fields = changed_fields(KINDS.by_resource(write.resource), old, new)
         if generation_of(new) > generation_of(old) + 1:
             self._notes.add(GAP, write.subject)
@@ -223,16 +225,14 @@ class ObjectCauses:
     def add_mutations_to_template(self, write: Write, pod: Object, workload: Workload) -> None:
         """If a Pod is the first of a new template, copy into that template what admission has added, such as a sidecar.
 
-        The template is that of an earlier cause, which is changed in place.
+        ``pod`` is the object of ``write``. The template is that of an earlier cause, which is changed in place.
         """
         cause = self._new_templates.get(workload)
         template = cause and value_at(cause.obj, "spec.template")
         if not (cause and template and _images(template) <= _images(pod)):  # with other images, the Pod is of an earlier template
             return
         del self._new_templates[workload]
-        sample = redacted(completed(write))
-        owner = {"kind": cause.obj["kind"], "metadata": {}, "spec": cause.obj["spec"]}
-        spec = DumpedWorkload(owner, [sample], {}).mutations_for(sample).pod["spec"]  # the Pod's spec without its per-Pod fields
+        spec = _template_spec_from(redacted(defaulted_object(write)), cause.obj)
         cause.obj = with_field(cause.obj, (*TEMPLATE, "spec"), spec)
         if TEMPLATE in cause.fields:
             cause.fields[TEMPLATE] = {**cause.fields[TEMPLATE], "spec": spec}  # type: ignore[dict-item]
@@ -246,6 +246,19 @@ class ObjectCauses:
             self._draining.add(node_name)
             self.causes.append(Cause(eviction.time_ns, DRAIN, "nodes", "", node_name, by_autoscaler=_concerns_autoscaler(eviction, node)))
         return True
+
+
+def _template_spec_from(pod: Object, owner: Object) -> Object:
+    """Return a Pod's spec in a form that can replace that of its owner's template.
+
+    It keeps what admission has added for all Pods, and loses what is particular to this one, such as its node and its token volume.
+    ``DumpedWorkload`` does this cleaning for the Pods of a dump, so the two objects are presented as a dumped workload with one Pod.
+    """
+    # Without its status and annotations, the owner names no revision, so the Pod counts as one of the current template.
+    bare_owner = {"kind": owner["kind"], "metadata": {}, "spec": owner["spec"]}
+    cleaned_pod = DumpedWorkload(bare_owner, [pod], revisions={}).mutations_for(pod).pod
+    spec: Object = cleaned_pod["spec"]
+    return spec
 
 
 def _is_older(obj: Object | None, known: Object) -> bool:

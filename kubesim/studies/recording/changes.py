@@ -66,7 +66,7 @@ class UnreplayedChanges:
         old = self._snapshot.get(*write.identity)
         if earlier:
             with suppress(ValueError):  # if a provider has trimmed the earlier object, compare with the dumped one
-                old = completed(earlier.unpack())
+                old = defaulted_object(earlier.unpack())
         if old is not None:
             for change in _unplayed_changes(write, old):
                 self._notes.add(f"these changes of {write.resource} are not replayed ({change})", write.key)
@@ -87,7 +87,7 @@ def _unplayed_changes(write: Write, old: Object) -> list[str]:
     is_new_version = _has_whole_object(write) and value_at(write.obj, "metadata.uid") == old["metadata"].get("uid")
     if not is_new_version:
         return []
-    return [name for name in _unplayed_fields(old, completed(write)) if write.is_by_user or not COMPONENT_FIELDS.match(name)]
+    return [name for name in _unplayed_fields(old, defaulted_object(write)) if write.is_by_user or not COMPONENT_FIELDS.match(name)]
 
 
 def _unplayed_fields(old: Object, new: Object) -> list[str]:
@@ -97,7 +97,7 @@ def _unplayed_fields(old: Object, new: Object) -> list[str]:
     return [".".join(path) for path in differing if path not in played]
 
 
-def completed(write: Write) -> Object:
+def defaulted_object(write: Write) -> Object:
     """Return a write's object as a dump has it: with its kind and name, conformed and defaulted."""
     assert write.obj is not None
     kind = KINDS.by_resource(write.resource)

@@ -1,7 +1,7 @@
 """Replay a workload trace (a list of jobs with arrival times) by submitting its Pods to a simulated cluster, as a batch system would.
 
-Pods are identified by their index in the trace. The base class ``Player`` decides when each one is created. The suffix of one of the
-trace's arrays says what it has one entry for: ``_J`` jobs, ``_P`` Pods, ``_PR`` Pods and resources.
+Pods are identified by their index in the trace. The base class ``Player`` decides when each one is created. The suffix of an array's
+name says what it has one entry for: ``_P`` Pods, ``_A`` attempts.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -56,7 +56,7 @@ class ClusterPlayer(Player):
 
     @property
     def end_ns(self) -> int:
-        """The time on the kernel's clock at which the results end."""
+        """The time on the kernel's clock at which the results end. They leave out ``idle_ns``, a final time in which nothing happened."""
         return self.kernel.now_ns - self.idle_ns
 
     @property
@@ -94,14 +94,20 @@ class ClusterPlayer(Player):
             pods = f"{format_count(len(scripted), 'Pod')}, the first at {self._location(min(scripted))}"
             notes.append(f"speed has no effect on Pods whose containers, annotations or model decide how long they run ({pods})")
         scaling = cluster.autoscaler.history if cluster.autoscaler else None
+        return tabulate(self._recorder, self.end_ns, self.faults.log if self.faults else (), notes, scaling, self._submitted())
+
+    def _submitted(self) -> Submitted:
+        """Return what the results need to know of the trace: which of its Pods each attempt belongs to, and how long each has run."""
         trace = self.trace
-        submitted = store.submitted
         times = Times.of(self, self.idle_ns)
-        if isinstance(trace, ElasticTrace):  # jobs that grew have borrowed Pods; ``settle`` gives each of those to one job
-            trace, pod_A, times = trace.settle(np.fromiter(submitted.values(), np.int64), times)
-            submitted = dict(zip(submitted, pod_A.tolist()))
-        replayed = Submitted(trace, self.origin_ns, submitted, store.failed_by_fault, times)
-        return tabulate(self._recorder, self.end_ns, self.faults.log if self.faults else (), notes, scaling, replayed)
+        pod_by_key = self._store.submitted  # for each attempt, by the key of its Pod object
+        if isinstance(trace, ElasticTrace):
+            # An allocator lets jobs grow with spare Pods, each of which serves several jobs in turn. But the results need one job for each
+            # Pod. So ``settle`` builds a trace in which each job owns as many Pods as it ever had, and renumbers the Pods to match it.
+            old_number_A = np.fromiter(pod_by_key.values(), np.int64)
+            trace, new_number_A, times = trace.settle(old_number_A, times)
+            pod_by_key = dict(zip(pod_by_key, new_number_A.tolist()))
+        return Submitted(trace, self.origin_ns, pod_by_key, self._store.failed_by_fault, times)
 
     def _location(self, pod: int) -> str:
         """Return where a Pod's job is in the trace file, for messages."""
@@ -124,7 +130,7 @@ class ClusterPlayer(Player):
     def _on_pod_write(self, request: Request, obj: Object) -> None:
         pod = self._store.existing.get(key_of(obj))
         if pod is None:
-            if request.user != USER:  # it is not part of the trace
+            if request.user != USER:  # the replay itself writes as USER, so this Pod is not part of the trace
                 self._nodes_changed()
         elif request.user == "kube-scheduler" and request.subresource == "binding":
             for callback in self.on_bind:

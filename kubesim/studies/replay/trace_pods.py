@@ -98,7 +98,8 @@ class TracePods:
 
         Each attempt has its own name. kube-scheduler deletes its victims by name, so a late deletion could otherwise hit the next attempt.
         """
-        # If an allocator resizes jobs (``inelastic`` is set), one index serves several jobs in turn, so its name cannot be cached.
+        # If an allocator resizes jobs, one index serves several jobs in turn, so its name cannot be cached. Only then is ``inelastic``
+        # set, to the original trace.
         name = self._names[pod] if self._trace.inelastic is None else self._trace.pod_name(pod)
         attempt = self._progress.attempt_count(pod)
         if attempt <= 1:
@@ -125,7 +126,7 @@ class TracePods:
         """Return a Pod's resource requests in the scheduler's form."""
         amounts = self._trace.requests_PR[pod].tolist()
         amount_by_resource = {name: amount for name, amount in zip(self._trace.resources, amounts) if amount or name in (CPU, MEMORY)}
-        cpu_and_memory = (amounts[0], amounts[1])  # the amounts that the scoring plugins use
+        cpu_and_memory = (amounts[0], amounts[1])  # always the first two resources; the scoring plugins use these amounts
         return PodRequests(amount_by_resource, nonzero_used=cpu_and_memory, nonzero_scored=cpu_and_memory)
 
 

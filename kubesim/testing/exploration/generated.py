@@ -86,7 +86,7 @@ def _generated_fields(reference: State, *variations: State) -> Mask:
     for state in variations:
         for difference in reference.differences(state):
             for path, old, new in difference.fields:
-                if old and new:
+                if old and new:  # each is the text of a value, or None if that run lacks the field
                     changed.add((difference.name, path))
                 else:
                     sometimes_unset.add((difference.name, path))
@@ -129,7 +129,7 @@ def name_patterns(reference: State, variations: Sequence[State]) -> tuple[NamePa
             lost_names = [name for name in reference_names if name not in variation_names]
             new_names = [name for name in variation_names if name not in reference_names]
             patterns |= {NamePattern(resource, *_split_names(*pair), fixed_names) for pair in zip(lost_names, new_names)}
-    # A ``State`` uses the first pattern that matches a name, so those with the least fixed text come first. The other keys break ties.
+    # A ``State`` uses the first pattern that matches a name. Prefer the most general: that with the least fixed text. The rest breaks ties.
     return tuple(sorted(patterns, key=lambda each: (len(each.prefix + each.suffix), each.resource, each.prefix, each.middle, each.suffix)))
 
 

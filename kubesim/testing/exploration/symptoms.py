@@ -1,6 +1,7 @@
 """Say in which objects and fields two runs of ``explore`` differ, so that a *finding* (a failed check) can be named after them.
 
-A ``Difference`` has the objects of one name in both runs, and the ``fields`` in which they differ. It has none if their number differs.
+A ``Difference`` has the objects of one name in both runs, and the ``fields`` in which they differ. If the runs have different numbers
+of such objects, ``fields`` is empty.
 
 A *place* is an object and one of its fields, such as ``("Secret/default/admin", "data.password")``. If the number of objects differs,
 "missing" or "extra" stands for the field. A *symptom* is a shorter label without the object's name, such as ``Secret-missing``.
@@ -37,7 +38,8 @@ def edit_places(differences: Sequence[Difference], written_kinds: Container[str]
     places = []
     for obj, path in all_places:
         entry = path.partition("].")[0] + "]"  # the path of the first list entry, such as ``spec.containers[main]``
-        is_whole_entry = (obj, f"{entry}.name") in all_places  # such as a container that only one side has
+        # A container that only one run has differs in every field, even its name. Such an entry counts as one field.
+        is_whole_entry = (obj, f"{entry}.name") in all_places
         main_field = _MAIN_FIELD.match(_LIST_KEY.sub("", entry if is_whole_entry else path))
         places.append((obj.partition("/")[0], main_field[0] if main_field else ""))
     return places

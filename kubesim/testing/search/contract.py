@@ -25,7 +25,7 @@ class Evidence(NamedTuple):
         warnings: What is worth knowing, and is no failure.
         checked: Names for ``Subject.conclude``, of what this run has shown to work.
         extensions: Plans with one more fault, from this run's own requests, so that they reach the code of recovery.
-        retry_extensions: Those whose further fault hits the first attempt to recover.
+        retry_extensions: Further such plans, whose added fault hits the first attempt to recover.
         edit_outcome: What has become of an edit, as ``Coverage.edits`` counts it. Empty for a fault.
     """
 
@@ -47,7 +47,7 @@ class Subject(Protocol):
         setup: The only argument of its constructor, with which a worker builds its own subject.
         is_deterministic: If not, a failure counts only if it recurs.
         combinations: How many to try by default.
-        fixed_ports: The ports that keep two runs from being made at once.
+        fixed_ports: The ports on which a program listens in every run. If there are any, the runs are made one at a time.
         violations: Those of the run without faults that do not prevent the search.
     """
 

@@ -61,7 +61,7 @@ class Collector:
         engine = testbed.scheduler.engine
         # A scheduling cycle runs either in compiled code, which has the hook ``measure``, or in one of three methods of the engine. Time
         # all four. ``decide`` takes one Pod, and the other two methods take a batch of similar Pods. Each lambda maps a call's argument
-        # and result to the Pods that the call has handled.
+        # and result to the Pods that the call has handled. ``measure`` is called with the untimed function and a Pod.
         testbed.scheduler.batches.measure = partial(self._timed, lambda pod, _: [pod])
         self._wrap_with_timer(engine, "decide", lambda pod, _: [pod])
         self._wrap_with_timer(engine, "decide_first", lambda batch, decisions: batch[: len(decisions)])

@@ -63,7 +63,7 @@ class SortKeys:
 
     def _as_floats(self, keys: object, jobs_Q: Ints) -> Floats:
         """Convert the result of a rank function, an array or a tuple of arrays, to one float per job that sorts in the same order."""
-        if isinstance(keys, tuple) and keys and np.ndim(keys[0]):  # a tuple of scalars is one array, with a key for each job
+        if isinstance(keys, tuple) and keys and np.ndim(keys[0]):  # a tuple of arrays; one of scalars counts as a single array, below
             return _sort_positions([self._validated_array(each, jobs_Q) for each in keys]).astype(float)
         key_Q = self._validated_array(keys, jobs_Q)
         # Keys that are not floats are replaced by their positions, since strings and large integers do not convert exactly.

@@ -42,7 +42,10 @@ class Rounds:
         self._last_activity_ns = 0
 
     def advance(self, now_ns: int) -> bool:
-        """Note a decision, and keep the next round scheduled. Return whether it is a round: the first at a multiple of the interval."""
+        """Note a decision of the allocator, and keep the next round scheduled.
+
+        Return whether the decision is a round: it falls on a multiple of the interval, and is the first decision at that instant.
+        """
         is_due = now_ns >= self._next_round_ns
         is_round = is_due and now_ns % self._interval_ns == 0
         if not is_round:
@@ -63,4 +66,5 @@ class Rounds:
         player.has_idle_rounds = now_ns - self._last_activity_ns > max(idle_limit_ns, self._interval_ns)
         priority = PRIORITY_BACKGROUND if player.has_idle_rounds else 0
         self._next_round_ns = (now_ns // self._interval_ns + 1) * self._interval_ns
+        # The timer calls ``wake`` with a delay of 0.
         self._timer = player.kernel.at(player.origin_ns + self._next_round_ns, self._dispatcher.wake, 0, priority=priority)

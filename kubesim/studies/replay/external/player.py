@@ -141,6 +141,7 @@ class ExternalPlayer(ClusterPlayer):
     def _note_activity(self) -> None:
         """Move ``_active_ns`` to the present if the replay has made progress since the previous call, or has something to wait for."""
         change_count = self._bind_count + self.arrived_count + self.ended_count
+        # ``ending_count`` is the number of working gangs and single Pods that will end, since they have a duration or a time limit.
         awaits_change = self.progress.ending_count or self.arrived_count < self.trace.job_count or self.awaits_recovery()
         if change_count > self._seen_change_count or awaits_change:
             self._seen_change_count = change_count

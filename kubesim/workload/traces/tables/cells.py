@@ -117,6 +117,7 @@ class Cells:
             return Cells(array=self.array[rows])
         if (chunks := take_cells(JOINER.join(self.chunks), np.ascontiguousarray(rows, np.int64), CHUNK_ROWS)) is not None:
             return Cells(chunks)
+        # The compiled ``take_cells`` handles only ASCII without blanks.
         texts = np.fromiter(self.texts(), object)[rows].tolist()
         return Cells(_in_chunks(texts))
 
@@ -146,4 +147,4 @@ def _floats(chunk: str) -> Any:
     if "_" in chunk or not chunk.isascii():  # float() would accept "1_000", and digits of any script
         raise ValueError
     cells = chunk.lower().split(JOINER)
-    return np.fromiter(map(float, map(_NAN_FOR_EMPTY.get, cells, cells)), float)
+    return np.fromiter(map(float, map(_NAN_FOR_EMPTY.get, cells, cells)), float)  # ``get(cell, cell)``: "nan" or the cell itself

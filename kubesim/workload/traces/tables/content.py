@@ -48,6 +48,7 @@ class Content:
         piece_rows: The approximate length of a *piece*, which is some consecutive rows of a long table. Only a table with at least twice
             as many rows is split. The default is so large that every table is read whole.
         database: The SQLite database, if the source is one.
+        files: The source's files. It is not set for a table in memory or a Parquet data set.
     """
 
     def __init__(self, source: Source, progress: Warn | None = None) -> None:
