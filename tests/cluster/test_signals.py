@@ -1,6 +1,7 @@
 """An exception from a signal handler, as a test's timeout raises, leaves a cluster usable or clearly broken."""
 
 import ctypes
+import dis
 import gc
 import os
 import signal
@@ -106,7 +107,9 @@ def interrupt(function, place):
 
     def on_event(frame, event, argument):
         nonlocal seen
-        seen += event in ("call", "c_return")
+        # Closing a generator is a call too, but it skips the instruction RESUME, at which Python runs handlers.
+        is_entered = event == "call" and dis.opname[frame.f_code.co_code[frame.f_lasti]] == "RESUME"
+        seen += is_entered or event == "c_return"
         if seen == place:
             sys.setprofile(None)
             signal.raise_signal(signal.SIGUSR1)
