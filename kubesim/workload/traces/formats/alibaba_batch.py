@@ -6,6 +6,7 @@ Each task becomes a job of independent Pods.
 have kubesim's standard field names, such as "arrival" and "cpu".
 """
 
+import csv
 import re
 from collections.abc import Iterator, Sequence
 from itertools import chain
@@ -77,8 +78,10 @@ def _grids(content: Content, context: ReadContext) -> tuple[Sequence[str], Itera
 
 def matches(content: Content) -> bool:
     """Whether a header or the first row is that of a table of tasks."""
-    headers = (("job_id", "task_id", "instances_num", "submit_time", "memory"), HEADER_2017[2:], HEADER_2018)
-    return any(content.has_columns(*each) for each in headers) or _header_of(content.first_row()) is not None
+    if content.has_columns("job_id", "task_id", "instances_num", "submit_time", "memory"):  # CloudSimPy's
+        # Some copies have memory in GiB. An amount of 2 or more is no fraction of a machine, so such a copy is read as any other table.
+        return not any(re.fullmatch(r"([2-9]|[1-9]\d+)(\.\d*)?", row.get("memory") or "") for row in csv.DictReader(content.head))
+    return content.has_columns(*HEADER_2017[2:]) or content.has_columns(*HEADER_2018) or _header_of(content.first_row()) is not None
 
 
 def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 import numpy as np
 
 from kubesim.workload.traces.tables.guesses.units import LOCAL_DATE, without_unit
-from kubesim.workload.traces.tables.titled import Found, TitledColumn, words
+from kubesim.workload.traces.tables.titled import Found, TitledColumn, title_has, words
 
 # Words that may end the header of a time, as in "created_at".
 _TIME = "(?:time|timestamp|ts|date|datetime|at|on)"
@@ -70,9 +70,10 @@ def likely_columns(found: Found, missing: Sequence[Sequence[str]], free: list[Ti
             if is_headless:  # durations vary more than requests and categories do
                 numeric.sort(key=lambda column: -len(set(column.sample())))
             propose("duration", _times_named(free, "duration", _LOOSE_DURATION) or numeric)
-    fields = {*found, *candidates}
+    best = {field: columns[0] for field, columns in candidates.items()}
+    fields = {*found, *best}
     # With an end but no start, the duration would count from the arrival, and so include the wait.
-    if "end" in fields and fields.isdisjoint(("duration", "start")):
+    if "end" in fields and fields.isdisjoint(("duration", "start")) and not title_has(best, "arrival", _START):
         propose("start", matching(free, "start"))
     return candidates
 
@@ -86,9 +87,10 @@ def _matching_titles(columns: list[TitledColumn], field: str) -> list[TitledColu
 
 
 def _times_named(columns: list[TitledColumn], field: str, pattern: str) -> list[TitledColumn]:
-    """Return the columns whose title matches the pattern, and that begin with a number or a date."""
+    """Return the columns whose title matches the pattern, and that begin with a number or a date. A column of only -1 is unused."""
     named = [column for column in columns if re.fullmatch(pattern, without_unit(column.title, field)) and not _is_identifier(column)]
-    return [column for column in named if re.match(rf"-?[\d.]|{LOCAL_DATE}", column.first_text())]
+    used = [column for column in named if column.cells.as_floats is None or (column.cells.as_floats >= 0).any()]
+    return [column for column in used if re.match(rf"-?[\d.]|{LOCAL_DATE}", column.first_text())]
 
 
 def _matching_values(columns: list[TitledColumn], field: str) -> list[TitledColumn]:

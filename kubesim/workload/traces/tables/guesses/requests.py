@@ -104,5 +104,7 @@ def _has_amounts(cells: Cells, field: str) -> bool:
         return False
     harmless = r"[01](\.0)?" if field == "instances" else r"0(\.0)?"
     _, distinct_texts = cells.factorized
+    if any(re.match(r"\d+[- ]\d", text) for text in distinct_texts):  # identifiers of processors, such as "0-3 8"
+        return False
     # A cell counts if it begins with a digit or a point, is not harmless, and does not end in "n" or "c".
     return any(re.match(rf"(?!{harmless}$|.*[nc]$)[\d.]", text) for text in distinct_texts)
