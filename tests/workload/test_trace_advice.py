@@ -47,6 +47,7 @@ TABLES = {
     "an end that is unused": "queued,terminated,finished,cpu\n0,-1,3600,1\n30,-1,930,2",
     "two starts": "run_start,read_start,run_end,cpu\n0,0,3600,1\n30,10,930,2",
     "CloudSimPy's columns in GiB": "job_id,task_id,submit_time,duration,instances_num,cpu,memory\n0,0,0,3600,1,1,2.5\n1,0,30,900,1,2,4",
+    "a priority out of range": "queued,duration,cpu,priority\n0,3600,1,0\n30,900,2,2147483647",
     "hundredths": "submit,duration,plan_cpu\n0,3600,100.0\n30,900,200.0",
     "executors": "submit,duration,executors,coresPerExecutor\n0,3600,1,1\n30,900,2,1",
     "dates between spaces": "job   queued   length   cpu\n1   2024/05/01 10:00:00   3600   1\n2   2024/05/01 10:00:30   900   2",

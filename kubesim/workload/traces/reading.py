@@ -224,7 +224,7 @@ def _format_module(content: Content, name: str | None) -> Any:
         for module in FORMATS.values():
             if module.matches(content):
                 return module
-        raise ValueError(f"{content.name}:1: the format is unknown; expected one of {known}")
+        raise ValueError(f"{content.name}:1: the format is unknown; expected one of {known} (a table in JSON is a list of rows)")
     if (named := FORMATS.get(ALIASES.get(name, name))) is None:
         raise ValueError(f"the trace format is {name!r}; expected one of {known}")
     if named in NON_TABLE_FORMATS and not named.matches(content):  # such a file cannot be read at all

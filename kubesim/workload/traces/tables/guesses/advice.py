@@ -100,8 +100,10 @@ def _mapping_options(found: Found, chosen: Found) -> tuple[list[str], str]:
 
 def _unusable_fields(found: Found) -> Iterator[str]:
     """Yield the optional fields whose columns would cause the next error."""
-    if "priority" in found and re.search(r"[A-Za-z]|\.0*[1-9]", found["priority"].first_text()):  # such as High or 0.7
-        yield "priority"
+    if "priority" in found:
+        _, priorities = found["priority"].cells.factorized
+        if not all(re.fullmatch(r"(-?(\d{1,9}|10{9})(\.0*)?)?", text) for text in priorities):  # such as High, 0.7 or 2147483647
+            yield "priority"
     if "name" in found and found.keys().isdisjoint(("namespace", "after")):  # a namespace may tell names apart, and "after" needs them
         codes, distinct_names = found["name"].cells.factorized
         if len(distinct_names) < len(codes) or max(map(len, distinct_names)) > 63:
