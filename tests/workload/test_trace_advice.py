@@ -48,6 +48,9 @@ TABLES = {
     "two starts": "run_start,read_start,run_end,cpu\n0,0,3600,1\n30,10,930,2",
     "CloudSimPy's columns in GiB": "job_id,task_id,submit_time,duration,instances_num,cpu,memory\n0,0,0,3600,1,1,2.5\n1,0,30,900,1,2,4",
     "a priority out of range": "queued,duration,cpu,priority\n0,3600,1,0\n30,900,2,2147483647",
+    "a unit that an unread end shows": (
+        "start,finish,duration,cpu\n2024-05-01 10:00:00,2024-05-01 11:00:00,60,1\n2024-05-01 10:00:30,2024-05-01 10:15:30,15,2"
+    ),
     "hundredths": "submit,duration,plan_cpu\n0,3600,100.0\n30,900,200.0",
     "executors": "submit,duration,executors,coresPerExecutor\n0,3600,1,1\n30,900,2,1",
     "dates between spaces": "job   queued   length   cpu\n1   2024/05/01 10:00:00   3600   1\n2   2024/05/01 10:00:30   900   2",
@@ -161,6 +164,12 @@ def test_a_doubtful_unit_is_named_until_it_is_given(columns, advice):
 def test_an_error_says_which_unit_its_options_assume(rows, remark):
     with pytest.raises(ValueError, match=re.escape(remark)):
         read_trace(rows)
+
+
+def test_a_table_that_loads_gets_a_warning_if_its_unread_start_and_end_show_another_unit():
+    warnings = []
+    read_trace([{"arrival": 0, "started": 10, "finished": 12, "duration": 2000, "cpu": 1}], warn=warnings.append)
+    assert warnings[-1].endswith("as in --column duration=duration:ms")
 
 
 def test_a_unit_that_the_header_gives_is_no_assumption():

@@ -19,6 +19,7 @@ from kubesim.workload.traces.tables.frame import NAME_FIELDS, Frame
 from kubesim.workload.traces.tables.grid import Grid
 from kubesim.workload.traces.tables.guesses import requests, units
 from kubesim.workload.traces.tables.guesses.advice import advice, unread_options
+from kubesim.workload.traces.tables.guesses.candidates import with_start_and_end
 from kubesim.workload.traces.tables.matching import ColumnMapping, Constant, Layout, Match, with_numbers_resolved
 from kubesim.workload.traces.tables.titled import Found, TitledColumn, titles
 
@@ -55,7 +56,7 @@ def to_frame(grid: Grid, layout: Layout, warn: Warn, mapping: ColumnMapping = Co
 
     frame = _frame_of(grid, found)
     if layout.is_any_table:
-        _check_units(frame, found, warn, where)
+        _check_units(frame, with_start_and_end(found, unknown), warn, where)
         if options := unread_options(found, unknown):
             warn(f"{where}: some ignored columns may be requests or times; these options would read them: {' '.join(options)}")
     elif "arrival" in found:  # a known format has fixed units, but its dates may be local

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from itertools import product
 
 from kubesim.workload.traces.tables.guesses import units
-from kubesim.workload.traces.tables.guesses.candidates import likely_columns
+from kubesim.workload.traces.tables.guesses.candidates import likely_columns, with_start_and_end
 from kubesim.workload.traces.tables.guesses.requests import Demands
 from kubesim.workload.traces.tables.titled import REQUEST_FIELDS, Found, TitledColumn, title_has, titles
 
@@ -42,7 +42,7 @@ def advice(found: Found, missing: Sequence[Sequence[str]] = (), unknown: Sequenc
     if not chosen and len(missing) > 2:  # options that are all constants would load the table without reading it
         return "no column looks like one of these; name them, as in --column arrival=HEADER"
 
-    options, unit_remarks = _mapping_options(found, chosen)
+    options, unit_remarks = _mapping_options(with_start_and_end(found, unknown), chosen)
     if title_has(chosen, "instances", _MACHINES):
         options.append("--column gang=true")
     options += [column.option("ignore") for column in ignored if column not in chosen.values()]
@@ -82,8 +82,8 @@ def _mapping_options(found: Found, chosen: Found) -> tuple[list[str], str]:
     """Return an option for each chosen column, and for each known one that needs a unit; and remarks on the units that are guessed."""
     option_units = {field: units.unit_in_title(column.title, field) for field, column in chosen.items()}
     columns = {**found, **{field: column._replace(unit=option_units[field]) for field, column in chosen.items()}}
-    # Without ends to compare with, small durations are too weak a sign of hours. A warning names that unit once the table is read.
-    option_units |= {field: unit for field, unit in units.doubtful_units(columns).items() if unit != "h" or "end" in columns}
+    # Without starts and ends to compare with, small durations are too weak a sign of hours. A later warning names that unit.
+    option_units |= {field: unit for field, unit in units.doubtful_units(columns).items() if unit != "h" or units.has_spans(columns)}
     options = []
     remarks = ""
     for field, column in sorted(columns.items()):

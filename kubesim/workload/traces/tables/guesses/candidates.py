@@ -78,6 +78,13 @@ def likely_columns(found: Found, missing: Sequence[Sequence[str]], free: list[Ti
     return candidates
 
 
+def with_start_and_end(found: Found, unknown: Sequence[TitledColumn]) -> Found:
+    """Return ``found`` with the likeliest start and end, if it lacks them. They are not read, but they show the unit of the durations."""
+    columns = [*unknown, *found.values()]
+    spans = {field: matches[0] for field in ("start", "end") if (matches := _matching_titles(columns, field))}
+    return {**spans, **found}
+
+
 def _matching_titles(columns: list[TitledColumn], field: str) -> list[TitledColumn]:
     """Return the columns of numbers or dates whose title matches a pattern of the field. The first pattern with a match decides."""
     for pattern in TIME_HEADERS.get(field, ()):

@@ -85,6 +85,8 @@ def _time_units(found: Found, bare_fields: set[str]) -> dict[str, str]:
     if "duration" not in bare_fields:
         return units
     duration_unit = _duration_unit(found["duration"], clock_unit)
+    if duration_unit == "h" and has_spans(found):  # then only the time from start to end may show hours
+        duration_unit = ""
     # A clock that shows no unit and starts near 0 probably has the unit of the durations.
     if units.get("arrival") == "" and duration_unit and (found["arrival"].sample() < SPAN_SECONDS_MAX).any():
         clock_unit = units["arrival"] = duration_unit
@@ -129,9 +131,14 @@ def _unit_if_too_long(column: TitledColumn, field: str) -> str:
     return "ms" if is_impossible(column.cells.as_floats, field).any() else ""
 
 
+def has_spans(found: Found) -> bool:
+    """Whether the table has a start and an end, with which its durations can be compared."""
+    return "start" in found and "end" in found
+
+
 def _unit_of_spans(found: Found, clock_unit: str) -> str:
     """Return the unit in which most durations are about the time from start to end, or "" if there is none."""
-    if "start" not in found or "end" not in found:
+    if not has_spans(found):
         return ""
     start, end = (_seconds(found[field].cells.head, found[field].unit or clock_unit) for field in ("start", "end"))
     for unit in ("s", "ms", "us", "ns", "min", "h"):
