@@ -76,9 +76,9 @@ def check_commands(page, body, folder):
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: f"{page.parent.name}-{page.stem}" if page.parent != ROOT else page.stem)
-@pytest.mark.usefixtures("hypothesis_caches")
-def test_the_examples_of_a_page_print_what_it_shows(page, tmp_path):
-    if not is_for_beginners(page):
+def test_the_examples_of_a_page_print_what_it_shows(page, tmp_path, request):
+    if not is_for_beginners(page):  # `make package` runs the others without conftest.py
+        request.getfixturevalue("hypothesis_caches")
         (tmp_path / "examples").symlink_to(ROOT / "examples")
     program, outputs = "", []
     for is_output, language, title, body in BLOCK.findall(page.read_text()):
