@@ -51,6 +51,7 @@ TABLES = {
     "a unit that an unread end shows": (
         "start,finish,duration,cpu\n2024-05-01 10:00:00,2024-05-01 11:00:00,60,1\n2024-05-01 10:00:30,2024-05-01 10:15:30,15,2"
     ),
+    "several durations": "workflow_duration_s,queue_duration_s,job_duration_s,timestamp,cpu\n5000,2,3600,0,1\n5000,2,900,30,2",
     "hundredths": "submit,duration,plan_cpu\n0,3600,100.0\n30,900,200.0",
     "executors": "submit,duration,executors,coresPerExecutor\n0,3600,1,1\n30,900,2,1",
     "dates between spaces": "job   queued   length   cpu\n1   2024/05/01 10:00:00   3600   1\n2   2024/05/01 10:00:30   900   2",
@@ -296,6 +297,14 @@ def test_a_start_that_is_unknown_leaves_its_job_out(tmp_path):
     (tmp_path / "jobs.csv").write_text("start,duration,cpu\n2024-05-01T10:00:00,3600,2\nUnknown,0,2\n")
     trace = loaded_with_the_line(tmp_path / "jobs.csv")
     assert (trace.job_count, [each.rows for each in trace.left_out]) == (1, [1])
+
+
+def test_a_start_in_1970_means_that_the_job_never_started():
+    starts = ("2024-05-01 10:00:00", "1970-01-01 01:00:00")
+    jobs = [{"submit": "2024-05-01 10:00:00", "start": start, "end": "2024-05-01 11:00:00", "cpu": 2} for start in starts]
+    with pytest.warns(UserWarning, match="leaving out jobs that never started"):
+        trace = read_trace(jobs)
+    assert (trace.job_count, trace.read.core_hours) == (1, 2)
 
 
 def test_a_job_that_asks_only_for_nodes_is_a_gang(tmp_path):

@@ -107,6 +107,9 @@ def skip_bad_rows(frame: Frame) -> None:
             # The bad rows of a piece may still be few in the whole table. If this is the whole table, they stay, and cause an error.
             frame.require_all_rows(f"many are jobs {what}")
 
+    # Slurm's database has the start 0 for such jobs, which some exports write as a date in 1970. They may be many.
+    if "start" in frame and frame.cells["start"].has("1970-"):
+        frame.skip(values.seconds(frame, "start") < values.seconds(frame, "arrival") - SPAN_NS_MAX / SECOND, "jobs that never started")
     skip_if_few(values.is_empty(frame, "arrival"), "whose arrival is empty")
     for field in (*WORK_FIELDS, "memory"):
         is_negative_J = frame.convert([field], lambda row: any(map(_NEGATIVE.match, row.cells.values())), bool)
@@ -280,7 +283,8 @@ def skipped_totals(skipped: SkippedRows, context: ReadContext) -> WorkTotals:
         _resolve_units(frame, replace(context, warn=lambda _: None), ("cpu", "gpu"))
         size_J = np.fmax(frame.numbers("instances"), 0) if "instances" in frame else np.ones(len(frame))
         gpu_milli_J = np.fmax(frame.numbers("gpu"), 0) * WHOLE
-        duration_J = np.nan_to_num(values.run_seconds(frame)) * SECOND
+        run_ns_J = values.run_seconds(frame) * SECOND
+        duration_J = np.where(run_ns_J <= SPAN_NS_MAX, run_ns_J, 0)  # an unknown or impossible time is no work
         return job_work(values.amounts(frame, "cpu"), gpu_milli_J, size_J, duration_J, "nodes" in frame).totals(skipped.reason)
     except ValueError:
         return WorkTotals(skipped.reason, skipped.rows, None, None)

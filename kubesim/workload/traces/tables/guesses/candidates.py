@@ -19,10 +19,15 @@ _SPAN = ".*start(?:to)?(?:stop|end|finish).*"  # a title such as "start_to_end" 
 _START = f"(?!.*restart|{_SPAN}).*(?:start|begin|launch|spawn).*"
 TIME_HEADERS = {  # field -> patterns for a header without its unit, the likeliest first
     # A word for submitting, or a short form such as "qtime". Failing that, a start or a timestamp, and last a plain "time".
-    "arrival": (rf".*(?:submi|arriv|creat|queued|enqueue|release).*|(?:sub|q|c){_TIME}", f"{_START}|(?:job)?(?!time$){_TIME}", "time|t"),
+    # The lookahead rules out lengths of time, such as "queue_duration" and "interarrival".
+    "arrival": (
+        rf"(?!.*(?:duration|delay|inter)).*(?:submi|arriv|creat|queued|enqueue|release).*|(?:sub|q|c){_TIME}",
+        f"{_START}|(?:job)?(?!time$){_TIME}",
+        "time|t",
+    ),
     # The lookahead rules out requested, estimated, CPU and waiting times.
     "duration": (
-        _SPAN,
+        f"{_SPAN}|(?:job|task)(?:duration|runtime)",  # and not that of the whole workflow
         r"(?!.*(?:req|limit|max|est|pred|cpu|gpu|wait|queue)).*(?:duration|(?:run|running|real)time|exec|elapsed|length|servicetime|lifetime|wallclock).*",
     ),
     # The lookahead rules out words that merely contain "end", such as "suspended". A record is last updated when its job ends.
