@@ -307,6 +307,20 @@ def test_a_start_in_1970_means_that_the_job_never_started():
     assert (trace.job_count, trace.read.core_hours) == (1, 2)
 
 
+@pytest.mark.parametrize(("duration", "is_doubted"), [(900, True), (20, False), (31, False)])
+def test_durations_that_contradict_the_end_get_a_warning(duration, is_doubted):
+    warnings = []
+    read_trace([{"arrival": 0, "start": 10, "end": 30, "duration": duration, "cpu": 1}], warn=warnings.append)
+    assert ["far longer than the time from arrival to end" in each for each in warnings] == [True] * is_doubted
+
+
+def test_terabytes_of_bare_memory_in_sacct_get_the_option_for_another_unit():
+    jobs = [{"Submit": 0, "Elapsed": 60, "ReqCPUS": 1, "ReqMem": 8 << 20}]
+    with pytest.warns(UserWarning, match="memory=ReqMem:KiB"):
+        read_trace(jobs)
+    assert read_trace(jobs, columns="memory=ReqMem:KiB").requests_PR[0, 1] == 8 << 30
+
+
 def test_a_job_that_asks_only_for_nodes_is_a_gang(tmp_path):
     (tmp_path / "jobs.csv").write_text(TABLES["only nodes"])
     assert loaded_with_the_line(tmp_path / "jobs.csv").gang_J.tolist() == [False, True]

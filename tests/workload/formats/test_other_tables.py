@@ -135,7 +135,8 @@ def test_the_largest_table_of_a_database_is_read_and_named(tmp_path):
     ],
 )
 def test_milliseconds_that_are_plausible_as_seconds_get_a_warning(rows):
-    (warning,) = read(rows)[1]
+    warning, *others = read(rows)[1]
+    assert ["far longer than the time from arrival to end" in each for each in others] == [True] * ("end" in rows[0])
     assert warning.endswith("--column duration=duration:ms")
 
 

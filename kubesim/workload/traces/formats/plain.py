@@ -7,6 +7,7 @@ have kubesim's standard field names, such as "arrival" and "cpu".
 """
 
 from collections.abc import Iterator
+from contextlib import suppress
 
 import numpy as np
 
@@ -52,7 +53,17 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
         run_time_fields = ["duration"] if "duration" in frame else ["start", "end"]
         for field in ("arrival", "nodes", *run_time_fields):
             _skip_unknown(frame, field)
+        if "duration" in frame and "end" in frame:
+            _check_durations(frame)
         yield ParsedJobs(frame)
+
+
+def _check_durations(frame: Frame) -> None:
+    """Warn of jobs that run much longer than they existed. The column may then be in another unit, or be a size and no time."""
+    with suppress(ValueError):  # a bad cell gets its error later, if it is needed
+        existed_seconds = values.seconds(frame, "end") - values.seconds(frame, "arrival")
+        is_too_long = (existed_seconds > 0) & (values.seconds(frame, "duration") > 2 * existed_seconds + 1)
+        frame.warn_about_rows(is_too_long, "the duration is used, although it is far longer than the time from arrival to end")
 
 
 def _skip_unknown(frame: Frame, field: str) -> None:

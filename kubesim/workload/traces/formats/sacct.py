@@ -167,6 +167,8 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
         if "end" in frame and "duration" in frame:
             frame.warn_about_rows(frame.texts("end") == "", "the job was still running, and ends after its elapsed time")
         _warn_of_other_resources(frame)
+        if "slurm_memory" in frame and (bare_memory := frame.as_floats("slurm_memory")) is not None:
+            frame.warn_about_rows(bare_memory > 2**22, "ReqMem, read as MiB, is over 4 TiB (else: --column memory=ReqMem:KiB)")
         _set_amounts(frame)
         frame.skip(~(frame.numbers("cpu") > 0), "jobs that were given no CPU")
         if "time_limit" in frame:
