@@ -91,6 +91,8 @@ def test_a_timer_has_fired_at_the_end_of_a_run_and_never_early(probe):
 
 
 class Slow(BaseHTTPRequestHandler):
+    wbufsize = -1  # the response goes out whole, since the clock waits only for its first bytes
+
     def do_GET(self):
         time.sleep(0.3)
         self.send_response(200)

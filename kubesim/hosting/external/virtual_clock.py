@@ -88,7 +88,7 @@ class VirtualClock(Clock):
     def _serve_until_settled(self) -> None:
         """Serve until the program is idle. Wait up to ``patience_seconds`` seconds for its subprocesses and its calls to other servers."""
         program, start = self._program, real_seconds()
-        was_in_flight, flight_start = False, 0.0
+        has_waited, flight_start = False, 0.0  # whether the last round waited for bytes, a response or a subprocess
         while program.serve_until_idle():
             self._send_time(self._now_ns)
             if self._in_flight and self._is_active_clock:
@@ -96,13 +96,14 @@ class VirtualClock(Clock):
                 for ports in self._in_flight if real_seconds() - flight_start > FLIGHT_SECONDS_MAX else ():
                     del self._traffic.loop.links.by_ports[ports]  # one side does not read
                 self._traffic.loop.wait_for_traffic(FLIGHT_POLL_SECONDS)
-                was_in_flight = True
+                has_waited = True
                 continue
-            if was_in_flight:  # the program has yet to act on them
-                was_in_flight, flight_start = False, 0.0
-                continue
+            flight_start = 0.0
             is_waiting_externally = self._call_age_seconds < real_seconds() - self._gave_up_at_seconds
             is_waiting_externally |= not program.process_ids <= self._known_processes
+            if has_waited and not is_waiting_externally:  # it may have come after the program was seen idle, which has yet to act on it
+                has_waited = False
+                continue
             if not is_waiting_externally or not self._is_active_clock:
                 return
             if real_seconds() - start > program.patience_seconds:
@@ -111,6 +112,7 @@ class VirtualClock(Clock):
                 program.warn("slow-call", f"{program.name} {wait}, and its clock moved on meanwhile")
                 return
             program.serve_for(CALL_POLL_SECONDS)
+            has_waited = True
         # The program never became idle, so treat it as having a timer that is due at once.
         self._timers.update(self._now_ns, renewal_ns=self._now_ns, timers_ns=[self._now_ns])
 
