@@ -8,22 +8,28 @@ import pytest
 
 # These have tests that compile Go or compute for ten seconds and more. One of them at the end would leave the other cores idle.
 LONG_FOLDERS = ("tests/go/", "tests/compat/", "tests/docs/", "examples/")
+# These fork thousands of times. A fork costs more the more memory the worker has used, so they are cheapest at the start.
+FORKING_FOLDERS = ("tests/whatif/", "tests/snapshot/", "tests/testing/")
 
 
 def in_starting_order(items: list[pytest.Item], workers: int) -> list[pytest.Item]:
-    """Put the tests that wait in real time at the front of the first share, and the long ones at the front of the second.
+    """Put the tests that wait in real time at the front of the first share, the long ones of the second, and those that fork of the third.
 
     With one worker more than cores, the others keep every core busy while the first one waits.
     """
-    waiting, long, others = [], [], []
+    waiting, long, forking, others = [], [], [], []
     for item in items:
         if item.get_closest_marker("waits"):
             waiting.append(item)
         elif item.nodeid.startswith(LONG_FOLDERS):
             long.append(item)
+        elif item.nodeid.startswith(FORKING_FOLDERS):
+            forking.append(item)
         else:
             others.append(item)
     long.sort(key=lambda item: not item.nodeid.startswith("tests/go/"))
+    forking.sort(key=lambda item: item.nodeid.startswith("tests/testing/"))
     share = len(items) // workers
-    rest_of_first_share = max(0, share - len(waiting))
-    return [*waiting, *others[:rest_of_first_share], *long, *others[rest_of_first_share:]]
+    first_end = max(0, share - len(waiting))  # where the first and the second share end in ``others``
+    second_end = first_end + max(0, share - len(long) + 1)
+    return [*waiting, *others[:first_end], *long, *others[first_end:second_end], *forking, *others[second_end:]]
