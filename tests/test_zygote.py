@@ -39,7 +39,7 @@ def test_a_child_has_its_modules_and_ends_by_a_signal_to_its_group():
         assert child.wait() == -signal.SIGKILL
 
 
-def test_waiting_tests_lead_the_first_share_and_long_ones_the_second():
-    names = ["a", "b", "tests/docs/c", "d", "tests/go/e", "waits"]
+def test_waiting_tests_lead_the_first_share_long_ones_the_second_and_forking_ones_the_third():
+    names = ["a", "b", "tests/docs/c", "d", "tests/go/e", "waits", "tests/whatif/f"]
     items = [SimpleNamespace(nodeid=name, get_closest_marker=name.__eq__) for name in names]
-    assert [item.nodeid for item in in_starting_order(items, 3)] == ["waits", "a", "tests/go/e", "tests/docs/c", "b", "d"]
+    assert [item.nodeid for item in in_starting_order(items, 3)] == ["waits", "a", "tests/go/e", "tests/docs/c", "b", "tests/whatif/f", "d"]
