@@ -13,7 +13,7 @@ import pickle
 import sys
 import sysconfig
 import zlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from functools import cache, lru_cache
 from pathlib import Path
 from types import CodeType, FunctionType, ModuleType
@@ -55,12 +55,21 @@ def _rebuild_lru_cache(function: Any, parameters: dict[str, Any]) -> Any:
 
 def pack(value: Any) -> bytes:
     """Pickle a value together with the code that it needs from the user's own modules. Raises ValueError if that is impossible."""
+    return pack_each([value])[0]
+
+
+def pack_each(values: Iterable[Any]) -> list[bytes]:
+    """Pack several values, and search the imported modules only once."""
     registered = cloudpickle.list_registry_pickle_by_value()
     user_modules = []
     for name, module in list(sys.modules.items()):
         # Skip a second name of a module. Also skip the modules that others have registered, since ``_dump`` would unregister them.
         if _is_user_module(name) and module.__name__ == name and name not in registered:
             user_modules.append(module)
+    return [_pack(value, user_modules) for value in values]
+
+
+def _pack(value: Any, user_modules: list[ModuleType]) -> bytes:
     try:
         return _dump(value, user_modules)
     except ValueError:  # a module contains something unpicklable, such as a lock, so the worker has to import the modules

@@ -20,7 +20,7 @@ from kubesim.studies.sweep.executors import ExecutorSpec, given_workers, open_ex
 from kubesim.studies.sweep.grid import Grid, Point, Seeds, expand
 from kubesim.studies.sweep.inputs import hash_input_files
 from kubesim.studies.sweep.journal import Key, Record, open_journal, read_journal
-from kubesim.studies.sweep.packing import fingerprint, pack
+from kubesim.studies.sweep.packing import fingerprint, pack, pack_each
 from kubesim.studies.sweep.task import Outcome, failure, run_task
 from kubesim.version import VERSION
 
@@ -77,7 +77,7 @@ def run_sweep(
     points, seed_numbers = expand(grid, seeds)
     _check_signature(function, points)
     pickled_function = pack(function)
-    pickled_arguments = [pack(point.arguments) for point in points]
+    pickled_arguments = pack_each(point.arguments for point in points)
     keys = [(index, seed) for index in range(len(points)) for seed in seed_numbers]
     with ExitStack() as stack:
         pool = stack.enter_context(open_executor(executor))
