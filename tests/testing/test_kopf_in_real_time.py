@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 kopf = pytest.importorskip("kopf")
-pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
+pytestmark = [pytest.mark.waits, pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")]
 SITE = {"apiVersion": "example.com/v1", "kind": "Site", "metadata": {"name": "blog"}, "spec": {"image": "builder:1"}}
 
 

@@ -14,7 +14,10 @@ from kubesim.testing import OperatorError, Violation, explore
 from tests.testing.controllers.kit import without_runs
 
 pytest.importorskip("uvicorn")
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="short patience needs /proc to tell a slow program from an idle one")
+pytestmark = [
+    pytest.mark.waits,
+    pytest.mark.skipif(sys.platform != "linux", reason="short patience needs /proc to tell a slow program from an idle one"),
+]
 MANAGER = Path(__file__).parent / "controllers/manager.py"
 SECRET = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "web"}}
 
