@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from hypothesis import HealthCheck, settings, statistics
 
-from kubesim.drive.session import GC_THRESHOLDS
 from tests import tally
+from tests.infrequent_gc import InfrequentGc
 from tests.order import in_starting_order
 from tests.quick import Quick
 from tests.resync import resync_afterwards  # noqa: F401 (a fixture)
@@ -33,12 +33,12 @@ TOLD = ("api", "kubectl", "schemathesis")  # properties of tests whose value is 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--rewrite-scripts", action="store_true", help="write what came out into tests/scripts/*.txt")
     parser.addoption("--quick", action="store_true", help="leave out the tests that are marked slow or start a process")
-    parser.addoption("--infrequent-gc", action="store_true", help="collect garbage as rarely as the kubesim command does, to save time")
+    parser.addoption("--infrequent-gc", action="store_true", help="collect garbage mostly between tests, and use huge pages, to save time")
 
 
 def pytest_configure(config: pytest.Config) -> None:
     if config.getoption("--infrequent-gc"):
-        gc.set_threshold(*GC_THRESHOLDS)
+        config.pluginmanager.register(InfrequentGc())
     if config.getoption("--quick"):
         config.pluginmanager.register(Quick())
 
