@@ -6,6 +6,8 @@ another's share. So the front of a share runs first and stays with its worker.
 
 import pytest
 
+# These spend about half of their time waiting for a server.
+SERVER_FOLDER = "tests/server/"
 # These have tests that compile Go or compute for ten seconds and more. One of them at the end would leave the other cores idle.
 LONG_FOLDERS = ("tests/go/", "tests/compat/", "tests/docs/", "examples/")
 # These fork thousands of times. A fork costs more the more memory the worker has used, so they are cheapest at the start.
@@ -19,7 +21,7 @@ def in_starting_order(items: list[pytest.Item], workers: int) -> list[pytest.Ite
     """
     waiting, long, forking, others = [], [], [], []
     for item in items:
-        if item.get_closest_marker("waits"):
+        if item.get_closest_marker("waits") or item.nodeid.startswith(SERVER_FOLDER):
             waiting.append(item)
         elif item.nodeid.startswith(LONG_FOLDERS):
             long.append(item)
@@ -27,6 +29,7 @@ def in_starting_order(items: list[pytest.Item], workers: int) -> list[pytest.Ite
             forking.append(item)
         else:
             others.append(item)
+    waiting.sort(key=lambda item: not item.get_closest_marker("waits"))
     long.sort(key=lambda item: not item.nodeid.startswith("tests/go/"))
     forking.sort(key=lambda item: item.nodeid.startswith("tests/testing/"))
     share = len(items) // workers

@@ -43,3 +43,8 @@ def test_waiting_tests_lead_the_first_share_long_ones_the_second_and_forking_one
     names = ["a", "b", "tests/docs/c", "d", "tests/go/e", "waits", "tests/whatif/f"]
     items = [SimpleNamespace(nodeid=name, get_closest_marker=name.__eq__) for name in names]
     assert [item.nodeid for item in in_starting_order(items, 3)] == ["waits", "a", "tests/go/e", "tests/docs/c", "b", "tests/whatif/f", "d"]
+
+
+def test_tests_of_servers_follow_those_that_wait():
+    items = [SimpleNamespace(nodeid=name, get_closest_marker=name.__eq__) for name in ["a", "tests/server/b", "waits"]]
+    assert [item.nodeid for item in in_starting_order(items, 1)] == ["waits", "tests/server/b", "a"]
