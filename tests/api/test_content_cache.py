@@ -9,6 +9,7 @@ from kubesim.api import files
 from kubesim.api.cel import evaluation
 from kubesim.api.content_cache import ENTRY_BYTES, ContentCache
 from kubesim.api.crd import rules, structure
+from kubesim.workload import sources
 
 DEFINITION = """
 apiVersion: apiextensions.k8s.io/v1
@@ -46,6 +47,9 @@ def test_values_that_python_calls_equal_are_told_apart():
 
 
 def test_a_second_cluster_repeats_no_work_and_a_changed_file_is_read_again(tmp_path, monkeypatch):
+    caches = {sources: "_parsed_texts", structure: "_checked_schemas", rules: "_compiled_schemas", evaluation: "_programs"}
+    for module, name in caches.items():
+        monkeypatch.setattr(module, name, ContentCache())  # another test may have installed the same definition in this process
     calls, path = Counter(), tmp_path / "cache.yaml"
     for module, name in ((files, "parse_documents"), (structure, "_schema_errors"), (rules, "_compile_rule"), (evaluation, "parse")):
         function = getattr(module, name)
