@@ -218,7 +218,8 @@ def _driver_settings(claim: Object, storage_class: Object, view: View) -> Storag
     key = annotations_of(storage_class).get(TOPOLOGY_KEY, driver.topology_key or None)
     if key is None:
         csi_node = view.get(CSI_NODES, annotations_of(claim).get(SELECTED_NODE, "")) or {"spec": {}}
-        keys = [key for each in csi_node["spec"].get("drivers") or () if each["name"] == name for key in each.get("topologyKeys") or ()]
+        entries = [each for each in csi_node["spec"].get("drivers") or () if each["name"] == name]
+        keys = [key for each in entries for key in each.get("topologyKeys") or ()]
         # Of several topology keys, use the most fine-grained one.
         key = most_specific_topology_key(keys, view.derived(TopologySegments).counts()) if keys else ""
     return driver._replace(topology_key=key)

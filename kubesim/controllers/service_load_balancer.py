@@ -33,7 +33,8 @@ def has_cleanup_finalizer(service: Object) -> bool:
 
 def addresses_of(service: Object) -> list[str]:
     """Return a Service's load balancer ingress IPs."""
-    return [each["ip"] for each in ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or () if each.get("ip")]
+    load_balancer = (service.get("status") or {}).get("loadBalancer") or {}
+    return [each["ip"] for each in load_balancer.get("ingress") or () if each.get("ip")]
 
 
 class ServiceLoadBalancer(ControllerBase):

@@ -80,13 +80,10 @@ def admit(parsed: ParsedPodSpec, spec: Object, node: NodeResources, pod: Object 
     ``spec`` is the Pod's spec, and ``parsed`` has the requests and host ports that were parsed from it. ``pod`` has its status.
     """
     # A quick test that spares most Pods the full check. Pods with extended resources or huge pages (``scalars``) always get that check.
-    if (
-        node.pods_used >= node.pods
-        or (parsed.cpu and node.cpu_used + parsed.cpu > node.cpu)
-        or (parsed.memory and node.memory_used + parsed.memory > node.memory)
-        or (parsed.ephemeral and node.ephemeral_used + parsed.ephemeral > node.ephemeral)
-        or parsed.scalars
-    ):
+    lacks_cpu = parsed.cpu and node.cpu_used + parsed.cpu > node.cpu
+    lacks_memory = parsed.memory and node.memory_used + parsed.memory > node.memory
+    lacks_storage = parsed.ephemeral and node.ephemeral_used + parsed.ephemeral > node.ephemeral
+    if node.pods_used >= node.pods or lacks_cpu or lacks_memory or lacks_storage or parsed.scalars:
         rejection = check_resources(parsed, node, pod)
         if rejection is not None:
             return rejection

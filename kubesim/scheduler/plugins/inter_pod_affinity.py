@@ -307,15 +307,15 @@ class InterPodAffinity(Plugin):
     def _reference_existing_terms(self, pod: PodInfo, labels: Labels) -> list[AffinityTerm]:
         """Return the terms of existing Pods that select this Pod on a node with these labels, once per existing Pod."""
         namespace_labels = self.objects.namespace_labels(pod.namespace)
-        return [
-            term
-            for row in self.table.node_rows()
-            for other in self.table.pods[row].values()
-            for term in affinity_terms_of(other.obj["spec"], other.namespace)
-            if term.topology_key in labels
-            and self.table.labels[row].get(term.topology_key) == labels[term.topology_key]
-            and term.matches(pod.namespace, pod.labels, namespace_labels)
-        ]
+        selecting = []
+        for row in self.table.node_rows():
+            for other in self.table.pods[row].values():
+                for term in affinity_terms_of(other.obj["spec"], other.namespace):
+                    key = term.topology_key
+                    shares_domain = key in labels and self.table.labels[row].get(key) == labels[key]
+                    if shares_domain and term.matches(pod.namespace, pod.labels, namespace_labels):
+                        selecting.append(term)
+        return selecting
 
     def rejection(self, state: Any, code: int) -> Rejection:
         return REJECTIONS[code]

@@ -8,6 +8,7 @@ Upstream: pkg/scheduler/framework/preemption/preemption.go, plugins/defaultpreem
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from kubesim.api.conditions import get_condition
 from kubesim.scheduler.framework.contract import Rejection
 from kubesim.scheduler.state import Objects, PodInfo
 
@@ -106,9 +107,7 @@ def awaits_victims(pod: PodInfo, on_node: Iterable[PodInfo]) -> bool:
 
 def is_terminating_by_preemption(info: PodInfo) -> bool:
     """Whether the scheduler is evicting the Pod already."""
-    return info.is_terminating and any(
-        condition.get("type") == "DisruptionTarget"
-        and condition.get("status") == "True"
-        and condition.get("reason") == "PreemptionByScheduler"
-        for condition in (info.obj.get("status") or {}).get("conditions") or ()
-    )
+    if not info.is_terminating:
+        return False
+    disruption = get_condition(info.obj, "DisruptionTarget") or {}
+    return disruption.get("status") == "True" and disruption.get("reason") == "PreemptionByScheduler"

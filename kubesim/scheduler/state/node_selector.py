@@ -84,10 +84,14 @@ def as_int64(text: str | None) -> int | None:
 
 def compile_term(term: ReadOnlyObject) -> Term:
     """Parse a NodeSelectorTerm."""
-    return (
-        *[Requirement(e["key"], e["operator"], tuple(e.get("values") or ())) for e in term.get("matchExpressions") or ()],
-        *[Requirement(f["key"], f["operator"], tuple(f.get("values") or ()), is_field=True) for f in term.get("matchFields") or ()],
-    )
+    on_labels = [_compile_requirement(each, is_field=False) for each in term.get("matchExpressions") or ()]
+    on_fields = [_compile_requirement(each, is_field=True) for each in term.get("matchFields") or ()]
+    return (*on_labels, *on_fields)
+
+
+def _compile_requirement(requirement: ReadOnlyObject, is_field: bool) -> Requirement:
+    values = tuple(requirement.get("values") or ())
+    return Requirement(requirement["key"], requirement["operator"], values, is_field)
 
 
 def compile_terms(selector: ReadOnlyObject | None) -> tuple[Term, ...] | None:

@@ -273,15 +273,12 @@ def pod_only_errors(spec: Object, path: str) -> list[FieldError]:
     """Run the checks that apply to Pods but not to templates: on token projections, image names and image volumes."""
     errs: list[FieldError] = []
     if not spec.get("serviceAccountName"):
-        errs += [
-            field.forbidden(
-                f"{path}.volumes[{index}].projected.sources[{number}].serviceAccountToken",
-                "must not be specified when serviceAccountName is not set",
-            )
-            for index, volume in enumerate(spec.get("volumes") or ())
-            for number, source in enumerate((volume.get("projected") or {}).get("sources") or ())
-            if source.get("serviceAccountToken") is not None
-        ]
+        for index, volume in enumerate(spec.get("volumes") or ()):
+            projected = volume.get("projected") or {}
+            for number, source in enumerate(projected.get("sources") or ()):
+                if source.get("serviceAccountToken") is not None:
+                    token_path = f"{path}.volumes[{index}].projected.sources[{number}].serviceAccountToken"
+                    errs.append(field.forbidden(token_path, "must not be specified when serviceAccountName is not set"))
     for kind in ("containers", "initContainers"):
         for index, container in enumerate(spec.get(kind) or ()):
             errs += padded_image_errors(container, f"{path}.{kind}[{index}]")

@@ -147,8 +147,12 @@ def reach_of(volume: Object) -> Reach:
     if terms is None:
         return ALL_NODES
     # Drop the terms that are empty or whose ``matchFields`` reject the empty name. Of the others, keep the label requirements.
-    possible = [term for term in terms if term and requirements_match(tuple(each for each in term if each.is_field), {}, "")]
-    return tuple(tuple(each for each in term if not each.is_field) for term in possible)
+    reach = []
+    for term in terms:
+        on_fields = tuple(each for each in term if each.is_field)
+        if term and requirements_match(on_fields, {}, ""):
+            reach.append(tuple(each for each in term if not each.is_field))
+    return tuple(reach)
 
 
 def is_pre_bound_to(volume: Object, claim: Object) -> bool:
