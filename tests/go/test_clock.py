@@ -18,6 +18,7 @@ from kubesim.hosting.external import clock_link, procfs
 from kubesim.hosting.external.clock_link import ClockSocket
 from kubesim.kernel.time import SECOND
 from tests.hosting.test_isolation import late_loopback
+from tests.testing.controllers.kit import IS_FULL
 
 PROBE = Path(__file__).with_name("probe")
 
@@ -62,7 +63,7 @@ def test_without_proc_the_clock_waits_for_a_program_that_computes(probe, as_on_m
     assert [round(age) for _, age, _ in lines] == [60, 60, 120] and not caveats
 
 
-@pytest.mark.slow
+@pytest.mark.skipif(not IS_FULL, reason="takes minutes; `make soak` runs it")
 @pytest.mark.skipif(not shutil.which("qemu-aarch64"), reason="qemu-aarch64 is not installed")
 def test_an_arm_program_from_a_downloaded_toolchain_has_the_clock(go_build, tmp_path, as_on_macos):
     root, cache = subprocess.run(["go", "env", "GOROOT", "GOCACHE"], capture_output=True, text=True, check=True).stdout.split()
