@@ -3,6 +3,7 @@
 import os
 import re
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -29,8 +30,7 @@ EXCEPTIONS = {
 }
 
 
-@pytest.mark.parametrize("family", [pytest.param(family, marks=pytest.mark.waits if family in WAITING else ()) for family in FAMILIES])
-def test_every_line_is_equal(family, tmp_path, record_property):
+def check_family(family, tmp_path, record_property):
     arguments = ["--show", "10000", "--cmd", f"{SERVER} {FLAGS}", RECORDED / "api" / f"public-{family}.jsonl.gz"]
     done = zygote.run_forking(CHECKERS / "check_api.py", *arguments, cwd=tmp_path, env=os.environ | {"PYTHONPATH": str(ROOT)})
     counts = re.fullmatch(r"(\d+) passed, (\d+) failed", done.stdout.splitlines()[-1])
@@ -40,6 +40,20 @@ def test_every_line_is_equal(family, tmp_path, record_property):
     assert int(counts[1]) > 10 and len(differing) == int(counts[2]), done.stdout
     fields = [f"{request} {field.strip()}" for request, block in differing for field in block.splitlines()]
     assert [field for field in fields if not any(re.search(pattern, field) for pattern in EXCEPTIONS)] == []
+
+
+@pytest.mark.parametrize("family", [family for family in FAMILIES if family not in WAITING])
+def test_every_line_is_equal(family, tmp_path, record_property):
+    check_family(family, tmp_path, record_property)
+
+
+@pytest.mark.waits
+def test_every_line_is_equal_in_the_families_that_wait(tmp_path_factory, record_property):
+    """They run side by side, each against its own server."""
+    with ThreadPoolExecutor(len(WAITING)) as pool:
+        checks = [pool.submit(check_family, family, tmp_path_factory.mktemp(family), record_property) for family in WAITING]
+    for check in checks:
+        check.result()
 
 
 def test_changed_objects_are_refused_and_defaulted_as_upstream(tmp_path):
