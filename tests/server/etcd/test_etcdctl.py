@@ -110,9 +110,8 @@ class Real:
             command = ["etcd", "--name", f"n{index}", "--data-dir", str(folder / f"n{index}"), "--initial-cluster", cluster]
             command += ["--listen-client-urls", client, "--advertise-client-urls", client, "--unsafe-no-fsync"]
             command += ["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--log-level", "error"]
-            log = (folder / f"n{index}.log").open("wb")
-            self.processes.append(subprocess.Popen(command, env=environment, stdout=log, stderr=log))
-            log.close()
+            with (folder / f"n{index}.log").open("wb") as log:
+                self.processes.append(subprocess.Popen(command, env=environment, stdout=log, stderr=log))
 
     def wait(self) -> None:
         """Wait until all serve."""
