@@ -40,8 +40,8 @@ class Readiness:
         after: How many it has at the end.
         missing: How many it lacks at the end, beyond those that it lacked at the start.
         pending: How many of those are Pods without a node.
-        down_seconds: The longest time without a ready Pod.
-        minority_seconds: The longest time with at most half of the Pods that it had.
+        down_seconds: The longest time without a ready Pod. If ``after`` is 0, it did not recover, and this counts only to the run's end.
+        minority_seconds: The longest time with at most half of the Pods that it had, likewise up to the run's end.
         is_refused: Whether admission refuses its new Pods.
         is_rolling_out: Whether it has a rollout that has not ended.
         reason: Why Pods are missing.
