@@ -91,6 +91,7 @@ check: check-python check-go check-debug docs  ## ruff, mypy, import layers, com
 
 check-python: $(STAMPS)/dev
 	@$(BIN)/ruff check kubesim tests bench examples tools setup.py
+	@$(BIN)/ruff format --check --quiet kubesim tests bench examples tools setup.py
 	@$(BIN)/mypy
 	@$(BIN)/python tools/check_examples.py
 	@$(BIN)/lint-imports --no-logo 2>/dev/null || $(BIN)/lint-imports

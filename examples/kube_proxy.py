@@ -10,8 +10,12 @@ def main() -> None:
     """Connect many times in each mode, then look at the rules."""
     for mode in ("iptables", "ipvs", "nftables"):
         with Cluster(nodes=3, seed=1, proxy_mode=mode) as cluster:
-            cluster.apply(builders.deployment("web", 3), builders.service("web"), builders.service("sticky", selector={"app": "web"},
-                          sessionAffinity="ClientIP"), builders.pod("client"))
+            cluster.apply(
+                builders.deployment("web", 3),
+                builders.service("web"),
+                builders.service("sticky", selector={"app": "web"}, sessionAffinity="ClientIP"),
+                builders.pod("client"),
+            )
             cluster.run_until_converged()
             hits = Counter(cluster.connect("client", "http://web").pod for _ in range(99))
             print(f"{mode}: {sorted(hits.values())}")

@@ -1,5 +1,4 @@
-"""Limits on the size, nesting depth and Pod count of API objects. They ensure that an accepted object can be stored, served and read back.
-"""
+"""Limits on the size, nesting depth and Pod count of API objects. With them, an accepted object can be stored, served and read back."""
 
 from typing import Any
 

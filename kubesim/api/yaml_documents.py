@@ -181,7 +181,7 @@ def _duplicates_warning(repeated: dict[str, int], lines: dict[str, int]) -> str:
     names = ", ".join(f'"{key}"' for key in repeated)
     key, line = next(iter(repeated.items()))
     return (
-        f'line {line}: {names} appear{"s" if len(repeated) == 1 else ""} twice in one mapping (the first time in line {lines[key]}); '
+        f"line {line}: {names} appear{'s' if len(repeated) == 1 else ''} twice in one mapping (the first time in line {lines[key]}); "
         'the last one counts, as with kubectl. Is a line "---" missing before it?'
     )
 

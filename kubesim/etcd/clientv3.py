@@ -6,7 +6,6 @@ of the requests and keeps its watches.
 Upstream: etcd ``client/v3/retry_interceptor.go``, ``watch.go``; gRPC's ``round_robin`` balancer.
 """
 
-
 from kubesim.etcd.client import EtcdClient, Watch
 from kubesim.etcd.requests import Request
 from kubesim.etcd.unavailable import NotSupportedForLearner

@@ -530,4 +530,3 @@ def _is_any_gated(framework: Framework, run: list[PodInfo]) -> bool:
 
 
 Decision = ScheduleResult  # its name up to 0.3.0
-

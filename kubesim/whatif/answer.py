@@ -1,5 +1,4 @@
-"""The base class for the results of what-if commands, which load a dump of a real cluster and simulate a change, such as draining a node.
-"""
+"""The base class for the results of what-if commands, which load a dump of a real cluster and simulate a change, such as a drain."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Sequence

@@ -119,8 +119,7 @@ class Rehearsal:
             self._add(UPGRADE, finding, remedies.for_returned(finding.subject, pod))
 
     def _note_blocked(self, key: str, pod: Object, budgets: list[str]) -> None:
-        """Add the finding for a Pod that was not evicted. The cause is a webhook that is down, a missing replacement, or a strict budget.
-        """
+        """Add the finding for a Pod that was not evicted. Its cause: a webhook that is down, a missing replacement, or a strict budget."""
         workload = self._comparison.name_of(pod)
         readiness = self._comparison.result(workload)[workload]
         webhook = self._outsiders.blocking(key)

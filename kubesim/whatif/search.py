@@ -176,8 +176,7 @@ class Search:
                     yield tuple(choice)
 
     def _try_all_if_affordable(self, choices: list[Counts]) -> bool:
-        """Return whether the budget suffices to test all ``choices`` that cost less than ``best``. If so, accept the cheapest that passes.
-        """
+        """Return whether the budget suffices to test all ``choices`` cheaper than ``best``. If so, accept the cheapest that passes."""
         choices = sorted((each for each in choices if self.cost(each) < self.cost(self.best) - EPSILON), key=self.cost)
         if len(choices) > self.tests_left:
             return False

@@ -55,7 +55,7 @@ def test_good_texts_are_read(value: object) -> None:
     assert loads(json.dumps(value).encode()) == value
 
 
-@given(st.text("{}[]\",:1.e-tn\\ u", max_size=12))
+@given(st.text('{}[]",:1.e-tn\\ u', max_size=12))
 def test_refuses_exactly_what_json_refuses(text: str) -> None:
     try:
         expected = json.loads(text)

@@ -288,7 +288,7 @@ COST, MIRROR = "controller.kubernetes.io/pod-deletion-cost", "kubernetes.io/conf
 
 @pytest.mark.parametrize("cost", ["+10", "008", "x", "2147483648", ""])
 def test_a_deletion_costs_a_plain_number(cost: str) -> None:
-    text = f"annotations[{COST}]: Invalid value: \"{cost}\": must be a 32bit integer"
+    text = f'annotations[{COST}]: Invalid value: "{cost}": must be a 32bit integer'
     agree({"metadata.annotations": {COST: cost}}, [f"metadata.{text}"])
     assert create_errors("deployments.apps", {"spec.template.metadata.annotations": {COST: cost}}) == [f"spec.template.{text}"]
 

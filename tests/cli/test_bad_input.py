@@ -40,7 +40,7 @@ FILES = {
     "not an object": ("- a\n- b\n", "document 1, line 1: the value is a list; expected a mapping with apiVersion, kind and metadata"),
     "no name": (
         changed("name: web", "labels: {}"),
-        "document 1 (Deployment \"\"), line 3: metadata.name: missing; expected the object's name",
+        'document 1 (Deployment ""), line 3: metadata.name: missing; expected the object\'s name',
     ),
     "an unknown kind": (
         changed("kind: Deployment", "kind: Deploymnet"),

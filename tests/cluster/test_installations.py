@@ -163,7 +163,7 @@ def test_the_default_storage_class_of_a_manifest_wins_over_the_built_in_one(name
 
 
 def test_a_stage_can_ask_for_lists_of_addresses():
-    template = 'phase: Running\nhostIP: {{ index (NodeIPsWith .spec.nodeName) 0 }}\n'
+    template = "phase: Running\nhostIP: {{ index (NodeIPsWith .spec.nodeName) 0 }}\n"
     template += "podIP: {{ index (PodIPsWith .spec.nodeName false .metadata.uid) 0 }}\n"
     selector = {"matchExpressions": [{"key": ".status.phase", "operator": "In", "values": ["Pending"]}]}
     spec = {"resourceRef": {"apiGroup": "v1", "kind": "Pod"}, "selector": selector, "next": {"statusTemplate": template}}

@@ -88,7 +88,7 @@ def test_go_test_runs_the_suite_and_its_server_on_one_virtual_clock(manager, tmp
     suite = EXAMPLE / "internal/controller/suite_test.go"
     text = suite.read_text().replace('"shop", time.Second)', '"shop", time.Hour)\ntime.Sleep(59*time.Minute + 30*time.Second)')
     text = text.replace("import (", 'import (\n"k8s.io/client-go/discovery"') + BUSY_TEST
-    text += "func TestLater(t *testing.T) { e := &envtest.Environment{}; _, err := e.Start(); must(t, err); t.Fatal(\"left running\") }\n"
+    text += 'func TestLater(t *testing.T) { e := &envtest.Environment{}; _, err := e.Start(); must(t, err); t.Fatal("left running") }\n'
     (tmp_path / "suite_test.go").write_text(text)
     (tmp_path / "overlay.json").write_text(json.dumps({"Replace": {str(suite): str(tmp_path / "suite_test.go")}}))
     monkeypatch.setenv("USE_EXISTING_CLUSTER", "")

@@ -125,7 +125,6 @@ def test_a_node_takes_no_more_pods_than_it_may() -> None:
     assert world.status("c")["reason"] == "OutOfpods"
 
 
-
 @pytest.mark.parametrize(
     ("terms", "fits"),
     [
@@ -157,8 +156,6 @@ def test_a_label_changed_later_counts() -> None:
     world.place(pod(nodeSelector={"disk": "ssd"}))
     world.run(5)
     assert world.status()["phase"] == "Running"
-
-
 
 
 def test_a_failed_node_is_silent_and_comes_back() -> None:

@@ -14,7 +14,7 @@ def reference(size, free_cpu, free_memory, free_gpus, shapes):
     lost_cpu, lost_memory, lost_gpu = [], [], []
     for cpu, memory, gpu in (shape for shape in shapes if all(request <= whole for request, whole in zip(shape, size))):
         fits = cpu <= free_cpu and memory <= free_memory
-        fits &= (free_gpus.count(1000) >= gpu // 1000 if gpu % 1000 == 0 else max(free_gpus) >= gpu)
+        fits &= free_gpus.count(1000) >= gpu // 1000 if gpu % 1000 == 0 else max(free_gpus) >= gpu
         lost_cpu.append(0 if fits else free_cpu)
         if memory:
             lost_memory.append(0 if fits else free_memory)

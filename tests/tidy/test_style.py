@@ -8,8 +8,21 @@ import pytest
 from kubesim._core.kernel.long_call import IMPORT, LongCall
 
 PACKAGE = Path(__file__).resolve().parents[2] / "kubesim"
-IO_LAYER = ("hosting/process/", "hosting/external/", "hosting/api/", "hosting/kopf/", "workload/render.py", "snapshot/kubectl.py",
-            "drive/", "cli/", "server/", "studies/", "output.py", "filesystem.py", "__main__.py")
+IO_LAYER = (
+    "hosting/process/",
+    "hosting/external/",
+    "hosting/api/",
+    "hosting/kopf/",
+    "workload/render.py",
+    "snapshot/kubectl.py",
+    "drive/",
+    "cli/",
+    "server/",
+    "studies/",
+    "output.py",
+    "filesystem.py",
+    "__main__.py",
+)
 AMBIENT = {"time", "random", "os", "threading", "asyncio", "socket", "uuid", "secrets", "multiprocessing", "subprocess"}
 WITHOUT_NUMPY = ("kernel/", "api/", "etcd/", "apiserver/", "client/", "controllers/", "kubelet/", "proxy/", "network/", "cloud/", "server/")
 

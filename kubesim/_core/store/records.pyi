@@ -28,9 +28,7 @@ class KeyValue:
 
 Change = KeyValue
 
-def record_of(
-    key: bytes, value: Any, create_revision: int, mod_revision: int, version: int, lease: int, sub: int
-) -> KeyValue: ...
+def record_of(key: bytes, value: Any, create_revision: int, mod_revision: int, version: int, lease: int, sub: int) -> KeyValue: ...
 
 class RangeResult:
     @property

@@ -78,7 +78,7 @@ def _ip_of(network: Network) -> Address:
 def _cidr(text: str) -> Network:
     found = _network_or_none(text)
     if found is None:
-        raise CelError(f'network address parse error during conversion from string: netip.ParsePrefix("{text}"): no \'/\'')
+        raise CelError(f"network address parse error during conversion from string: netip.ParsePrefix(\"{text}\"): no '/'")
     return found
 
 

@@ -5,7 +5,6 @@ A terminating Namespace is deleted once its last finalizer has been removed.
 Upstream: pkg/registry/core/namespace/{strategy.go,storage/storage.go}.
 """
 
-
 from kubesim.api.kinds.namespace import finalizer_errors
 from kubesim.apiserver.pipeline import Pipeline
 from kubesim.apiserver.registry import Resource

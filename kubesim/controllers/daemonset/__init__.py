@@ -276,9 +276,7 @@ class _Sync:
             if pod is not None and not (is_terminating(pod) and phase_of(pod) in ("Succeeded", "Failed")):
                 pods.append(pod)
         if node is None:  # Pods that wait for a node that does not exist can never be scheduled
-            unscheduled_keys = tuple(
-                key_of(pod) for pod in pods if not pod["spec"].get("nodeName") and not is_terminating(pod)
-            )
+            unscheduled_keys = tuple(key_of(pod) for pod in pods if not pod["spec"].get("nodeName") and not is_terminating(pod))
             return NodeState(delete=unscheduled_keys) if unscheduled_keys else NO_POD_NEEDED
         should_run, should_keep_running = self.template.fits(node)
         if not pods:

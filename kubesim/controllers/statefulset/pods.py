@@ -3,7 +3,6 @@
 Upstream: pkg/controller/statefulset/stateful_set_utils.go.
 """
 
-
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.meta import phase_of
 from kubesim.controllers.owned_pods import is_ready, ready_since_ns

@@ -139,6 +139,7 @@ def _pool_problem(pool: str, specs: list[ReadOnlyObject]) -> str:
 
 def _matching(devices: list[Device], body: Object) -> list[Device]:
     """Return the devices that satisfy the CEL selectors of ``body``, which may also be the spec of a DeviceClass."""
+
     def matches(device: Device) -> bool:
         try:
             # Without a ``cel_value``, one is built from the device. ``owner`` appears only in the error message, which is dropped.

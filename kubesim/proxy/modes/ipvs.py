@@ -31,8 +31,11 @@ class RoundRobin:
 
 def dump(table: Table) -> str:
     """Format a node's rules. IPVS calls a Service address a virtual server, and its endpoints real servers."""
-    lines = ["IP Virtual Server version 1.2.1 (size=4096)", "Prot LocalAddress:Port Scheduler Flags",
-             "  -> RemoteAddress:Port           Forward Weight ActiveConn InActConn"]
+    lines = [
+        "IP Virtual Server version 1.2.1 (size=4096)",
+        "Prot LocalAddress:Port Scheduler Flags",
+        "  -> RemoteAddress:Port           Forward Weight ActiveConn InActConn",
+    ]
     for (ip, protocol, number), rule in table.rules.items():
         # With the traffic policy Local, only the endpoints on this node are used.
         is_local = rule.port.internal_local if rule.kind == CLUSTER_IP else rule.is_local

@@ -34,8 +34,7 @@ LOGGED_KINDS = (*REVISION_CREATING_KINDS, "delete_range", "txn", "compact", "rev
 
 
 class History:
-    """All recorded operations in the order of their calls, and all watches. Their times count from ``start_ns`` on the clock of ``kernel``.
-    """
+    """All operations in the order of their calls, and all watches. Their times count from ``start_ns`` on the clock of ``kernel``."""
 
     def __init__(self, kernel: Kernel, start_ns: int) -> None:
         self.operations: list[Operation] = []

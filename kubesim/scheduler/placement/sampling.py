@@ -8,7 +8,6 @@ A row is a node's index in the scheduler's node table.
 Upstream: pkg/scheduler/schedule_one.go (findNodesThatPassFilters, numFeasibleNodesToFind), backend/cache/node_tree.go.
 """
 
-
 import numpy as np
 
 from kubesim._core.scheduler.steps import Sample

@@ -67,7 +67,7 @@ def test_items_of_a_list_by_keys_are_compared_with_their_former_selves() -> None
     item = {"type": "object", "x-kubernetes-validations": [{"rule": "self.v >= oldSelf.v", "message": "only upwards"}]}
     listed = {"type": "array", "x-kubernetes-list-map-keys": ["k"], "items": item}
     found = broken(schema(xs=listed), {"xs": [{"k": "b", "v": 1}, {"k": "a", "v": 3}]}, {"xs": [{"k": "a", "v": 2}, {"k": "b", "v": 2}]})
-    assert found == ['spec.xs[0]: Invalid value: only upwards']
+    assert found == ["spec.xs[0]: Invalid value: only upwards"]
 
 
 def test_a_rule_that_means_nothing_is_shown_with_its_place() -> None:

@@ -1,5 +1,4 @@
-"""Helpers for the scheduler's Dynamic Resource Allocation (DRA): read the devices in ResourceSlices, and allocate them to ResourceClaims.
-"""
+"""The scheduler's Dynamic Resource Allocation (DRA): read the devices in ResourceSlices, and allocate them to ResourceClaims."""
 
 from kubesim.scheduler.plugins.devices.allocation import DevicesInUse, devices_in_use
 from kubesim.scheduler.plugins.devices.capacity import consumed, fits, is_shared

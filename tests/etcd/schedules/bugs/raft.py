@@ -48,12 +48,14 @@ class _ReadsWithoutQuorum(Raft):
 
 class _ReadsBeforeItsTerm(Raft):
     """Confirms a read with a quorum, but does not first wait until the leader has committed an entry of its own term."""
+
     def request_read(self, request: Message) -> None:
         self.confirm_read(request)
 
 
 class _HeartbeatsCommit(Raft):
     """Sends the leader's commit index in heartbeats, without limiting it to the entries that the follower is known to have."""
+
     def broadcast_heartbeat(self, context: Any = None) -> None:
         context = context or self.read_only.last_context()
         for peer, _ in self.tracker.members():
@@ -63,6 +65,7 @@ class _HeartbeatsCommit(Raft):
 
 class _StableToIgnoresTerm(RaftLog):
     """Marks an entry as durable when a disk write ends, even if an entry of another term has replaced it meanwhile."""
+
     def stable_to(self, index: int, term: int) -> None:
         is_unstable = self.unstable_offset <= index <= self.last_index
         super().stable_to(index, self.term(index) if is_unstable else term)
@@ -70,6 +73,7 @@ class _StableToIgnoresTerm(RaftLog):
 
 class _WritesWithoutTerm(Node):
     """Omits the term from the responses to a disk write, so that Raft cannot discard those of an earlier term."""
+
     def write_responses(self, snapshot: Snapshot | None) -> tuple[Message, ...]:
         return tuple(message._replace(term=0) for message in super().write_responses(snapshot))
 
@@ -94,6 +98,7 @@ def _send_before_fsync(original: Any) -> Any:
 
 def _ignore_fsync(original: Any) -> Any:
     """Let an fsync complete without raising ``synced_count``, the number of records that survive a power failure."""
+
     def synced(self: Disk, *arguments: Any) -> None:
         before = self.synced_count
         original(self, *arguments)
