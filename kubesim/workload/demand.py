@@ -19,7 +19,7 @@ from kubesim.workload.demand_exports import columns_of
 from kubesim.workload.demand_times import CELL, EPOCH_MIN_NS, cell_rows, is_time_of_day, read_times_ns, unit_in
 from kubesim.workload.traces.cells import BYTE_UNITS, EXPECTED_UNIT, UNITLESS_MEMORY_BYTES_MIN
 from kubesim.workload.traces.csv_rows import EMPTY, Row
-from kubesim.workload.traces.tables.content import Content
+from kubesim.workload.traces.tables.content import Content, header_key
 from kubesim.workload.traces.tables.grid import Grid, from_memory
 
 # A cell as Grafana formats it: "512 MiB", "1.2 K" or "300 req/s". The groups are the number and its unit, without a rate's name:
@@ -138,6 +138,8 @@ def _single_series(metric: str, grid: Grid) -> StepSeries:
     others = [title for title in grid.header if resource_of(title) != metric]
     time_columns, workload_column, metrics = classify(grid, custom=others)
     column = next((index for name, index in metrics.items() if metric in (name, grid.header[index])), None)
+    if column is None:
+        column = next((index for name, index in metrics.items() if header_key(name) == header_key(metric)), None)
     # The only metric column will do, unless CPU is wanted and its header says memory, or the reverse.
     if column is None and len(metrics) == 1 and not (metric in RESOURCES and any(map(resource_of, metrics))):
         [column] = metrics.values()

@@ -26,6 +26,9 @@ ROW_NUMBER_COLUMNS = ("", "unnamed0", "index", "level0", "id", "row", "no")  # i
 CPU_UNITS = {"m": "m", "milli": "m", "millicores": "m", "millicpu": "m", "mcpu": "m", "mcores": "m", "nanocores": "n", "cores": ""}
 # The key of each header that job traces know -> the field and the unit that it stands for.
 _TRACE_COLUMNS = {header_key(title): column for title, column in {**PODS.fallbacks, **PODS.columns}.items() if column}
+# In a trace these are requests and times. Here they more often count the machines' cores or the jobs, so any other column is preferred.
+_CAPACITY_KEYS = ("numcores", "ncpus", "vcpus")
+_COUNT_KEYS = ("submit", "submitted")
 # A key such as "timems" or "elapsedseconds".
 _TIME_WITH_UNIT = re.compile(r"(time|timestamp|elapsed|offset)(s|secs?|seconds|ms|us|ns|min|minutes|h|hours|days|utc)?")
 _DATE = re.compile(r"\d{4}[-/]\d\d[-/]\d\d.*")  # a cell that begins like 2026-03-01
@@ -58,7 +61,7 @@ def classify(grid: Grid, custom: Collection[str] = ()) -> Columns:
         if keys[index] == "series":
             _reject_named_series(set(grid.columns[index].texts()), where)
         if title and index not in times:
-            metric = _metric_of(title, keys, custom)
+            metric = _metric_of(title, grid.header, custom)
             if metric in metrics:
                 raise ValueError(f"{where}: columns {grid.header[metrics[metric]]!r} and {title!r} both give the {metric}; expected one")
             metrics[metric] = index
@@ -81,13 +84,21 @@ def _reject_named_series(cells: set[str], where: str) -> None:
         raise ValueError(f"{where}: there are {len(cells)} series; expected one, such as their sum, or a column called {WORKLOAD}")
 
 
-def _metric_of(title: str, keys: Sequence[str], custom: Collection[str]) -> str:
-    """Return "cpu" or "memory" for that header or a synonym that counts, and otherwise the title, as the name of a custom metric."""
+def _metric_of(title: str, header: Sequence[str], custom: Collection[str]) -> str:
+    """Return "cpu" or "memory" for that header or a synonym that counts, or else the custom metric that it spells, or else the title."""
     resource = resource_of(title)
-    is_synonym = resource != header_key(title)
-    if is_synonym and (title in custom or resource in keys):
+    key = header_key(title)
+    if key in RESOURCES and resource == key:
+        return resource
+    if title in custom:
         return title
-    return resource or title
+    has_better_column = resource in map(header_key, header) or (
+        key in _CAPACITY_KEYS and list(map(resource_of, header)).count(resource) > 1
+    )
+    if resource and not has_better_column:
+        return resource
+    spellings = [name for name in custom if header_key(name) == key and name not in header]
+    return spellings[0] if len(spellings) == 1 else title
 
 
 def _is_label_or_row_number(key: str, grid: Grid, index: int) -> bool:
@@ -105,7 +116,7 @@ def _is_label_or_row_number(key: str, grid: Grid, index: int) -> bool:
 def names_time(title: str) -> bool:
     """Whether a header is one of those for a time."""
     key = header_key(title)
-    is_count = _words(title) in (["arrivals"], ["starts"])  # these are counts, but have the same keys as "arrival_s" and "start_s"
+    is_count = key in _COUNT_KEYS or _words(title) in (["arrivals"], ["starts"])  # the latter have the keys of "arrival_s" and "start_s"
     trace_field = _TRACE_COLUMNS[key].field if key in _TRACE_COLUMNS and not is_count else ""
     return key in TIME_COLUMNS or trace_field in ("arrival", "start") or bool(_TIME_WITH_UNIT.fullmatch(key))
 
@@ -125,6 +136,7 @@ def _time_guesses(grid: Grid, keys: Sequence[str], candidates: Sequence[int]) ->
     yield from (each for each in named + dated + leftmost if WORKLOAD in keys or _is_in_order(list(grid.columns[each].texts())))
     # 4. The header alone.
     yield from named + named_as_unit
+    yield from (each for each in candidates if keys[each] in _COUNT_KEYS)
 
 
 def _is_date_or_time(text: str) -> bool:

@@ -46,7 +46,6 @@ TABLES = {
     "processors by number": "submit,duration,allocated_processors,requested_processors\n0,3600,5,1\n30,900,0-1,2",
     "an end that is unused": "queued,terminated,finished,cpu\n0,-1,3600,1\n30,-1,930,2",
     "two starts": "run_start,read_start,run_end,cpu\n0,0,3600,1\n30,10,930,2",
-    "CloudSimPy's columns in GiB": "job_id,task_id,submit_time,duration,instances_num,cpu,memory\n0,0,0,3600,1,1,2.5\n1,0,30,900,1,2,4",
     "a priority out of range": "queued,duration,cpu,priority\n0,3600,1,0\n30,900,2,2147483647",
     "a unit that an unread end shows": (
         "start,finish,duration,cpu\n2024-05-01 10:00:00,2024-05-01 11:00:00,60,1\n2024-05-01 10:00:30,2024-05-01 10:15:30,15,2"
@@ -228,13 +227,14 @@ def test_requests_in_a_list_read_as_they_do_in_columns(header, cells, memory):
 
 
 @pytest.mark.parametrize("gres", ["gpu:2", "gpu:1080ti:2", "gpu:2(IDX:0-1)", "tmp:100,gpu:v100:2", "cpu=8,gres/gpu=2"])
-def test_a_table_does_not_load_without_the_gpus_that_it_lists(gres):
+def test_a_table_warns_of_the_gpus_that_it_lists(gres):
     rows = [{"arrival": 0, "duration": 3600, "procs": 1, "gres": cell} for cell in ("", gres, "tmp:100")]
     _, options = advised(rows)
     assert options == ["cpu=procs", "gpu=gres"]
     assert read_trace(rows, columns=options).read.gpu_hours == 2
-    with pytest.raises(ValueError, match="'gres' looks like demand"):
-        read_trace(rows, columns="cpu=procs")
+    warnings = []
+    read_trace(rows, columns="cpu=procs", warn=warnings.append)
+    assert warnings[-1].endswith("--column gpu=gres")
     assert read_trace(rows, columns="cpu=procs,ignore=gres").read.gpu_hours == 0
 
 

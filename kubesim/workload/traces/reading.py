@@ -136,6 +136,8 @@ def _read(source: Source, name: str | None, context: ReadContext, selection: Sel
     folder = _as_folder(source)
     content = Content(trace_folder.pod_file(folder) if folder else source, status)
     module = _format_module(content, name)
+    if not name and hasattr(module, "is_other_table") and module.is_other_table(content, context.mapping):
+        module = plain
     folder_nodes = _folder_nodes(folder, module, context) if folder and context.needs_nodes else []
     if folder_nodes:
         # The folder's nodes then give the size of a machine, and the format's reader need not derive any.

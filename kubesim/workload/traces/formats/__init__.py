@@ -2,7 +2,7 @@
 
 Every module defines ``matches(content)``, which detects the format, ``read(content, context)``, which yields the table in pieces, and
 ``FILES``, the usual names of its job files without suffixes. If the trace comes with a list of machines, it also defines ``NODE_FILES`` and
-``read_nodes``.
+``read_nodes``. If other tables can look like it, ``is_other_table(content, mapping)`` tells them apart by the user's column mapping.
 """
 
 from kubesim.workload.traces.formats import (

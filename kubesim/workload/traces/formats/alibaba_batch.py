@@ -16,13 +16,16 @@ import numpy as np
 from numpy.typing import NDArray
 
 from kubesim.types import Object
+from kubesim.workload.traces.cells import UNITLESS_MEMORY_BYTES_MIN
 from kubesim.workload.traces.formats.common import ParsedJobs, deduplicate_names, nodes_from_machines, set_dependencies
 from kubesim.workload.traces.options import MACHINE_FRACTION, ReadContext
 from kubesim.workload.traces.tables import Column, Content, Frame, Grid, Layout, Row, headers_for, ignored_headers, to_frame
+from kubesim.workload.traces.tables.matching import ColumnMapping
 
 FILES, NODE_FILES = ("batch_task",), ("machine_meta", "server_event")  # the usual file names, without suffixes
 HEADER_2017 = ("create_timestamp", "modify_timestamp", "job_id", "task_id", "instance_num", "status", "plan_cpu", "plan_mem")
 HEADER_2018 = ("task_name", "instance_num", "job_name", "task_type", "status", "start_time", "end_time", "plan_cpu", "plan_mem")
+HEADER_CLOUDSIMPY = ("job_id", "task_id", "instances_num", "submit_time", "memory")
 MACHINES_2017 = ("time", "machine", "event", "detail", "cpu", "memory", "disk")
 MACHINES_2018 = ("machine", "time", "domain_1", "domain_2", "cpu", "memory", "status")
 STATUSES = ("Terminated", "Running", "Waiting", "Failed", "Ready", "Cancelled", "Interrupted")
@@ -78,10 +81,16 @@ def _grids(content: Content, context: ReadContext) -> tuple[Sequence[str], Itera
 
 def matches(content: Content) -> bool:
     """Whether a header or the first row is that of a table of tasks."""
-    if content.has_columns("job_id", "task_id", "instances_num", "submit_time", "memory"):  # CloudSimPy's
-        # Some copies have memory in GiB. An amount of 2 or more is no fraction of a machine, so such a copy is read as any other table.
-        return not any(re.fullmatch(r"([2-9]|[1-9]\d+)(\.\d*)?", row.get("memory") or "") for row in csv.DictReader(content.head))
-    return content.has_columns(*HEADER_2017[2:]) or content.has_columns(*HEADER_2018) or _header_of(content.first_row()) is not None
+    headers = (HEADER_CLOUDSIMPY, HEADER_2017[2:], HEADER_2018)
+    return any(content.has_columns(*each) for each in headers) or _header_of(content.first_row()) is not None
+
+
+def is_other_table(content: Content, mapping: ColumnMapping) -> bool:
+    """Whether this has CloudSimPy's columns, but memory that is no fraction of a machine: it is in bytes, or the user says what it is."""
+    texts = [row.get("memory") or "" for row in csv.DictReader(content.head)]
+    largest = max((float(text) for text in texts if re.fullmatch(r"\d+(\.\d*)?", text)), default=0)
+    is_given = mapping.title_of("memory") or "memory" in (*mapping.ignored, *mapping.constants)
+    return largest >= (2 if is_given else UNITLESS_MEMORY_BYTES_MIN)
 
 
 def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
@@ -94,6 +103,9 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
         if "end" in frame:
             _drop_incomplete(frame)
         frame.warn_about_rows(frame.numbers("disk") > 0, "disk requests are not modelled")
+        if frame.unit("memory") == MACHINE_FRACTION:
+            remedy = f"--column memory={frame.headers['memory'][0]}:GiB"
+            frame.warn_about_rows(frame.numbers("memory") > 1, f"the memory, read as a fraction of a machine, exceeds 1 (else: {remedy})")
         if "name" not in frame:
             frame.set("name", list(map(_job_name, frame.texts("job"), frame.cells["task"].texts())))
         deduplicate_names(frame)

@@ -18,6 +18,8 @@ from kubesim.workload.nodes import CAPACITY, NODES_MAX, from_count
 from kubesim.workload.traces.tables import WHOLE_TABLE, Frame, Piece, Row, Warn, values
 from kubesim.workload.traces.trace import Template, Trace, memory_text
 
+STEP_ID = r"\d[\d_+]*\.(?:batch|extern)"  # Slurm's JobID of a step that a job has by default, as in 71_3.batch
+
 
 class ParsedJobs(NamedTuple):
     """What a format's ``read`` function yields: the table of jobs or a piece of it, and the nodes if the file describes them."""

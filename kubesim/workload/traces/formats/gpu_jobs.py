@@ -29,9 +29,16 @@ COLUMNS = {
     **headers_for("memory_per_pod", "mem_per_pod_GB"),
     **headers_for("type"),
     **ignored_headers(OUTCOME_COLUMNS),
+    "duration": None,  # a fallback, since the start and the end can stand in for it
 }
 # The headers to fall back on for a field that no other column supplies.
-FALLBACKS = {**headers_for("owner", "vc"), **PODS.fallbacks, **headers_for("name", "job_id"), **headers_for("user")}
+FALLBACKS = {
+    **headers_for("owner", "vc"),
+    **headers_for("duration"),
+    **PODS.fallbacks,
+    **headers_for("name", "job_id"),
+    **headers_for("user"),
+}
 LAYOUT = PODS._replace(columns=COLUMNS, fallbacks=FALLBACKS)
 # Helios's table of how many GPUs its virtual clusters have. Only the column "total" is read, and ``--column`` cannot remap it.
 GPU_TOTALS_LAYOUT = Layout(headers_for("total"), required=(("total",),), can_map=False)
@@ -70,7 +77,7 @@ def _use_start_and_end(frame: Frame, context: ReadContext) -> None:
     """Prefer end minus start as the duration, because in Acme's cluster Kalos the column "duration" includes the wait."""
     start = values.seconds(frame, "start")
     end = values.seconds(frame, "end")
-    if "duration" not in {column.field for _, column in context.mapping.columns}:  # the user has not chosen a column for it
+    if not context.mapping.title_of("duration"):
         frame.set("duration", np.where(end >= start, end - start, values.seconds(frame, "duration")))
     frame.skip(np.isnan(start), "jobs that never started")
 

@@ -40,7 +40,10 @@ class _Attempts(NamedTuple):
 
 def matches(content: Content) -> bool:
     """Whether this is a JSON list of jobs with attempts."""
-    return content.records.has_rows and content.has_columns("jobid", "attempts")
+    if not content.records.has_rows:
+        return False
+    _, first_job = next(content.records.rows())
+    return {"jobid", "attempts"} <= first_job.keys()
 
 
 def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:

@@ -6,16 +6,17 @@ The table may also come from a database, or from the log of a batch system (see 
 have kubesim's standard field names, such as "arrival" and "cpu".
 """
 
+import re
 from collections.abc import Iterator
 from contextlib import suppress
 
 import numpy as np
 
 from kubesim.workload.traces.formats.batch_logs import log_grids
-from kubesim.workload.traces.formats.common import ParsedJobs
+from kubesim.workload.traces.formats.common import STEP_ID, ParsedJobs
 from kubesim.workload.traces.options import ReadContext
 from kubesim.workload.traces.rows import PODS
-from kubesim.workload.traces.tables import Cells, Content, Frame, headers_for, reject_totals_row, values
+from kubesim.workload.traces.tables import Cells, Content, Frame, header_key, headers_for, reject_totals_row, values
 from kubesim.workload.traces.tables.guesses.units import unix_origin
 
 FILES = ("pods", "openb_pod_list_default")  # the usual file names, without suffixes
@@ -32,12 +33,13 @@ def matches(content: Content) -> bool:
 def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
     """Read the table. If it has no header, the title of each column is its position, counted from 1."""
     titles = [title for title, _ in context.mapping.columns if not title.isdecimal()]  # those that the user has named
-    if grids := log_grids(content):
+    known = [*PODS.headers(), *titles]
+    if not content.has_header(known) and (grids := log_grids(content)):
         context.warn(f"{content.name}: of the requests in this log, only cores are read, and for PBS also nodes, GPUs and memory")
-    elif not titles and content.lacks_header(PODS.headers()):
+    elif not titles and content.lacks_header(known, context.mapping.position_of("arrival")):
         grids = content.headless_grids([str(index + 1) for index in range(len(content.first_row()))])
     else:
-        grids = content.grids([*PODS.headers(), *titles])
+        grids = content.grids(known)
     if content.database:
         context.warn(f"{content.name}: reading the table with the most rows, {content.database.largest}")
     layout = PODS if context.needs_times else PODS_WITHOUT_TIMES
@@ -45,10 +47,11 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
         layout = layout._replace(columns={**layout.columns, "duration": None, **headers_for("duration", "realtime")})
     for frame in context.frames(grids, layout):
         reject_totals_row(frame)
+        _skip_steps(frame)
         for group in PODS.required:  # where the times are optional, a missing arrival or duration is 0
             if frame.cells.keys().isdisjoint(group):
                 frame.set(group[0], 0)
-        if any(column.field == "arrival" for _, column in context.mapping.columns):  # often the start, which some jobs never had
+        if context.mapping.title_of("arrival"):  # often the start, which some jobs never had
             frame.skip(values.is_empty(frame, "arrival"), "jobs without an arrival")
         run_time_fields = ["duration"] if "duration" in frame else ["start", "end"]
         for field in ("arrival", "nodes", *run_time_fields):
@@ -56,6 +59,21 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
         if "duration" in frame and "end" in frame:
             _check_durations(frame)
         yield ParsedJobs(frame)
+
+
+def _skip_steps(frame: Frame) -> None:
+    """In a table that derives from Slurm's records, leave out the rows such as 7.batch and 7.0, whose work is in that of job 7."""
+    extra = frame.extra_columns.cells if frame.extra_columns else {}
+    columns = {**extra, **{frame.headers[field][0]: cells for field, cells in frame.cells.items()}}
+    cells = next((cells for title, cells in columns.items() if header_key(title) in ("jobid", "jobidraw")), Cells())
+    if not (cells.has(".batch") or cells.has(".extern")):
+        return
+    frame.require_all_rows("jobs may have steps")
+    ids = list(cells.texts())
+    if any(re.fullmatch(STEP_ID, each) for each in ids):
+        known_ids = set(ids)
+        is_step = np.array(["." in each and each.partition(".")[0] in known_ids for each in ids])
+        frame.skip(is_step, "steps of jobs that have a row of their own", is_counted_elsewhere=True)
 
 
 def _check_durations(frame: Frame) -> None:

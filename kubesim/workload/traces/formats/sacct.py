@@ -12,13 +12,14 @@ kubesim's standard field names, such as "arrival" and "cpu". Fields named "asked
 
 import re
 from collections.abc import Iterator, Sequence
-from itertools import combinations_with_replacement, islice, pairwise
+from itertools import chain, combinations_with_replacement, islice, pairwise
 
 import numpy as np
 
 from kubesim.workload.traces import cells as trace_cells
-from kubesim.workload.traces.formats.common import ParsedJobs, deduplicate_names, set_labels, set_time_limits
+from kubesim.workload.traces.formats.common import STEP_ID, ParsedJobs, deduplicate_names, set_labels, set_time_limits
 from kubesim.workload.traces.options import ReadContext
+from kubesim.workload.traces.rows import PODS
 from kubesim.workload.traces.tables import (
     Content,
     Frame,
@@ -94,12 +95,19 @@ _AMOUNT = re.compile(r"(\d+(?:\.\d+)?(?:[eE][+-]?\d\d?)?)(?: ?([KMGTP])(?:i?B)?)
 def matches(content: Content) -> bool:
     """Whether the header has sacct's names, or the rows have its job steps."""
     has_id = content.has_columns("JobID") or content.has_columns("JobIDRaw")
-    has_steps = has_id and re.search(r"\d\.(batch|extern)\b", content.start)  # in another format, they would count as jobs
-    if has_steps or _is_fixed_width(content):
+    has_steps = has_id and re.search(rf"(?<![\w.-]){STEP_ID}(?![\w.-])", content.start)
+    if (has_steps and not _has_headers_of_plain_table(content)) or _is_fixed_width(content):
         return True
     has_amounts = any(content.has_columns(each) for each in ("NCPUS", "AllocCPUS", "ReqCPUS", "AllocTRES", "ReqTRES"))
     # sacct has no header "submit_time". A table with one is in another format, even if it shares some names.
     return has_amounts and (has_id or content.has_columns("Submit")) and not content.has_columns("submit_time")
+
+
+def _has_headers_of_plain_table(content: Content) -> bool:
+    """Whether a time or a request has a header that any table may have, but sacct does not print."""
+    required_fields = set(chain(*PODS.required))
+    titles = [title for title, column in {**PODS.columns, **PODS.fallbacks}.items() if column and column.field in required_fields]
+    return any(content.has_columns(title) for title in titles if header_key(title) not in _FIELDS)
 
 
 def _is_fixed_width(content: Content) -> bool:

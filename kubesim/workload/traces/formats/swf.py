@@ -23,6 +23,7 @@ from kubesim.workload.traces.formats.common import (
 )
 from kubesim.workload.traces.options import MACHINE_FRACTION, ReadContext
 from kubesim.workload.traces.tables import Column, Content, Frame, Layout, Warn, chunked, text_lines, values
+from kubesim.workload.traces.tables.matching import ColumnMapping
 
 FILES = ()  # the format has no usual file name
 FIELDS = {  # SWF's 18 columns in order, and the field that each fills; None if it is ignored
@@ -59,6 +60,13 @@ _SIGNATURE = re.compile(r"(.*\n){,50}?;\s*Max(Procs|Nodes|Jobs):|(\s*;.*\n)*+\s*
 def matches(content: Content) -> bool:
     """Return whether the first line that is not a comment begins with 18 numbers, or the file has SWF's header comments."""
     return bool(_SIGNATURE.match(content.start))
+
+
+def is_other_table(content: Content, mapping: ColumnMapping) -> bool:
+    """Whether this is a wider table between tabs, whose arrivals the user has mapped by position."""
+    has_comments = any(line.lstrip().startswith(";") for line in content.head)
+    is_wider = any(line.strip().count("\t") >= len(FIELDS) for line in content.head)
+    return is_wider and not has_comments and mapping.position_of("arrival") > 0
 
 
 def _rows(content: Content, warn: Warn) -> Iterator[tuple[int, list[str]]]:

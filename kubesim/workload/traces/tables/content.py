@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from kubesim.api.files import source_name, text_blocks
-from kubesim.workload.traces.csv_rows import ROWS_MAX, Source, Warn
+from kubesim.workload.traces.csv_rows import EMPTY, ROWS_MAX, Source, Warn
 from kubesim.workload.traces.tables.database import SQLITE, Database
 from kubesim.workload.traces.tables.delimited import Chunk, from_chunks, split_csv, text_lines
 from kubesim.workload.traces.tables.files import TableFiles
@@ -157,13 +157,28 @@ class Content:
         return self._cells(self._first_row_line)
 
     def _cells(self, line: _Line) -> list[str]:
-        return next(csv.reader(self.head[line.number :], delimiter=line.separator, skipinitialspace=True), [])
+        rows = csv.reader(self.head[line.number :], delimiter=line.separator, skipinitialspace=True)
+        return [cell.strip() for cell in next(rows, [])]
 
-    def lacks_header(self, known: Collection[str]) -> bool:
-        """Whether the line that is most like a header is a row of data: it has a value, and at most one of the ``known`` column names."""
-        line = self.find_header(known)
-        known_count = len(self._header_candidates[line].intersection(map(header_key, known)))
-        return known_count < 2 and not self.records.has_rows and any(map(_VALUE.fullmatch, self._cells(line)))
+    def has_header(self, known: Collection[str]) -> bool:
+        """Whether one of the first lines has at least two of the ``known`` column names."""
+        keys = self._header_candidates[self.find_header(known)]
+        return len(keys.intersection(map(header_key, known))) >= 2
+
+    def lacks_header(self, known: Collection[str], arrival_position: int = 0) -> bool:
+        """Whether the table begins with a row of data.
+
+        If the position of the arrivals is given, counted from 1, a number or a word there decides. Otherwise the line that is most like a
+        header must have a value, and at most one of the ``known`` column names.
+        """
+        if self.records.has_rows:
+            return False
+        first_row = self.first_row()
+        arrival = first_row[arrival_position - 1] if 0 < arrival_position <= len(first_row) else ""
+        if arrival[:1].isdigit():
+            return True
+        is_title = arrival.isidentifier() and arrival.lower() not in (*EMPTY, "unknown")
+        return not (is_title or self.has_header(known)) and any(map(_VALUE.fullmatch, self._cells(self.find_header(known))))
 
     def headless_grids(self, header: Sequence[str]) -> Iterator[Grid]:
         """Like ``grids``, for a file that has no header line."""

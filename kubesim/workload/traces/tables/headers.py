@@ -1,35 +1,31 @@
 """``to_frame`` turns a ``Grid`` (a table's columns by position) into a ``Frame`` (its columns by field), and checks the result.
 
 A *field* is kubesim's standard name for a column, such as "arrival" or "cpu". A *title* is the header of one column. ``Match``
-finds the field of each title. Unknown columns cause a warning, or an error if they look like *demand*: a request or a number of Pods.
+finds the field of each title. Unknown columns cause a warning, or an error if they surely are *demand*: a request or a number of Pods.
 Ignoring demand would give results that are wrong but look plausible. ``where`` is the file and line of the header, for messages.
 
 A long table is read in *pieces* of consecutive rows, each with its own grid and frame.
 """
 
 import re
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence, Set
 from dataclasses import replace
 
-from kubesim.workload.traces.cells import EXPECTED_UNIT
 from kubesim.workload.traces.csv_rows import Warn, decimal_mark
+from kubesim.workload.traces.tables import doubts
 from kubesim.workload.traces.tables.cells import Cells
 from kubesim.workload.traces.tables.content import header_key
 from kubesim.workload.traces.tables.frame import NAME_FIELDS, Frame
 from kubesim.workload.traces.tables.grid import Grid
-from kubesim.workload.traces.tables.guesses import requests, units
-from kubesim.workload.traces.tables.guesses.advice import advice, unread_options
+from kubesim.workload.traces.tables.guesses import requests
+from kubesim.workload.traces.tables.guesses.advice import advice, demand_advice, unread_options
 from kubesim.workload.traces.tables.guesses.candidates import with_start_and_end
 from kubesim.workload.traces.tables.matching import ColumnMapping, Constant, Layout, Match, with_numbers_resolved
 from kubesim.workload.traces.tables.titled import Found, TitledColumn, titles
 
 # The fields that the simulation itself uses. All other columns of a file are also kept by header, in ``Frame.extra_columns``.
 MODELLED_FIELDS = frozenset(("name", "arrival", "duration", "time_limit", "cpu", "memory", "gpu", "instances", "nodes", "owner"))
-_EXPECTED_IN_DEFAULT_UNIT = {
-    "arrival": "seconds; for milliseconds, name the column arrival_ms or map it with a unit (a trace spans at most 10 years)",
-    "duration": "a run time from 0 to 10 years",
-    "memory": EXPECTED_UNIT,
-}
 UNKNOWN_COLUMNS = "ignoring unknown columns: "
 
 
@@ -43,24 +39,25 @@ def to_frame(grid: Grid, layout: Layout, warn: Warn, mapping: ColumnMapping = Co
     mapping = with_numbers_resolved(columns, layout, mapping, warn, where)
     match = Match(columns, layout, mapping, where)
     found = match.found
+    if layout.is_any_table:
+        spare_fields = list(doubts.spare_doubtful_times(found, layout, mapping))
+        match.unused += map(found.pop, spare_fields)
     unknown = _unknown_columns(match.unused, layout)
-    if problems := _problems(grid.header, layout, match, unknown, supplied=found.keys() | mapping.constants.keys()):
-        raise ValueError(f"{where}: {'; '.join(problems)}")
-
-    if unknown:
-        warn(f"{where}: {UNKNOWN_COLUMNS}{titles(unknown)}")
+    _check_columns(grid.header, layout, match, unknown, {*found, *mapping.constants}, warn, where)
     # A first column without a title is the index that pandas and R write.
     untitled = [column for column in match.unused if not column.title and column != columns[0]]
     if positions := [column.reference for column in untitled if any(column.cells.texts())]:
         warn(f"{where}: ignoring columns without a header, at these positions: {', '.join(positions)}")
+    doubts.warn_of_percentages(found, mapping, warn, where)
 
-    frame = _frame_of(grid, found)
+    frame = _frame_of(grid, found, doubts.clock_unit(found, warn, where))
+    used = {field: column for field, column in found.items() if field not in mapping.constants}
     if layout.is_any_table:
-        _check_units(frame, with_start_and_end(found, unknown), warn, where)
+        doubts.check_units(frame, with_start_and_end(used, unknown), warn, where)
         if options := unread_options(found, unknown):
             warn(f"{where}: some ignored columns may be requests or times; these options would read them: {' '.join(options)}")
-    elif "arrival" in found:  # a known format has fixed units, but its dates may be local
-        _check_units(frame, {"arrival": found["arrival"]}, warn, where)
+    elif "arrival" in used:  # a known format has fixed units, but its dates may be local
+        doubts.check_units(frame, {"arrival": used["arrival"]}, warn, where)
     _keep_extra_columns(frame, columns)
     for field, column in found.items():
         if column.factor != 1:
@@ -72,9 +69,12 @@ def to_frame(grid: Grid, layout: Layout, warn: Warn, mapping: ColumnMapping = Co
 def _titled_columns(grid: Grid) -> list[TitledColumn]:
     """Return the columns of a grid. An option cannot name one by a title that is empty, is repeated, or has the option's punctuation."""
     columns = []
+    title_counts = Counter(grid.header)
     for position, (title, cells) in enumerate(zip(grid.header, grid.columns), 1):
-        is_ambiguous = re.search("^$|[:,=]", title) or grid.header.count(title) > 1
-        columns.append(TitledColumn(title, str(position) if is_ambiguous else title, cells))
+        is_ambiguous = re.search("^$|[:,=]", title) or title_counts[title] > 1
+        outer_title, _, member = title.partition(".")
+        is_nested = member[:1].isalpha() and outer_title in title_counts
+        columns.append(TitledColumn(title, str(position) if is_ambiguous else title, cells, is_nested=is_nested))
     return columns
 
 
@@ -84,27 +84,37 @@ def _unknown_columns(unused: list[TitledColumn], layout: Layout) -> list[TitledC
     return [column for column in unused if column.title and header_key(column.title) not in ignored_keys]
 
 
-def _problems(header: Sequence[str], layout: Layout, match: Match, unknown: list[TitledColumn], supplied: Set[str]) -> list[str]:
-    """Describe all columns that conflict, are missing, or are unknown and look like demand. If there are any, add options that mend them.
+def _check_columns(
+    header: Sequence[str], layout: Layout, match: Match, unknown: list[TitledColumn], supplied: Set[str], warn: Warn, where: str
+) -> None:
+    """Raise ValueError if columns conflict, are missing, or are unknown and surely demand. Warn of other unknown columns.
 
-    ``supplied`` has the fields that have a column or a constant. A table needs one field of each group in ``layout.required``.
+    The messages end with the options that mend them. ``supplied`` has the fields that have a column or a constant.
     """
-    missing = [group for group in layout.required if supplied.isdisjoint(group)]
-    demands = requests.demand_columns(header, unknown, supplied)  # by column, the field that it probably gives
-    if layout.is_any_table:
-        demands |= requests.demands_in_lists(unknown, {*supplied, *demands.values()})
+    missing = layout.missing(supplied)
+    demands = requests.demand_columns(header, unknown, supplied) if unknown else {}  # by column, the field that it probably gives
     problems = list(match.conflicts.values())
     if missing:
         problems += _missing_columns(header, layout, missing)
-    for column, field in demands.items():
-        if not layout.can_map:  # a table of nodes, for which there are no options
-            target = "count or pods" if field == "instances" else field
-            problems.append(f"column {column.title!r} looks like an amount, but is unknown; rename it to {target}, or remove it")
-        elif not missing:  # otherwise the options name it, which is enough
-            problems.append(f"column {column.title!r} looks like demand, but is unknown (to skip it: {column.option('ignore')})")
+    if not (missing and layout.can_map):  # otherwise the options name them, which is enough
+        problems += [_unknown_demand(column, field, layout) for column, field in demands.items() if requests.is_surely_demand(column)]
+    if layout.is_any_table:
+        demands |= requests.demands_in_lists(unknown, {*supplied, *demands.values()})
     if problems and layout.can_map:
         problems.append(advice(match.found, missing, unknown, dict.fromkeys(match.conflicts, "ignore") | demands))
-    return problems
+    if problems:
+        raise ValueError(f"{where}: {'; '.join(problems)}")
+    if unknown:
+        warn(f"{where}: {UNKNOWN_COLUMNS}{titles(unknown)}")
+    if demands and layout.can_map:
+        warn(f"{where}: the jobs run without what {titles(demands)} may request; {demand_advice(match.found, unknown, demands)}")
+
+
+def _unknown_demand(column: TitledColumn, field: str, layout: Layout) -> str:
+    if layout.can_map:
+        return f"column {column.title!r} looks like demand, but is unknown (to skip it: {column.option('ignore')})"
+    target = "count or pods" if field == "instances" else field  # this is a table of nodes, for which there are no options
+    return f"column {column.title!r} looks like an amount, but is unknown; rename it to {target}, or remove it"
 
 
 def _missing_columns(header: Sequence[str], layout: Layout, missing: list[Sequence[str]]) -> Iterable[str]:
@@ -120,13 +130,12 @@ def _missing_columns(header: Sequence[str], layout: Layout, missing: list[Sequen
         yield f"expected one of {', '.join(accepted)}"
 
 
-def _frame_of(grid: Grid, found: Found) -> Frame:
-    """Return the frame of the columns that have a field."""
+def _frame_of(grid: Grid, found: Found, clock_unit: str) -> Frame:
+    """Return the frame of the columns that have a field. ``clock_unit`` is that of a start and an end which state none."""
     cells = {field: column.cells for field, column in found.items()}
     headers = {field: (column.title, column.unit) for field, column in found.items()}
-    if "arrival" in found:
-        for field in found.keys() & ("start", "end"):  # they are on the same clock as the arrival
-            headers[field] = (found[field].title, found[field].unit or found["arrival"].unit)
+    for field in found.keys() & ("start", "end"):
+        headers[field] = (found[field].title, found[field].unit or clock_unit)
     frame = Frame(grid.source, grid.lines, cells, headers, is_piece=grid.is_piece, rows_before=grid.rows_before)
     # Semicolons are usual in locales that write 1.234,5, so in such a file a point may separate thousands.
     frame.point_may_group = grid.separator == ";"
@@ -147,22 +156,6 @@ def _decimal_mark(frame: Frame) -> str:
 def _has_dots_as_thousands_separators(column: Cells) -> bool:
     """Whether a cell looks like 1.234.567. ``as_floats`` is None unless all cells are plain numbers; a chunk is many cells joined."""
     return column.has(".") and column.as_floats is None and any(re.search(r"\.\d{3}\.", chunk) for chunk in column.chunks)
-
-
-def _check_units(frame: Frame, found: Found, warn: Warn, where: str) -> None:
-    """Warn of each column whose values are doubtful in the default unit. Raise ValueError if they are impossible in it."""
-    for field, unit in units.doubtful_units(found).items():
-        column = found[field]
-        # Local dates, and durations such as 12:34, can be read in several ways. There is no safe default, so the user has to choose.
-        if column.cells.as_floats is None:
-            expected = "an ISO timestamp or a format, or for a duration the unit sec (MM:SS) or min (HH:MM)"
-            raise frame.row(0).error(field, f"{expected}; {advice(found)}")
-        is_impossible = units.is_impossible(column.cells.as_floats, field)
-        if is_impossible.any():
-            frame.require(field, ~is_impossible, f"{_EXPECTED_IN_DEFAULT_UNIT[field]}; {advice(found)}")
-        if not frame.rows_before:  # only the first piece warns
-            remedy = column.option(field, unit)
-            warn(f"{where}: column {units.assumption(column, field)}, but its values suggest another unit, as in {remedy}")
 
 
 def _keep_extra_columns(frame: Frame, columns: list[TitledColumn]) -> None:

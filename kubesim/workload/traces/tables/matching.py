@@ -5,7 +5,7 @@ compared by their ``header_key``, which ignores case and punctuation. ``where`` 
 """
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Set
 from types import MappingProxyType
 from typing import NamedTuple
 
@@ -32,6 +32,10 @@ class Layout(NamedTuple):
     def headers(self) -> list[str]:
         """Return every known header."""
         return [*self.columns, *self.fallbacks]
+
+    def missing(self, supplied: Set[str]) -> list[Sequence[str]]:
+        """Return the required groups of which no field is ``supplied``."""
+        return [group for group in self.required if supplied.isdisjoint(group)]
 
 
 def headers_for(field: str, *headers: str, unit: str = "") -> dict[str, Column | None]:
@@ -60,6 +64,15 @@ class ColumnMapping(NamedTuple):
     reads_dependencies: bool | None = None  # the value of ``after=true|false``
     per_node: Sequence[str] = ()  # the requests that are given for each of a job's nodes
 
+    def title_of(self, field: str) -> str | None:
+        """Return the header or position that is mapped to a field, if any is."""
+        return next((title for title, column in self.columns if column.field == field), None)
+
+    def position_of(self, field: str) -> int:
+        """Return the position of a field's column if all columns are mapped by position, or else 0."""
+        is_positional = all(title.isdecimal() for title, _ in self.columns)
+        return int(self.title_of(field) or 0) if is_positional else 0
+
 
 class Match:
     """The field of each column of a table. Raises ValueError if the mapping names a column that the table lacks.
@@ -83,6 +96,9 @@ class Match:
         free = [column for column in self.unused if "%" not in column.title]  # "%cpu" is measured use, not a request
         self._match_titles(free, layout.columns)
         self._match_fallbacks(free, layout.fallbacks)
+        if any(group[0] in REQUEST_FIELDS for group in layout.missing({*self.found, *mapping.constants})):
+            percentages = [column for column in self.unused if "%" in column.title and not column.cells.has("%")]
+            self._match_fallbacks(percentages, {**layout.columns, **layout.fallbacks})  # better than nothing, with a warning
         self.unused = [column for column in self.unused if column not in self.conflicts]
 
     def _match_titles(self, free: list[TitledColumn], known: Columns) -> None:
@@ -94,10 +110,11 @@ class Match:
             target = targets.get(header_key(column.title), extended_resource)
             if not target or target.field in mapped_fields:
                 continue
-            if first := self.found.get(target.field):
-                self.conflicts[column] = f"columns {first.title!r} and {column.title!r} both give the {target.field}; expected one"
-            else:
+            first = self.found.get(target.field)
+            if first is None:
                 self._use(column, target)
+            elif not column.is_nested:
+                self.conflicts[column] = f"columns {first.title!r} and {column.title!r} both give the {target.field}; expected one"
 
     def _match_fallbacks(self, free: list[TitledColumn], fallbacks: Columns) -> None:
         free_by_key = {header_key(column.title): column for column in free}

@@ -23,6 +23,7 @@ _WRAPPED_ROWS = re.compile(
 )
 # A line with at least five pairs key=value, as Slurm's jobcomp.log has, and the start of another. The group is what separates the pairs.
 _PAIRS = re.compile(r"\w+=[^\s,]*([ ,])(?:[^=\n]*=){4}.*\n\w+=")
+_TABLE_ROWS = re.compile(r"(?:\n[^=\n,;\t|]*+[,;\t|][^=\n]*+){2}(?:\n|$)")  # two lines of cells without any pair
 
 
 class Records:
@@ -40,6 +41,8 @@ class Records:
         self._blocks = blocks
         self._wrapper = _WRAPPED_ROWS.match(start)
         self._pairs = _PAIRS.match(start)
+        if self._pairs and _TABLE_ROWS.search(start):  # the pairs are only a title
+            self._pairs = None
         self.has_rows = bool(_JSON_ROWS.match(start) or self._wrapper or self._pairs)
         self.is_json_object = bool(re.match(r'\s*\{\s*"', start)) and not self.has_rows
 

@@ -25,6 +25,7 @@ class TitledColumn(NamedTuple):
     cells: Cells
     unit: str = ""
     factor: float = 1
+    is_nested: bool = False  # whether it is a member of the objects in another column, as "time.end" is of "time"
 
     def sample(self) -> np.ndarray:
         """Return the first positive numbers, or none unless all cells are bare numbers or empty."""
@@ -45,7 +46,7 @@ Found = Mapping[str, TitledColumn]  # the column of each field that has one so f
 
 def titles(columns: Iterable[TitledColumn]) -> str:
     """Return the titles of columns as a list for a message."""
-    return ", ".join(repr(column.title) for column in columns)
+    return ", ".join(dict.fromkeys(repr(column.title) for column in columns))
 
 
 def title_has(found: Found, field: str, pattern: str) -> bool:

@@ -14,6 +14,7 @@ from kubesim.workload.traces.tables.guesses.requests import Demands
 from kubesim.workload.traces.tables.titled import REQUEST_FIELDS, Found, TitledColumn, title_has, titles
 
 CONSTANTS = {"arrival": "0", "duration": "1h"}  # offered where no column could give the field
+_CHECK = "check these guesses, and add them (columns= in Python): "
 _MACHINES = "node|host|machine|server"  # in the title of a count of machines, which a job needs all at once
 _HINTS = {  # field -> a pattern for any part of a header
     "arrival": "submi|arriv",
@@ -47,7 +48,18 @@ def advice(found: Found, missing: Sequence[Sequence[str]] = (), unknown: Sequenc
         options.append("--column gang=true")
     options += [column.option("ignore") for column in ignored if column not in chosen.values()]
     options += [f"--column {group[0]}=const:{CONSTANTS.get(group[0], 1)}" for group in missing if chosen.keys().isdisjoint(group)]
-    return f"{remarks}{unit_remarks}check these guesses, and add them (columns= in Python): {' '.join(options)}"
+    return f"{remarks}{unit_remarks}{_CHECK}{' '.join(options)}"
+
+
+def demand_advice(found: Found, unknown: Sequence[TitledColumn], demands: Demands) -> str:
+    """Return the end of a warning about a table that loads without its ``demands``: the options that read them.
+
+    It quotes no values, so that the pieces of a long table give the same warning.
+    """
+    chosen, _ = _one_column_per_field(demands)
+    remarks = _interpret_count(found, chosen, unknown)
+    options, _ = _mapping_options(found, chosen)
+    return f"{remarks}{_CHECK}{' '.join(options)}"
 
 
 def _one_column_per_field(demands: Demands) -> tuple[dict[str, TitledColumn], list[TitledColumn]]:

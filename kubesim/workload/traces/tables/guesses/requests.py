@@ -26,6 +26,16 @@ REQUEST_HEADERS = {  # field -> a pattern for the words in a header that suggest
     "memory": r"(?:mem|memory|ram)(?:[kmgt]i?b|bytes)?",
     "instances": r"instances?|inst|replicas?|workers?|executors|tasks|pods|nodes?|hosts|machines|servers|parallelism|worldsize",
 }
+# A title that leaves no doubt, as its words joined with any unit. A table with such an unknown column is refused, so this must not grow:
+# tables that load today would stop loading.
+_PLAIN_FILLER = (
+    "(?:n|nb|no|nr|num|number|of|count|cnt|req|requests?|requested|required|demand|plan|alloc|allocated|total|per|job|pod|task|size)"
+)
+_PLAIN_DEMAND = (
+    f"{_PLAIN_FILLER}*(?:v?gpus?|accelerators?|cards|v?cpus?|cores?|cpucores|procs?|processors?|{REQUEST_HEADERS['memory']}"
+    "|instances?|inst|replicas?|workers?|tasks|pods|nodes?|hosts|machines|servers|parallelism|worldsize)"
+    f"{_PLAIN_FILLER}*(?:per(?:node|instance|worker))?"
+)
 _LIST_HEADER = r"(?i).*(?:[gt]res(?:_req|_alloc)?|resources?|requests?)"  # of a column whose cells may list several requests by name
 # Matches a whole cell that is such a list. The group is the amount of the resource "{}", if the list has it.
 _LISTED_AMOUNT = r"""(?x)
@@ -49,6 +59,11 @@ def demand_columns(header: Sequence[str], unknown: Iterable[TitledColumn], suppl
         if re.fullmatch(_NO_IDENTIFIER + pattern, without_unit(column.title, field)) and _has_amounts(column.cells, field):
             demands.setdefault(column, field)
     return demands
+
+
+def is_surely_demand(column: TitledColumn) -> bool:
+    """Whether the title of a column that looks like demand can hardly mean anything else, as "num_nodes" does and "threads" does not."""
+    return not column.is_nested and bool(re.fullmatch(_PLAIN_DEMAND, "".join(words(column.title))))
 
 
 def _wanted_patterns(supplied: Set[str]) -> dict[str, str]:

@@ -13,7 +13,8 @@ from itertools import product
 import numpy as np
 
 from kubesim.kernel.time import SECOND, format_duration
-from kubesim.workload.traces.cells import MEMORY_SUFFIXES, TIME_UNITS, UNITLESS_MEMORY_BYTES_MIN
+from kubesim.workload.traces.cells import MEMORY_SUFFIXES, TIME_UNITS, UNITLESS_MEMORY_BYTES_MIN, time_ns
+from kubesim.workload.traces.csv_rows import Row
 from kubesim.workload.traces.tables.cells import Cells
 from kubesim.workload.traces.tables.titled import Found, TitledColumn, title_has, words
 from kubesim.workload.traces.tables.values import SPAN_NS_MAX, TIME_NS_MAX, timestamps
@@ -218,9 +219,9 @@ def assumption(column: TitledColumn, field: str, unit: str = "") -> str:
     unit = unit.replace(HUNDREDTHS, "hundredths")
     typical = f"{median:g} {unit}"
     if field in _TIME_FIELDS:
-        time_ns = round(min(median * TIME_UNITS.get(unit, SECOND), TIME_NS_MAX))
-        is_date = field != "duration" and time_ns > SPAN_NS_MAX
-        typical = str(np.datetime64(time_ns // SECOND, "s")) if is_date else format_duration(time_ns)
+        typical_ns = round(min(median * TIME_UNITS.get(unit, SECOND), TIME_NS_MAX))
+        is_date = field != "duration" and typical_ns > SPAN_NS_MAX
+        typical = str(np.datetime64(typical_ns // SECOND, "s")) if is_date else format_duration(typical_ns)
     return f"{column.title!r} is read as {unit} (a typical value is then {typical})"
 
 
@@ -233,6 +234,26 @@ def is_impossible(numbers: np.ndarray, field: str) -> np.ndarray:
         return (numbers > 0) & (numbers < UNITLESS_MEMORY_BYTES_MIN)
     origin = unix_origin(numbers) if field == "arrival" else 0
     return (numbers - origin > SPAN_SECONDS_MAX) & (field != "cpu")
+
+
+def is_readable(column: TitledColumn, field: str) -> bool:
+    """Whether a column of times can be read in the default unit. Of a column of text, only the first cells are tried."""
+    numbers = column.cells.as_floats
+    if numbers is not None:
+        return not (is_impossible(numbers, field).any() or (numbers < -1).any())  # -1 means unknown
+    try:
+        for text in filter(None, column.cells.head.factorized[1]):
+            time_ns(Row("", {field: text}, {field: ("", "")}, decimal_mark=".", point_may_group=False), field)
+    except ValueError:
+        return False
+    return True
+
+
+def follows(column: TitledColumn, unit: str, arrival: TitledColumn) -> bool:
+    """Whether most times of a column, read in this unit, lie in the 10 years from their job's arrival."""
+    delays = _seconds(column.cells, unit) * column.factor - _seconds(arrival.cells, arrival.unit) * arrival.factor
+    is_plausible = (delays >= 0) & (delays <= SPAN_SECONDS_MAX)
+    return bool(is_plausible.sum() > 0.5 * np.isfinite(delays).sum())
 
 
 def unix_origin(numbers: np.ndarray) -> float:

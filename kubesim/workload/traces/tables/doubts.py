@@ -1,0 +1,74 @@
+"""Settle the doubts about a table's columns. A doubt is an error only if no reading of the table is possible, and otherwise a warning.
+
+``found`` has the column of each field, and ``where`` is the file and line of the header, for messages.
+"""
+
+from collections.abc import Iterator
+
+from kubesim.workload.traces.cells import EXPECTED_UNIT
+from kubesim.workload.traces.csv_rows import Warn
+from kubesim.workload.traces.tables.content import header_key
+from kubesim.workload.traces.tables.frame import Frame
+from kubesim.workload.traces.tables.guesses import units
+from kubesim.workload.traces.tables.guesses.advice import advice
+from kubesim.workload.traces.tables.matching import ColumnMapping, Layout
+from kubesim.workload.traces.tables.titled import Found
+
+_EXPECTED_IN_DEFAULT_UNIT = {
+    "arrival": "seconds; for milliseconds, name the column arrival_ms or map it with a unit (a trace spans at most 10 years)",
+    "duration": "a run time from 0 to 10 years",
+    "memory": EXPECTED_UNIT,
+}
+
+
+def spare_doubtful_times(found: Found, layout: Layout, mapping: ColumnMapping) -> Iterator[str]:
+    """Yield the fields of doubtful times that only a fallback header gives, and that the table can do without.
+
+    For example, a column "elapsed" in milliseconds is not needed beside a start and an end.
+    """
+    for field in ("arrival", "duration"):
+        column = found.get(field)
+        if column is None or layout.missing({*found, *mapping.constants} - {field}):
+            continue
+        is_fallback = header_key(column.title) in map(header_key, layout.fallbacks)
+        if not is_fallback or column.unit or mapping.title_of(field):
+            continue
+        contradicts_spans = field == "duration" and units.has_spans(found) and field in units.doubtful_units(found)
+        if contradicts_spans or not units.is_readable(column, field):
+            yield field
+
+
+def clock_unit(found: Found, warn: Warn, where: str) -> str:
+    """Return the unit of a start and an end that state none: the arrival's, unless only seconds put the ends after the arrivals."""
+    arrival = found.get("arrival")
+    end = found.get("end")
+    if arrival is None or not arrival.unit:
+        return ""
+    if end is None or end.unit or units.follows(end, arrival.unit, arrival) or not units.follows(end, "s", arrival):
+        return arrival.unit
+    warn(f"{where}: column {end.title!r} is read as seconds, since it does not suit the arrivals in their unit, {arrival.unit}")
+    return ""
+
+
+def warn_of_percentages(found: Found, mapping: ColumnMapping, warn: Warn, where: str) -> None:
+    """Warn of each column such as "%cpu" that is read only because the table has no other request."""
+    for field, column in found.items():
+        if "%" in column.title and not mapping.title_of(field):
+            remedy = column.option(field, units.HUNDREDTHS if field == "cpu" else "%")
+            warn(f"{where}: column {column.title!r} is read as the {field}, but may be a percentage, as in {remedy}")
+
+
+def check_units(frame: Frame, found: Found, warn: Warn, where: str) -> None:
+    """Warn of each column whose values are doubtful in the default unit. Raise ValueError if they are impossible in it."""
+    for field, unit in units.doubtful_units(found).items():
+        column = found[field]
+        # Local dates, and durations such as 12:34, can be read in several ways. There is no safe default, so the user has to choose.
+        if column.cells.as_floats is None:
+            expected = "an ISO timestamp or a format, or for a duration the unit sec (MM:SS) or min (HH:MM)"
+            raise frame.row(0).error(field, f"{expected}; {advice(found)}")
+        is_impossible = units.is_impossible(column.cells.as_floats, field)
+        if is_impossible.any():
+            frame.require(field, ~is_impossible, f"{_EXPECTED_IN_DEFAULT_UNIT[field]}; {advice(found)}")
+        if not frame.rows_before:  # only the first piece warns
+            remedy = column.option(field, unit)
+            warn(f"{where}: column {units.assumption(column, field)}, but its values suggest another unit, as in {remedy}")
