@@ -33,6 +33,7 @@ from kubesim.api.kinds.contract import Kind
 from kubesim.api.meta import without_keys
 from kubesim.api.patch.restoring import restore_message
 from kubesim.apiserver import metadata as meta
+from kubesim.apiserver.admission.node_restriction import PREFIX as NODE_USER_PREFIX
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.types import Object
@@ -197,6 +198,8 @@ class FieldTracker:
     def _manager_name(self, request: Request) -> str:
         """The field manager of a request."""
         name = request.options.get("fieldManager") or request.options.get("defaultManager")
+        if not name and request.user.startswith(NODE_USER_PREFIX):
+            return "kubelet"
         return name or self.managers.get(request.user, request.user) or "unknown"
 
     def _updated(self, resource: Resource, request: Request, new: Object, old: Object | None, managed: ManagedFields) -> ManagedFields:

@@ -17,10 +17,16 @@ from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import SECOND
 
 _NO_EVENT = -1  # what ``Kernel.next_time`` returns if the kernel has no events
+FULL_SLICES_MAX = 8  # how many slices the calls of ``wake`` may use up in one loop iteration
+FIRST_REPORTED_LAG_NS = 2 * SECOND  # in real time
+REPORTED_LAG_GROWTH = 4  # the next report needs a lag this many times as large
 
 
 class RealTimeDriver:
-    """Runs ``kernel`` at ``factor`` virtual seconds per second of ``clock_ns``. It may yield after every ``slice_events`` events."""
+    """Runs ``kernel`` at ``factor`` virtual seconds per second of ``clock_ns``. It may yield after every ``slice_events`` events.
+
+    The inputs of one loop iteration share one run of the kernel, as long as its time is less than ``tolerance_ns`` behind.
+    """
 
     def __init__(
         self,
@@ -29,6 +35,7 @@ class RealTimeDriver:
         factor: float = 1.0,
         clock_ns: Callable[[], int] = time.monotonic_ns,
         slice_events: int = 1,
+        tolerance_ns: int = 0,
     ) -> None:
         if not 0 < factor < float("inf"):
             raise ValueError(f"factor is {factor}; expected a finite number above 0: virtual seconds per real second")
@@ -37,6 +44,11 @@ class RealTimeDriver:
         self.is_watched: Callable[[], bool] = lambda: False
         self.work: list[Callable[[], object]] = []  # called before the kernel's due events
         self.flush: list[Callable[[], object]] = []  # called after them
+        self.on_lag: Callable[[float], object] = lambda seconds: None  # called, ever more rarely, when the kernel cannot keep up
+        self._tolerance_ns = tolerance_ns
+        self._full_slice_count = 0  # of ``wake``, in this loop iteration
+        self._behind_since_ns: int | None = None  # on ``clock_ns``
+        self._next_reported_lag_ns = FIRST_REPORTED_LAG_NS
         self._loop, self._clock_ns, self._slice_events = loop, clock_ns, slice_events
         self._wall_start_ns, self._virtual_start_ns = clock_ns(), kernel.now_ns
         self._timer: Handle | None = None
@@ -50,7 +62,10 @@ class RealTimeDriver:
 
     def wake(self) -> None:
         """Bring the kernel's time up to date, and call ``soon``."""
-        run_slice(self.kernel.run_due, self.now_ns(), self._slice_events)
+        now_ns = self.now_ns()
+        is_current = self._is_scheduled and 0 <= now_ns - self.kernel.now_ns < self._tolerance_ns
+        if not is_current and self._full_slice_count < FULL_SLICES_MAX:
+            self._full_slice_count += run_slice(self.kernel.run_due, now_ns, self._slice_events)
         self.soon()
 
     def soon(self) -> None:
@@ -61,6 +76,7 @@ class RealTimeDriver:
 
     def _on_soon(self) -> None:
         self._is_scheduled = False
+        self._full_slice_count = 0
         self._run()
 
     def _on_timer(self) -> None:
@@ -76,9 +92,22 @@ class RealTimeDriver:
         for flush in self.flush:
             flush()
         if is_behind:
+            self._report_lag()
             self.soon()
-        elif self._timer is None or self._timer_ns != self.kernel.next_time():
+            return
+        self._behind_since_ns = None
+        if self._timer is None or self._timer_ns != self.kernel.next_time():
             self._set_timer(self.kernel.next_time())
+
+    def _report_lag(self) -> None:
+        """Report a large lag that lasts. The kernel soon makes up for a slow start or a suspended process."""
+        if self._behind_since_ns is None:
+            self._behind_since_ns = self._clock_ns()
+        has_lasted = self._clock_ns() - self._behind_since_ns >= FIRST_REPORTED_LAG_NS
+        lag_ns = int((self.now_ns() - self.kernel.now_ns) / self.factor)
+        if has_lasted and lag_ns >= self._next_reported_lag_ns:
+            self._next_reported_lag_ns = REPORTED_LAG_GROWTH * lag_ns
+            self.on_lag(lag_ns / SECOND)
 
     def _set_timer(self, time_ns: int) -> None:
         if self._timer is not None:

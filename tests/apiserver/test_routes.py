@@ -121,3 +121,11 @@ def test_a_skipped_webhook_does_not_search_its_namespace_for_each_request():
     cluster.scale("Deployment", "hook", 0)
     with pytest.raises(ManifestError, match="failed calling webhook"):
         cluster.apply(builders.pod("third"))
+
+
+def test_components_have_upstreams_names_as_field_managers():
+    cluster = Cluster(nodes=1)
+    cluster.apiserver.fields.is_on = True
+    cluster.apply(builders.deployment("web", 1))
+    (pod,) = cluster.run_until_converged().list("Pod")
+    assert {entry["manager"] for entry in pod["metadata"]["managedFields"]} == {"kube-controller-manager", "kubelet"}

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from kubesim.drive import virtual
-from kubesim.drive.guest import RealTimeDriver
+from kubesim.drive.guest import FULL_SLICES_MAX, RealTimeDriver
 from kubesim.kernel import SECOND, Kernel
 
 
@@ -80,3 +80,53 @@ def test_nothing_runs_after_stop():
 def test_a_bad_factor_is_named(factor):
     with pytest.raises(ValueError, match="factor is"):
         Loop().guest(Kernel(), factor)
+
+
+@pytest.fixture
+def one_event_a_slice(monkeypatch):
+    monkeypatch.setattr("kubesim.drive.stepped.SLICE_NS", 0)
+
+
+def reported_lags(event_cost_ns, suspended_ns=0):
+    """Run an event every virtual second for 100 s."""
+    kernel, loop, lags = Kernel(start_ns=0), Loop(), []
+
+    def work():
+        loop.now_ns += event_cost_ns
+
+    for second in range(100):
+        kernel.at(second * SECOND, work)
+    guest = loop.guest(kernel)
+    guest.on_lag = lags.append
+    loop.now_ns += suspended_ns
+    guest.wake()
+    loop.run()
+    return lags
+
+
+def test_a_growing_lag_is_reported_ever_more_rarely(one_event_a_slice):
+    assert reported_lags(event_cost_ns=2 * SECOND) == [4, 16, 64]
+
+
+def test_a_kernel_that_keeps_up_or_soon_catches_up_reports_no_lag(one_event_a_slice):
+    assert not reported_lags(event_cost_ns=SECOND // 2)
+    assert not reported_lags(event_cost_ns=1000, suspended_ns=50 * SECOND)
+
+
+def test_many_inputs_of_one_iteration_wait_for_few_slices(one_event_a_slice):
+    kernel = Kernel(start_ns=0)
+    guest = Loop().guest(kernel)
+    for _ in range(100):
+        kernel.soon(int)
+        guest.wake()
+    assert kernel.dispatched_count == FULL_SLICES_MAX
+
+
+def test_inputs_share_a_time_only_within_the_tolerance():
+    kernel, loop, times = Kernel(start_ns=0), Loop(), []
+    guest = loop.guest(kernel, tolerance_ns=10)
+    for now_ns in (1, 5, 11):
+        loop.now_ns = now_ns
+        guest.wake()
+        times.append(kernel.now_ns)
+    assert times == [1, 1, 11]

@@ -173,6 +173,16 @@ def test_a_workload_gets_one_warning_unless_its_end_is_given(annotations, count)
     assert [each.code for each in cluster.run_for("1m").warnings] == ["script-not-followed"] * count
 
 
+def test_a_script_gets_one_warning_whichever_pods_run_it():
+    cluster = Cluster(nodes=1)
+    for number, namespace in enumerate(("default", "kube-system", "kube-public", "default")):
+        pod = builders.pod(f"pod-{number}")
+        pod["metadata"]["namespace"] = namespace
+        pod["spec"]["containers"][0]["command"] = ["sh", "-c", f"while true; do sleep {1 + number % 2}; done"]
+        cluster.apply(pod)
+    assert [each.code for each in cluster.run_for("1m").warnings] == ["script-not-followed"] * 2
+
+
 def test_a_probe_sees_the_writes_of_the_script_at_their_times():
     main = container("touch /tmp/healthy; sleep 100; rm /tmp/healthy; sleep 1h", livenessProbe=probe("cat", "/tmp/healthy"))
     cluster = started(main, restart="Always", after="100s")

@@ -37,7 +37,8 @@ class Client:
         live.context.set_alpn_protocols(["h2"])
         self.socket = live.context.wrap_socket(socket.create_connection((url.hostname, url.port), 60), server_hostname=url.hostname)
         live.context.set_alpn_protocols(["http/1.1"])
-        self.connection = ClientConnection(self.socket.sendall)
+        self.write = self.socket.sendall
+        self.connection = ClientConnection(lambda data: self.write(data))  # noqa: PLW0108 (a test may replace it)
         self.connection.begin()
 
     def open(self, method, path, body=None, headers=()):
@@ -80,6 +81,39 @@ def test_one_connection_carries_a_watch_and_many_writes_at_once(client):
     client.read_until(lambda: all(each.has_ended for each in writes) and watch.body.count(b"\n") == 200)
     assert {each.stream.headers[":status"] for each in writes} == {"201"}
     watch.stream.reset(http2.CANCEL)
+    assert client.ask("GET", "/healthz").body == b"ok"
+
+
+@pytest.mark.parametrize("are_bodies_late", [False, True])
+def test_another_client_is_served_during_a_burst(live, client, are_bodies_late):
+    label, count, frames = f"late-{are_bodies_late}", 600, []
+    head = hpack.encode([(":method", "POST"), (":scheme", "https"), (":authority", "kubesim"), (":path", CONFIG_MAPS)])
+    body = json.dumps({"metadata": {"generateName": "m", "labels": {label: ""}}}).encode()
+    other = Client(live)
+    with other.socket:
+        assert client.ask("GET", "/healthz").body == other.ask("GET", "/healthz").body  # both have the server's settings
+        if not are_bodies_late:
+            client.write = frames.append
+        streams = [client.connection.open(head, Answer()) for _ in range(count)]
+        if are_bodies_late:
+            client.ask("GET", "/healthz")  # all requests have started by now
+            client.write = frames.append
+        for stream in streams:
+            stream.send(body)
+            stream.finish()
+        client.socket.sendall(b"".join(frames))
+        counts = set()
+        for _ in range(count):
+            listing = json.loads(other.ask("GET", f"{CONFIG_MAPS}?labelSelector={label}").body)
+            counts.add(len(listing["items"]))
+            if count in counts:
+                break
+    assert count in counts and len(counts) > 3
+
+
+def test_open_watches_do_not_hold_up_other_requests(client):
+    for _ in range(30):
+        client.open("GET", f"{CONFIG_MAPS}?watch=true&labelSelector=none")
     assert client.ask("GET", "/healthz").body == b"ok"
 
 

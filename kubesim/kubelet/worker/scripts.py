@@ -48,8 +48,7 @@ def run_command(worker: PodContext, container: Container, command: Command) -> C
         word = run.guessed_word[:40]
         text = f'container "{parsed.name}": a script is not followed from `{word}` on, so a failure after that would not show'
         problem = Problem(f"Pod {worker.namespace}/{worker.name}", text, code="script-not-followed")
-        pod_name = "" if worker.pod["metadata"].get("ownerReferences") else worker.name  # a workload's Pods share one warning
-        worker.node.kubelets.warn_once((worker.namespace, pod_name, parsed.name, *command.words), problem)
+        worker.node.kubelets.warn_once((problem.code, *command.words), problem)  # all Pods that run this script share the warning
     return run
 
 

@@ -2,14 +2,18 @@
 
 Over HTTP/1.1, client-go opens a TLS connection for each concurrent request. A scheduler that binds a thousand Pods at once then waits
 for a thousand handshakes, some of which time out.
+
+The requests of a connection start a few at a time. One that stays open, such as a watch, does not hold up the later ones.
 """
 
 import asyncio
 import traceback
 from collections.abc import MutableMapping
+from functools import partial
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
 
+from kubesim.server.apiserver.pacing import Pacer
 from kubesim.server.apiserver.responses import TEXT, Receive, Send
 from kubesim.server.http import hpack, http2
 
@@ -32,6 +36,7 @@ class Http2Protocol(asyncio.Protocol):
         self._output = http1.coalescing_transport
         self._preface: bytes | None = b""  # the first bytes, until the client's preface is complete
         self._is_full = self._is_stopping = False
+        self._pacer = Pacer(self._loop)
         # Headers that are somewhat too large are still decoded, so that they get a 431 and the connection's other requests go on.
         self._connection = http2.Connection(self._open_stream, self._output.write, lambda: self._is_full, 2 * HEAD_BYTES_MAX)
         self._state.connections.discard(http1)
@@ -77,14 +82,18 @@ class Http2Protocol(asyncio.Protocol):
     def _open_stream(self, stream: http2.Stream) -> "_Exchange | None":
         if self._is_stopping:
             return None
-        exchange = _Exchange(stream, self._state.default_headers)
+        exchange = _Exchange(stream, self._state.default_headers, self._pacer)
         if {":method", ":path"} <= stream.headers.keys():
-            task = self._loop.create_task(self._serve(exchange, self._app if stream.headers.size_bytes <= HEAD_BYTES_MAX else _refuse_head))
-            self._state.tasks.add(task)
-            task.add_done_callback(self._state.tasks.discard)
+            app = self._app if stream.headers.size_bytes <= HEAD_BYTES_MAX else _refuse_head
+            self._pacer.submit(partial(self._start, exchange, app))
         else:
             stream.reset(http2.PROTOCOL_ERROR)
         return exchange
+
+    def _start(self, exchange: "_Exchange", app: Any) -> None:
+        task = self._loop.create_task(self._serve(exchange, app))
+        self._state.tasks.add(task)
+        task.add_done_callback(self._state.tasks.discard)
 
     async def _serve(self, exchange: "_Exchange", app: Any) -> None:
         try:
@@ -105,8 +114,9 @@ async def _refuse_head(scope: Message, receive: Receive, send: Send) -> None:
 class _Exchange:
     """One request and its response: an ``http2.StreamHandler`` for the connection, and ``receive`` and ``send`` for the application."""
 
-    def __init__(self, stream: http2.Stream, default_headers: list[tuple[bytes, bytes]]) -> None:
-        self._stream, self._default_headers = stream, default_headers
+    def __init__(self, stream: http2.Stream, default_headers: list[tuple[bytes, bytes]], pacer: Pacer) -> None:
+        self._stream, self._default_headers, self._pacer = stream, default_headers, pacer
+        self._awaits_body = False  # whether the application waits in ``receive``, and is not yet due to resume
         self._parts: list[bytes] = []
         self._is_read = False  # whether the application has had the end of the request
         self._received, self._is_writable = asyncio.Event(), asyncio.Event()
@@ -135,10 +145,16 @@ class _Exchange:
 
     def data(self, data: bytes) -> None:
         self._parts.append(data)
-        self._received.set()
+        self._resume_reading()
 
     def end_of_request(self) -> None:
-        self._received.set()
+        self._resume_reading()
+
+    def _resume_reading(self) -> None:
+        """The bodies of many requests may arrive together, long after their headers, so they are paced too."""
+        if self._awaits_body:
+            self._awaits_body = False
+            self._pacer.submit(self._received.set)
 
     def reset(self) -> None:
         self._received.set()
@@ -154,6 +170,7 @@ class _Exchange:
                 body, self._parts, self._is_read = b"".join(self._parts), [], stream.is_remote_closed
                 return {"type": "http.request", "body": body, "more_body": not self._is_read}
             self._received.clear()
+            self._awaits_body = True
             await self._received.wait()
         return {"type": "http.disconnect"}
 

@@ -136,6 +136,7 @@ class Startup:
 
     def _start_clock(self, kernel: Kernel, loop: asyncio.AbstractEventLoop) -> Clock:
         self.clock = Clock(kernel, loop, self.flags.time, self.flags.time_scale)
+        self.clock.warn = _print_warning
         self._cleanup.callback(self.clock.stop)
         return self.clock
 
