@@ -62,16 +62,23 @@ def _line_count(chunk: bytes) -> int:
     return len(chunk) - len(chunk.replace(b"\n", b""))  # for long lines ten times as fast as ``bytes.count``, since it uses memchr
 
 
-def text_blocks(chunks: Iterable[bytes], source: str, cut_after: str = "\n", line_count: LineCounter = _line_count) -> Iterator[str]:
+def text_blocks(
+    chunks: Iterable[bytes], source: str, cut_after: str = "\n", line_count: LineCounter = _line_count, line_length_max: int = sys.maxsize
+) -> Iterator[str]:
     """Yield the text in the chunks of a file as blocks of whole lines, with LF line ends and no byte order marks.
 
     Only the last block may lack its line end, unless ``cut_after`` names a character after which a line that is longer than a chunk may
     be cut. Raises ManifestError, and passes on the errors of ``chunks``. Lines are counted for that error, and a caller with very many
-    short lines can pass a faster ``line_count``.
+    short lines can pass a faster ``line_count``. A line that spans chunks, and cannot be cut, may have ``line_length_max`` characters.
     """
     open_line: list[str] = []
+    open_length = 0
     for text in _decoded(iter(chunks), source, line_count):
         end = text.rfind("\n" if "\n" in text else cut_after) + 1
+        first_line_length = text.find(text[end - 1]) if end else len(text)
+        if open_length + first_line_length > line_length_max:
+            raise refusal(source, f"a line is too long; expected at most {line_length_max:,} characters")
+        open_length = len(text) - end if end else open_length + len(text)
         if end:
             yield _without_marks("".join([*open_line, text[:end]]))
             open_line.clear()

@@ -78,6 +78,7 @@ def replay(
         summary |= {"digest": digest, "wall_seconds": round(time.perf_counter() - started, 3)}
         series = _downsample(results.series, JSON_SAMPLES)
         summary |= {"nodes": len(results.nodes), "metrics": results.metrics, "owners": list(results.owners)}
+        summary["reading"] = results.reading and results.reading.to_dict()
         summary["accounting"] = list(results.accounting)
         summary["scheduler_routes"] = results.scheduler_routes and asdict(results.scheduler_routes)
         print_json({**summary, "warnings": results.warnings, "series": list(series)})
@@ -124,8 +125,8 @@ def _print_results(results: "Results", footer: str) -> None:
         Section("", ("resource", *RESOURCE_METRICS), usage_rows),
         Section("", ("time", "on a node", "in the queue", *resources), time_rows),
         Section("", ("Pods", "waited because of"), cause_rows),
-        # If the replay has left out a part of the trace, show how much.
-        *(sections.accounting(results.accounting) if "left out" in results.accounting["part"] else ()),
+        *sections.reading(results.reading),
+        *sections.accounting(results.accounting),
     ]
     headline = results.answer()
     print_report(headline, tables)

@@ -16,6 +16,7 @@ from kubesim.results import folder as folders
 from kubesim.results.gantt import jobs_on_nodes
 from kubesim.results.jobs import by_owner
 from kubesim.results.table import Table
+from kubesim.workload.traces.description import Reading
 
 if TYPE_CHECKING:
     from kubesim.scheduler import Routes
@@ -44,6 +45,7 @@ class Results:
         demand: A row per change of a demand (a simulated load on a workload), or of the capacity that serves it.
         accounting: How many of a trace's rows, core-hours and GPU-hours were read, left out (with the reason) and replayed.
         kubernetes_version: The simulated version, such as "1.36".
+        reading: The column and the unit of each field of a replayed table; None for any other run.
     """
 
     pods: Table
@@ -61,6 +63,7 @@ class Results:
     accounting: Table = field(default_factory=lambda: Table({}), compare=False)
     scheduler_routes: "Routes | None" = field(default=None, compare=False)
     kubernetes_version: str = "1.36"  # the only one up to 0.6.0, whose folders do not name it
+    reading: Reading | None = field(default=None, compare=False)
 
     @cached_property
     def owners(self) -> Table:
@@ -87,6 +90,8 @@ class Results:
         folders.check_format(table_format)
         manifest_fields = {"metrics": self.metrics, "warnings": self.warnings, "mode": self.mode, "mode_reason": self.mode_reason}
         manifest_fields["kubernetes_version"] = self.kubernetes_version
+        if self.reading:
+            manifest_fields["reading"] = self.reading.to_dict()
         with folders.creating(Path(folder), RESULT_KIND, **manifest_fields) as staging:
             archive.write(staging / TABLES_FILE, {name: table for name, table in self.tables.items() if name != "owners"})
             folders.write_tables(staging, self.tables, table_format)
@@ -102,6 +107,7 @@ class Results:
         try:
             mode = {key: manifest.get(key, "") for key in ("mode", "mode_reason")}
             mode["kubernetes_version"] = manifest.get("kubernetes_version", cls.kubernetes_version)
+            mode["reading"] = Reading.from_dict(manifest["reading"]) if "reading" in manifest else None
             return cls(**read(path), metrics=manifest["metrics"], warnings=manifest["warnings"], **mode)
         except (OSError, EOFError, ValueError, KeyError, zlib.error) as error:
             raise ValueError(f"{path} is missing or damaged: {error}") from error
@@ -136,6 +142,7 @@ class Results:
             *sections.node_map(self.nodes, self.series),
             sections.causes(self.pods, self.series.array("time")[-1]),
             *last,
+            *sections.reading(self.reading),
             *sections.accounting(self.accounting),
             Section("All metrics", ("metric", "value"), sections.figures(self.metrics, names=self.metrics.keys()), collapsed=True),
         ]

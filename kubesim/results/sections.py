@@ -18,6 +18,7 @@ from kubesim.report.units import duration, format_count, number
 from kubesim.results.columns import DictEncoded
 from kubesim.results.metrics import SCALING_METRICS, STATISTICS, describe, resources_of, share
 from kubesim.results.table import Table
+from kubesim.workload.traces.description import Reading
 
 WAIT_EDGES = (0.1, 1, 3, 10, 30, 120, 600, 3600, 6 * 3600, 86400)
 WAIT_BINS = ("< 0.1 s", "0.1–1 s", "1–3 s", "3–10 s", "10–30 s", "30–120 s", "2–10 min", "10–60 min", "1–6 h", "6–24 h", "≥ 1 d", "never")
@@ -185,6 +186,17 @@ def jobs(metrics: Mapping[str, Any], owners: Table) -> list[Section]:
         rows = [(owner["owner"] or "none", *_formatted_values(owner, names)) for owner in owners]
         sections.append(Section("Jobs by owner", ("owner", *names.values()), rows))
     return sections
+
+
+def reading(found: Reading | None) -> list[Section]:
+    """Tabulate the column and the unit of each field of a trace."""
+    if found is None:
+        return []
+    rows = [(each.field, each.column, each.unit_text) for each in found.fields]
+    text = f"The format is {found.format}."
+    if any(each.is_assumed for each in found.fields):
+        text += " If an assumed unit is wrong, give another: --column FIELD=HEADER:UNIT."
+    return [Section("How the trace was read", ("field", "read from", "unit"), rows, text)]
 
 
 def accounting(table: Table) -> list[Section]:

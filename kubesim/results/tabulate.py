@@ -119,7 +119,17 @@ def _build_results(
     metrics = compute_metrics(pod_table, series)
     notes += oversized(trace.nominal, job_table, node_objects)
     metrics |= jobs.pod_counts(metrics) | job_metrics(job_table) | {"jobs_unfinished": jobs.unfinished_count()}
-    return Results(pod_table, node_table, series, faults, metrics, notes, job_table, accounting=accounting(trace.nominal, jobs.count))
+    return Results(
+        pod_table,
+        node_table,
+        series,
+        faults,
+        metrics,
+        notes,
+        job_table,
+        accounting=accounting(trace.nominal, jobs.count),
+        reading=trace.nominal.reading,
+    )
 
 
 def _last_node_object(states: Sequence[NodeState]) -> Object:

@@ -43,7 +43,6 @@ TABLES = {
         "",
         "",
     ),
-    "ends in seconds": ("arrival_ms,end,cpu\n0,3600,1\n30000,930,2", "", "'end' is read as seconds"),
     "a constant for a bad column": (with_column("memory", "4"), "memory=1Gi", ""),
     "attempts": (as_json(job_id=1, attempts=2), "", "'attempts'"),
     "a nested request": (as_json(requests={"gpu": 1}), "", "--column gpu=requests.gpu"),

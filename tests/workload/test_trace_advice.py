@@ -20,15 +20,12 @@ TABLES = {
     "limit first": "arrived,req_runtime,wallclock_runtime_sec,num_cores\n0,9999,3600,1\n30,9999,900,2",
     "nodes": "submit,elapsed,NNodes,cpu\n0,3600,1,1\n30,900,2,2",
     "per node": "submit,elapsed,node_count,cores_per_node\n0,3600,1,1\n30,900,2,1",
-    "only nodes": "time,length,hosts\n0,3600,1\n30,900,2",
     "two for one": "arrival,duration,cpus_requested,cpus_allocated\n0,3600,1,8\n30,900,2,8",
     "bare memory": "arrival,duration,cpu,memory\n0,3600,1,2048\n30,900,2,512",
     "a colon": "time:submit,length,cpu\n0,3600,1\n30,900,2",
-    "a duration for each model": "job_submit_time,ddl,A100,V100,cpu\n0,inf,3600,5000,1\n30,2000,900,1300,2",
     "two known for one": "arrival,length,cpu,cores\n0,3600,1,8\n30,900,2,8",
     "one header twice": "submit,duration,cpu,duration\n0,1h,1,3600000\n30,15m,2,900000",
     "a percentage": "queued,size,realtime,%cpu,cpus\n0,7,3600,103.2,1\n30,7,900,84.5,2",
-    "only a percentage": "submit,duration,%cpu\n0,3600,103.2%\n30,1800,84.5%",
     "CPU time first": "submit,CPUwallclock,WallclockX,cpu\n0,3600,3600,1\n30,1800,900,2",
     "a unit in the singular": "release_minute,duration_hours,cpu\n0,1,1\n0.5,0.25,2",
     "a prefix on every header": "sim_submit,sim_duration,sim_tasks,sim_cpus_per_task\n0,3600,1,1\n30,900,2,1",
@@ -113,19 +110,15 @@ def test_all_missing_columns_are_named_at_once():
         read_trace([{"a": 1, "b": 2}])
 
 
-@pytest.mark.parametrize(
-    ("row", "others", "seconds"),
-    [
-        ({"A100": 5, "V100": 7, "K80": 9, "delta": -1}, "the duration may also be 'V100', 'K80'; ", 5),
-        ({"steps": 3, "runtime_a100": 5, "runtime_v100": 7}, "the duration may also be 'runtime_v100'; ", 5),
-        ({"model": "bert", "queued": 0}, "", 3600),
-    ],
-)
-def test_the_options_take_the_first_candidate_or_a_constant_and_the_error_names_the_others(row, others, seconds):
-    with pytest.raises(ValueError, match=f"so is 'cpu'; {others}(with the options|check)") as error:
-        read_trace([row])
-    options = shlex.split(str(error.value).rpartition("(columns= in Python): ")[2])
-    assert read_trace([row], columns=options[1::2], warn=lambda text: None).duration_ns_J.tolist() == [seconds * 10**9]
+def test_the_options_take_the_first_candidate_and_the_error_names_the_others():
+    error, options = advised([{"arrival": 0, "cpu": 1, "steps": 3, "runtime_a100": 5, "runtime_v100": 7}])
+    assert "the duration may also be 'runtime_v100'" in error
+    assert options == ["duration=runtime_a100"]
+
+
+def test_neither_a_column_nor_a_constant_is_offered_without_evidence():
+    _, options = advised([{"queued": 0, "deadline": 6.5, "gpu_hours": 4, "%cpu": "84%"}])
+    assert options == ["arrival=queued", "duration=HEADER", "cpu=HEADER"]
 
 
 def test_common_spellings_need_no_options():
@@ -137,7 +130,6 @@ def test_common_spellings_need_no_options():
     ("columns", "advice"),
     [
         ({"duration": 3_600_000}, "'duration' is read as seconds.*--column duration=duration:ms"),
-        ({"duration": 0.25}, "'duration' is read as seconds.*--column duration=duration:h"),
         ({"cpu": 1500}, "'cpu' is read as cores.*--column cpu=cpu:m"),
     ],
 )
@@ -153,7 +145,6 @@ def test_a_doubtful_unit_is_named_until_it_is_given(columns, advice):
 @pytest.mark.parametrize(
     ("rows", "remark"),
     [
-        ([{"Realtime": 72_000, "cpus": 1}] * 100, "'Realtime' is read as ms (a typical value is then 1m12s)"),
         ([{"Realtime": 7200, "cpus": 1}] * 100, "'Realtime' is read as seconds (a typical value is then 2h0m0s)"),
         ([{"ts": 1714557600000, "duration": "1h", "cpu": 1}], "'ts' is read as ms (a typical value is then 2024-05-01T10:00:00)"),
         ([{"arrival": 0, "runtime": 7500}], "'runtime' is read as seconds (a typical value is then 2h5m0s)"),
@@ -180,8 +171,8 @@ def test_a_unit_that_the_header_gives_is_no_assumption():
 @pytest.mark.parametrize(
     ("header", "arrival", "duration", "typical"),
     [
-        ("arrival", "{}", 72_000, "20h0m0s"),
-        ("arrival", "2024-05-01 10:00:{:02}", 72_000, "20h0m0s"),
+        ("arrival", "{}", 72_000, None),
+        ("arrival", "2024-05-01 10:00:{:02}", 72_000, None),
         ("arrival_ms", "17145576{:02}000", 900, "15m0s"),
         ("arrival", "{}000", 72_000, None),
         ("arrival", "{}", 900, None),
@@ -273,6 +264,7 @@ def test_cpus_below_1_are_fractions_of_a_machine_if_the_memory_is(cpus, option):
 
 def loaded_with_the_line(path):
     _, options = advised(path)
+    options = [each.replace("cpu=HEADER", "cpu=const:1") for each in options]
     return read_trace(path, columns=options, warn=lambda text: None)
 
 
@@ -322,20 +314,21 @@ def test_terabytes_of_bare_memory_in_sacct_get_the_option_for_another_unit():
 
 
 def test_a_job_that_asks_only_for_nodes_is_a_gang(tmp_path):
-    (tmp_path / "jobs.csv").write_text(TABLES["only nodes"])
+    (tmp_path / "jobs.csv").write_text("time,length,hosts\n0,3600,1\n30,900,2")
     assert loaded_with_the_line(tmp_path / "jobs.csv").gang_J.tolist() == [False, True]
 
 
-def test_without_a_header_the_duration_is_neither_a_row_counter_nor_a_category(tmp_path):
+def test_without_a_header_the_user_gives_the_positions(tmp_path):
     (tmp_path / "jobs.csv").write_text("0,1,7,4,3600\n30,2,7,4,900\n45,3,9,4,2700\n")
-    assert loaded_with_the_line(tmp_path / "jobs.csv").read.core_hours == 8
+    with pytest.raises(ValueError, match="there is no header.*--column arrival=POSITION$"):
+        read_trace(tmp_path / "jobs.csv")
+    assert read_trace(tmp_path / "jobs.csv", columns="arrival=1,cpu=4,duration=5,ignore=2,ignore=3").read.core_hours == 8
 
 
-def test_small_durations_are_offered_as_seconds_and_hours_are_named_afterwards():
-    rows = [{"spawned": 1714557600 + row, "duration": 0.25, "cpu": 1} for row in range(100)]
-    _, options = advised(rows)
-    with pytest.warns(UserWarning, match="duration=duration:h"):
-        assert read_trace(rows, columns=options).duration_ns_J[0] == 250_000_000
+def test_short_jobs_are_not_suspected_of_being_hours():
+    warnings = []
+    read_trace([{"arrival": row, "duration": 0.25, "cpu": 1} for row in range(100)], warn=warnings.append)
+    assert not warnings
 
 
 @pytest.mark.parametrize("text", ["5400 second(s)", "90 minutes", "1 hour, 30 mins", "1.5hrs", "1h 30m"])

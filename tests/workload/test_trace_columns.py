@@ -83,9 +83,8 @@ def test_an_unknown_column_that_looks_like_demand_is_refused_until_it_is_ignored
 def test_columns_that_only_sound_like_demand_are_a_warning(save):
     warnings = []
     read_trace(save("arrival,duration,cpu,gpu_time,node,cpu_limit,num_nodes\n0,1,1,40,17,2,1\n"), warn=warnings.append)
-    ignored, options = warnings
+    [ignored] = warnings
     assert "'gpu_time', 'node', 'cpu_limit', 'num_nodes'" in ignored
-    assert options.endswith("--column gpu=gpu_time --column nodes=num_nodes")
 
 
 JOBS = [{"arrival": f"2024-05-0{day}", "duration": 5, "cpu": 1, "instances": day} for day in (3, 1, 2, 4)]
@@ -151,7 +150,7 @@ def test_a_number_that_may_be_a_position_or_a_constant_is_explained():
     notes, rows = [], [{"id": 8, "arrival": 5, "duration": 9}]
     assert [read_trace(rows, warn=notes.append, columns=f"cpu={number}").requests_PR[0, 0] for number in (1, 4)] == [8000, 4000]
     assert "cpu=1 is the column 'id'; for a constant, write cpu=const:1" in notes[0] and "cpu=4 is a constant" in notes[1]
-    with pytest.raises(ValueError, match="cpu=const:1"):
+    with pytest.raises(ValueError, match="const:VALUE.*cpu=HEADER"):
         read_trace(rows)
 
 

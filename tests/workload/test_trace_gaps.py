@@ -38,9 +38,9 @@ def test_an_incomplete_mapping_per_node_is_refused(columns):
         read_trace([{"arrival": 0, "duration": 60, "cpu": 1, "n": 2}], columns=columns)
 
 
-def test_an_ignored_column_that_hints_at_a_request_is_named_with_its_option():
-    _, warnings = load([{"queued": 0, "duration": 60, "peak_mem_gb": 3, "cpu_avg": 2, "gpu_type": "T4"}])
-    assert "would read them: --column cpu=cpu_avg --column memory=peak_mem_gb:GB" in warnings
+def test_measured_use_is_named_as_ignored_and_not_offered_as_a_request():
+    _, warnings = load([{"queued": 0, "duration": 60, "gpu": 1, "peak_mem_gb": 3, "cpu_avg": 2, "gpu_type": "T4"}])
+    assert "'peak_mem_gb', 'cpu_avg'" in warnings and "--column" not in warnings
 
 
 @pytest.mark.parametrize(

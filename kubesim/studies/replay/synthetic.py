@@ -45,4 +45,6 @@ def generate_trace(pod_count: int, seed: int = 0) -> Trace:
         # Eight Pods in ten have no selector. The others require one of the two largest node sizes.
         "node_selector": np.array([""] * 8 + ["size=c64", "size=c96"], object)[random.randint(10, size=pod_count)],
     }
-    return read_trace(pods, nodes)
+    trace = read_trace(pods, nodes)
+    trace.reading = None  # the user has given no table
+    return trace

@@ -18,7 +18,7 @@ from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.workload.traces import cells as trace_cells
 from kubesim.workload.traces import rows as trace_rows
 from kubesim.workload.traces.accounting import Work, WorkTotals
-from kubesim.workload.traces.options import MACHINE_FRACTION, ReadContext
+from kubesim.workload.traces.options import MACHINE_FRACTION, ReadContext, size_text
 from kubesim.workload.traces.tables import JOINER, Frame, SkippedRows, combinations, values
 from kubesim.workload.traces.tables.frame import WORK_FIELDS
 from kubesim.workload.traces.tables.values import MISSING, SPAN_NS_MAX, TIME_NS_MAX
@@ -87,6 +87,7 @@ def set_job_totals(frame: Frame, per_node: Collection[str]) -> None:
     if "tasks_per_node" in frame:
         tasks_per_node_J = values.integers(frame, "tasks_per_node", 1, PODS_MAX, default=PODS_MAX)  # if unknown, one node has all
         frame.set("nodes", np.ceil(tasks_J / tasks_per_node_J))
+        frame.describe("nodes", " / ".join(frame.titles("instances", "tasks_per_node")))
         frame.drop("instances")
     nodes_J = np.fmax(frame.numbers("nodes"), 1)
     for field, unit in BASE_UNITS.items():
@@ -95,6 +96,8 @@ def set_job_totals(frame: Frame, per_node: Collection[str]) -> None:
                 frame.set(field, values.amounts(frame, field), unit)
             count_J = nodes_J if field in per_node else tasks_J
             frame.set(field, frame.numbers(field) * count_J, frame.unit(field))
+            if field in per_node and (reading := frame.readings.get(field)):
+                frame.readings[field] = reading._replace(column=f"{reading.column}, per node")
 
 
 def skip_bad_rows(frame: Frame) -> None:
@@ -131,8 +134,11 @@ def _resolve_units(frame: Frame, context: ReadContext, fields: Collection[str] =
             reason = f"{frame.headers[field][0]} is a fraction of a machine"
             machine_size = context.size(field, frame.source, reason) if (fractions > 0).any() else 0
             scaled = fractions * machine_size
-            # Round cpu and memory down, so that fractions that add up to 1 fit one machine. The 1e-12 absorbs floating-point error.
-            frame.set(field, scaled.round(3) if field == "gpu" else np.floor(scaled * (1 + 1e-12)), unit)
+            # Round cpu and memory down, so that fractions that add up to 1 fit one machine.
+            rounding_error = np.minimum(scaled * 1e-12, 0.25)
+            frame.set(field, scaled.round(3) if field == "gpu" else np.floor(scaled + rounding_error), unit)
+            if machine_size and (reading := frame.readings.get(field)):
+                frame.describe(field, reading.column, f"{reading.unit} of {size_text(field, machine_size)}")
 
 
 def _check_arrivals(frame: Frame, times_J: Any, first_ns: int) -> None:

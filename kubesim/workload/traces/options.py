@@ -18,7 +18,7 @@ from kubesim.workload.nodes import from_count
 from kubesim.workload.traces import cells
 from kubesim.workload.traces.rows import POD_FIELDS, TIME_FIELDS
 from kubesim.workload.traces.tables import Column, Frame, Grid, Layout, Row, Warn, header_key, to_frame
-from kubesim.workload.traces.tables.matching import CONSTANT_PREFIX, ColumnMapping, Constant
+from kubesim.workload.traces.tables.matching import CONSTANT_PREFIX, CORES, ColumnMapping, Constant
 from kubesim.workload.traces.tables.titled import REQUEST_FIELDS
 from kubesim.workload.traces.trace import memory_text
 
@@ -35,7 +35,7 @@ _BEFORE_UNIT = re.compile(r":(?=%\w|[^:]*$)")
 _AMOUNT = re.compile(r"(\d*\.?\d+) ?([a-zA-Z]*)")  # a number and an optional unit, as in "4Gi"
 _UNITS = {  # the units that each field accepts
     **dict.fromkeys(TIME_FIELDS, (*cells.TIME_UNITS,)),
-    "cpu": ("m", "cores", MACHINE_FRACTION),
+    "cpu": ("m", CORES, MACHINE_FRACTION),
     "memory": ("B", *cells.MEMORY_SUFFIXES, "Ki", "Mi", "Gi", "Ti", MACHINE_FRACTION),
     "gpu": (MACHINE_FRACTION,),
 }
@@ -119,7 +119,7 @@ def _column_with_unit(name: str, text: str) -> Column:
         if unit == "%" and MACHINE_FRACTION in units:
             return Column(name, MACHINE_FRACTION, factor / 100)
         if factor > 0 and _accepts_unit(name, unit):
-            return Column(name, "" if unit.lower() == "cores" else unit.lower(), factor)
+            return Column(name, unit.lower(), factor)
     raise ValueError(f"the unit of {name} is {text!r}; expected a factor such as 0.01{''.join(f', {unit}' for unit in units)}")
 
 
@@ -166,6 +166,13 @@ def check_load(load: Any) -> None:
     """Raise ValueError unless ``load`` is a positive, finite number."""
     if isinstance(load, bool) or not isinstance(load, int | float) or not isfinite(load) or load <= 0:
         raise ValueError(f"load is {load!r}; expected a number above 0, such as 2 for arrivals that are twice as dense")
+
+
+def size_text(resource: str, amount: int) -> str:
+    """Return a machine's millicores, bytes or GPUs as a quantity."""
+    if resource == "cpu":
+        return quantity.from_milli(amount)
+    return memory_text(amount) if resource == "memory" else str(amount)
 
 
 @dataclass
@@ -229,6 +236,6 @@ class ReadContext:
             example = ",".join(f"{each}={EXAMPLE_MACHINE[each]}" for each in missing)
             raise ValueError(f"{where}: {what}; expected nodes of one size, or its size (machine= in Python): --machine {example}")
         if resource not in self.machine:
-            text = {"cpu": quantity.from_milli, "memory": memory_text, "gpu": str}[resource](sizes[0])  # type: ignore[operator]
+            text = size_text(resource, sizes[0])
             self.warn(f"{where}: {what}; taking the nodes' {resource} of {text} as its size (set another with --machine)")
         return sizes[0]

@@ -7,7 +7,7 @@ docs/reference/trace-formats.md describes the formats.
 
 import re
 import warnings
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -25,6 +25,7 @@ from kubesim.workload.traces import rows as trace_rows
 from kubesim.workload.traces.builder import TraceBuilder
 from kubesim.workload.traces.csv_rows import ROWS_MAX, Source, Warn
 from kubesim.workload.traces.dependencies import selected_edges
+from kubesim.workload.traces.description import FieldReading, Reading
 from kubesim.workload.traces.folder import is_trace
 from kubesim.workload.traces.formats import ALIASES, FORMATS, alibaba_batch, alibaba_spot_2026, common, philly, plain
 from kubesim.workload.traces.options import Pairs, ReadContext, Target, check_load, read_machine, read_mapping, read_window
@@ -87,6 +88,9 @@ def read_trace(
         target: The nodes that the trace will run on, as a number or a function that returns them. Their size is the default ``machine``.
         needs_times: If False, a table may lack arrivals and durations, which are then 0.
         status: Called with a line of text that says how much has been read.
+
+    Returns:
+        The trace. Its ``reading`` has each field's column and unit, and ``read`` the file's ``rows``, ``core_hours`` and ``gpu_hours``.
 
     Raises:
         ValueError: With the file, line, column and value.
@@ -194,17 +198,33 @@ def _build(module: Any, content: Content, context: ReadContext, selection: Selec
     warnings_given: dict[str, None] = {}  # an ordered set
     piece_context = replace(context, warn=warnings_given.setdefault)
     builder = TraceBuilder(piece_context, selection, first_arrival_ns)
+    readings: dict[str, FieldReading] = {}
     for parsed in module.read(content, piece_context):
         _apply_mapping(parsed.frame, context)
         builder.add(parsed.frame, parsed.order)
+        for each in _field_readings(parsed.frame):
+            if each.is_assumed or each.field not in readings:  # only some pieces may have bare numbers
+                readings[each.field] = each
     if builder.has_window_moved:  # a later piece had the first arrival, from which the window counts
         return _build(module, content, context, selection, builder.first_arrival_ns)
     trace = builder.build()
     trace.nodes = list(parsed.nodes)
+    format_name = next(name for name, each in FORMATS.items() if each is module)
+    trace.reading = Reading(format_name, tuple(readings.values()))
     trace.is_pod_per_core = parsed.is_pod_per_core
     for warning in warnings_given:
         context.warn(warning)
     return trace
+
+
+def _field_readings(frame: Frame) -> Iterator[FieldReading]:
+    """Yield how each field of the jobs was read, in the usual order of the fields."""
+    extended_resources = [field for field in frame.cells if "/" in field]
+    for field in (*trace_rows.POD_FIELDS, *extended_resources):
+        if field in frame:
+            yield frame.readings.get(field) or FieldReading(field, "set by the format")
+        elif field == "duration" and "end" in frame:
+            yield FieldReading(field, " - ".join(frame.titles("end", "start" if "start" in frame else "arrival")))
 
 
 def _apply_mapping(frame: Frame, context: ReadContext) -> None:

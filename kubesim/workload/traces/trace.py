@@ -24,6 +24,7 @@ from kubesim.kernel.time import format_duration, read_duration
 from kubesim.types import Object
 from kubesim.workload.traces.accounting import Work, WorkTotals
 from kubesim.workload.traces.dependencies import Edges, edges_among
+from kubesim.workload.traces.description import Reading
 from kubesim.workload.traces.tables import Frame
 
 NEVER = -1  # in an array of times: there is no such time
@@ -98,6 +99,7 @@ class Trace:
     objects: list[Object] | None  # the Pods as they were given to the constructor; None if the trace was read from a table
     is_pod_per_core: bool  # whether a job has one Pod per core; nodes then need a Pod limit of at least their core count
     deletion_ns_P: Any  # when each Pod is deleted, or NEVER; None if all are left to finish
+    reading: Reading | None = None  # how its table was read; None if it has had none
     after_E2: Edges = None  # a row (job, job that must end before it starts) for each dependency, or None if there are none
     inelastic: "Trace | None" = None  # the trace that ``elastic`` has made this one from
 

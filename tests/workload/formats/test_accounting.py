@@ -151,7 +151,7 @@ def test_jobs_after_an_endless_one_still_wait_at_a_warm_start():
 
 
 def test_sacct_output_without_a_header_is_told_so(replayed):
-    with pytest.raises(ValueError, match=r":1: there is no header; .*--noheader.*arrival=3 --column cpu=2 --column duration=4$"):
+    with pytest.raises(ValueError, match=r":1: there is no header; .*--noheader.*arrival=POSITION$"):
         replayed(f"1|4|{START}", f"2|4|{START}")
 
 

@@ -41,15 +41,11 @@ AS_THEY_ARE = {
     "no nodes": "arrival,duration,cpu,split_over_nodes\n0,3600,1,1\n5,0,0,0\n30,900,2,2",
 }
 WITH_A_LINE = {
-    "sacct without a header": "701|gpu|2024-05-01T10:00:00|01:00:00|1|1|cpu=1,mem=4G\n702|gpu|2024-05-01T10:00:30|00:15:00|1|2|cpu=2",
-    "Unix times without a header": f"a;{T};{T};{T + 3600};1\nb;{T + 30};{T + 3600};{T + 4500};2",
-    "seconds without a header": "0\t3600\t1\n30\t900\t2",
     "unknown headers between semicolons": "queued;length;procs\n0;3600;1\n30;900,0;2",
     "HTCondor": f"QDate RequestCpus RemoteWallClockTime\n{T} 1 3600.0\n{T + 30} 2 900.0",
     "seconds beside milliseconds": "submit,start,end,runtime,cpu\n"
     + f"{T}000,{T}000,{T + 3600}000,3600,1\n{T + 30}000,{T + 60}000,{T + 960}000,900,2",
     "the Workflow Trace Archive": "id,ts_submit,runtime,resource_amount_requested\n1,0,3600000,1\n2,30000,900000,2",
-    "an id before the duration": "job_id,arrival,A100,cpu\n1,0,3600,1\n2,30,900,2",
     "a priority in words": "arrival,length,cpu,priority\n0,3600,1,High\n30,900,2,Low",
     "only a priority in words": "arrival,duration,cpu,priority\n0,3600,1,High\n30,900,2,Low",
     "a fractional priority": "arrival,length,cpu,priority\n0,3600,1,0.5\n30,900,2,1",
@@ -167,4 +163,79 @@ ROW = '{"arrival": 0, "duration": 1, "cpu": 1}'
 def test_malformed_json_is_refused_with_its_line(text, tmp_path):
     (tmp_path / "jobs").write_text(text)
     with pytest.raises(ValueError, match="jobs:2: Expecting"):
+        read(tmp_path / "jobs")
+
+
+def pbs_end(job, requests):
+    listed = " ".join(f"Resource_List.{each}" for each in requests.split())
+    return f"05/01/2024 11:00:00;E;{job}.head;user=ann qtime={T} start={T} {listed} end={T + 3600}\n"
+
+
+@pytest.mark.parametrize(
+    ("requests", "totals"),
+    [
+        ("nodect=4 nodes=4:ppn=8", (4, 32, 0)),
+        ("ncpus=1 nodect=1 nodes=1:ppn=8", (1, 8, 0)),
+        ("nodes=2:ib:ppn=8:gpus=2:exclusive_process+n07:ppn=4+n08#shared", (4, 21, 4)),
+        ("ncpus=16 ngpus=2 nodect=2 select=2:ncpus=8:ngpus=1", (2, 16, 2)),
+        ("procs=12", (1, 12, 0)),
+        ("nodect=3", (3, 3, 0)),
+    ],
+)
+def test_the_nodes_cores_and_gpus_of_a_pbs_job(requests, totals, tmp_path):
+    (tmp_path / "jobs").write_text(pbs_end(1, requests))
+    trace, _ = read(tmp_path / "jobs")
+    assert (trace.pod_count, trace.read.core_hours, trace.read.gpu_hours) == totals
+    assert "arrival: qtime, seconds\n" in str(trace.reading)
+
+
+PARALLEL_JOB = grid_engine(T, T, T + 3600, 4)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [pbs_end("7[1]", "ncpus=4") + pbs_end("7[]", "ncpus=4"), PARALLEL_JOB.replace("a,b", "1.n2") + "\n" + PARALLEL_JOB],
+    ids=["a whole array", "a parallel task"],
+)
+def test_a_record_whose_work_others_have_is_no_further_job(text, tmp_path):
+    (tmp_path / "jobs").write_text(text)
+    trace, _ = read(tmp_path / "jobs")
+    assert (trace.job_count, trace.read.rows, trace.read.core_hours) == (1, 2, 4)
+
+
+def test_the_time_limits_of_a_jobcomp_log_are_minutes(tmp_path):
+    rest = "StartTime=2024-05-01T12:00:00 EndTime=2024-05-01T13:00:20 NodeCnt=1 ProcCnt=2 SubmitTime=2024-05-01T11:59:00"
+    (tmp_path / "jobs").write_text("".join(f"JobId=1 JobState=X TimeLimit={limit} {rest}\n" for limit in (120, 60, "UNLIMITED")))
+    trace, _ = read(tmp_path / "jobs", columns="cpu=ProcCnt")
+    assert trace.time_limit_ns_J.tolist() == [7200 * SECOND, 3620 * SECOND, -1]
+
+
+def test_a_bare_time_limit_that_a_recorded_job_outlived_gets_a_warning():
+    _, [warning] = read([{"arrival": 0, "start": 0, "end": 3600, "cpu": 1, "time_limit": 120}])
+    assert "the time limit, read as seconds" in warning
+
+
+@pytest.mark.parametrize("locking", ["NORMAL", "EXCLUSIVE"])
+def test_an_open_database_is_read_with_its_log_and_its_generated_columns(locking, tmp_path):
+    with closing(sqlite3.connect(tmp_path / "jobs.db", isolation_level=None)) as database:
+        database.executescript(f"PRAGMA locking_mode={locking}; PRAGMA journal_mode=WAL")
+        database.execute("CREATE TABLE jobs (arrival, minutes, duration AS (60 * minutes), cpu)")
+        database.executescript("INSERT INTO jobs VALUES (0, 60, 1), (30, 15, 2); BEGIN; INSERT INTO jobs VALUES (40, 1, 1)")
+        files = set(tmp_path.iterdir())
+        assert_is_the_two_jobs(read(tmp_path / "jobs.db")[0])
+        assert set(tmp_path.iterdir()) == files
+
+
+@pytest.mark.parametrize(
+    ("lines", "limit"),
+    [
+        (["arrival,duration,cpu", "1," * 2_000_001], "4,000,000 characters"),
+        (["arrival,duration,cpu" + ",x" * 20_000, "0,1,1"], "columns; expected at most 16,384"),
+        ([f"arrival=0 duration=1 cpu=1 user=a key{row}=1" for row in range(2000)], "keys; expected at most 1,000"),
+        ([json.dumps({f"key{row}": 1}) for row in range(2000)], "keys; expected at most 1,000"),
+    ],
+)
+def test_a_table_that_is_too_wide_is_refused_with_the_limit(lines, limit, tmp_path):
+    (tmp_path / "jobs").write_text("\n".join(lines))
+    with pytest.raises(ValueError, match=limit):
         read(tmp_path / "jobs")

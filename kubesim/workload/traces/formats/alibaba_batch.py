@@ -108,6 +108,7 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
             frame.warn_about_rows(frame.numbers("memory") > 1, f"the memory, read as a fraction of a machine, exceeds 1 (else: {remedy})")
         if "name" not in frame:
             frame.set("name", list(map(_job_name, frame.texts("job"), frame.cells["task"].texts())))
+            frame.describe("name", ", ".join(frame.titles("job", "task")))
         deduplicate_names(frame)
         has_dependencies = frame.convert(["task"], lambda row: bool(_parse_task(row).after), bool)
         if reads_dependencies and has_dependencies.any():

@@ -43,5 +43,6 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
             frame.warn_about_rows(frame.numbers(field) > 0, f"{what} are not modelled")
         if "owner" in frame:
             frame.set("app", frame.texts("owner"))
+            frame.describe("app", *frame.titles("owner"))
         set_labels(frame, ("app", "role"))
         yield ParsedJobs(frame)

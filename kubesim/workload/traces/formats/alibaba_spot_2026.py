@@ -44,6 +44,7 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
         if "job_type" in frame and "priority" not in frame:
             frame.require("job_type", np.isin(frame.texts("job_type"), ("HP", "Spot")), "HP or Spot")
             frame.set("priority", (frame.texts("job_type") == "HP").astype(int))
+            frame.describe("priority", "job_type")
         set_labels(frame, ("job_type",))
         deduplicate_names(frame)
         yield ParsedJobs(frame)

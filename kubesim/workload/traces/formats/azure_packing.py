@@ -12,6 +12,7 @@ import numpy as np
 from kubesim.workload.traces.formats.common import ParsedJobs, new_frame
 from kubesim.workload.traces.options import MACHINE_FRACTION, ReadContext
 from kubesim.workload.traces.tables import Content, Piece, in_pieces
+from kubesim.workload.traces.tables.readings import unit_name
 
 FILES = ("packing_trace_zone_a_v1",)  # the usual file names, without suffixes
 VM_COLUMNS = ("vmId", "tenantId", "vmTypeId", "priority", "starttime", "endtime")  # the columns of the table of VMs
@@ -19,6 +20,9 @@ VM_COLUMNS = ("vmId", "tenantId", "vmTypeId", "priority", "starttime", "endtime"
 VM_TYPE_COLUMNS = ("vmTypeId", "machineId", "core", "memory")
 # For each field, its header in the file and its unit: days, or a fraction of a machine.
 HEADERS = {
+    "name": ("vmId", ""),
+    "owner": ("tenantId", ""),
+    "priority": ("priority", ""),
     "arrival": ("starttime", "d"),
     "duration": ("endtime", "d"),
     "cpu": ("core", MACHINE_FRACTION),
@@ -49,6 +53,9 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
         # A VM without an end has NaN there, and so gets an empty duration: it never finishes.
         frame = new_frame(content.name, row_numbers, piece, **columns, arrival=arrival, duration=np.maximum(end - arrival, 0))
         frame.headers |= HEADERS
+        for field, (title, unit) in HEADERS.items():
+            frame.describe(field, title, unit_name(field, unit))
+        frame.describe("duration", "endtime - starttime", "days")
         frame.skip(type_ids[type_row] != vm_type, f"requests of types that machineId {machine} does not host")
         yield ParsedJobs(frame)
 

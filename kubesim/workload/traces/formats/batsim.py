@@ -50,6 +50,8 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
         frame.skip(np.isnan(frame.numbers("duration")), "jobs whose profile models computation and has no fixed time")
         frame.set("time_limit", np.maximum(frame.numbers("time_limit"), 0))
         frame.set("cpu", millicores, "m")
+        frame.describe("cpu", f"a whole machine: {millicores / 1000:g}", "cores")
+        frame.describe("duration", "the profile's delay", "seconds")
         frame.set("gang", 1)  # true for every job
         yield ParsedJobs(frame, nodes)
 

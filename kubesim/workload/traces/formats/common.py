@@ -16,8 +16,10 @@ from kubesim.api.gpus import GPU, MODEL_LABEL, SHARE_RESOURCE
 from kubesim.types import Object
 from kubesim.workload.nodes import CAPACITY, NODES_MAX, from_count
 from kubesim.workload.traces.tables import WHOLE_TABLE, Frame, Piece, Row, Warn, values
+from kubesim.workload.traces.tables.readings import unit_name
 from kubesim.workload.traces.trace import Template, Trace, memory_text
 
+TIME_PLACEHOLDERS = ("unknown", "unlimited", "partition_limit", "invalid")  # what Slurm prints in place of a time
 STEP_ID = r"\d[\d_+]*\.(?:batch|extern)"  # Slurm's JobID of a step that a job has by default, as in 71_3.batch
 
 
@@ -113,6 +115,7 @@ def json_frame(source: str, piece: Piece, keys: Mapping[str, str]) -> Frame:
     frame = new_frame(source, lines, piece)
     for field, key in keys.items():
         frame.headers[field] = (key, "")  # no unit
+        frame.describe(field, key, unit_name(field, ""))
         frame.set(field, [row.get(key) for row in rows])
     return frame
 
@@ -127,6 +130,7 @@ def set_labels(frame: Frame, fields: Iterable[str]) -> None:
 
     if found := [field for field in fields if field in frame]:
         frame.set("labels", frame.convert([*found, "labels"], label_text, dtype=object))
+        frame.describe("labels", ", ".join(frame.titles(*found, "labels")))
         frame.drop(*found)
 
 
@@ -158,6 +162,12 @@ def set_dependencies(frame: Frame, earlier_rows: Mapping[int, Sequence[int | Non
         warn(f"{frame.source}: after=true has no effect, since no job depends on another")
     frame.warn_about_rows(lacks_job, "the job depends on one that is missing or left out, which counts as ended")
     frame.set("after", after)
+
+
+def read_slurm_times(frame: Frame, field: str) -> None:
+    """Empty the cells that have a word in place of a time. Without another unit, 12:34 becomes minutes and seconds."""
+    texts = ["" if text.lower() in TIME_PLACEHOLDERS else text for text in frame.cells[field].texts()]
+    frame.set(field, texts, frame.unit(field) or "s")
 
 
 def set_time_limits(frame: Frame, run_seconds: Any, limit_seconds: Any) -> None:

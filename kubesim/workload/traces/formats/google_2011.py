@@ -53,6 +53,9 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
         frame.keep(rows)
         frame.set("arrival", arrival)
         frame.set("duration", np.where(np.isinf(duration), np.nan, duration))  # a task that never ended gets an empty cell
+        frame.describe("arrival", "time, of the first event", "microseconds")
+        frame.describe("duration", "time, from each start to its end", "microseconds")
+        frame.describe("name", "job, task")
         frame.skip(np.isnan(duration), "tasks that were never scheduled")
         frame.set("name", list(map("-".join, zip(frame.cells["job"].texts(), frame.cells["task"].texts()))))
         frame.warn_about_rows(frame.numbers("disk") > 0, "disk requests are not modelled")

@@ -62,11 +62,13 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
             _split_over_nodes(frame, context)
         if "memory_per_pod" in frame and "memory" not in frame:
             frame.set("memory", frame.numbers("memory_per_pod") * np.fmax(frame.numbers("nodes"), 1), "gb")
+            frame.describe("memory", "mem_per_pod_GB, per node", "GB")
         # Timestamps need no unit, so warn only if the first arrival is a bare number.
         if len(frame) and not frame.unit("arrival") and frame.row(0).number("arrival") is not None:
             context.warn(f"{frame.source}: the times have no stated unit, and are read as seconds (set another with --column)")
         if "owner" not in frame:
             frame.set("owner", frame.texts("user"))
+            frame.describe("owner", "".join(frame.titles("user")) or "none")
             frame.drop("user")
         set_labels(frame, ("user", "type"))
         deduplicate_names(frame)
@@ -79,6 +81,7 @@ def _use_start_and_end(frame: Frame, context: ReadContext) -> None:
     end = values.seconds(frame, "end")
     if not context.mapping.title_of("duration"):
         frame.set("duration", np.where(end >= start, end - start, values.seconds(frame, "duration")))
+        frame.describe("duration", " - ".join(frame.titles("end", "start")))
     frame.skip(np.isnan(start), "jobs that never started")
 
 
@@ -90,6 +93,7 @@ def _split_over_nodes(frame: Frame, context: ReadContext) -> None:
     if "gpu" not in context.machine:
         frame.warn_about_rows(gpus > per_node, f"the job is split over nodes of {per_node} GPUs (set another with --machine gpu=N)")
     frame.set("nodes", np.maximum(np.ceil(gpus / per_node), 1))
+    frame.describe("nodes", f"one for every {per_node} GPUs")
 
 
 def read_nodes(content: Content, context: ReadContext) -> list[Object]:

@@ -17,6 +17,7 @@ from kubesim.workload.traces.formats.common import NodeSize, ParsedJobs, dedupli
 from kubesim.workload.traces.options import ReadContext
 from kubesim.workload.traces.rows import GPUS_MAX
 from kubesim.workload.traces.tables import Content, Frame, Layout, headers_for, ignored_headers, to_frame, values
+from kubesim.workload.traces.tables.readings import AS_WRITTEN
 
 FILES, NODE_FILES = ("cluster_job_log",), ("cluster_machine_list",)  # the usual file names, without suffixes
 # kubesim's field name -> the key in the log. A "vc" is a virtual cluster: a team's share of the GPUs.
@@ -55,6 +56,10 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
     for frame, attempts in _jobs(content):
         frame.set("duration", _durations(frame, attempts, log_end))
         frame.skip(np.isnan(frame.numbers("duration")) | (frame.numbers("gpu") == 0), "jobs without a recorded attempt")
+        frame.describe("arrival", KEYS["arrival"], AS_WRITTEN)
+        frame.describe("duration", "end_time - start_time, of all attempts")
+        frame.describe("gpu", "gpus, of the last attempt", "GPUs")
+        frame.describe("nodes", "detail, of the last attempt")
         set_labels(frame, ("user",))
         deduplicate_names(frame)
         yield ParsedJobs(frame)

@@ -12,11 +12,11 @@ from contextlib import suppress
 
 import numpy as np
 
-from kubesim.workload.traces.formats.batch_logs import log_grids
-from kubesim.workload.traces.formats.common import STEP_ID, ParsedJobs
+from kubesim.workload.traces.formats.batch_logs import find_log
+from kubesim.workload.traces.formats.common import STEP_ID, ParsedJobs, read_slurm_times, set_time_limits
 from kubesim.workload.traces.options import ReadContext
 from kubesim.workload.traces.rows import PODS
-from kubesim.workload.traces.tables import Cells, Content, Frame, header_key, headers_for, reject_totals_row, values
+from kubesim.workload.traces.tables import Cells, Content, Frame, Layout, header_key, headers_for, reject_totals_row, values
 from kubesim.workload.traces.tables.guesses.units import unix_origin
 
 FILES = ("pods", "openb_pod_list_default")  # the usual file names, without suffixes
@@ -32,25 +32,15 @@ def matches(content: Content) -> bool:
 
 def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
     """Read the table. If it has no header, the title of each column is its position, counted from 1."""
-    titles = [title for title, _ in context.mapping.columns if not title.isdecimal()]  # those that the user has named
-    known = [*PODS.headers(), *titles]
-    if not content.has_header(known) and (grids := log_grids(content)):
-        context.warn(f"{content.name}: of the requests in this log, only cores are read, and for PBS also nodes, GPUs and memory")
-    elif not titles and content.lacks_header(known, context.mapping.position_of("arrival")):
-        grids = content.headless_grids([str(index + 1) for index in range(len(content.first_row()))])
-    else:
-        grids = content.grids(known)
     if content.database:
         context.warn(f"{content.name}: reading the table with the most rows, {content.database.largest}")
-    layout = PODS if context.needs_times else PODS_WITHOUT_TIMES
-    if content.has_columns("submit", "duration", "realtime"):  # a trace of Nextflow, whose "duration" includes the wait in the queue
-        layout = layout._replace(columns={**layout.columns, "duration": None, **headers_for("duration", "realtime")})
-    for frame in context.frames(grids, layout):
+    for frame in _frames(content, context):
         reject_totals_row(frame)
         _skip_steps(frame)
         for group in PODS.required:  # where the times are optional, a missing arrival or duration is 0
             if frame.cells.keys().isdisjoint(group):
                 frame.set(group[0], 0)
+                frame.describe(group[0], "none")
         if context.mapping.title_of("arrival"):  # often the start, which some jobs never had
             frame.skip(values.is_empty(frame, "arrival"), "jobs without an arrival")
         run_time_fields = ["duration"] if "duration" in frame else ["start", "end"]
@@ -58,7 +48,50 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
             _skip_unknown(frame, field)
         if "duration" in frame and "end" in frame:
             _check_durations(frame)
+        if "time_limit" in frame and _is_jobcomp_log(content):
+            read_slurm_times(frame, "time_limit")
+            set_time_limits(frame, values.run_seconds(frame), values.seconds(frame, "time_limit"))
+        elif "time_limit" in frame and "end" in frame and frame.readings["time_limit"].is_assumed:
+            _check_time_limits(frame)
         yield ParsedJobs(frame)
+
+
+def _frames(content: Content, context: ReadContext) -> Iterator[Frame]:
+    titles = [title for title, _ in context.mapping.columns if not title.isdecimal()]  # those that the user has named
+    known = [*PODS.headers(), *titles]
+    layout = _layout(content, context.needs_times)
+    if (log := find_log(content)) and not content.has_header(known):
+        context.warn(f"{content.name}: of the requests in this log, only cores are read, and for PBS also nodes, GPUs and memory")
+        return log.frames(content, context, layout)
+    if not titles and content.lacks_header(known, context.mapping.position_of("arrival")):
+        positions = [str(index + 1) for index in range(len(content.first_row()))]
+        return context.frames(content.headless_grids(positions), layout)
+    return context.frames(content.grids(known), layout)
+
+
+def _layout(content: Content, needs_times: bool) -> Layout:
+    """Return the known headers, with the meaning that the table's program gives them."""
+    layout = PODS if needs_times else PODS_WITHOUT_TIMES
+    if content.has_columns("submit", "duration", "realtime"):  # a trace of Nextflow, whose "duration" includes the wait in the queue
+        return layout._replace(columns={**layout.columns, "duration": None, **headers_for("duration", "realtime")})
+    if _is_jobcomp_log(content):
+        return layout._replace(columns={**layout.columns, **headers_for("time_limit", unit="min")})
+    return layout
+
+
+def _is_jobcomp_log(content: Content) -> bool:
+    """Whether Slurm's plugin jobcomp/filetxt has written the table. Its time limits are minutes, or UNLIMITED."""
+    return content.has_columns("JobState", "TimeLimit", "NodeCnt")
+
+
+def _check_time_limits(frame: Frame) -> None:
+    """Warn of jobs whose recorded end shows that their limit, read as seconds, did not stop them."""
+    with suppress(ValueError):  # a bad cell gets its error later
+        limit_seconds = values.seconds(frame, "time_limit")
+        is_cut = (limit_seconds > 0) & (values.run_seconds(frame) > 2 * limit_seconds)
+        frame.warn_about_rows(
+            is_cut, "the time limit, read as seconds, ends the job long before its recorded end (give a unit with --column)"
+        )
 
 
 def _skip_steps(frame: Frame) -> None:

@@ -17,7 +17,15 @@ from itertools import chain, combinations_with_replacement, islice, pairwise
 import numpy as np
 
 from kubesim.workload.traces import cells as trace_cells
-from kubesim.workload.traces.formats.common import STEP_ID, ParsedJobs, deduplicate_names, set_labels, set_time_limits
+from kubesim.workload.traces.formats.common import (
+    STEP_ID,
+    TIME_PLACEHOLDERS,
+    ParsedJobs,
+    deduplicate_names,
+    read_slurm_times,
+    set_labels,
+    set_time_limits,
+)
 from kubesim.workload.traces.options import ReadContext
 from kubesim.workload.traces.rows import PODS
 from kubesim.workload.traces.tables import (
@@ -64,6 +72,13 @@ REQUIRED = (("arrival",), ("duration", "end"), ("cpu", "asked_cpu", "allocated",
 # sacct may print several columns for one field, such as JobID and JobIDRaw. As fallbacks they do not conflict, and since they are also
 # listed as ignored, those that are not chosen cause no warning.
 LAYOUT = Layout(ignored_headers([*FALLBACKS, *IGNORED_HEADERS]), REQUIRED, FALLBACKS)
+AMOUNT_SOURCES = {  # the fields from which ``_totals`` takes each of its results, the preferred one first
+    "nodes": ("nodes", "allocated", "asked_nodes", "requested"),
+    "cpu": ("cpu", "allocated", "asked_cpu", "requested"),
+    "gpu": ("allocated", "gres", "requested", "asked_gres"),
+    "memory": ("allocated", "requested", "slurm_memory"),
+}
+AMOUNT_UNITS = {"nodes": "", "cpu": "cores", "gpu": "GPUs", "memory": "MiB, unless a cell states another"}
 FREE_TEXT = (  # the columns that may contain the separator "|"
     "jobname",
     "comment",
@@ -75,7 +90,6 @@ FREE_TEXT = (  # the columns that may contain the separator "|"
     "extra",
 )
 COMMAND = "sacct --parsable2 --format JobID,Account,Submit,Start,End,Elapsed,Timelimit,AllocTRES,State"
-TIME_PLACEHOLDERS = ("unknown", "unlimited", "partition_limit", "invalid")  # what sacct prints in place of a time
 # Prefixes of the trackable resources (TRES) that need no warning, because they are modelled or are not requests.
 UNREPORTED_TRES = ("billing", "energy", "vmem", "pages", "fs/", "ic/", "cpu", "mem", "node", "gres/gpu")
 SPLITS_MAX = 1000  # the most ways to split a row that are tried when its free text contains the separator "|"
@@ -169,8 +183,7 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
             # A step's work is in the row of its job, so it is not reported as left out.
             frame.skip(is_step, "steps, whose JobID has a point", is_counted_elsewhere=True, warns=False)
         for field in frame.cells.keys() & ("start", "end", "duration", "time_limit"):
-            texts = ["" if text.lower() in TIME_PLACEHOLDERS else text for text in frame.cells[field].texts()]
-            frame.set(field, texts, frame.unit(field) or "s")  # the unit makes 12:34 minutes and seconds
+            read_slurm_times(frame, field)
         _skip_jobs_that_never_started(frame)
         if "end" in frame and "duration" in frame:
             frame.warn_about_rows(frame.texts("end") == "", "the job was still running, and ends after its elapsed time")
@@ -211,12 +224,14 @@ def _warn_of_other_resources(frame: Frame) -> None:
 
 def _set_amounts(frame: Frame) -> None:
     """Set the fields "nodes", "cpu", "gpu" and "memory" to each job's totals."""
-    fields = ("cpu", "nodes", "slurm_memory", "allocated", "requested", "gres", "asked_cpu", "asked_nodes", "asked_gres")
+    fields = list(dict.fromkeys(chain(*AMOUNT_SOURCES.values())))
     columns = frame.convert(fields, _totals).T  # transposed, to get one array for each of the four results of ``_totals``
-    for field, totals in zip(("nodes", "cpu", "gpu", "memory"), columns):
+    for (field, sources), totals in zip(AMOUNT_SOURCES.items(), columns):
         # "nodes" and "cpu" went into the totals, and are replaced. A "gpu" or "memory" column exists only if the user gave it, and is kept.
         if field in fields or field not in frame:
             frame.set(field, totals, "b" if field == "memory" else "")
+            titles = " or ".join(frame.titles(*sources))
+            frame.describe(field, titles or "none", AMOUNT_UNITS[field] if titles else "")
 
 
 def _totals(row: Row) -> tuple[float, float, float, float]:

@@ -91,11 +91,15 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
     for frame in context.frames(grids, LAYOUT):
         if "cpu" not in frame:
             frame.set("cpu", 1)
+            frame.describe("cpu", "1 for each processor", "cores")
         _merge_partial_runs(frame)
         _keep_jobs_that_ran(frame)
         set_time_limits(frame, frame.numbers("duration"), frame.numbers("time_limit"))
         memory_unit = frame.unit("memory")
         frame.set("memory", np.fmax(frame.numbers("memory"), 0), memory_unit or "kib")
+        if not memory_unit:
+            reading = frame.readings["memory"]
+            frame.describe("memory", reading.column, reading.unit.replace("bytes", "KiB"))
         frame.set("gang", 1)  # 1 is true: every job is a gang
         set_labels(frame, ("group", "queue", "partition"))
         _set_names_and_dependencies(frame, reads_dependencies, context.warn)
@@ -111,6 +115,7 @@ def _keep_jobs_that_ran(frame: Frame) -> None:
     allocated = frame.numbers("instances")
     status = frame.numbers("status")
     frame.set("instances", np.where(allocated > 0, allocated, frame.numbers("asked")))
+    frame.describe("instances", " or ".join(frame.titles("instances", "asked")))
     # A run time of 0 may be a real, very short run. It means that the job never started only if the job was cancelled, or if it has no
     # allocated processors and did not complete. Unlike ``<= 0``, ``~(... > 0)`` is also true for NaN, which is an unknown value.
     got_nothing = ~(allocated > 0) & (status != COMPLETED)

@@ -1,5 +1,6 @@
 """Read the tables of an SQLite database."""
 
+import weakref
 from collections.abc import Iterator
 from contextlib import closing
 from itertools import chain
@@ -10,10 +11,11 @@ from kubesim.workload.traces.tables.grid import Grid, from_memory, in_pieces
 
 SQLITE = b"SQLite format 3\0"  # the magic bytes at the start of a file
 ROWS_PER_FETCH = 4096
-# The quoted name of each table, and the names of its columns with a line end between them.
+# The quoted name of each table, and the names of its columns with a line end between them. Unlike table_info, table_xinfo lists
+# the generated columns too.
 _TABLES = """
-    SELECT printf('"%w"', tables.name), (SELECT group_concat(name, char(10)) FROM pragma_table_info(tables.name))
-    FROM sqlite_master AS tables WHERE type = 'table' AND rootpage > 0"""
+    SELECT printf('"%w"', tables.name), (SELECT group_concat(name, char(10)) FROM pragma_table_xinfo(tables.name))
+    FROM sqlite_master AS tables WHERE type = 'table' AND rootpage > 0 AND name NOT GLOB 'sqlite_*' """
 
 
 class Database:
@@ -26,14 +28,30 @@ class Database:
     """
 
     def __init__(self, path: Path, name: str) -> None:
-        # An immutable database is only read: SQLite takes no lock, and puts no journal beside it.
-        self._uri = f"{path.resolve().as_uri()}?immutable=1"
+        self._uri = self._uri_of(path.resolve())
         self._name = name
         self.columns = {table: names.split("\n") for rows in self.select(_TABLES) for table, names in rows}
         if not self.columns:
             raise ValueError(f"{name}: the database is empty; expected a table")
         self.largest = max(self.columns, key=lambda table: list(self.select(f"SELECT count(*) FROM {table}")))
         self.header = self.columns[self.largest]
+
+    def _uri_of(self, path: Path) -> str:
+        """Return a URI under which SQLite reads all committed rows, and leaves no new file beside the database."""
+        journals = [each for each in (Path(f"{path}-wal"), Path(f"{path}-journal")) if each.exists()]
+        if not journals:
+            return f"{path.as_uri()}?immutable=1"  # this takes no lock, and would ignore a journal
+        if Path(f"{path}-shm").exists():  # its program has it open, and shares the index of the write-ahead log
+            return f"{path.as_uri()}?mode=ro"
+        import shutil
+        import tempfile
+
+        # Applying a journal writes to the database, so it is done in a copy.
+        folder = tempfile.mkdtemp()
+        weakref.finalize(self, shutil.rmtree, folder, ignore_errors=True)
+        for each in (path, *journals):
+            shutil.copyfile(each, Path(folder, each.name))
+        return Path(folder, path.name).as_uri()
 
     def select(self, query: str) -> Iterator[list[Any]]:
         """Yield the rows that a query returns, some at a time."""

@@ -22,6 +22,7 @@ from kubesim._core.tables.columns import is_compact, skip_lines, split_columns
 from kubesim.workload.traces.tables.cells import CHUNK_ROWS, JOINER, Cells
 from kubesim.workload.traces.tables.grid import Grid, in_pieces, no_rows_error
 
+COLUMNS_MAX = 16_384  # as many as a spreadsheet has
 _TOTALS_WORD = r"(?i:(grand |sub-?)?totals?|sum|summe|gesamt|average)"
 _TOTALS_STEMS = ("total", "sum", "gesamt", "average")  # each of those words contains one
 _TOTALS_CELL = re.compile(rf"{_TOTALS_WORD}(:.*| .*)?")  # the first cell of a spreadsheet's totals row, such as "Total: 12 jobs"
@@ -132,6 +133,8 @@ def from_chunks(chunks: Iterator[Chunk], source: str, separator: str, header: Se
     header_line = 1
     if header is None:
         header_line, header, chunks = _take_header(chunks, source)
+    if len(header) > COLUMNS_MAX:
+        raise ValueError(f"{source}:{header_line}: there are {len(header):,} columns; expected at most {COLUMNS_MAX:,}")
     width, chunks = _column_count(header, chunks)
     data_chunks = (_data_chunk(chunk, source, header, width) for chunk in chunks)
     for piece in in_pieces(data_chunks, lambda chunk: len(chunk.lines), piece_rows, source):

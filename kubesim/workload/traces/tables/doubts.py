@@ -38,18 +38,6 @@ def spare_doubtful_times(found: Found, layout: Layout, mapping: ColumnMapping) -
             yield field
 
 
-def clock_unit(found: Found, warn: Warn, where: str) -> str:
-    """Return the unit of a start and an end that state none: the arrival's, unless only seconds put the ends after the arrivals."""
-    arrival = found.get("arrival")
-    end = found.get("end")
-    if arrival is None or not arrival.unit:
-        return ""
-    if end is None or end.unit or units.follows(end, arrival.unit, arrival) or not units.follows(end, "s", arrival):
-        return arrival.unit
-    warn(f"{where}: column {end.title!r} is read as seconds, since it does not suit the arrivals in their unit, {arrival.unit}")
-    return ""
-
-
 def warn_of_percentages(found: Found, mapping: ColumnMapping, warn: Warn, where: str) -> None:
     """Warn of each column such as "%cpu" that is read only because the table has no other request."""
     for field, column in found.items():

@@ -18,6 +18,8 @@ from kubesim.workload.traces.tables.cells import JOINER
 
 BYTES_MAX = 2 << 30  # of a table that is held whole, or that expands more than EXPANSION_MAX times
 EXPANSION_MAX = 100  # real traces expand 5 to 20 times
+LINE_LENGTH_MAX = 4_000_000  # a record of PBS lists each core of its job
+JSON_LENGTH_MAX = 64_000_000  # between two closing braces of one line. A long time series has none
 START_BYTES = 1 << 16  # how much of a file is inspected to recognise its format
 DAMAGED = "the compressed data is cut off or damaged"
 WORKBOOK_MEMBERS = ("[Content_Types].xml", "mimetype")  # a ZIP archive with one of these is an Excel or OpenDocument file
@@ -54,8 +56,9 @@ class TableFiles:
 
         If the caller will hold the whole table in memory (``is_held_whole``), the limit on its size is stricter.
         """
+        line_length_max = LINE_LENGTH_MAX if cut_after == "\n" else JSON_LENGTH_MAX
         for file in self._files(_reader(self._progress, is_held_whole)):
-            for block in text_blocks(file.chunks, file.name, cut_after, _line_count):
+            for block in text_blocks(file.chunks, file.name, cut_after, _line_count, line_length_max):
                 # The last line of a part must not run into the first line of the next.
                 lacks_line_end = len(self._paths) > 1 and not block.endswith("\n")
                 yield block.replace(JOINER, "\ufffd") + "\n" * lacks_line_end  # JOINER is reserved as the separator of stored cells

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple, TypeVar
 import numpy as np
 
 from kubesim.workload.traces.csv_rows import EMPTY, Row
+from kubesim.workload.traces.description import FieldReading
 from kubesim.workload.traces.tables.cells import Cells
 
 T = TypeVar("T")
@@ -60,6 +61,7 @@ class Frame:
     original_rows: Any = None  # each row's index in ``extra_columns``; None until rows are removed or reordered
     skipped: list[SkippedRows] = dataclasses.field(default_factory=list)
     warnings: dict[str, RowWarning] = dataclasses.field(default_factory=dict)  # by what they say
+    readings: dict[str, FieldReading] = dataclasses.field(default_factory=dict)  # by field; a dropped field keeps its entry
     is_piece: bool = False  # whether the table has other rows too
     rows_before: int = 0  # in the earlier pieces
 
@@ -150,6 +152,14 @@ class Frame:
         header, _ = self.headers.get(field, (field, ""))
         self.headers[field] = (header, unit)
 
+    def describe(self, field: str, origin: str, unit: str = "") -> None:
+        """Say where the reader of a format has taken a field from, and which unit the format gives it there."""
+        self.readings[field] = FieldReading(field, origin, unit)
+
+    def titles(self, *fields: str) -> list[str]:
+        """Return the headers of those fields that have a column."""
+        return [self.readings[field].column for field in fields if field in self.readings]
+
     def drop(self, *fields: str) -> None:
         """Remove fields, if they are there."""
         for field in fields:
@@ -184,7 +194,9 @@ class Frame:
         removed = None
         if not is_counted_elsewhere:
             cells = {name: self.cells[name].take(rows) for name in WORK_FIELDS if name in self}
-            removed = replace(self, lines=self.lines[rows], cells=cells, headers=dict(self.headers), extra_columns=None, skipped=[])
+            removed = replace(
+                self, lines=self.lines[rows], cells=cells, headers=dict(self.headers), extra_columns=None, skipped=[], readings={}
+            )
         self.skipped.append(SkippedRows(what, len(rows), removed))
         self.keep(np.flatnonzero(~is_skipped))
 

@@ -19,9 +19,10 @@ from kubesim.workload.traces.tables.content import header_key
 from kubesim.workload.traces.tables.frame import NAME_FIELDS, Frame
 from kubesim.workload.traces.tables.grid import Grid
 from kubesim.workload.traces.tables.guesses import requests
-from kubesim.workload.traces.tables.guesses.advice import advice, demand_advice, unread_options
+from kubesim.workload.traces.tables.guesses.advice import advice, demand_advice
 from kubesim.workload.traces.tables.guesses.candidates import with_start_and_end
-from kubesim.workload.traces.tables.matching import ColumnMapping, Constant, Layout, Match, with_numbers_resolved
+from kubesim.workload.traces.tables.matching import CORES, ColumnMapping, Constant, Layout, Match, with_numbers_resolved
+from kubesim.workload.traces.tables.readings import column_reading, unit_name
 from kubesim.workload.traces.tables.titled import Found, TitledColumn, titles
 
 # The fields that the simulation itself uses. All other columns of a file are also kept by header, in ``Frame.extra_columns``.
@@ -50,18 +51,16 @@ def to_frame(grid: Grid, layout: Layout, warn: Warn, mapping: ColumnMapping = Co
         warn(f"{where}: ignoring columns without a header, at these positions: {', '.join(positions)}")
     doubts.warn_of_percentages(found, mapping, warn, where)
 
-    frame = _frame_of(grid, found, doubts.clock_unit(found, warn, where))
+    frame = _frame_of(grid, found, has_fixed_units=not layout.is_any_table)
     used = {field: column for field, column in found.items() if field not in mapping.constants}
     if layout.is_any_table:
         doubts.check_units(frame, with_start_and_end(used, unknown), warn, where)
-        if options := unread_options(found, unknown):
-            warn(f"{where}: some ignored columns may be requests or times; these options would read them: {' '.join(options)}")
     elif "arrival" in used:  # a known format has fixed units, but its dates may be local
         doubts.check_units(frame, {"arrival": used["arrival"]}, warn, where)
     _keep_extra_columns(frame, columns)
     for field, column in found.items():
         if column.factor != 1:
-            frame.set(field, frame.numbers(field) * column.factor, column.unit)
+            frame.set(field, frame.numbers(field) * column.factor, column.unit.removesuffix(CORES))
     set_constants(frame, mapping.constants)
     return frame
 
@@ -130,13 +129,15 @@ def _missing_columns(header: Sequence[str], layout: Layout, missing: list[Sequen
         yield f"expected one of {', '.join(accepted)}"
 
 
-def _frame_of(grid: Grid, found: Found, clock_unit: str) -> Frame:
-    """Return the frame of the columns that have a field. ``clock_unit`` is that of a start and an end which state none."""
+def _frame_of(grid: Grid, found: Found, has_fixed_units: bool) -> Frame:
+    """Return the frame of the columns that have a field."""
     cells = {field: column.cells for field, column in found.items()}
-    headers = {field: (column.title, column.unit) for field, column in found.items()}
-    for field in found.keys() & ("start", "end"):
-        headers[field] = (found[field].title, found[field].unit or clock_unit)
+    headers = {field: (column.title, column.unit.removesuffix(CORES)) for field, column in found.items()}
+    if "arrival" in found:
+        for field in found.keys() & ("start", "end"):  # they are on the same clock as the arrival
+            headers[field] = (found[field].title, found[field].unit or found["arrival"].unit)
     frame = Frame(grid.source, grid.lines, cells, headers, is_piece=grid.is_piece, rows_before=grid.rows_before)
+    frame.readings = {field: column_reading(field, column, frame.unit(field), has_fixed_units) for field, column in found.items()}
     # Semicolons are usual in locales that write 1.234,5, so in such a file a point may separate thousands.
     frame.point_may_group = grid.separator == ";"
     frame.decimal_mark = _decimal_mark(frame)
@@ -169,7 +170,11 @@ def set_constants(frame: Frame, constants: Mapping[str, Constant]) -> None:
     """Give each of these fields its value in every row."""
     for field, (value, unit) in constants.items():
         frame.drop(field)
-        frame.set(field, value, unit)
+        frame.set(field, value, unit.removesuffix(CORES))
+        if isinstance(value, str):
+            frame.describe(field, f"the constant {value}")
+        else:
+            frame.describe(field, f"the constant {value:.15g}", unit_name(field, unit))
 
 
 def drop_ignored_column_warnings(warnings: Iterable[str], used: Collection[str]) -> list[str]:

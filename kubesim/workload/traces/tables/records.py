@@ -14,6 +14,7 @@ from kubesim.workload.traces.tables.delimited import text_lines
 from kubesim.workload.traces.tables.grid import Grid, Piece, from_memory
 
 Record = tuple[int, dict[str, Any]]  # the line on which a row begins, and its cells by key
+KEYS_MAX = 1000  # each becomes a column, with a cell in every row
 SAMPLE_ROWS = 50  # how many rows are searched for nested objects
 _JSON_ROWS = re.compile(r'\s*(\[\s*\{|\{\s*".*\}\s*\n\s*\{)')  # either "[{", or a line from "{" to "}" that is followed by another "{"
 # The start of a JSON object that wraps its rows, as in {"name": "x", "jobs": [{... The lookahead rules out the workloads of the Batsim
@@ -96,16 +97,16 @@ class Records:
         reader = csv.reader(text_lines(self._blocks("\n")), delimiter=separator, skipinitialspace=True, strict=True)
         try:
             for cells in filter(any, reader):
-                row = {}
+                row: dict[str, list[str]] = {}
                 if "=" not in cells[0]:
                     raise csv.Error(f"{cells[0]!r:.80} has no key")
                 for cell in cells:
                     if "=" in cell:
                         key, value = cell.split("=", 1)
-                        row[key] = value
+                        row[key] = [value]
                     else:  # the value goes on, as a time of day follows a date
-                        row[key] += separator + cell
-                yield reader.line_num, row
+                        row[key].append(cell)
+                yield reader.line_num, {key: separator.join(words) for key, words in row.items()}
         except csv.Error as error:
             raise ValueError(f"{self._name}:{reader.line_num}: {error}; expected pairs key=value") from None
 
@@ -113,8 +114,10 @@ class Records:
     def header(self) -> list[str]:
         """The keys of all rows. Finding them takes a pass over the file, since any row may bring a new one."""
         keys: dict[str, object] = {}
-        for _, row in self.rows():
+        for line, row in self.rows():
             keys |= row
+            if len(keys) > KEYS_MAX:
+                raise ValueError(f"{self._name}:{line}: the rows have too many different keys; expected at most {KEYS_MAX:,}")
         return list(keys)
 
     def grids(self, pieces: Iterator[Piece], known: Collection[str]) -> Iterator[Grid]:
@@ -137,4 +140,4 @@ class Records:
                 if isinstance(value, dict) and key not in known:
                     plain = [inner for inner, member in value.items() if "/" not in inner and not isinstance(member, dict)]
                     inner_keys |= {f"{key}.{inner}": (key, inner) for inner in plain}
-        return inner_keys
+        return dict(islice(inner_keys.items(), KEYS_MAX))

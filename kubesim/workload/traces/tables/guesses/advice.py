@@ -6,24 +6,14 @@ A *field* is kubesim's name for what a column means, such as "arrival". ``found`
 
 import re
 from collections.abc import Iterator, Sequence
-from itertools import product
 
 from kubesim.workload.traces.tables.guesses import units
 from kubesim.workload.traces.tables.guesses.candidates import likely_columns, with_start_and_end
 from kubesim.workload.traces.tables.guesses.requests import Demands
 from kubesim.workload.traces.tables.titled import REQUEST_FIELDS, Found, TitledColumn, title_has, titles
 
-CONSTANTS = {"arrival": "0", "duration": "1h"}  # offered where no column could give the field
 _CHECK = "check these guesses, and add them (columns= in Python): "
 _MACHINES = "node|host|machine|server"  # in the title of a count of machines, which a job needs all at once
-_HINTS = {  # field -> a pattern for any part of a header
-    "arrival": "submi|arriv",
-    "duration": "duration|elapsed|run.?time",
-    "gpu": "gpu|[gt]res",
-    "cpu": r"(?<!%)cpu|(?<!s)core",  # neither "%cpu" nor "score"
-    "memory": "mem",
-    "nodes": "nodes|node.?(?:count|num)",
-}
 
 
 def advice(found: Found, missing: Sequence[Sequence[str]] = (), unknown: Sequence[TitledColumn] = (), demands: Demands = {}) -> str:  # noqa: B006
@@ -40,14 +30,17 @@ def advice(found: Found, missing: Sequence[Sequence[str]] = (), unknown: Sequenc
         chosen[field] = best
         if others:
             remarks += f"the {field} may also be {titles(others)}; "
-    if not chosen and len(missing) > 2:  # options that are all constants would load the table without reading it
-        return "no column looks like one of these; name them, as in --column arrival=HEADER"
+    if not chosen and len(missing) > 2:
+        name = "POSITION" if all(column.title.isdecimal() for column in unknown) else "HEADER"
+        return f"no column looks like one of these; name them, as in --column arrival={name}"
 
     options, unit_remarks = _mapping_options(with_start_and_end(found, unknown), chosen)
     if title_has(chosen, "instances", _MACHINES):
         options.append("--column gang=true")
     options += [column.option("ignore") for column in ignored if column not in chosen.values()]
-    options += [f"--column {group[0]}=const:{CONSTANTS.get(group[0], 1)}" for group in missing if chosen.keys().isdisjoint(group)]
+    if open_fields := [group[0] for group in missing if chosen.keys().isdisjoint(group)]:
+        options += [f"--column {field}=HEADER" for field in open_fields]
+        remarks += f"no header shows the {' or the '.join(open_fields)}, so replace HEADER by a column, or by const:VALUE; "
     return f"{remarks}{unit_remarks}{_CHECK}{' '.join(options)}"
 
 
@@ -94,8 +87,7 @@ def _mapping_options(found: Found, chosen: Found) -> tuple[list[str], str]:
     """Return an option for each chosen column, and for each known one that needs a unit; and remarks on the units that are guessed."""
     option_units = {field: units.unit_in_title(column.title, field) for field, column in chosen.items()}
     columns = {**found, **{field: column._replace(unit=option_units[field]) for field, column in chosen.items()}}
-    # Without starts and ends to compare with, small durations are too weak a sign of hours. A later warning names that unit.
-    option_units |= {field: unit for field, unit in units.doubtful_units(columns).items() if unit != "h" or units.has_spans(columns)}
+    option_units |= units.doubtful_units(columns)
     options = []
     remarks = ""
     for field, column in sorted(columns.items()):
@@ -126,15 +118,3 @@ def _splits_totals(found: Found) -> bool:
     """Return whether there are requests, and they are those of a whole job or of each node, unlike cpus_per_task."""
     headers = [found[field].title.lower() for field in REQUEST_FIELDS if field in found]
     return bool(headers) and not re.search(r"per(?!.?node)", " ".join(headers))
-
-
-def unread_options(found: Found, unknown: Sequence[TitledColumn]) -> list[str]:
-    """Return an option for each unknown column of numbers whose header hints at a request or a time that no column gives.
-
-    The hints are far looser than those of ``requests.demand_columns``, so they only go into a warning.
-    """
-    return [
-        column.option(field, units.unit_in_title(column.title, field))
-        for field, column in product(_HINTS, unknown)
-        if field not in found and re.search(_HINTS[field], column.title.lower()) and column.first_text()[:1].isdecimal()
-    ]

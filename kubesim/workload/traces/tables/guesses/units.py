@@ -53,7 +53,6 @@ MEMORY_UNITS = ((2**24, "B"), (2**18, "KiB"), (200, "MiB"), (0, "GiB"))  # the l
 HUNDREDTHS = "0.01"  # an option takes a factor in place of a unit
 WEEK_SECONDS = 604_800
 SPAN_SECONDS_MAX = SPAN_NS_MAX / SECOND
-ROWS_MIN = 100  # fewer durations say little about their unit
 
 
 def unit_in_title(title: str, field: str) -> str:
@@ -86,13 +85,11 @@ def _time_units(found: Found, bare_fields: set[str]) -> dict[str, str]:
     if "duration" not in bare_fields:
         return units
     duration_unit = _duration_unit(found["duration"], clock_unit)
-    if duration_unit == "h" and has_spans(found):  # then only the time from start to end may show hours
-        duration_unit = ""
     # A clock that shows no unit and starts near 0 probably has the unit of the durations.
     if units.get("arrival") == "" and duration_unit and (found["arrival"].sample() < SPAN_SECONDS_MAX).any():
         clock_unit = units["arrival"] = duration_unit
     # The time from start to end is better evidence than the size of the values.
-    units["duration"] = _unit_of_spans(found, clock_unit) or duration_unit or _unit_of_long_jobs(found)
+    units["duration"] = _unit_of_spans(found, clock_unit) or duration_unit
     return units
 
 
@@ -122,9 +119,7 @@ def _duration_unit(column: TitledColumn, clock_unit: str) -> str:
     are_whole_thousands = not (values % 1000).any() and len(set(values)) > 10  # whole seconds, written as milliseconds
     if median > WEEK_SECONDS or are_whole_thousands:
         return "ms"
-    # Many small numbers with decimals, such as 0.25 and 1.5, are more likely hours than seconds.
-    is_mostly_fractions = len(values) >= ROWS_MIN and (values % 1 > 0).mean() > 0.5
-    return "h" if median < 5 and is_mostly_fractions else _unit_if_too_long(column, "duration")
+    return _unit_if_too_long(column, "duration")
 
 
 def _unit_if_too_long(column: TitledColumn, field: str) -> str:
@@ -146,15 +141,6 @@ def _unit_of_spans(found: Found, clock_unit: str) -> str:
         if np.isclose(_seconds(found["duration"].cells.head, unit), end - start, rtol=0.2).mean() > 0.5:
             return unit
     return ""
-
-
-def _unit_of_long_jobs(found: Found) -> str:
-    """Return "ms" if a typical job, read in seconds, runs over an hour and 100 times as long as all jobs take to arrive."""
-    arrival = found.get("arrival")
-    span_seconds = np.ptp(_seconds(arrival.cells, arrival.unit)) if arrival else 0  # NaN if it is unknown, which no duration exceeds
-    plausible_seconds = max(100 * span_seconds, 3600) if span_seconds else 36_000  # jobs that arrive at once may well take hours
-    durations = found["duration"].sample()
-    return "ms" if len(durations) >= ROWS_MIN and _median(durations) > plausible_seconds else ""
 
 
 def _request_units(found: Found, bare_fields: set[str]) -> dict[str, str]:
@@ -247,13 +233,6 @@ def is_readable(column: TitledColumn, field: str) -> bool:
     except ValueError:
         return False
     return True
-
-
-def follows(column: TitledColumn, unit: str, arrival: TitledColumn) -> bool:
-    """Whether most times of a column, read in this unit, lie in the 10 years from their job's arrival."""
-    delays = _seconds(column.cells, unit) * column.factor - _seconds(arrival.cells, arrival.unit) * arrival.factor
-    is_plausible = (delays >= 0) & (delays <= SPAN_SECONDS_MAX)
-    return bool(is_plausible.sum() > 0.5 * np.isfinite(delays).sum())
 
 
 def unix_origin(numbers: np.ndarray) -> float:
