@@ -100,6 +100,9 @@ class LeaseManager:
     def submit(self, request: Request, done: Done) -> None:
         """Serve ``KeepAlive`` or ``TimeToLive``, here or at the leader. It is retried until the request timeout."""
         member = self.member
+        if self.is_primary and member.is_leader and member.is_leadership_fresh:
+            done(self._execute(request), None)
+            return
         self._last_request_id += 1
         self._pending[self._last_request_id] = (request, done, member.clock.now_ns + member.settings.request_timeout_ns)
         self._attempt(self._last_request_id)
@@ -127,12 +130,8 @@ class LeaseManager:
         """Execute the request and reply if this member is the leader. Otherwise do nothing, since the sender retries."""
 
         def on_confirmed(error: Exception | None) -> None:
-            if error is not None or not (self.is_primary and self.member.is_leader):
-                return
-            response = request.execute(self.member.state, self.member.clock.now_ns)
-            if isinstance(request, KeepAlive) and response and self.member.observer is not None:
-                self.member.observer.renewed(self.member, request)
-            reply(response)
+            if error is None and self.is_primary and self.member.is_leader:
+                reply(self._execute(request))
 
         if not (self.is_primary and self.member.is_leader):
             return
@@ -140,6 +139,13 @@ class LeaseManager:
             on_confirmed(None)
         else:
             self.member.confirm(on_confirmed)
+
+    def _execute(self, request: Request) -> Any:
+        member = self.member
+        response = request.execute(member.state, member.clock.now_ns)
+        if member.observer is not None and response and isinstance(request, KeepAlive):
+            member.observer.renewed(member, request)
+        return response
 
     def _on_forwarded_request(self, source: str, request_id: int, request: AnyRequest) -> None:
         self._serve(named(request), lambda response: self.member.send(source, ("forwarded", request_id, response)))

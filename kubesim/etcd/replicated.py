@@ -9,8 +9,9 @@ Upstream: etcd ``server/etcdserver/apply`` (uber_applier.go and its layers: corr
 
 from collections.abc import Callable
 
+from kubesim._core.etcd.backend import quota_cost, stored_bytes
 from kubesim.etcd import kv
-from kubesim.etcd.alarms import CORRUPT, LEASE_COST_BYTES, NOSPACE, PUT_COST_BYTES, RECORD_BYTES, CorruptCluster, NoSpace
+from kubesim.etcd.alarms import CORRUPT, NOSPACE, CorruptCluster, NoSpace
 from kubesim.etcd.auth import rules
 from kubesim.etcd.auth.store import WRITE, AuthStore, Caller, Permission
 from kubesim.etcd.state import State
@@ -41,12 +42,13 @@ def apply(state: State, now_ns: int, request: Fields) -> Fields:
         _check_alarms(state, kind, message)
     handler = HANDLERS[kind]
     revision_before = state.store.revision
-    if kind in QUOTA_COST_FUNCTIONS:
-        return _execute_with_quota(state, QUOTA_COST_FUNCTIONS[kind](message), lambda: handler(state, now_ns, message, caller))
+    is_within_quota = state.backend.fits_quota(quota_cost(kind, message))
     if kind == "authenticate":
         message = {**message, "_id": header.get("ID", 0)}  # the request's ID becomes part of the token
     response = handler(state, now_ns, message, caller)
-    _grow_backend(state, revision_before)
+    state.backend.grow(stored_bytes(state.store.changes(revision_before)))
+    if not is_within_quota:
+        raise NoSpace
     for user in state.auth.logouts:  # the users whose tokens this request has invalidated
         state.tokens.log_out(user)
     state.auth.logouts.clear()
@@ -64,51 +66,8 @@ def kind_of(request: Fields) -> str:
 def _check_alarms(state: State, kind: str, message: Fields) -> None:
     if kind in REFUSED_WHEN_CORRUPT and state.alarms.has(CORRUPT):
         raise CorruptCluster
-    if kind in QUOTA_COST_FUNCTIONS and state.alarms.has(NOSPACE) and QUOTA_COST_FUNCTIONS[kind](message) > 0:
+    if state.alarms.has(NOSPACE) and quota_cost(kind, message):
         raise NoSpace
-
-
-def _execute_with_quota(state: State, cost_bytes: int, execute: Callable[[], Fields]) -> Fields:
-    is_within_quota = state.backend.fits_quota(cost_bytes)
-    revision_before = state.store.revision
-    response = execute()
-    _grow_backend(state, revision_before)
-    if not is_within_quota:
-        raise NoSpace
-    return response
-
-
-def _grow_backend(state: State, revision_before: int) -> None:
-    """Add the changes after ``revision_before`` to the estimated size of the backend file."""
-    if state.store.revision > revision_before:
-        size_bytes = 0
-        for change in state.store.changes(revision_before):
-            value = change.value
-            size_bytes += RECORD_BYTES + len(change.key) + (len(value) if type(value) is bytes else 0)
-        state.backend.add_write(size_bytes)
-
-
-# -- costs, for the quota
-
-
-def put_cost(message: Fields) -> int:
-    """Return the bytes that a put counts against the quota."""
-    return PUT_COST_BYTES + len(message.get("key", b"")) + len(message.get("value", b""))
-
-
-def txn_cost(message: Fields) -> int:
-    """Return the bytes that a transaction counts against the quota: the puts of its larger branch, without nested transactions."""
-    return max(
-        sum(put_cost(operation["request_put"]) for operation in message.get(branch, ()) if "request_put" in operation)
-        for branch in ("success", "failure")
-    )
-
-
-QUOTA_COST_FUNCTIONS: dict[str, Callable[[Fields], int]] = {
-    "put": put_cost,
-    "txn": txn_cost,
-    "lease_grant": lambda message: LEASE_COST_BYTES,
-}
 
 
 # -- keys and leases
@@ -137,8 +96,7 @@ def _txn(state: State, now_ns: int, message: Fields, caller: Caller) -> Fields:
 
 
 def _compact(state: State, now_ns: int, message: Fields, caller: Caller) -> Fields:
-    state.hashes.compact(state.store, message.get("revision", 0))  # compacts the store, and caches its hash at that revision
-    state.backend.recount(state.store.dump())
+    state.compact(message.get("revision", 0))
     return {"header": _header(state)}
 
 

@@ -3,16 +3,20 @@
 ``State`` also holds what each member derives locally and snapshots leave out: cached hashes, login tokens, and the size of the backend.
 """
 
+from itertools import chain
 from typing import Any, NamedTuple
 
+from kubesim._core.etcd import history
+from kubesim._core.etcd.backend import FILE_BYTES_MIN, Backend, stored_bytes
 from kubesim._core.store.records import KeyValue
 from kubesim._core.store.revision_store import RevisionStore
-from kubesim.etcd.alarms import Alarms, Backend
+from kubesim.etcd.alarms import Alarms
 from kubesim.etcd.auth.store import AuthDump, AuthStore
 from kubesim.etcd.auth.tokens import Tokens
 from kubesim.etcd.errors import LeaseNotFound
 from kubesim.etcd.hashes import Hashes
 from kubesim.etcd.lease import LeaseRecord, Leases
+from kubesim.etcd.sliced_work import SlicedWork, Steps
 
 
 class StateDump(NamedTuple):
@@ -29,7 +33,7 @@ class StateDump(NamedTuple):
 class State:
     """One member's state. Writes go through ``put``, which attaches keys to their leases."""
 
-    __slots__ = ("alarms", "auth", "backend", "hashes", "leases", "store", "tokens")
+    __slots__ = ("alarms", "auth", "backend", "hashes", "leases", "store", "tokens", "work")
 
     def __init__(self) -> None:
         self.store = RevisionStore()
@@ -37,8 +41,9 @@ class State:
         self.auth = AuthStore()
         self.alarms = Alarms()
         self.tokens = Tokens()
-        self.hashes = Hashes()
+        self.hashes = Hashes(self.store)
         self.backend = Backend()
+        self.work = SlicedWork()  # the hashes and compactions in progress
 
     def put(self, key: bytes, value: Any, lease: int = 0) -> int:
         """Write a key with or without a lease and return the revision. Raises LeaseNotFound."""
@@ -50,6 +55,24 @@ class State:
         revision = self.store.put(key, value, lease)
         self.leases.attach(lease_record, key)
         return revision
+
+    def compact(self, revision: int) -> None:
+        """Refuse reads before a revision now, and leave it to ``work`` to hash and drop the history. Raises Compacted, FutureRevision."""
+        previous_compaction = self.store.compact_revision
+        self.store.mark_compacted(revision)
+        self.work.add(self.hashes.of_compaction(revision, previous_compaction))
+        self.work.add(self._drop_history(revision))
+
+    def _drop_history(self, revision: int) -> Steps:
+        store = self.store
+        while store.trim(revision, history.SLICE_RECORDS):
+            yield
+        estimated_bytes = self.backend.used_bytes  # later writes add their own size
+        counted_bytes = FILE_BYTES_MIN
+        for records in chain(history.survivors(store, revision), history.logged(store, store.revision)):
+            counted_bytes += stored_bytes(records)
+            yield
+        self.backend.grow(counted_bytes - estimated_bytes)
 
     def dump(self) -> StateDump:
         """Return the replicated part. O(records)."""
@@ -65,4 +88,4 @@ class State:
             self.auth.load(dump.auth)
         for alarm in dump.alarms:
             self.alarms.activate(*alarm)
-        self.backend.recount(dump.records)
+        self.backend.grow(stored_bytes(dump.records))

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from kubesim.etcd.alarms import Backend
+from kubesim._core.etcd.backend import Backend
 from kubesim.etcd.api.watch_stream import RESPONSE, encode, split_into_batches, split_into_fragments
 from kubesim.etcd.auth.intervals import RangeUnion
 from kubesim.etcd.auth.passwords import Passwords

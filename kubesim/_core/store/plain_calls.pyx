@@ -120,36 +120,43 @@ cdef class CompiledStoreMethods:
     @property
     def revision(self):
         """The current revision. It is 1 in a new store, and each change adds one."""
-        return self.store.revision
+        return store_of(self).revision
 
     def put(self, key, value, *, lease=None):
         """Write a key and return the new revision. With a ``lease``, the key is deleted when the lease ends."""
         cdef bytes key_bytes = as_key(key)
         cdef bytes value_bytes = as_bytes(value, "value")
+        cdef RevisionStore store = store_of(self)
         if lease is not None:
             return self.put_with_lease(key_bytes, value_bytes, PyNumber_Index(lease))
         cdef KeyValue record = KeyValue.__new__(KeyValue)  # a blank record, which ``write`` fills in
-        return self.store.write(record, self.store.index.find(key_bytes), key_bytes, value_bytes, lease=0, is_delete=False)
+        return store.write(record, store.index.find(key_bytes), key_bytes, value_bytes, lease=0, is_delete=False)
 
     def get(self, key, *, revision=0):
         """Return the key's ``KeyValue``, now or at a ``revision``; None if it does not exist."""
         cdef bytes key_bytes = as_key(key)
         if revision is not CURRENT_REVISION:
-            return self.store.get(key_bytes, PyNumber_Index(revision))
-        cdef KeyValue record = self.store.newest_record(key_bytes)
+            return store_of(self).get(key_bytes, PyNumber_Index(revision))
+        cdef KeyValue record = store_of(self).newest_record(key_bytes)
         return None if record is None or record.version == 0 else record  # version 0 marks a delete
 
     def range(self, start=None, end=None, *, prefix=None, revision=0, limit=0):
         """Return the keys in [start, end), or those with a ``prefix``, in key order, now or at a ``revision``."""
         key, range_end = key_range(start, end, prefix)
-        cdef RangeResult found = self.store.range(key, range_end, PyNumber_Index(revision), PyNumber_Index(limit))
+        cdef RangeResult found = store_of(self).range(key, range_end, PyNumber_Index(revision), PyNumber_Index(limit))
         return key_values(found.kvs, found.revision, found.count)
 
     def delete(self, key=None, end=None, *, prefix=None):
         """Delete a key, the keys in [key, end), or those with a ``prefix``, in one revision. Return how many there were."""
         cdef DeleteResult done
         if end is None and prefix is None and key is not None:
-            return 1 if self.store.delete(as_key(key)) else 0
+            return 1 if store_of(self).delete(as_key(key)) else 0
         first, range_end = key_or_range(key, end, prefix)
-        done = self.store.delete_range(first, range_end)
+        done = store_of(self).delete_range(first, range_end)
         return done.deleted
+
+
+cdef inline RevisionStore store_of(CompiledStoreMethods methods):
+    if methods.store is None:
+        raise RuntimeError(f"{type(methods).__name__}.__init__ must call super().__init__()")
+    return methods.store

@@ -277,19 +277,29 @@ cdef class RevisionStore:
 
         Raises Compacted, FutureRevision, and ValueError inside a transaction.
         """
+        self.mark_compacted(revision)
+        self.trim(revision, PyList_GET_SIZE(self.log))
+
+    def mark_compacted(self, int64_t revision):
+        """The first half of ``compact``: refuse reads before ``revision``, but keep the records until ``trim`` drops them. O(1)."""
         if self.in_transaction:
             raise ValueError("a transaction is open: commit it before compacting")
         if revision <= self.compact_revision:
             raise Compacted(revision, self.compact_revision)
         if revision > self.revision:
             raise FutureRevision(revision, self.revision)
-        cdef Py_ssize_t dropped_count = self.log_index_after(revision - 1), i, slot
-        cdef KeyValue record
-        cdef Entry* entry
         for function in self.compact_listeners:
             function()
         self.compact_revision = revision
-        for i in range(self.log_index_after(revision)):
+
+    def trim(self, int64_t revision, Py_ssize_t count_max):
+        """The second half of ``compact``: drop at most ``count_max`` changes before ``revision``. Return whether more are left."""
+        cdef Py_ssize_t stale_count = self.log_index_after(revision - 1), i, slot
+        cdef Py_ssize_t dropped_count = min(stale_count, count_max)
+        cdef bint has_more = dropped_count < stale_count
+        cdef KeyValue record
+        cdef Entry* entry
+        for i in range(dropped_count if has_more else self.log_index_after(revision)):
             # Go oldest first, so that cutting a link frees one record and not a whole chain.
             record = <KeyValue> PyList_GET_ITEM(self.log, i)
             record.older = None
@@ -301,6 +311,7 @@ cdef class RevisionStore:
                     self.heads[slot] = None
         del self.log[:dropped_count]
         self.log_start += dropped_count
+        return has_more
 
     # -- listeners
 
@@ -559,16 +570,17 @@ cdef class RevisionStore:
 
         Raises ValueError inside a transaction.
         """
-        cdef KeyValue record
+        cdef KeyValue record, newest
         cdef list found = []
         if self.in_transaction:
             raise ValueError("a transaction is open: commit it before the dump")
-        for record in self.newest_records():
-            while record.older is not None:
-                record = record.older
-            if record.log_position < self.log_start:
+        if self.compact_revision <= 1:
+            return self.log[:]
+        for newest in self.newest_records():
+            record = self.at_revision(newest, self.compact_revision)
+            if record is not None and record.version and record.mod_revision < self.compact_revision:
                 found.append(record)
-        found += self.log
+        found += self.log[self.log_index_after(self.compact_revision - 1):]
         return found
 
     def load(self, list records, int64_t revision, int64_t compact_revision):

@@ -7,6 +7,7 @@ Upstream: etcd ``v3_server.go``.
 """
 
 from collections.abc import Callable, Coroutine
+from functools import partial
 from typing import Any
 
 from kubesim.etcd.api.context import Call, Context
@@ -32,7 +33,7 @@ async def authenticate(context: Context, call: Call, message: Fields) -> Fields:
     while True:
         auth = context.state.auth
         stored_hash, revision = auth.password_hash_of(name), auth.revision
-        if not matches(password, stored_hash):
+        if not await context.compute(partial(matches, password, stored_hash)):
             raise LoginFailed
         # The token is these random letters, followed by the ID of the login request.
         prefix = "".join(LETTERS[context.random.below(len(LETTERS))] for _ in range(PREFIX_LENGTH))
@@ -45,16 +46,17 @@ async def authenticate(context: Context, call: Call, message: Fields) -> Fields:
 async def user_add(context: Context, call: Call, message: Fields) -> Fields:
     """Add a user, with or without a password."""
     if not message.get("options", {}).get("no_password"):
-        message = _with_hashed_password(context, message)
+        message = await _with_hashed_password(context, message)
     return context.with_header(await context.propose(call, "auth_user_add", message))
 
 
 async def user_change_password(context: Context, call: Call, message: Fields) -> Fields:
     """Change a password."""
     if message.get("password"):
-        message = _with_hashed_password(context, message)
+        message = await _with_hashed_password(context, message)
     return context.with_header(await context.propose(call, "auth_user_change_password", message))
 
 
-def _with_hashed_password(context: Context, message: Fields) -> Fields:
-    return {**message, "password": "", "hashedPassword": context.passwords.hash_of(message.get("password", ""))}
+async def _with_hashed_password(context: Context, message: Fields) -> Fields:
+    hashed = await context.compute(partial(context.passwords.hash_of, message.get("password", "")))
+    return {**message, "password": "", "hashedPassword": hashed}

@@ -125,12 +125,12 @@ async def _wait_for_change(context: Context, key: bytes, range_end: bytes | None
     """Wait until a range changes after this revision, or a snapshot replaces the member's state."""
     changed = Future()
     watcher = context.hub.watch(key, range_end, revision + 1, changed.resolve)  # the hub manages the member's watches
-    context.on_state.append(changed.resolve)  # these callbacks run when a start or a snapshot has replaced the state
+    context.on_state[changed.resolve] = None  # these callbacks run when a start or a snapshot has replaced the state
     try:
         await changed
     finally:
         watcher.cancel()
-        context.on_state.remove(changed.resolve)
+        del context.on_state[changed.resolve]
 
 
 # -- elections

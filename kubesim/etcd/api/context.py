@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from kubesim.etcd.alarms import QUOTA_BYTES
+from kubesim._core.etcd.backend import QUOTA_BYTES
 from kubesim.etcd.api.calls import Future
 from kubesim.etcd.api.forward import Forwarder
 from kubesim.etcd.api.transport import Exchange, Sink
@@ -20,8 +20,9 @@ from kubesim.etcd.auth.tokens import TOKEN_TTL_NS
 from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.member import Member
 from kubesim.etcd.raft import NONE
-from kubesim.etcd.requests import Api, Request
+from kubesim.etcd.requests import Api, Done, Request
 from kubesim.etcd.service import Service
+from kubesim.etcd.sliced_work import SlicedWork, Steps
 from kubesim.etcd.state import State
 from kubesim.etcd.txn import OPERATIONS_MAX
 from kubesim.etcd.unavailable import LeaderChanged, NoLeader, NotSupportedForLearner, RequestTooLarge
@@ -77,7 +78,10 @@ class Context:
         self.passwords = Passwords(settings.password_cost, self.random)
         self.forwarder = Forwarder(member, service)
         self.hub: WatchHub  # the watches on the member's current store
-        self.on_state: list[Callable[[], object]] = []  # called after a start or a snapshot has replaced the state
+        self.on_state: dict[Callable[[], object], None] = {}  # called after a start or a snapshot has replaced the state
+        # A real server sets ``work.schedule`` and ``run_in_thread`` before the member starts, to keep long work from blocking its loop.
+        self.work = SlicedWork()  # the watches that catch up
+        self.run_in_thread: Callable[[Callable[[], Any], Done], object] | None = None
         self.old_storage_version_until_ns = 0  # until this time the member reports storage version 3.5, as etcd does right after joining
         self.leader_changes = 0
         self.disk_error: EtcdError | None = None  # set while the log cannot be written
@@ -92,8 +96,9 @@ class Context:
         state = self.member.state
         state.backend.quota_bytes = self.settings.quota_bytes
         state.tokens.ttl_ns = self.settings.token_ttl_ns
+        state.work.schedule = self.work.schedule
         self.hub = WatchHub(self.member.kernel, state.store)
-        for listener in self.on_state:
+        for listener in list(self.on_state):
             listener()
 
     def _count_leader_change(self) -> None:
@@ -229,6 +234,20 @@ class Context:
         """Submit a request to the member's ``Service`` and return the result."""
         future = Future()
         self.service.submit(request, future.resolve)
+        return await future
+
+    async def run_after_compactions(self, steps: Steps) -> Any:
+        """Run a job once the store's compactions so far have finished, and return its result."""
+        future = Future()
+        self.state.work.add(steps, future.resolve)
+        return await future
+
+    async def compute(self, function: Callable[[], Any]) -> Any:
+        """Return the result of a slow function that may run in another thread."""
+        if self.run_in_thread is None:
+            return function()
+        future = Future()
+        self.run_in_thread(function, future.resolve)
         return await future
 
     async def wait(self, interval_ns: int) -> None:

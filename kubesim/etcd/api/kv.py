@@ -7,12 +7,14 @@ it again.
 Upstream: etcd ``server/etcdserver/api/v3rpc/key.go``, ``quota.go``, ``v3_server.go``.
 """
 
+from kubesim._core.etcd.backend import quota_cost
 from kubesim.etcd import kv
 from kubesim.etcd.alarms import NOSPACE, NoSpace
 from kubesim.etcd.api.context import Call, Context
 from kubesim.etcd.auth import rules
 from kubesim.etcd.auth.errors import OldAuthRevision
-from kubesim.etcd.replicated import PARSED_REQUEST_KEY, QUOTA_COST_FUNCTIONS
+from kubesim.etcd.replicated import PARSED_REQUEST_KEY
+from kubesim.etcd.sliced_work import one_step
 from kubesim.etcd.txn import Operation, TxnRequest, check_txn, execute_txn
 from kubesim.etcd.wire import records
 from kubesim.etcd.wire.codec import Fields
@@ -20,7 +22,7 @@ from kubesim.etcd.wire.codec import Fields
 
 def fits_quota(context: Context, kind: str, message: Fields) -> bool:
     """Whether the backend stays within its storage quota after a request of this ``kind``, such as "put" or "txn"."""
-    return context.state.backend.fits_quota(QUOTA_COST_FUNCTIONS[kind](message))
+    return context.state.backend.fits_quota(quota_cost(kind, message))
 
 
 async def raise_no_space(context: Context, call: Call) -> None:
@@ -99,4 +101,6 @@ def _is_serializable(message: Fields) -> bool:
 async def compact(context: Context, call: Call, message: Fields) -> Fields:
     """Compact the store. The compaction always finishes before the response is sent, as if ``physical`` were set."""
     context.require_admin(call)
-    return context.with_header(await context.propose(call, "compaction", message))
+    response = await context.propose(call, "compaction", message)
+    await context.run_after_compactions(one_step())
+    return context.with_header(response)

@@ -10,8 +10,8 @@ from kubesim.etcd.api.context import Call, Context
 from kubesim.etcd.api.kv import fits_quota, raise_no_space
 from kubesim.etcd.auth import rules
 from kubesim.etcd.auth.errors import OldAuthRevision
-from kubesim.etcd.auth.store import READ, WRITE
-from kubesim.etcd.requests import KeepAlive, TimeToLive
+from kubesim.etcd.auth.store import READ
+from kubesim.etcd.requests import TimeToLive
 from kubesim.etcd.wire.codec import Fields
 
 
@@ -58,12 +58,3 @@ async def leases(context: Context, call: Call, message: Fields) -> Fields:
     for lease in lease_ids:
         rules.check_lease_keys(state.auth, state.leases, caller, READ, lease)
     return context.with_header({"leases": [{"ID": lease} for lease in lease_ids]})
-
-
-async def keep_alive(context: Context, call: Call, message: Fields) -> Fields:
-    """Renew a lease. The user must be allowed to write all its keys. The response has a TTL of 0 if the lease does not exist."""
-    context.require_user(call)
-    lease, state = message.get("ID", 0), context.state
-    rules.check_lease_keys(state.auth, state.leases, context.caller(call), WRITE, lease)
-    header = context.with_header({})["header"]
-    return {"header": header, "ID": lease, "TTL": await context.call_service(KeepAlive(lease))}

@@ -12,6 +12,7 @@ from kubesim.etcd.api.context import CLUSTER_VERSION, VERSION, Call, Context
 from kubesim.etcd.errors import FAILED_PRECONDITION, EtcdError
 from kubesim.etcd.member_requests import MoveLeader
 from kubesim.etcd.raft import NONE
+from kubesim.etcd.sliced_work import one_step
 from kubesim.etcd.wire.codec import Fields
 
 DOWNGRADE_VERSION = "3.5"
@@ -73,21 +74,21 @@ async def status(context: Context, call: Call, message: Fields) -> Fields:
 async def defragment(context: Context, call: Call, message: Fields) -> Fields:
     """Shrink the backend to the size in use."""
     context.require_admin(call)
-    context.state.backend.defragment()
+    await context.run_after_compactions(one_step(context.state.backend.defragment))
     return {}
 
 
 async def hash_(context: Context, call: Call, message: Fields) -> Fields:
     """Hash the whole store."""
     context.require_admin(call)
-    store_hash = context.state.hashes.at(context.state.store)
+    store_hash = await context.run_after_compactions(context.state.hashes.at())
     return context.with_header({"hash": store_hash.hash})
 
 
 async def hash_kv(context: Context, call: Call, message: Fields) -> Fields:
     """Hash all keys up to a revision."""
     context.require_admin(call)
-    kv_hash = context.state.hashes.at(context.state.store, message.get("revision", 0))
+    kv_hash = await context.run_after_compactions(context.state.hashes.at(message.get("revision", 0)))
     response: Fields = {"hash": kv_hash.hash, "compact_revision": kv_hash.compact_revision, "hash_revision": kv_hash.revision}
     return context.with_header(response)
 

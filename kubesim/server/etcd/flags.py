@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from kubesim.etcd.alarms import QUOTA_BYTES
+from kubesim._core.etcd.backend import QUOTA_BYTES
 from kubesim.etcd.api.urls import check_url
 from kubesim.etcd.auth.passwords import COST
 from kubesim.etcd.txn import OPERATIONS_MAX

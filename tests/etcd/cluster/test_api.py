@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from kubesim.etcd.api import lease
 from kubesim.etcd.api.calls import start
 from kubesim.etcd.api.context import ApiSettings, Call, Context
+from kubesim.etcd.api.lease_stream import LeaseStream
 from kubesim.etcd.api.server import BY_PATH, unary
 from kubesim.etcd.api.watch_stream import WatchStream
 from kubesim.etcd.auth.errors import InvalidToken, PasswordTooLong, PermissionDenied, UserEmpty
@@ -107,7 +107,7 @@ def test_a_lease_is_renewed_for_who_may_write_its_keys(world, token: str | None,
     state.auth.grant_permission("ann", Permission(b"hers", b"", WRITE))
     state.auth.enable()
     answers: list[Any] = []
-    start(lease.keep_alive(context, Call(token), {"ID": lease_id}), lambda answer, error: answers.append(error or answer["TTL"]))
+    LeaseStream(context, Call(token), lambda answer: answers.append(answer["TTL"]), answers.append).receive({"ID": lease_id})
     w.run(0.1)
     (found,) = answers
     assert (type(found) if isinstance(found, Exception) else found) == expected

@@ -2,8 +2,9 @@
 
 import pytest
 
+from kubesim._core.etcd.backend import RECORD_BYTES
 from kubesim._core.store.revision_store import Compacted, FutureRevision
-from kubesim.etcd.alarms import RECORD_BYTES, CorruptCluster, NoSpace
+from kubesim.etcd.alarms import CorruptCluster, NoSpace
 from kubesim.etcd.api import concurrency
 from kubesim.etcd.api.calls import start
 from kubesim.etcd.api.context import ApiSettings, Call, Context

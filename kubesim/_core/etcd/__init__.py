@@ -1,0 +1,1 @@
+"""The compiled parts of ``kubesim.etcd``, above the MVCC store."""
