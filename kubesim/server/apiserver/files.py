@@ -12,6 +12,7 @@ from kubesim.server.apiserver.auth.token_keys import TokenKeys, read_private_key
 from kubesim.server.apiserver.flags import Flags
 from kubesim.server.apiserver.http2_protocol import ALPN_PROTOCOLS
 from kubesim.server.apiserver.storage.journal import BadJournal, Journal
+from kubesim.server.apiserver.storage.release_file import ReleaseFile
 
 
 class CannotStart(Exception):
@@ -42,6 +43,7 @@ class ServerFiles:
             kubeconfig.read(self.kubeconfig)  # fail early if the path is some other file
             # The journal is the log in which API objects persist. Without --data-dir, they are kept only in memory.
             self.journal = cleanup.enter_context(contextlib.closing(Journal(data_dir / "log"))) if flags.data_dir else None
+            self.release_file = ReleaseFile(data_dir / "log") if flags.data_dir else None
         self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.context.verify_mode = ssl.CERT_OPTIONAL
         self.context.set_alpn_protocols(ALPN_PROTOCOLS)

@@ -5,10 +5,10 @@ The flags that kube-apiserver also has keep its names and meanings.
 
 import ipaddress
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
-from kubesim.api.release import configure_release, switches
+from kubesim.api.release import Release, configure_release, switches
 from kubesim.apiserver.admission import IMPLEMENTED, serve_profile
 from kubesim.controllers.selection import controller_names
 from kubesim.kernel.time import MINUTE, SECOND, read_duration
@@ -117,6 +117,16 @@ class Flags:
         if unknown:
             raise BadFlags(f"--authorization-mode has {unknown[0]!r}; expected one of {', '.join(AUTHORIZATION_MODES)}")
 
+    def release(self) -> Release:
+        """Return the version and the gates that these flags ask for."""
+        return configure_release(self.cluster.get("kubernetes_version"), self.feature_gates)
+
+    def with_defaults_of(self, release: Release) -> "Flags":
+        """Return the flags with the version and the gates of a release, as far as they give none themselves."""
+        version = self.cluster.get("kubernetes_version") or release.git_version
+        gates = [f"{name}={is_on}" for name, is_on in release.gates]
+        return replace(self, cluster={**self.cluster, "kubernetes_version": version}, feature_gates=",".join([*gates, self.feature_gates]))
+
     def warnings(self, has_manifests: bool = False) -> Iterator[str]:
         """A warning for each valid flag that has no effect in this combination."""
         default, running = Flags(), self.chosen_components()
@@ -144,7 +154,7 @@ class Flags:
             if name[0] == "-" and name[1:] not in controller_names():
                 yield f"--controllers {name} has no effect; the controllers are {', '.join(controller_names())}"
         yield from self._plugin_warnings()
-        release = configure_release(self.cluster.get("kubernetes_version"), self.feature_gates)
+        release = self.release()
         for problem in release.warnings():
             if problem.source == "feature_gates":
                 yield f"--feature-gates {problem.message}"

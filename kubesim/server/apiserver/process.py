@@ -44,7 +44,7 @@ from kubesim.server.apiserver.discovery.custom_routes import CustomRoutes
 from kubesim.server.apiserver.discovery.groups import Groups
 from kubesim.server.apiserver.discovery.routes import Routes
 from kubesim.server.apiserver.faults import Faults
-from kubesim.server.apiserver.files import CannotStart, ServerFiles
+from kubesim.server.apiserver.files import CannotStart, ServerFiles, file_errors
 from kubesim.server.apiserver.flags import BadFlags, Flags
 from kubesim.server.apiserver.flow_control import FlowSchemaStatus
 from kubesim.server.apiserver.ha import FrontServer, ServedPlane
@@ -248,7 +248,6 @@ class Process:
         embedded server passes ``on_ready``, which is called once the port accepts connections.
         """
         self.flags.check()
-        warn(self.flags.warnings(has_manifests=bool(self._sources)))
         try:
             await self._run(on_ready)
         finally:
@@ -260,8 +259,16 @@ class Process:
         loop = asyncio.get_running_loop()
         files = self._files = ServerFiles(self.flags, self._cleanup)
         self.certificates, self.kubeconfig_path = files.certificates, files.kubeconfig
+        release_file = files.release_file
+        if release_file and release_file.stored:
+            self.flags = self.flags.with_defaults_of(release_file.stored)
+        warn(self.flags.warnings(has_manifests=bool(self._sources)))
         with self.progress as show:
             await self.build(loop, show)
+        if release_file:  # only now, so that a failed start does not change the version
+            warn(release_file.warnings(self.flags.release()))
+            with file_errors():
+                release_file.write(self.flags.release())
         files.write_kubeconfig(self.url)
         listener = self.server = Listener(self.app, files.context, handles_signals=on_ready is None)
         self.clock.wake()
