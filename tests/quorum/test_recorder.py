@@ -163,6 +163,60 @@ def test_the_verdict_is_that_of_trying_every_order():
     assert 50 < sum(verdicts) < 250
 
 
+def concurrent_history(model, operations, caller_count, draw, lost_share=0.0):
+    """Record a correct object. At each step a random caller calls, takes effect or returns."""
+    recorder, subject, remaining = Recorder(model), model(), iter(operations)
+
+    def caller():
+        for name, *arguments in remaining:
+            with suppress(TimeoutError), recorder.record(name, *arguments) as call:
+                yield True
+                call.result = getattr(subject, name)(*arguments)
+                yield True
+                if draw.random() < lost_share:
+                    raise TimeoutError
+
+    callers = [caller() for _ in range(caller_count)]
+    while callers:
+        chosen = draw.choice(callers)
+        if not next(chosen, False):
+            callers.remove(chosen)
+    return recorder
+
+
+@pytest.mark.slow
+def test_a_write_that_changes_nothing_at_first_may_still_take_effect_later():
+    draw = random.Random(1)
+    choices = [("read",), ("read",), ("write", None), ("write", 1), ("cas", 1, 2), ("cas", None, 1)]
+    for number in range(400):
+        recorder = concurrent_history(Register, draw.choices(choices, k=20), 4, draw, lost_share=0.1)
+        assert is_linearizable(recorder), number
+
+
+@pytest.mark.slow
+def test_twenty_callers_get_either_verdict():
+    draw = random.Random(1)
+    operations = [("read",) if number % 5 else ("write", number) for number in range(100)]
+    recorder = concurrent_history(Register, operations, 20, draw)
+    assert is_linearizable(recorder)
+    with recorder.record("read") as stale:
+        stale.result = 0
+    assert not is_linearizable(recorder)
+
+
+def test_parts_that_a_model_shares_stay_shared_in_its_copies():
+    class Queue:
+        def __init__(self):
+            self.items = []
+            self.views = {"all": self.items}
+
+        def put(self, item):
+            self.items.append(item)
+            return list(self.views["all"])
+
+    assert is_linearizable(concurrent_history(Queue, [("put", number) for number in range(12)], 3, random.Random(1)))
+
+
 def failure_lines(recorder):
     with pytest.raises(Broken) as broken:
         recorder.check()
