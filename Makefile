@@ -9,6 +9,7 @@ STAMPS := .build
 # Tests of servers wait for clocks and processes as much as they compute: one worker more than cores keeps these busy.
 JOBS ?= $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1)
 SOAK ?= 600
+BASE ?= HEAD
 CORE := $(wildcard kubesim/_core/*/*.pyx kubesim/_core/*/*.pxd kubesim/_core/*/*.h)
 
 PIP := pip install -qq --disable-pip-version-check
@@ -19,7 +20,7 @@ unexport PYTHONDONTWRITEBYTECODE
 export CGO_ENABLED := 0
 export GOFLAGS := $(shell go env GOFLAGS 2>/dev/null) '-gcflags=all=-l -dwarf=false'
 
-.PHONY: build docs diagrams package lower-bounds run quick test soak check check-python check-go check-debug bench debug clean data help
+.PHONY: build docs diagrams package lower-bounds run quick test soak check check-python check-go check-debug bench instructions debug clean data help
 
 help:                   ## this list
 	@grep -E '^[a-z-]+:.*##' Makefile | sed 's/:.*## /\t/'
@@ -87,7 +88,7 @@ soak: $(STAMPS)/dev   ## the long tests, SOAK seconds each: fault schedules, pro
 	@$(BIN)/python -m tests.scheduler.twins --pairs 20000 --recordings
 	@$(MAKE) debug
 
-check: check-python check-go check-debug docs  ## ruff, mypy, import layers, compiler warnings, go vet, the manual, and the checked build's translation
+check: check-python check-go check-debug docs  ## ruff and its format, mypy, import layers, compiler warnings, go vet, the manual, and the checked build's translation
 
 check-python: $(STAMPS)/dev
 	@$(BIN)/ruff check kubesim tests bench examples tools setup.py
@@ -106,6 +107,9 @@ check-debug: $(STAMPS)/build
 
 bench: $(STAMPS)/dev  ## print the table of docs/performance.md; BENCH="NAME... OPTIONS" selects (bench/README.md)
 	@$(BIN)/python -m bench $(BENCH)
+
+instructions: $(STAMPS)/test  ## count instructions against the commit BASE, and fail for a loss; BENCH="NAME..." selects; needs valgrind
+	@$(BIN)/python -m bench instructions --base $(BASE) $(BENCH)
 
 docs: $(STAMPS)/dev     ## build the manual into site/
 	@$(BIN)/mkdocs build --strict

@@ -15,7 +15,7 @@ CLIENTS = 8
 PUTS = 8_000
 
 
-def puts(skips: bool) -> None:
+def puts(skips: bool, put_count: int = PUTS) -> None:
     """Each client of three members keeps one put in flight."""
     kernel = Kernel(seed=1)
     etcd = EtcdCluster(kernel, Network(kernel), skip_idle=skips)
@@ -23,7 +23,7 @@ def puts(skips: bool) -> None:
     kernel.run_due(kernel.now_ns + 3 * SECOND)
 
     def start(number: int) -> None:
-        client, left = etcd.client(f"client-{number}"), iter(range(PUTS // CLIENTS))
+        client, left = etcd.client(f"client-{number}"), iter(range(put_count // CLIENTS))
 
         def put_next(revision: int, error: Exception | None) -> None:
             assert error is None, error
@@ -36,7 +36,7 @@ def puts(skips: bool) -> None:
 
     for number in range(CLIENTS):
         start(number)
-    while len(revisions) <= PUTS:
+    while len(revisions) <= put_count:
         kernel.run_due(kernel.now_ns + 10 * MILLISECOND)
 
 

@@ -33,6 +33,24 @@ jobs:
         env:
           PYTHON: python
 
+  instructions:
+    if: github.event_name == 'pull_request'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 2  # the merge commit, and the target branch as its first parent
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
+      - name: Install valgrind
+        run: sudo apt-get update && sudo apt-get install -y valgrind
+      - name: Compare instruction counts with the target branch
+        run: make instructions BASE=HEAD^1
+        env:
+          PYTHON: python
+
   quick:
     strategy:
       fail-fast: false

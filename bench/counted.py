@@ -1,0 +1,114 @@
+"""The workloads of ``python -m bench instructions``, and the process that counts them under cachegrind.
+
+They time themselves as all benchmarks do, with the count of instructions in place of the CPU clock, so imports and set-up do not count.
+Each runs in a fork of one warm process, so its count does not depend on which others run.
+"""
+
+import gc
+import json
+import multiprocessing
+import os
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from random import Random
+from unittest.mock import patch
+
+import kubesim
+from bench import quorum
+from bench.workloads import measure
+from kubesim.etcd import Key, Put
+from kubesim.studies.replay.synthetic import generate_trace
+from kubesim.testing.builders import deployment
+
+SEED = 1
+WARM_UP_SCALE = 0.05
+
+
+def scaled_down(name: str, fraction: float, scale: float) -> float:
+    """Run a fraction of a workload of ``python -m bench``."""
+    return measure(name, SEED, fraction * scale)["seconds"]
+
+
+def small_clusters(scale: float) -> float:
+    """The loop of a property test: a new cluster with one Deployment for each example."""
+    start = time.process_time()
+    for seed in range(round(20 * scale)):
+        cluster = kubesim.Cluster(nodes=3, seed=seed)
+        cluster.apply(deployment("web", 3))
+        cluster.run_until_converged()
+        assert cluster.get("Deployment", "web")["status"]["availableReplicas"] == 3
+    return time.process_time() - start
+
+
+def replay(scale: float) -> float:
+    """Replay a generated trace with a queue, and read its metrics."""
+    trace = generate_trace(round(20_000 * scale))
+    start = time.process_time()
+    metrics = kubesim.replay(trace).metrics
+    assert metrics["pods"] == trace.pod_count and metrics["pods_unscheduled"] == 0, metrics
+    return time.process_time() - start
+
+
+def store(scale: float) -> float:
+    """Create keys, update them by compare-and-swap, and list them, as an apiserver does."""
+    keys = [f"/registry/pods/{number}" for number in range(round(10_000 * scale))]
+    updated_keys = Random(SEED).choices(keys, k=3 * len(keys))
+    etcd = kubesim.Store()
+    start = time.process_time()
+    for key in keys:
+        etcd.put(key, b"created")
+    for key in updated_keys:
+        is_unchanged = Key(key).mod_revision == etcd.get(key).mod_revision
+        etcd.txn(is_unchanged, Put(key, b"updated"))
+    assert len(etcd.range(prefix="/registry/")) == len(keys)
+    assert etcd.revision == 1 + len(keys) + len(updated_keys)
+    return time.process_time() - start
+
+
+def quorum_puts(scale: float) -> float:
+    """Eight clients write to three members."""
+    return quorum.cpu_seconds(quorum.puts, 1, True, round(1600 * scale))
+
+
+COUNTED: dict[str, Callable[[float], float]] = {
+    "rollout": partial(scaled_down, "simulated-rollout", 0.08),
+    "jobs": partial(scaled_down, "backlog", 0.25),
+    "small-clusters": small_clusters,
+    "engine": partial(scaled_down, "engine-apps", 0.2),
+    "replay": replay,
+    "store": store,
+    "quorum": quorum_puts,
+}
+
+
+def instructions_so_far(folder: Path) -> int:
+    """Return the count of this process. cachegrind writes it only at an exit, so a fork, which inherits it, exits in its place."""
+    child = os.fork()
+    if child == 0:
+        os._exit(0)
+    os.waitpid(child, 0)
+    with (folder / str(child)).open("rb") as file:
+        file.seek(-100, os.SEEK_END)  # the last line is "summary: COUNT"
+        return int(file.read().split()[-1])
+
+
+def print_counts(folder: str, *names: str) -> None:
+    """Print a JSON line of name and count for each workload. cachegrind must write a file for each process id into ``folder``."""
+    for workload in COUNTED.values():
+        workload(WARM_UP_SCALE)
+    gc.collect()
+    gc.freeze()  # a small workload would overrate the garbage collector's walks over the modules
+    for name in names:
+        child = multiprocessing.get_context("fork").Process(target=_print_count, args=(Path(folder), name))
+        child.start()
+        child.join()
+        if child.exitcode:
+            raise SystemExit(f"the workload {name} failed")
+
+
+def _print_count(folder: Path, name: str) -> None:
+    with patch("time.process_time", partial(instructions_so_far, folder)):
+        count = COUNTED[name](1.0)
+    print(json.dumps([name, count]), flush=True)
