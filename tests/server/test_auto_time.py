@@ -38,6 +38,29 @@ def wait_for_phase(served, phase):
         assert any(json.loads(line)["object"]["status"]["phase"] == phase for line in events)
 
 
+@pytest.fixture(autouse=True)
+def sleeps(monkeypatch):
+    """The seconds that the test has slept. No other real time passes for the server, however busy the machine is."""
+    seconds = []
+    monkeypatch.setattr("kubesim.server.apiserver.auto_time.monotonic_ns", lambda: int(sum(seconds) * SECOND))
+    return seconds
+
+
+def test_a_sleep_passes_in_the_cluster_but_a_short_gap_does_not(sleeps):
+    with Embedded(nodes=1, time="auto") as served:
+        kernel = served.cluster.kernel
+        start_ns = kernel.now_ns
+        sleeps.append(30)  # before the script begins
+        served.client.post(PODS, pod("sleep 5", restartPolicy="Never"))
+        sleeps.append(1.9)
+        assert served.client.get(f"{PODS}/p")["status"]["phase"] != "Succeeded"
+        assert kernel.now_ns - start_ns == 2 * SECOND
+        sleeps.append(20.4)
+        served.client.get("/version")
+        assert served.client.get(f"{PODS}/p")["status"]["phase"] == "Succeeded"
+        assert kernel.now_ns - start_ns == 23 * SECOND
+
+
 def test_only_a_request_for_objects_takes_time():
     with Embedded(nodes=1, time="auto") as served:
         start_ns = served.cluster.kernel.now_ns

@@ -160,6 +160,8 @@ class App:
                 # Watches delay each Pod's DELETED event, so delay the response too, as upstream's second write does. Otherwise a client
                 # could delete Pods faster than their events are sent, and Pod watches would fall behind all others.
                 await asyncio.sleep(self.watches.deletion_gap_seconds)
+            if self.auto_time is not None:
+                self.auto_time.note_activity()
             await self._send(call, outcome, send)
         else:
             if isinstance(outcome, WatchStream) or call.is_watch or call.target.subresource in SUBRESOURCES:
