@@ -121,10 +121,11 @@ def compare(
         # The table "owners" has the job metrics of each user or team in the trace.
         rows = {"comparison": list(comparison.table), "owners": list(comparison.owners), "runs": list(comparison.runs)}
         rows |= {"recorded": list(comparison.recorded)} if options["changes"] else {}
-        print_json({"answer": document.answer, "variants": comparison.variants, "warnings": comparison.warnings, **rows})
+        read = {"reading": comparison.reading and comparison.reading.to_dict(), "accounting": list(comparison.accounting)}
+        print_json({"answer": document.answer, "variants": comparison.variants, "warnings": comparison.warnings, **rows, **read})
     else:
         tables = [section for section in document.sections if section.columns][:1]
-        print_report(document.answer, tables)
+        print_report(document.answer, [*tables, *comparison.input_sections()])
         for label, value in document.figures:
             print_text(f"{label} {value}.")
         if tables[0].heading == "Overview":

@@ -103,7 +103,8 @@ def run(
             agreement = Agreement(contents.recording.measures, {"simulated": measures})
             summary["recorded"] = agreement.rows
             sections = [agreement.section(), *document.sections]
-            document = replace(document, answer=f"{agreement.answer()}\n{document.answer}", sections=sections)
+            note = f"{simulation.nodes_note}.\n" if simulation.nodes_note else ""
+            document = replace(document, answer=f"{agreement.answer()}\n{note}{document.answer}", sections=sections)
     # With --demand or --faults, ``lead`` is a sentence on the availability of the Services. It goes before the headline (``answer``).
     if results is not None and results.lead():
         from kubesim.results.service_sections import table_section

@@ -31,6 +31,7 @@ class Simulation:
     dumps: Sequence[Any]  # the dumps of a real cluster to start from (``--from``)
     changes: Sequence[str] = ()  # the recording of what followed the dumps
     playback: "Playback | None" = field(default=None, init=False)  # that of the latest run
+    nodes_note: str = field(default="", init=False)  # says so if the given nodes replace those of the dump
 
     def read(self, paths: Sequence[str], pods: int = 0) -> "ClusterContents":
         """Read the manifests, the fault scenario and the ``--demand`` table (load over time), and generate ``pods`` Pods.
@@ -59,9 +60,12 @@ class Simulation:
         dumps = self.dumps
         if contents.recording is not None and arguments.get("nodes"):
             from kubesim.studies.recording.resizing import with_nodes
+            from kubesim.studies.rescheduling import replacement_note
 
+            self.nodes_note = replacement_note(dumps[0], arguments["nodes"])
             snapshot, arguments["nodes"] = with_nodes(dumps[0], contents.recording, arguments["nodes"])
             dumps = [snapshot]
+            contents.warnings.append(self.nodes_note)
             contents.warnings.append("the nodes are not the recorded ones, so a difference from the recording need not be an error")
         cluster = open_cluster(dumps, timeline_entries_max=0, record=record, **arguments)
         if "nodes" not in arguments and not self.dumps:

@@ -3,6 +3,7 @@ replayed.
 """
 
 from kubesim.results.table import Table
+from kubesim.workload.traces.accounting import WorkTotals
 from kubesim.workload.traces.trace import Trace
 
 READ, LEFT_OUT, REPLAYED = "read", "left out", "replayed"
@@ -17,10 +18,13 @@ def accounting(trace: Trace, arrived_count: int) -> Table:
     parts = [(READ, trace.read or work.totals(""))]
     parts += [(LEFT_OUT, each) for each in (*trace.left_out, late_totals) if each.rows or each.core_hours or each.gpu_hours]
     parts.append((REPLAYED, work.totals("", slice(arrived_count))))
-    return Table.from_rows(
-        {"part": part, "reason": reason, "rows": rows, "core_hours": _rounded(core_hours), "gpu_hours": _rounded(gpu_hours)}
-        for part, (reason, rows, core_hours, gpu_hours) in parts
-    )
+    return Table.from_rows(totals_row(part, totals) for part, totals in parts)
+
+
+def totals_row(part: str, totals: WorkTotals) -> dict[str, object]:
+    """Return one row of the table."""
+    reason, rows, core_hours, gpu_hours = totals
+    return {"part": part, "reason": reason, "rows": rows, "core_hours": _rounded(core_hours), "gpu_hours": _rounded(gpu_hours)}
 
 
 def _rounded(hours: float | None) -> float | None:

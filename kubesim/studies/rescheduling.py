@@ -9,6 +9,7 @@ from dataclasses import replace
 
 from kubesim.api.meta import controller_of, is_terminating, name_of, namespace_of, uid_of
 from kubesim.cluster.cluster import Cluster
+from kubesim.report.units import format_count
 from kubesim.scheduler import without_node
 from kubesim.scheduler.state import is_terminal
 from kubesim.snapshot.model import Snapshot
@@ -61,3 +62,11 @@ def release(cluster: Cluster) -> None:
         if GATE in gates:
             body = {"spec": {"schedulingGates": [gate for gate in gates if gate != GATE] or None}}
             cluster.patch("Pod", name_of(pod), body, namespace_of(pod), patch_type="merge")
+
+
+def replacement_note(snapshot: Snapshot, nodes: object) -> str:
+    """Say that the option ``nodes`` gives all nodes, since in other runs on a dump it adds some."""
+    dumped = format_count(len(snapshot.all("nodes")), "node")
+    if isinstance(nodes, int):
+        return f"--nodes {nodes} is the total: it replaces the dump's {dumped}, and is not added"
+    return f"--nodes-file gives all nodes: it replaces the dump's {dumped}, and is not added"

@@ -321,3 +321,23 @@ def test_a_ratio_of_positive_values_is_not_printed_as_zero():
     runs = [{"variant": name, "seed": seed, "wait_mean_seconds": waits[name][seed], "error": None} for name in waits for seed in range(2)]
     overview, table = Comparison(Table.from_rows(runs)).report().sections[:2]
     assert overview.rows[1][1].note == "×3.4e-10" and "×2.8e-10 to 4.2e-10" in table.rows[0][2].note
+
+
+MANY_JOBS = [{"arrival": 60 * number, "duration": 300, "cpu": 2} for number in range(300)]
+
+
+@pytest.mark.parametrize("fault", [{**RECURRING, "mtbf": "30h"}, {"fault": "kill-pods", "selector": "app=train", "at": "10m"}])
+def test_rare_failures_leave_the_verdict_on_a_metric_that_they_hardly_move(fault):
+    jobs = [{**job, "labels": "app=train"} for job in MANY_JOBS]
+    variants = {"base": {"nodes": machines(10, 2)}, "other": {"nodes": machines(9, 2), "speed": lambda job, placement: 1.05}}
+    found = verdicts(compare(variants, seeds=5, trace=jobs, faults=[fault]), "other")
+    assert found[COMPLETION] == found["job_completion_p50_seconds"] == found["cost_per_hour"] == "better"
+    assert found["job_completion_max_seconds"] == "too few failures"
+
+
+@pytest.mark.parametrize(
+    ("options", "is_said"), [({}, True), ({"shuffle_nodes": True}, True), ({"slice": "9jobs"}, False), ({"saturate": 150}, False)]
+)
+def test_the_answer_says_when_every_seed_replayed_the_same_jobs(options, is_said, tmp_path):
+    compare({"one": {"nodes": 1}, "two": {"nodes": 2}}, trace=MANY_JOBS[:30], output=tmp_path / "study", **options)
+    assert ("Every seed replayed the same jobs" in Comparison.load(tmp_path / "study").answer()) == is_said

@@ -101,6 +101,7 @@ def test_given_nodes_replace_those_of_the_recording_and_take_its_new_pods(tmp_pa
     result = compare({"one": {"nodes": [node("big", more={"cpu": "16"})]}}, **inputs)
     means = {row["measure"]: row["mean"] for row in result.recorded if row["variant"] == "one"}
     assert means["node_hours"] == pytest.approx(0.1, abs=0.01) and "pods_waiting" not in means
+    assert "one: --nodes-file gives all nodes: it replaces the dump's" in result.answer()
 
 
 @pytest.mark.parametrize(("option", "count"), [("--nodes-file", 1), ("--nodes=1", 1), ("--nodes=3", 3)])
@@ -111,7 +112,7 @@ def test_the_nodes_of_run_are_the_total_too(tmp_path, capsys, option, count):
     changes = str(write(tmp_path, [scaling(4, 3), *job("a", 5, 6, 360)]))
     assert main(["run", "--from", str(tmp_path / "dump.json"), "--changes", changes, "--seeds", "2", "--json", *nodes]) == 0
     output = capsys.readouterr()
-    assert "not the recorded ones" in output.err
+    assert "not the recorded ones" in output.err and "replaces the dump's" in output.err
     means = {row["measure"]: row["mean"] for row in json.loads(output.out)["recorded"]}
     assert means["node_hours"] == pytest.approx(0.1 * count, abs=0.01) and "pods_waiting" not in means
 

@@ -100,3 +100,9 @@ def test_headers_of_traces_do_not_displace_the_columns_of_a_demand():
     table = {"step": [0, 60], "submitted": [1, 1], "cpu_usage": [2, 3], "num_cores": [8, 8]}
     series = read_demands(table)[""]
     assert {name: each.values[-1] for name, each in series.items()} == {"submitted": 1, "cpu": 3, "num_cores": 8}
+
+
+@pytest.mark.parametrize("header", ["QUEUE_LENGTH", "Queue Length"])
+def test_the_metric_of_a_demand_may_be_in_capitals(header):
+    table = {"TIME": [0, 60], "CPU": [2, 3], header: [5, 9]}
+    assert read_demands(table, custom={"queue_length"})[""].keys() == {"cpu", "queue_length"}

@@ -53,7 +53,7 @@ def test_results_keep_the_reading(options, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("command", [["replay"]])
+@pytest.mark.parametrize("command", [["replay"], ["compare", "--nodes=2", "--workers=1", "--slice=2jobs"]])
 def test_the_text_the_report_and_the_json_have_the_reading_and_the_totals(command, tmp_path, capsys):
     (tmp_path / "jobs.csv").write_text("submit_time,runtime,cores\n0,1800,2\n15,2700,4\n40,4500,8\n")
     command = [*command, str(tmp_path / "jobs.csv"), "--nodes=4"]

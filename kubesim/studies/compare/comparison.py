@@ -16,14 +16,16 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Self
 
-from kubesim.report import Report
+from kubesim.report import Report, Section
 from kubesim.results import Table
+from kubesim.results import sections as result_sections
 from kubesim.results.metrics import METRICS, describe
 from kubesim.studies.compare import figures, selection
 from kubesim.studies.compare.custom_metrics import DIRECTIONS, HIDDEN_COLUMNS, RESERVED_COLUMNS
 from kubesim.studies.compare.details import detail_sections
+from kubesim.studies.compare.inputs import SAME_JOBS, Inputs
 from kubesim.studies.compare.likeness import Likeness
-from kubesim.studies.compare.paired import TOO_FEW_FAILURES, BySeed, summarise
+from kubesim.studies.compare.paired import CLEAR, TOO_FEW_FAILURES, BySeed, summarise
 from kubesim.studies.compare.rare_failures import Rarity, rarity
 from kubesim.studies.compare.report import metrics_sections, owner_sections
 from kubesim.studies.compare.sentences import summary_sentences
@@ -48,6 +50,8 @@ class Comparison:
         owners: Like ``table``, for the job metrics of each owner (a user or team in the trace); empty if no job has an owner.
         recorded: With ``changes``, a row per measure and variant: what was ``recorded``, the ``mean``, ``min`` and ``max`` over the seeds,
             the baseline's ``error``, and a verdict. A difference in ``table`` then counts only above the replay's largest relative error.
+        reading: How the first variant's trace was read, as in ``Results``; None without a table.
+        accounting: One row with the rows, core-hours and GPU-hours that were read from that trace; empty without one.
         warnings: Messages about failed runs and about other limits of the comparison.
     """
 
@@ -64,9 +68,11 @@ class Comparison:
 
         # What limits the verdicts: unequal work, rare failures, and for a recording, how well its replay agrees with it.
         self._likeness = {name: Likeness(pairs) for name, pairs in _pairs(runs, self._baselines).items()}
-        self._rarity = {name: rarity((each.variant.runs, each.baseline.runs)) for name, each in self._likeness.items()}
         self._is_sliced = any(runs.columns.get("slice_share", ()))
         self._agreement = _agreement(runs)
+        self._inputs = Inputs(runs)
+        self.reading = self._inputs.reading
+        self.accounting = self._inputs.accounting
 
         self.recorded = Table.from_rows(self._agreement.rows if self._agreement else ())
         metrics = [name for name in self.runs.columns if name not in RESERVED_COLUMNS]
@@ -104,13 +110,17 @@ class Comparison:
                 values[variant][seed] = value
         if not any(values.values()):
             return []
-        return [self._row(metric, name, values[name], values[baseline]) for name, baseline in self._baselines.items()]
+        return [
+            self._row(metric, name, values[name], values[baseline], is_of_all_jobs=runs is self.runs)
+            for name, baseline in self._baselines.items()
+        ]
 
-    def _row(self, metric: str, name: str, values: BySeed, baseline: BySeed) -> dict[str, Any]:
+    def _row(self, metric: str, name: str, values: BySeed, baseline: BySeed, is_of_all_jobs: bool) -> dict[str, Any]:
         """Return the row of ``table`` for one metric of the variant ``name``, given its values and its baseline's by seed."""
         direction = self._directions.get(metric, describe(metric).better)
         is_plain_count = metric in METRICS and not direction  # such as the number of jobs, which no failure changes
-        slack = 0 if is_plain_count else self._rarity.get(name, Rarity()).slack
+        # A failure may hit all jobs of one owner, so their metrics get the slack of the worst case.
+        slack = 0 if is_plain_count else self._rarity(name, metric if is_of_all_jobs else "").slack
         summary = summarise(metric, values, baseline, direction, slack)
         row = {"metric": metric, "variant": name, **summary._asdict(), "baseline": self._baselines[name]}
         # Weaken the verdict where needed. A baseline's own row has no pairs, and no ``Likeness``.
@@ -120,6 +130,10 @@ class Comparison:
                 row["verdict"] = self._agreement.limited(row["verdict"], row["mean"], baseline=row["mean"] - row["difference"])
         return row
 
+    def _rarity(self, name: str, metric: str = "") -> Rarity:
+        likeness = self._likeness.get(name)
+        return rarity((likeness.variant.runs, likeness.baseline.runs), metric) if likeness else Rarity()
+
     def _owner_rows(self, runs: Table) -> Iterator[dict[str, Any]]:
         """Yield the rows of ``owners``: each job metric of each owner, compared between the variants."""
         for owner, owner_runs in _by_owner(runs).items():
@@ -128,13 +142,17 @@ class Comparison:
 
     def _rare_failure_advice(self) -> list[str]:
         """Return how many seeds would do, for each variant with the verdict "too few failures"."""
-        names = dict.fromkeys(row["variant"] for row in self.table if row["verdict"] == TOO_FEW_FAILURES)
-        return [self._rarity[name].advice(name, self._baselines[name]) for name in names]
+        advice = []
+        for name in dict.fromkeys(row["variant"] for row in self.table if row["verdict"] == TOO_FEW_FAILURES):
+            has_verdict = any(row["variant"] == name and row["verdict"] in CLEAR for row in self.table)
+            advice.append(self._rarity(name).advice(name, self._baselines[name], has_verdict))
+        return advice
 
     def answer(self) -> str:
         """Return a sentence per variant on how it differs from the baseline, followed by any caveats."""
+        notes = [f"{note}." for note in self._inputs.nodes_notes]
         if self._agreement is not None:
-            return self._agreement.answer()
+            return "\n".join([self._agreement.answer(), *notes])
         sentences = summary_sentences(self.table, self._settings)
         for name, likeness in self._likeness.items():
             for shortfall in likeness.shortfalls():
@@ -145,7 +163,13 @@ class Comparison:
         lines += [f"Random {advice}." for advice in self._rare_failure_advice()]
         if self._is_sliced:
             lines.append(f"{EMPTY_START.capitalize()}.")
-        return "\n".join(dict.fromkeys(lines))
+        if self._inputs.has_same_jobs and any(row["verdict"] not in ("same", "baseline") for row in self.table):
+            lines.append(SAME_JOBS)
+        return "\n".join(dict.fromkeys([*lines, *notes]))
+
+    def input_sections(self) -> list[Section]:
+        """Return the report's tables of how the trace was read, and of its totals."""
+        return [*result_sections.reading(self.reading), *result_sections.accounting(self.accounting)]
 
     def report(self, title: str = "kubesim compare") -> Report:
         """Return the report; ``comparison.report().write("report.html")`` saves it."""
@@ -160,7 +184,7 @@ class Comparison:
         charts = detail_sections(details, min(self.runs["seed"]))
         status = "bad" if any(self.runs["error"]) else ""  # sets the colour beside the answer
         recorded = [self._agreement.section()] if self._agreement else []
-        sections = [*recorded, *sweep, main_table, *distributions, *other_tables, *owners, *charts]
+        sections = [*recorded, *sweep, main_table, *distributions, *other_tables, *owners, *charts, *self.input_sections()]
         versions = sorted(set(filter(None, self.runs.columns.get("kubernetes_version", ()))))
         headline = [("Kubernetes", ", ".join(versions))] if versions else []
         return Report(title, self.answer(), status, headline, sections=sections, warnings=self.warnings)

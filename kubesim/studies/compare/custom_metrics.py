@@ -18,9 +18,11 @@ CustomMetrics = dict[str, tuple[Measure, int]]  # name -> (function, direction: 
 # ``compare`` builds a table with one row per run and one column per metric. No metric may have the name of one of its other columns:
 DIRECTIONS = "directions"  # stores each custom metric's direction
 EXPECTED_FAILURES = "expected random failures"
+EXPOSURE = "exposure to failures"
+RUN_INPUT = "input of the run"
 HIDDEN_COLUMNS = (  # these serve the verdicts and the report, and ``Comparison.runs`` leaves them out
     *("details", "warnings", "owners", "distributions", "setting", "slice_share", "outcome", "replayed"),
-    *(DIRECTIONS, EXPECTED_FAILURES),
+    *(DIRECTIONS, EXPECTED_FAILURES, EXPOSURE, RUN_INPUT),
 )
 RESERVED_COLUMNS = ("variant", "seed", "error", "mode", "mode_reason", "kubernetes_version", *HIDDEN_COLUMNS)
 

@@ -35,6 +35,7 @@ class Variant(NamedTuple):
     load: float  # the factor by which the trace's arrivals were sped up
     draws: Draws  # what each seed draws at random: a slice of the trace, an order of the nodes, both or neither
     setting: Setting
+    nodes_note: str = ""  # says so if its nodes replace those of a dump
 
     def start(self, seed: int) -> Run:
         """Prepare the run of a seed. Raises ValueError."""
@@ -63,7 +64,9 @@ def prepare(expanded: Expanded, shared: Options, draws: Draws, seed: int, show: 
             workload, config = _configure(options, reader)
             if reference_nodes is None:
                 reference_nodes = config.all_nodes
-            variant = variants[name] = Variant(workload, config, reference_nodes, options.get("load", 1), draws, expanded[name].setting)
+            note = _nodes_note(workload, options.get("nodes"))
+            variant = Variant(workload, config, reference_nodes, options.get("load", 1), draws, expanded[name].setting, note)
+            variants[name] = variant
             # These two only check that a run can start.
             variant.slice_share()
             variant.start(seed).close()
@@ -79,6 +82,14 @@ def _configure(options: Options, reader: "_WorkloadReader") -> tuple[Workload, C
         raise ValueError("expected a dict of arguments of Cluster, without a seed")
     workload = reader.read(options)
     return workload, workload.configure({name: value for name, value in options.items() if name not in WORKLOAD_OPTIONS})
+
+
+def _nodes_note(workload: Workload, nodes: Any) -> str:
+    if nodes is None or workload.snapshot is None or not (workload.reschedule or workload.recording):
+        return ""
+    from kubesim.studies.rescheduling import replacement_note
+
+    return replacement_note(workload.snapshot, nodes)
 
 
 class _WorkloadReader:

@@ -15,9 +15,19 @@ from kubesim.cluster.config import Duration
 from kubesim.drive.progress import progress_display
 from kubesim.results import folder as folders
 from kubesim.studies.compare.comparison import Comparison
-from kubesim.studies.compare.custom_metrics import EXPECTED_FAILURES, CustomMetric, CustomMetrics, measure, read_metrics
+from kubesim.studies.compare.custom_metrics import (
+    EXPECTED_FAILURES,
+    EXPOSURE,
+    RUN_INPUT,
+    CustomMetric,
+    CustomMetrics,
+    measure,
+    read_metrics,
+)
 from kubesim.studies.compare.details import details_of
+from kubesim.studies.compare.exposure import Exposure
 from kubesim.studies.compare.figures import distributions_of
+from kubesim.studies.compare.inputs import run_input
 from kubesim.studies.compare.preparation import WORKLOAD_OPTIONS, Variant, prepare
 from kubesim.studies.compare.rare_failures import expected_failures
 from kubesim.studies.compare.replicates import Draws
@@ -147,6 +157,9 @@ def _run(first_seed: int, custom_metrics: CustomMetrics, variant: Variant, seed:
     trace = None if run.player is None else run.player.trace.nominal
     row["outcome"] = Totals.of(results, trace, run.until_ns, variant.workload.faults)._asdict()
     row[EXPECTED_FAILURES] = expected_failures(results, run.faults)
+    if run.faults is not None and any(count for *_, count in row[EXPECTED_FAILURES]):
+        row[EXPOSURE] = Exposure.of(results, run.faults)._asdict()
+    row[RUN_INPUT] = run_input(variant, results)
     if run.playback is not None:
         row["replayed"] = {"recorded": run.playback.recording.measures, "simulated": run.playback.measures()}
     return row
