@@ -25,4 +25,10 @@ def all_controllers(for_clients: bool = False, for_cloud: bool = False) -> list[
 
     ``for_clients`` adds those whose output only external clients read; ``for_cloud`` adds the cloud provider's controllers.
     """
-    return [factory() for factory in _factories(for_clients, for_cloud)]
+    by_name: dict[str, Controller] = {}
+    for factory in _factories(for_clients, for_cloud):
+        controller = factory()
+        if controller.name in by_name:
+            raise ValueError(f"two controllers have the name {controller.name!r}")
+        by_name[controller.name] = controller
+    return list(by_name.values())
