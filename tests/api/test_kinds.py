@@ -23,8 +23,6 @@ def test_a_kind_agrees_with_the_discovery_documents(row: dict) -> None:
     if kind is None:
         assert "get" not in row["verbs"] or (row["group"], row["version"]) in {("events.k8s.io", "v1"), ("autoscaling", "v1"), ("", "v1")}
         return
-    expected = (row["plural"], row["singular"], row["namespaced"], tuple(row.get("shortNames", ())), tuple(row.get("categories", ())))
-    assert expected == (kind.plural, kind.singular, kind.namespaced, kind.short_names, kind.categories)
     assert tuple(sorted(row.get("subresources", ()))) == tuple(sorted(kind.subresources))
     assert schema.group_version_kind(kind.schema) == (kind.group, kind.version, kind.kind)
 

@@ -1,6 +1,6 @@
 """Applications as people run them, all in one namespace, and what happens to them in their life.
 
-``mixed_load.py`` has many Pods of few kinds; here are many of everything else: Services, budgets, autoscalers, affinity terms, claims.
+They have many of everything beside Pods: Services, budgets, autoscalers, affinity terms, claims.
 Whoever compares each of one kind with all of another is found by this load, and by no other. Every stage asserts its work.
 """
 
