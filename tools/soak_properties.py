@@ -26,6 +26,7 @@ def main(arguments: list[str]) -> int:
     while time.monotonic() - start < options.seconds:
         seed = options.seed + rounds
         command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--hypothesis-profile=soak", f"--hypothesis-seed={seed}"]
+        command += ["-o", "faulthandler_timeout=7200"]  # these runs draw far more examples
         done = subprocess.run([*command, *options.paths], cwd=ROOT, capture_output=True, text=True, check=False)
         rounds += 1
         failed += done.returncode != 0
