@@ -7,10 +7,11 @@ import pytest
 
 from kubesim import Cluster, whatif
 from kubesim.cli.main import main
+from tests.recordings import RECORDED
 
 ROOT = Path(__file__).parents[2]
 DUMP, SEARCH, POOLS = (str(ROOT / "examples/whatif" / name) for name in ("cluster.json", "search.yaml", "pools.yaml"))
-REAL = ROOT.parent / "shared/acceptance/cluster"
+REAL = RECORDED / "cluster"
 
 
 @pytest.mark.parametrize(
@@ -57,7 +58,6 @@ def test_run_and_explain_start_from_a_dump(capsys):
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(not REAL.is_dir(), reason="needs the dump of a real control plane in ../shared")
 def test_the_answers_are_those_of_a_real_control_plane():
     cluster, real = Cluster.from_snapshot(REAL / "full.yaml.gz"), json.loads((REAL / "answers.json").read_text())
     for case in real["capacity"]:

@@ -9,16 +9,15 @@ import re
 import time
 from contextlib import suppress
 from copy import copy
-from pathlib import Path
 
 import pytest
 
 from kubesim import Quorum
 from kubesim.etcd import Key, Put, Unavailable
 from kubesim.quorum import Broken, Recorder, Undecided
+from tests.external import external
 
 UNKNOWN = object()
-HISTORIES = Path(__file__).resolve().parents[3] / "shared" / "conformance" / "histories" / "histories.jsonl.gz"
 REGISTER_LINE = re.compile(r"(\d+)\s+:(invoke|ok|fail|info)\s+:(read|write|cas)\s+(.*)")
 KV_LINE = re.compile(r'\{:process (\d+), :type :(\w+), :f :(\w+), :key "(.*?)", :value (nil|".*")\}')
 
@@ -117,10 +116,9 @@ def is_linearizable(recorder):
 
 
 @pytest.mark.slow
-@pytest.mark.shared
-@pytest.mark.skipif(not HISTORIES.exists(), reason="the folder of recordings is not beside this checkout")
 def test_labelled_histories():
-    for history in map(json.loads, gzip.decompress(HISTORIES.read_bytes()).splitlines()):
+    histories = external("conformance/histories/histories.jsonl.gz")
+    for history in map(json.loads, gzip.decompress(histories.read_bytes()).splitlines()):
         if history["name"] == "c50-ok":  # fifty clients append to the same keys, which takes a quarter of a minute
             continue
         if history["model"] == "kv":

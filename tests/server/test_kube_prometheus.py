@@ -1,24 +1,17 @@
-"""kube-prometheus, as its users install it: definitions of up to 800 KB, then everything else, by kubectl apply --server-side.
+"""kube-prometheus, as its users install it: definitions of up to 800 KB, then everything else, by kubectl apply --server-side."""
 
-The folder of manifests is a parameter, KUBESIM_KUBE_PROMETHEUS: ``setup/`` and what is beside it.
-"""
-
-import os
 import shutil
 import subprocess
-from pathlib import Path
 
 import pytest
 
+from tests.external import external
 from tests.server.test_process import Served
 
-BESIDE = Path(__file__).parents[3] / "shared" / "inputs" / "manifests" / "kube-prometheus"
-FOLDER = Path(os.environ.get("KUBESIM_KUBE_PROMETHEUS") or BESIDE)
 WORKLOADS = "deployment/blackbox-exporter", "deployment/grafana", "deployment/kube-state-metrics", "deployment/prometheus-adapter", \
     "deployment/prometheus-operator"  # fmt: skip
 pytestmark = [
     pytest.mark.skipif(shutil.which("kubectl") is None, reason="kubectl is not installed"),
-    pytest.mark.skipif(not FOLDER.is_dir(), reason="kube-prometheus is not beside the checkout (KUBESIM_KUBE_PROMETHEUS)"),
 ]
 
 
@@ -39,9 +32,10 @@ def kubectl(tmp_path_factory):
 
 
 def test_everything_is_accepted_and_every_workload_gets_ready(kubectl) -> None:
-    setup = kubectl("apply", "--server-side", "-f", str(FOLDER / "setup")).splitlines()
-    rest = kubectl("apply", "--server-side", "-f", str(FOLDER)).splitlines()
-    files = len([*(FOLDER / "setup").glob("*.yaml")]), len([*FOLDER.glob("*.yaml")])
+    folder = external("inputs/manifests/kube-prometheus")
+    setup = kubectl("apply", "--server-side", "-f", str(folder / "setup")).splitlines()
+    rest = kubectl("apply", "--server-side", "-f", str(folder)).splitlines()
+    files = len([*(folder / "setup").glob("*.yaml")]), len([*folder.glob("*.yaml")])
     assert (len(setup) >= files[0], len(rest) >= files[1]) == (True, True)
     assert {line.rpartition(" ")[2] for line in (*setup, *rest)} == {"serverside-applied"}
     kubectl("wait", "-n", "monitoring", "--for=condition=Available", "--timeout=120s", *WORKLOADS)
@@ -53,5 +47,5 @@ def test_everything_is_accepted_and_every_workload_gets_ready(kubectl) -> None:
         ["NAMESPACE", "NAME", "VERSION", "DESIRED", "READY", "RECONCILED", "AVAILABLE", "AGE"], ["NAMESPACE", "NAME", "AGE"],
     ]  # fmt: skip
     assert tables[0].splitlines()[1].split()[:4] == ["monitoring", "prometheus.monitoring.coreos.com/k8s", "3.13.2", "2"]
-    again = kubectl("apply", "--server-side", "-f", str(FOLDER / "setup"))
+    again = kubectl("apply", "--server-side", "-f", str(folder / "setup"))
     assert len(again.splitlines()) == len(setup)

@@ -28,7 +28,6 @@ DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
 RESOURCES = {"Deployment": "deployments", "Job": "jobs", "Node": "nodes", "Pod": "pods", "Widget": "widgets", "Secret": "secrets"}
 RESOURCES["ReplicaSet"] = "replicasets"
 WEB_SET = next(each for each in DUMP if each["kind"] == "ReplicaSet")
-MIXED = RECORDED.parents[2] / "shared/inputs/recordings/mixed"
 
 
 def time_at(seconds):
@@ -174,10 +173,8 @@ def test_run_agrees_with_a_real_cluster(folder, pattern, capsys):
 
 
 @pytest.mark.slow
-@pytest.mark.shared
-@pytest.mark.skipif(not MIXED.exists(), reason="../shared is not present")
 def test_the_answer_names_the_job_that_puts_a_recorded_wait_above_the_range():
-    folder = MIXED / "six-nodes"
+    folder = RECORDED / "mixed"
     result = compare(
         {"five": {"nodes": 5}}, snapshot=folder / "start.json.gz", changes=folder / "audit.jsonl.gz", workers=1, progress=False
     )

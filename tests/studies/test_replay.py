@@ -4,7 +4,6 @@ import heapq
 import random
 from itertools import accumulate
 from math import factorial, log
-from pathlib import Path
 from statistics import fmean
 
 import pandas as pd
@@ -12,8 +11,8 @@ import pytest
 from pytest import approx
 
 from kubesim import replay
+from tests.external import external
 
-OPENB = Path(__file__).resolve().parents[3] / "shared" / "inputs" / "traces" / "openb"
 LATENCY = 0.02  # seconds: a few watch deliveries of 1 ms each
 
 
@@ -100,11 +99,10 @@ def test_the_mean_wait_of_an_mmc_queue_agrees_with_erlang_c():
     assert results.metrics["wait_mean_seconds"] == approx(fmean(waits), rel=0.005)
 
 
-@pytest.mark.shared
-@pytest.mark.skipif(not OPENB.is_dir(), reason="the openb trace is not beside the checkout")
 def test_a_slice_of_openb_queues_on_a_few_of_its_nodes():
-    results = replay(OPENB, nodes=6, limit=150)
-    recorded = pd.read_csv(OPENB / "openb_pod_list_default.csv.gz").set_index("name")
+    folder = external("inputs/traces/openb")
+    results = replay(folder, nodes=6, limit=150)
+    recorded = pd.read_csv(folder / "openb_pod_list_default.csv.gz").set_index("name")
     pods = results.pods.to_pandas().set_index("name").dropna(subset="bound")
     durations = recorded.deletion_time - recorded.scheduled_time.fillna(recorded.creation_time)
     assert len(pods) > 140 and results.metrics["wait_max_seconds"] > 3600 and results.metrics["gpu_peak"] <= 1

@@ -1,18 +1,21 @@
 """Every command gives a result on the snapshot of an ordinary cluster with its webhooks."""
 
 import json
-from pathlib import Path
 
 import pytest
 
 from kubesim.cli.main import main
+from tests.external import external
 from tests.server.test_process import Served
 from tests.whatif.dumps import manifest, spec, write
 
-DUMPS = Path(__file__).parents[3] / "shared/inputs/dumps"
-FROM = ["--from", str(DUMPS / "add-ons.json.gz"), "--from", str(DUMPS / "add-ons-webhooks.json.gz")]
 GATEKEEPER = "gatekeeper-validating-webhook-configuration"
-pytestmark = [pytest.mark.shared, pytest.mark.slow, pytest.mark.skipif(not DUMPS.exists(), reason="the dumps are not beside the checkout")]
+pytestmark = pytest.mark.slow
+
+
+def dump_flags():
+    dump = external("inputs/dumps/add-ons.json.gz")
+    return ["--from", str(dump), "--from", str(dump.with_name("add-ons-webhooks.json.gz"))]
 
 
 @pytest.mark.parametrize(
@@ -30,19 +33,19 @@ def test_the_only_condition_is_the_rule_on_evictions(tmp_path, monkeypatch, caps
     monkeypatch.chdir(tmp_path)
     write(tmp_path / "new.json", manifest("new", 2, spec()))
     write(tmp_path / "pools.json", {"pools": [{"name": "main", "price": 1}]})
-    assert main([*words, *FROM, "--json"]) == status
+    assert main([*words, *dump_flags(), "--json"]) == status
     answer = json.loads(capsys.readouterr().out)
     assert answer["summary"].startswith(start) and answer["kubernetes_version"] == "1.34"
     assert list(answer["unchecked"]) == ([f"webhook {GATEKEEPER}"] if evicts else [])
 
 
 def test_compare_runs_it_on_other_nodes(capsys):
-    assert main(["compare", *FROM, "--nodes", "5", "--seeds", "2", "--workers", "1"]) == 0
+    assert main(["compare", *dump_flags(), "--nodes", "5", "--seeds", "2", "--workers", "1"]) == 0
     assert capsys.readouterr().out.startswith("Against default, 5 nodes is")
 
 
 def test_serve_admits_an_update_of_its_pods(tmp_path):
-    served = Served(tmp_path, *FROM, "--time", "stepped")
+    served = Served(tmp_path, *dump_flags(), "--time", "stepped")
     try:
         pods = served.ask("GET", "/api/v1/namespaces/shop/pods")[1]["items"]
         pods[0]["metadata"]["labels"]["seen"] = "yes"

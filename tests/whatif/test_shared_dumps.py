@@ -2,7 +2,6 @@
 
 import json
 from functools import cache
-from pathlib import Path
 
 import pytest
 import yaml
@@ -10,10 +9,9 @@ from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
 from kubesim import Cluster, SnapshotError, whatif
+from tests.external import external
 from tests.snapshot.test_restoring import real_dump
 from tests.whatif.dumps import HOST, app, definition, listed, load, local_volume, manifest, node, obj, pod, spec, storage, write
-
-BUNDLES = Path(__file__).parents[3] / "shared/inputs/dumps"
 
 
 def test_a_support_bundle_loads(tmp_path) -> None:
@@ -90,11 +88,9 @@ def ask_all(cluster, name):
     ]  # fmt: skip
 
 
-@pytest.mark.shared
-@pytest.mark.skipif(not BUNDLES.exists(), reason="the support bundles are not beside the checkout")
 @pytest.mark.parametrize("name", ["k3s", "kurl-longhorn"])
 def test_a_real_bundle_stays_as_it_is_and_answers(name):
-    cluster = Cluster.from_snapshot(BUNDLES / f"{name}-support-bundle.tar.gz")
+    cluster = Cluster.from_snapshot(external(f"inputs/dumps/{name}-support-bundle.tar.gz"))
     before = cluster.list("Pod")
     assert cluster.run_for("1h").list("Pod") == before
     room, drain, outage, plan = ask_all(cluster, cluster.list("Node")[0]["metadata"]["name"])

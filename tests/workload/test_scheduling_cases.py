@@ -10,8 +10,8 @@ from kubesim.scheduler import SchedulerConfig
 from kubesim.workload.manifests import ManifestError
 from kubesim.workload.scheduler_perf import Case, Outcome, Workload, bundled_files, read_cases, run
 from kubesim.workload.scheduler_perf.cases import find
+from tests.external import external
 
-UPSTREAM = Path(__file__).resolve().parents[3] / "shared" / "inputs" / "scheduler_perf"
 SMOKE = 0.004
 CASES = [(case, size) for path in bundled_files() for case in read_cases(path) for size in case.workloads]
 
@@ -133,11 +133,9 @@ def test_a_bad_quantity_has_its_line(tmp_path: Path) -> None:
         read_cases(written(tmp_path, "name: x"))
 
 
-@pytest.mark.shared
-@pytest.mark.skipif(not UPSTREAM.is_dir(), reason="upstream's scheduler_perf files are not beside the checkout")
 @pytest.mark.parametrize("folder", ["misc", "batching", "dra"])
 def test_every_upstream_case_runs_at_its_smallest_size(folder: str) -> None:
-    for case in read_cases(UPSTREAM / folder / "performance-config.yaml"):
+    for case in read_cases(external("inputs/scheduler_perf") / folder / "performance-config.yaml"):
         size = min(case.workloads, key=lambda each: sum(value for value in each.params.values() if type(value) is int))
         outcome = run(case, replace(size, params={**size.params, "duration": "100ms"}), Clock())
         assert not outcome.problems and outcome.node_count, outcome.name

@@ -13,9 +13,9 @@ from hypothesis import strategies as st
 
 from kubesim.scheduler import SchedulingEngine
 from kubesim.workload.traces.reading import read_openb
+from tests.external import external
 
 ROOT = Path(__file__).resolve().parents[2]
-OPENB = ROOT.parent / "shared" / "inputs" / "traces" / "openb"
 NODES = "sn,cpu_milli,memory_mib,gpu,model\nn0,32000,262144,0,\nn1,8000,16384,2,T4\n"
 PODS = """name,cpu_milli,memory_mib,num_gpu,gpu_milli,gpu_spec,qos,pod_phase,creation_time,deletion_time,scheduled_time
 a,1000,1024,1,600,,LS,Running,0,500,0
@@ -96,10 +96,9 @@ def test_a_wrong_file_is_named(tmp_path: Path, nodes: str, pods: str | None, mes
 
 
 @pytest.mark.slow
-@pytest.mark.shared
-@pytest.mark.skipif(not OPENB.is_dir(), reason="the openb trace is not beside the checkout")
 def test_a_slice_of_the_real_trace() -> None:
-    trace = read_openb(OPENB / "openb_node_list_gpu_node.csv.gz", OPENB / "openb_pod_list_gpuspec33.csv.gz", 150)
+    folder = external("inputs/traces/openb")
+    trace = read_openb(folder / "openb_node_list_gpu_node.csv.gz", folder / "openb_pod_list_gpuspec33.csv.gz", 150)
     assert (len(trace.nodes), len(trace.stays)) == (1213, 150)
     cluster, allocation = openb.run(trace)
     assert cluster.metrics.latencies()["create_to_scheduled"]["count"] == 150

@@ -4,15 +4,14 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
+from tests.external import external
+from tests.recordings import CHECKERS
 
 ROOT = Path(__file__).resolve().parents[3]
-CHECKER = ROOT.parent / "shared" / "conformance" / "check_raft.py"
 
 
-@pytest.mark.shared
-@pytest.mark.skipif(not CHECKER.exists(), reason="the folder of recordings is not beside this checkout")
 def test_the_recorded_cases_hold_to_the_message() -> None:
-    command = [sys.executable, str(CHECKER), "--adapter", "tests/etcd/raft/adapter.py", "--cases", str(CHECKER.parent / "raft"), "--strict"]
+    cases = external("conformance/raft")
+    command = [sys.executable, CHECKERS / "check_raft.py", "--adapter", "tests/etcd/raft/adapter.py", "--cases", cases, "--strict"]
     done = subprocess.run(command, cwd=ROOT, env={"PYTHONPATH": str(ROOT)}, capture_output=True, text=True, check=False)
     assert done.stdout.rstrip().endswith("156 passed, 0 failed"), done.stdout + done.stderr

@@ -8,16 +8,14 @@ from pathlib import Path
 import pytest
 import yaml
 
+from tests.external import external
 from tests.server.test_process import Served
 
-MANIFESTS = Path(__file__).resolve().parents[3].parent / "shared" / "inputs" / "manifests"
 KINDS = "deployments,replicasets,pods,services,serviceaccounts,endpointslices"
 # name of the file -> Deployments
 APPLICATIONS = {"online-boutique.yaml": 12, "guestbook.yaml": 3}
 
 pytestmark = [
-    pytest.mark.shared,
-    pytest.mark.skipif(not MANIFESTS.exists(), reason="the manifests are not beside the checkout"),
     pytest.mark.skipif(shutil.which("kubectl") is None, reason="kubectl is not installed"),
 ]
 
@@ -39,7 +37,7 @@ def test_applications_come_up_and_go_without_a_trace(tmp_path: Path) -> None:
     served = Served(tmp_path, "--nodes", "5", "--time-scale", "20", "--kubeconfig", str(tmp_path / "kubeconfig"))
     before = names(tmp_path)
     for name, count in APPLICATIONS.items():
-        path = str(MANIFESTS / name)
+        path = str(external(f"inputs/manifests/{name}"))
         kubectl(tmp_path, "apply", "-f", path)
         kubectl(tmp_path, "wait", "--for=condition=Available", "deployment", "--all", "--timeout=240s")
         found = yaml.safe_load(kubectl(tmp_path, "get", "deployments", "-o", "yaml"))["items"]

@@ -10,7 +10,6 @@ import sqlite3
 import tarfile
 import zipfile
 from contextlib import closing
-from pathlib import Path
 
 import pandas as pd
 import pyarrow as pa
@@ -18,6 +17,7 @@ import pytest
 
 from kubesim import replay
 from kubesim.workload.traces.reading import is_trace, read_trace
+from tests.external import external
 
 GI = 2**30
 SWF = """; MaxNodes: 2
@@ -296,30 +296,25 @@ def test_a_job_of_processors_can_use_every_core_of_a_large_node(save):
     assert results.jobs["state"] == ["Completed"]
 
 
-TRACES = Path(__file__).resolve().parents[4] / "shared" / "inputs" / "traces"
 FACTS = {  # jobs, Pods, nodes, and the seconds of a resource
     "alibaba-batch-tasks": (31_756, 2_551_075, 0, "cpu", 112_793_881),
     "philly-chronus": (30_940, 31_088, 0, "nvidia.com/gpu", 22_110_655),
     "swf-nasa": (18_239, 309_953, 128, "cpu", 474_238_015),
     "batsim": (800, 2179, 32, "cpu", 256_361.954),
 }
-needs_traces = pytest.mark.skipif(not TRACES.is_dir(), reason="the public traces are not beside the checkout")
 
 
-@pytest.mark.shared
-@needs_traces
 @pytest.mark.parametrize("name", FACTS)
 def test_a_published_trace_keeps_all_its_work(name):
-    trace, (*counts, resource, work) = read(TRACES / name, machine="memory=256Gi")[0], FACTS[name]
+    trace, _ = read(external(f"inputs/traces/{name}"), machine="memory=256Gi")
+    *counts, resource, work = FACTS[name]
     amounts = trace.requests_PR[:, trace.resources.index(resource)] / (1000 if resource == "cpu" else 1)
     assert [trace.job_count, trace.pod_count, len(trace.nodes)] == counts
     assert amounts @ trace.duration_ns_P / 1e9 == pytest.approx(work, abs=0.5)
 
 
-@pytest.mark.shared
-@needs_traces
 def test_alibabas_published_instances_and_nodes():
-    trace = read_trace(TRACES / "alibaba-gpu-2025", TRACES / "alibaba-spot-2026", lambda _: None)
+    trace = read_trace(external("inputs/traces/alibaba-gpu-2025"), external("inputs/traces/alibaba-spot-2026"), lambda _: None)
     cpu, memory, gpu = trace.requests_PR.T
     has_both = (trace.arrival_ns_J > 0) & (trace.duration_ns_J >= 0)
     assert (trace.job_count, (trace.arrival_ns_J == 0).sum(), (trace.duration_ns_J < 0).sum()) == (23_871, 7280, 8878)
