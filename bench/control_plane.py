@@ -73,7 +73,7 @@ def run(nodes: list[Object], objects: list[Object], updates: Sequence[Object] = 
 class ControlPlane:
     """Starts etcd and the apiserver in a temporary folder. All processes end with ``stack``."""
 
-    def __init__(self, stack: ExitStack) -> None:
+    def __init__(self, stack: ExitStack, apiserver_flags: str = "") -> None:
         self._stack, self._folder = stack, Path(stack.enter_context(tempfile.TemporaryDirectory()))
         self._token = secrets.token_hex()
         self._headers = {"Authorization": f"Bearer {self._token}"}
@@ -89,25 +89,35 @@ class ControlPlane:
             f"etcd --unsafe-no-fsync --listen-client-urls={client} --advertise-client-urls={client} --listen-peer-urls={peer} "
             f"--initial-advertise-peer-urls={peer} --initial-cluster=default={peer}"
         )
+        self.wait(lambda: "ready to serve client requests" in self.log("etcd"))  # it has bound its ports
         self._start(
             f"kube-apiserver --etcd-servers={client} --bind-address={LOOPBACK} --advertise-address={LOOPBACK} --secure-port={self._port} "
             "--cert-dir=. --token-auth-file=tokens.csv --endpoint-reconciler-type=none --service-cluster-ip-range=10.96.0.0/16 "
             "--service-account-issuer=bench --service-account-key-file=signing.key --service-account-signing-key-file=signing.key "
-            "--disable-admission-plugins=TaintNodesByCondition"
+            f"--disable-admission-plugins=TaintNodesByCondition {apiserver_flags}"
         )
+        self.wait(lambda: "Serving securely on" in self.log("kube-apiserver"))
         self.wait(lambda: self.call("GET", "/api/v1/namespaces/default"))
 
     def start_clients(self) -> None:
         """Start the controller manager and the scheduler, and wait until the controllers have finished starting."""
+        self.start_client("kube-controller-manager", "--controllers=*,-nodelifecycle,-ttl --flex-volume-plugin-dir=flex")
+        self.start_client("kube-scheduler")
+        self.wait(lambda: self.call("GET", "/api/v1/namespaces/default/serviceaccounts/default"))
+        time.sleep(5)  # their first reconciliations are no part of the workload
+
+    def start_client(self, name: str, flags: str = "") -> None:
+        """Start a program that connects to the apiserver, and does not listen itself."""
         cluster = {"server": f"https://{LOOPBACK}:{self._port}", "certificate-authority": "apiserver.crt"}
         entries = {"cluster": cluster, "user": {"token": self._token}, "context": {"cluster": "bench", "user": "bench"}}
         config = {f"{key}s": [{"name": "bench", key: value}] for key, value in entries.items()}
-        (self._folder / "kubeconfig").write_text(json.dumps({"apiVersion": "v1", "kind": "Config", "current-context": "bench", **config}))
-        flags = "--kubeconfig=kubeconfig --leader-elect=false --secure-port=0 --kube-api-qps=5000 --kube-api-burst=5000"
-        self._start(f"kube-controller-manager {flags} --controllers=*,-nodelifecycle,-ttl --flex-volume-plugin-dir=flex")
-        self._start(f"kube-scheduler {flags}")
-        self.wait(lambda: self.call("GET", "/api/v1/namespaces/default/serviceaccounts/default"))
-        time.sleep(5)  # their first reconciliations are no part of the workload
+        (self._folder / f"{name}.conf").write_text(json.dumps({"apiVersion": "v1", "kind": "Config", "current-context": "bench", **config}))
+        connection_flags = f"--kubeconfig={name}.conf --kube-api-qps=5000 --kube-api-burst=5000"
+        self._start(f"{name} {connection_flags} --leader-elect=false --secure-port=0 {flags}")
+
+    def log(self, name: str) -> str:
+        """What a program has printed so far."""
+        return (self._folder / f"{name}.log").read_text()
 
     def wait_until_started(self) -> None:
         """Wait until the apiserver has done the work of its start."""
@@ -180,9 +190,10 @@ class ControlPlane:
     def wait(self, holds: Callable[[], object]) -> None:
         """Poll once a second. Raises RuntimeError when a process ends or the time is up."""
         for _ in range(TIMEOUT_SECONDS):
-            for name, process in zip(BINARIES, self.processes, strict=False):
+            for process in self.processes:
                 if process.poll() is not None:
-                    raise RuntimeError(f"{name} ended:\n{(self._folder / f'{name}.log').read_text()[-2000:]}")
+                    name = process.args[0]
+                    raise RuntimeError(f"{name} ended:\n{self.log(name)[-2000:]}")
             with suppress(OSError):
                 if holds():
                     return
