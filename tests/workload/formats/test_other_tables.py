@@ -99,10 +99,11 @@ def test_fractions_of_a_machine_need_only_the_nodes(tmp_path, capsys):
     assert json.loads(capsys.readouterr().out)["metrics"]["jobs_unfinished"] == 0
 
 
-def test_pbs_memory_is_binary_and_a_cut_record_is_refused(tmp_path):
+@pytest.mark.parametrize("rest", ["3.pbs;user=b", "3.p"])
+def test_pbs_memory_is_binary_and_a_cut_record_is_refused(rest, tmp_path):
     (tmp_path / "jobs").write_text(PBS)
     assert read(tmp_path / "jobs")[0].requests_PR[0].tolist() == [1000, 4 << 30]
-    (tmp_path / "jobs").write_text(PBS + "05/01/2024 11:20:00;E;3.pbs;user=b")
+    (tmp_path / "jobs").write_text(f"{PBS}05/01/2024 11:20:00;E;{rest}")
     with pytest.raises(ValueError, match="jobs:4: arrival"):
         read(tmp_path / "jobs")
 

@@ -40,7 +40,8 @@ class BatchLog(NamedTuple):
         """Yield the jobs in pieces."""
         header = [*self.origins, PART]
         records = enumerate(map(self.parse, text_lines(content.blocks())), 1)
-        rows = ((line, [record.get(title, "") for title in header]) for line, record in records if record)
+        # A dash is an empty cell too, but a row of them is not passed over as blank.
+        rows = ((line, [record.get(title) or "-" for title in header]) for line, record in records if record)
         layout = layout._replace(columns={**layout.columns, **headers_for(PART)})
         for frame in context.frames(content.grids_of(chunked(rows), " ", header), layout):
             frame.skip(frame.texts(PART) != "", self.parts, is_counted_elsewhere=True, warns=False)

@@ -30,7 +30,9 @@ def column_reading(field: str, column: TitledColumn, unit: str, has_fixed_units:
         return FieldReading(field, column.title, f"× {column.factor:g} {name}".strip())
     if field not in _DEFAULT_UNITS or "%" in unit:  # it has no unit, or a date format
         return FieldReading(field, column.title, name)
-    if not _has_bare_numbers(column.cells):
+    # The search takes a tenth of the reading, so it covers all cells only where a stray bare number may well be in another unit.
+    is_searched_whole = field in ("duration", "time_limit", "cpu") and not has_fixed_units
+    if not _has_bare_numbers(column.cells if is_searched_whole else column.cells.head):
         return FieldReading(field, column.title, AS_WRITTEN)
     is_in_title = name.lower() in words(column.title) or (field == "gpu" and "gpu" in column.title.lower())
     return FieldReading(field, column.title, name, is_assumed=not (column.unit or has_fixed_units or is_in_title))
