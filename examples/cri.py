@@ -1,8 +1,7 @@
 """A custom container model in Python: large images, a slow registry, and a pull that fails."""
 
 from kubesim import Cluster
-from kubesim.kernel.rng import Stream
-from kubesim.kernel.time import SECOND
+from kubesim.kernel import SECOND, Stream
 from kubesim.kubelet.models.contract import Image
 from kubesim.kubelet.models.default import DefaultModel
 from kubesim.testing import builders

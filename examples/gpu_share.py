@@ -10,9 +10,7 @@ from typing import Any
 import numpy as np
 
 from kubesim.api.gpus import WHOLE
-from kubesim.scheduler.framework.contract import SKIP
-from kubesim.scheduler.plugins.gpu_devices import GpuDevices, demand
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler import SKIP, GpuDevices, PodInfo, gpu_demand
 
 SPARE_GPUS_MAX = 8
 
@@ -25,7 +23,7 @@ class GpuShare(GpuDevices):
     extends = GpuDevices.extends | {"preScore", "score"}
 
     def pre_score(self, pod: PodInfo, feasible_rows: Any) -> Any:
-        return demand(pod) if self.concerns(pod) else SKIP
+        return gpu_demand(pod) if self.concerns(pod) else SKIP
 
     def score(self, state: tuple[int, int], rows: Any) -> Any:
         (whole, milli), free_KG = state, self.free(rows)

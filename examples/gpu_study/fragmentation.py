@@ -12,9 +12,7 @@ from typing import Any
 import numpy as np
 
 from kubesim.api.gpus import WHOLE
-from kubesim.scheduler.framework.contract import Handle
-from kubesim.scheduler.plugins.gpu_devices import GpuDevices, demand
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler import GpuDevices, Handle, PodInfo, gpu_demand
 
 MILLI_PER_POINT = 40
 NO_FIT = 10**15
@@ -37,7 +35,7 @@ class LeastFragmentation(GpuDevices):
         self._usable_FM = free_F1 * (free_F1 >= np.minimum(self._gpu_M, WHOLE))
 
     def signature(self, pod: PodInfo) -> Demand:
-        return pod.facts.requests.real.get("cpu", 0), *demand(pod)
+        return pod.facts.requests.real.get("cpu", 0), *gpu_demand(pod)
 
     def pre_score(self, pod: PodInfo, feasible_rows: Any) -> Demand:
         return self.signature(pod)

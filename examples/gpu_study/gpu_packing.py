@@ -8,8 +8,7 @@ from typing import Any
 import numpy as np
 
 from kubesim.api.gpus import GPU, WHOLE
-from kubesim.scheduler.plugins.gpu_devices import GpuDevices, demand
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler import GpuDevices, PodInfo, gpu_demand
 
 
 class GpuPacking(GpuDevices):
@@ -19,10 +18,10 @@ class GpuPacking(GpuDevices):
     extends = GpuDevices.extends | {"preScore", "score"}
 
     def signature(self, pod: PodInfo) -> tuple[int, int]:
-        return demand(pod)
+        return gpu_demand(pod)
 
     def pre_score(self, pod: PodInfo, feasible_rows: Any) -> tuple[int, int]:
-        return demand(pod)
+        return gpu_demand(pod)
 
     def score(self, state: tuple[int, int], rows: Any) -> Any:
         whole, milli = state

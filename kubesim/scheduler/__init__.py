@@ -53,6 +53,7 @@ from kubesim.scheduler.framework.scalar_plugin import NodeView, ScalarPlugin
 from kubesim.scheduler.placement.routes import Routes
 from kubesim.scheduler.plugins.gang_scheduling import GangScheduling
 from kubesim.scheduler.plugins.gpu_devices import GpuDevices
+from kubesim.scheduler.plugins.gpu_devices import demand as gpu_demand
 from kubesim.scheduler.runtime.explanation import Explanation
 from kubesim.scheduler.scheduler import WATCHED, Scheduler, watched_resources
 from kubesim.scheduler.state import NodeTable, PodInfo, without_node
@@ -100,6 +101,7 @@ __all__ = [
     "Wait",
     "as_pending",
     "configure_scheduler",
+    "gpu_demand",
     "no_transport",
     "read_configuration",
     "scheduler_config",

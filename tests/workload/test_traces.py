@@ -1,8 +1,6 @@
 """Traces: reading openb's files, replaying them on a cluster, the shares of GPUs, allocation over time."""
 
-import importlib.util
 import re
-import sys
 from pathlib import Path
 from typing import Any
 
@@ -11,11 +9,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from examples import gpu_share
 from kubesim.scheduler import SchedulingEngine
 from kubesim.workload.traces.reading import read_openb
 from tests.external import external
+from tests.workload import openb_by_hand as openb
 
-ROOT = Path(__file__).resolve().parents[2]
 NODES = "sn,cpu_milli,memory_mib,gpu,model\nn0,32000,262144,0,\nn1,8000,16384,2,T4\n"
 PODS = """name,cpu_milli,memory_mib,num_gpu,gpu_milli,gpu_spec,qos,pod_phase,creation_time,deletion_time,scheduled_time
 a,1000,1024,1,600,,LS,Running,0,500,0
@@ -25,24 +24,6 @@ d,1000,1024,1,1000,,LS,Running,30,900,30
 e,1000,1024,0,0,,LS,Running,40,60,40
 """
 Object = dict[str, Any]
-
-
-def example(name: str) -> Any:
-    """A module of examples/, which is no package."""
-    sys.path.insert(0, str(ROOT / "examples"))
-    try:
-        spec = importlib.util.spec_from_file_location(name, ROOT / "examples" / f"{name}.py")
-        assert spec is not None and spec.loader is not None
-        module = importlib.util.module_from_spec(spec)
-        sys.modules[name] = module
-        spec.loader.exec_module(module)
-    finally:
-        sys.path.pop(0)
-    return module
-
-
-gpu_share = example("gpu_share")
-openb = example("openb")
 
 
 def files(tmp_path: Path, nodes: str = NODES, pods: str = PODS) -> tuple[Path, Path]:
