@@ -7,11 +7,12 @@ Upstream: the dropDisabledFields functions of pkg/api and pkg/registry.
 """
 
 from collections.abc import Iterator, Sequence
-from functools import lru_cache, partial
+from functools import lru_cache
 from typing import Any, NamedTuple
 
+from kubesim._core.api.screens import lacks_gated_fields
 from kubesim.api import data, gates
-from kubesim.api.memo import NAMES_CACHED, RELEASES_CACHED, IdentityMemo
+from kubesim.api.memo import NAMES_CACHED, RELEASES_CACHED
 from kubesim.api.release import DEFAULT_RELEASE, Release
 from kubesim.types import Object
 
@@ -71,8 +72,6 @@ class GatedFields:
     def __init__(self, release: Release) -> None:
         self._release = release
         self._steps = lru_cache(NAMES_CACHED)(self._steps_of)
-        # By the definition of the items. The Pods of a template share their lists, so each is searched once.
-        self._list_searches: dict[str, IdentityMemo[list[Use]]] = {}
 
     def _steps_of(self, definition: str) -> dict[str, Rule | str]:
         """Return the fields to look at: each with its rule, or with its own definition if a rule may apply inside."""
@@ -85,10 +84,10 @@ class GatedFields:
 
     def uses(self, value: Any, definition: str) -> list[Use]:
         """Return the places where a value of a definition sets a field that has a rule."""
+        if not isinstance(value, dict) or lacks_gated_fields(value, definition, self._steps):
+            return []
         steps = self._steps(definition)
         found: list[Use] = []
-        if not steps or not isinstance(value, dict):
-            return found
         for name in filter(steps.__contains__, value):
             step, inner = steps[name], value[name]
             if not isinstance(step, str):
@@ -104,12 +103,7 @@ class GatedFields:
             return [use for key, item in value.items() for use in _under(key, self.uses(item, step[1:]))]
         if not isinstance(value, list):
             return self.uses(value, step)
-        if step not in self._list_searches:
-            self._list_searches[step] = IdentityMemo(partial(self._uses_in_list, step))
-        return self._list_searches[step](value)
-
-    def _uses_in_list(self, definition: str, items: list[Object]) -> list[Use]:
-        return [use for index, item in enumerate(items) for use in _under(index, self.uses(item, definition))]
+        return [use for index, item in enumerate(value) for use in _under(index, self.uses(item, step))]
 
     def new_uses(self, obj: Object, old: Object | None, definition: str) -> list[Use]:
         """Return the uses in ``obj`` of features that ``old``, the stored object, does not use."""

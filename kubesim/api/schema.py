@@ -27,6 +27,7 @@ from sys import intern
 from typing import Any, NamedTuple
 from weakref import WeakValueDictionary, finalize
 
+from kubesim._core.api.screens import SchemaScreen
 from kubesim.api import data, field, quantity
 from kubesim.api.errors import ApiError, bad_request
 from kubesim.api.field import json_kind
@@ -173,6 +174,9 @@ def _builtin_definition(name: str) -> Definition | None:
         return None
     fields = {intern(key): _parse_field(compact) for key, compact in raw.get("fields", {}).items()}
     return Definition(name, fields, tuple(raw.get("required", ())), raw.get("type", "@"), raw.get("map", ""))
+
+
+_passes_screen = SchemaScreen(_builtin_definition, quantity.canonical).passes
 
 
 def group_version_kind(name: str) -> tuple[str, str, str] | None:
@@ -347,7 +351,7 @@ def _problems(value: Any, field_type: Field, location: _LinkedPath) -> Iterator[
 
 def _definition_problems(value: Any, field_type: Field, location: _LinkedPath) -> Iterator[Problem]:
     struct = definition(field_type.ref)
-    if struct is None:
+    if struct is None or (not struct.is_custom and _passes_screen(value, field_type.ref)):
         return
     if not struct.fields and not struct.is_custom:  # a named type that is not a struct
         if struct.code != "@":
@@ -435,7 +439,7 @@ def _clean(value: Any, field_type: Field) -> Any:
     struct = definition(field_type.ref)
     if struct is not None and struct.is_custom:
         return _clean_custom(value, struct)
-    if struct is None or not struct.fields:
+    if struct is None or not struct.fields or _passes_screen(value, field_type.ref):
         return value
     kept = {}
     for key, item in value.items():

@@ -37,7 +37,7 @@ def bootstrap_requests(service_cidr: str = SERVICE_CIDR) -> Iterator[Request]:
 
 
 def _create(resource: str, namespace: str, obj: dict[str, object]) -> Request:
-    request = create(resource, namespace, obj)
+    request = create(resource, namespace, obj).known_valid()
     request.user = USER
     return request
 

@@ -4,7 +4,8 @@ Request handlers call ``Pipeline.write``. It is a generator: it yields webhook c
 resumed with each response. *Dynamic* admission means webhooks and admission policies, as opposed to the built-in plugins.
 
 Defaulting, validation (``api/kinds``) and admission (``admission/chain.py``) cache their results by the identity of the spec dict, which
-the Pods of one template share.
+the Pods of one template share. A create that is sent again, after its dry run or for a sibling Pod, is not prepared, mutated or validated
+again: its request remembers the accepted body. Validating admission and quotas see every write.
 
 Upstream: endpoints/handlers, registry/rest and registry/generic/registry/store.go.
 """
@@ -67,11 +68,13 @@ class Strategy:
 
     ``complete(api, resource, request, new, old)`` is upstream's BeforeCreate or BeforeUpdate: it returns the object to store or raises 422.
     Built-in admission plugins and warnings apply only if ``is_main_resource``, which is false for subresources such as status.
+    ``without_validation`` is the strategy for a body that is known to be valid.
     """
 
     complete: Callable[["Pipeline", Resource, Request, Object, Any], Object]
     is_main_resource: bool = False
     view: View = IDENTITY_VIEW
+    without_validation: "Strategy | None" = None
 
 
 class Pipeline:
@@ -109,19 +112,26 @@ class Pipeline:
     ) -> Generator[Any, Any, Object | None]:
         """Create ``obj``, or replace the object in etcd's ``record``. Return the stored object, or None if ``record`` is stale."""
         old = None if record is None else record.value
-        obj = self._prepare(resource, request, obj, old)
-        name = request.name if old else (obj["metadata"].get("name") or obj["metadata"].get("generateName") or "")
-        write = Attributes(UPDATE if old else CREATE, resource, request, name, obj, old)  # describes this write to all later stages
-        admitted = self.admission.mutate(write) if strategy.is_main_resource else obj
-        review = None  # the request as dynamic admission sees it
+        operation = UPDATE if old else CREATE
         is_exempt = "skipsWebhooks" in request.options  # an internal option, for writes by the simulator itself
-        is_reviewed = not is_exempt and self.dynamic.concerns(write.operation, resource, request)
+        is_reviewed = not is_exempt and self.dynamic.concerns(operation, resource, request)
+        basis = None if old or is_reviewed else self._basis_of_create(resource)
+        accepted = request.recall(basis) if basis else None
+        if accepted or (basis and request.is_known_valid):
+            strategy = strategy.without_validation or strategy
+        obj = accepted or self._prepare(resource, request, obj, old)
+        name = request.name if old else (obj["metadata"].get("name") or obj["metadata"].get("generateName") or "")
+        write = Attributes(operation, resource, request, name, obj, old)  # describes this write to all later stages
+        admitted = self.admission.mutate(write) if strategy.is_main_resource and not accepted else obj
+        review = None  # the request as dynamic admission sees it
         self.count_route(request, is_reviewed)
         if is_reviewed:
             admitted, review = yield from self._admit_dynamic(write, strategy)
         tries = 1 if old or admitted["metadata"].get("name") else GENERATED_NAME_TRIES_MAX  # only a generated name is retried
         for _ in range(tries):
             self._validate(write, strategy, admitted)
+            if basis and not accepted and self.admission.is_cacheable(write):
+                request.remember(basis, admitted)
             if review is not None:
                 review.obj, review.name = strategy.view.project(write.obj), write.name
                 yield from self.dynamic.validate(review)
@@ -133,6 +143,13 @@ class Pipeline:
         # Only a create gets here, when the name was taken on every try.
         existing = yield ("get", resource.key(write.namespace, write.name))
         raise _already_exists_error(write, existing)
+
+    def _basis_of_create(self, resource: Resource) -> tuple[object, ...] | None:
+        """Return all that the accepted body of a create depends on besides its request, or None if it must be checked each time."""
+        if self.storage.debug or resource.codec is not None:  # a CRD can change, and its rules can read a generated name
+            return None
+        managed_time = self.fields.is_on and self.storage.now_text()
+        return self.admission, self.admission.policy_revision, managed_time
 
     def count_route(self, request: Request, is_reviewed: bool) -> None:
         """Count a write that runs the pipeline. ``is_reviewed``: dynamic admission sees it."""

@@ -66,7 +66,8 @@ class Applier:
             objects = [
                 applied_nodes.with_default_capacity(self._apiserver, each, warnings) if each.key[0] == "nodes" else each for each in objects
             ]
-        requests = {each.position: self._request(each) for each in (*definitions, *objects)}
+        seen = {each.position: self._live(each) for each in (*definitions, *objects)}
+        requests = {each.position: self._request(each, seen[each.position]) for each in (*definitions, *objects)}
         self._dry_run(objects, requests, warnings)
         stored: dict[int, Object] = {}
         written: dict[Key, Decoded] = {}
@@ -75,7 +76,7 @@ class Applier:
             if name and each.key in written and written[each.key].object != each.object:
                 warnings.append(each.item.warning(f"also defined, differently, in {written[each.key].item.source}; the later one counts"))
             written[each.key] = each
-            stored[each.position] = self._write(each, requests[each.position], kubelets)
+            stored[each.position] = self._write(each, requests[each.position], seen[each.position], kubelets)
             warnings += map(each.item.warning, requests[each.position].options.get("warnings", ()))
         warnings += applied_nodes.unknown_node_warnings(self._apiserver, objects)
         warnings += applied_devices.device_warnings(self._apiserver, objects)
@@ -86,14 +87,17 @@ class Applier:
         install_bundled_crds(self._apiserver, [item.object for item in items])
         crd_positions = {position for position, item in enumerate(items) if item.object["kind"] == "CustomResourceDefinition"}
         definitions = Decoder(self._apiserver, items).decode(sorted(crd_positions), warnings)
-        pending_crds = self._dry_run(definitions, {each.position: self._request(each) for each in definitions}, warnings)
+        requests = {each.position: self._request(each, self._live(each)) for each in definitions}
+        pending_crds = self._dry_run(definitions, requests, warnings)
         others = (position for position in range(len(items)) if position not in crd_positions)
         return definitions, Decoder(self._apiserver, items, pending_crds).decode(others, warnings)
 
-    def _request(self, decoded: Decoded) -> Request:
-        """Build the request that applies an object: a create if the object is new, otherwise a three-way patch."""
+    def _live(self, decoded: Decoded) -> Object | None:
         _, _, name = decoded.key
-        live = self._apiserver.peek(*decoded.key) if name else None
+        return self._apiserver.peek(*decoded.key) if name else None
+
+    def _request(self, decoded: Decoded, live: Object | None) -> Request:
+        """Build the request that applies an object: a create if the object is new, otherwise a three-way patch."""
         kind, manifest_kind = decoded.version.stored, decoded.version.manifest_kind
         options: Object = {"requestVersion": manifest_kind.api_version} if kind.is_custom or manifest_kind is not kind else {}
         if decoded.version.skips_webhook:  # the kind needs a conversion webhook, but the user has supplied no implementation
@@ -136,7 +140,9 @@ class Applier:
     def _dry_run_object(self, decoded: Decoded, request: Request, warnings: list[Problem]) -> Object:
         texts: list[str] = []
         options = {**request.options, "dryRun": True, "warnings": texts, "warnsOfGates": True}
-        result: Object = self._apiserver.call(Request(request.verb, *decoded.key, request.obj, options=options, user=USER))
+        dry_run = Request(request.verb, *decoded.key, request.obj, options=options, user=USER)
+        result: Object = self._apiserver.call(dry_run)
+        request.memo = dry_run.memo  # the write need not repeat that work
         warnings += map(decoded.item.warning, texts)
         return result
 
@@ -152,16 +158,17 @@ class Applier:
                 elif error.reason != "AlreadyExists":
                     raise
             # Rebuild the request. It becomes a patch if the object exists now, because a response was lost or a controller created it.
-            request = self._request(decoded)
+            request = self._request(decoded, self._live(decoded))
         return self._call(request)
 
-    def _write(self, decoded: Decoded, request: Request, kubelets: Kubelets | None) -> Object:
+    def _write(self, decoded: Decoded, request: Request, seen: Object | None, kubelets: Kubelets | None) -> Object:
+        """Write an object. ``seen`` is the live object for which ``request`` was built."""
         resource, _, name = decoded.key
         if resource == applied_storage.CLASSES:
             applied_storage.resolve_class_conflict(self._apiserver, decoded)
-        live = self._apiserver.peek(*decoded.key) if name else None
-        if live is not None or request.verb == "patch":  # an earlier object of the manifest may have changed it
-            request = self._request(decoded)
+        live = self._live(decoded)
+        if live is not seen:  # an earlier object of the manifest, or a controller, has changed it
+            request = self._request(decoded, live)
         served = self._apiserver.registry.by_name.get(name)  # for a CustomResourceDefinition: its resource before this write
         try:
             stored = self._send(decoded, request)

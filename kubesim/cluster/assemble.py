@@ -239,8 +239,8 @@ def storage_requests() -> list[Request]:
     metadata = {"name": STORAGE_CLASS, "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}}
     storage_class = {"kind": "StorageClass", "apiVersion": "storage.k8s.io/v1", "metadata": metadata, "provisioner": STORAGE_DRIVER}
     return [
-        create("csidrivers.storage.k8s.io", "", {**driver, "spec": {"attachRequired": True}}),
-        create("storageclasses.storage.k8s.io", "", storage_class),
+        create("csidrivers.storage.k8s.io", "", {**driver, "spec": {"attachRequired": True}}).known_valid(),
+        create("storageclasses.storage.k8s.io", "", storage_class).known_valid(),
     ]
 
 

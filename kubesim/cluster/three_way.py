@@ -71,6 +71,8 @@ def patch_of(before: Any, after: Any, definition: str) -> Any:
 
 
 def _patch(before: Any, after: Any, field: schema.Field | None) -> Any:
+    if after == before:
+        return after
     if isinstance(after, dict):
         before = before if isinstance(before, dict) else {}
         result = {key: _patch(before.get(key), value, _child_field(field, key)) for key, value in after.items()}
@@ -81,7 +83,7 @@ def _patch(before: Any, after: Any, field: schema.Field | None) -> Any:
                 removed = [each for each in old if each not in after[key]]
                 if removed:
                     result[f"$deleteFromPrimitiveList/{key}"] = removed
-        if field is not None and "retainKeys" in field.patch_strategies and after and after != before:
+        if field is not None and "retainKeys" in field.patch_strategies and after:
             result["$retainKeys"] = list(after)  # in a union type, this clears the defaulted fields of the previous member
         return result
     if isinstance(after, list) and isinstance(before, list) and field is not None and field.merge_key:

@@ -48,7 +48,7 @@ class RootCaPublisher(ControllerBase):
         if existing is None:
             metadata = {"name": NAME, "namespace": key, "annotations": ANNOTATIONS}
             config_map = {"kind": "ConfigMap", "apiVersion": "v1", "metadata": metadata, "data": self.data}
-            return Result([RequestBatch([create("configmaps", key, config_map)])])
+            return Result([RequestBatch([create("configmaps", key, config_map).known_valid()])])
         annotations = existing["metadata"].get("annotations") or {}
         has_other_servers_ca = not self.is_only_publisher and (existing.get("data") or {}).get("ca.crt", ROOT_CA) != ROOT_CA
         if (existing.get("data") == self.data or has_other_servers_ca) and ANNOTATIONS.items() <= annotations.items():

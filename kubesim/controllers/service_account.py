@@ -34,7 +34,7 @@ class ServiceAccountController(ControllerBase):
         if view.get("serviceaccounts", f"{key}/{NAME}") is not None:
             return DONE
         account = {"kind": "ServiceAccount", "apiVersion": "v1", "metadata": {"name": NAME, "namespace": key}}
-        return Result([RequestBatch([create("serviceaccounts", key, account)])])
+        return Result([RequestBatch([create("serviceaccounts", key, account).known_valid()])])
 
 
 CONTROLLER = ServiceAccountController

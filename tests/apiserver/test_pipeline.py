@@ -21,10 +21,10 @@ Object = dict[str, Any]
 class Side:
     """A server of one Pod, which gets bodies as they are or as copies that no cache knows."""
 
-    def __init__(self, is_shared: bool) -> None:
+    def __init__(self, is_shared: bool, debug: bool = True, track_fields: bool = False) -> None:
         self.kernel = Kernel(seed=3)
         self.etcd = LocalEtcd(self.kernel)
-        self.server = ApiServer(self.kernel, self.etcd, debug=True)
+        self.server = ApiServer(self.kernel, self.etcd, debug=debug, track_fields=track_fields)
         self.answer = self.server.call if is_shared else self._call_with_copy
         self.seen: list[Any] = []
         self.server.audit.append(lambda now_ns, request, obj, revision: self.seen.append((now_ns, request.verb, obj, revision)))
@@ -135,12 +135,14 @@ EVENTS_BETWEEN = {
 
 
 @pytest.mark.slow
-@given(st.lists(st.tuples(st.sampled_from(sorted(BODIES) + sorted(EVENTS_BETWEEN)), st.integers(1, 4)), min_size=1, max_size=8))
-def test_a_body_that_comes_again_is_created_like_its_copy(steps: list[tuple[str, int]]) -> None:
-    sides = Side(True), Side(False)
+@given(
+    st.lists(st.tuples(st.sampled_from(sorted(BODIES) + sorted(EVENTS_BETWEEN)), st.integers(1, 4)), min_size=1, max_size=8), st.booleans()
+)
+def test_a_request_that_comes_again_is_created_like_its_copy(steps: list[tuple[str, int]], track_fields: bool) -> None:
+    sides = Side(True, debug=False, track_fields=track_fields), Side(False, track_fields=track_fields)
+    requests = {name: create("jobs.batch" if name == "job" else "pods", "default", each) for name, each in BODIES.items()}
     for name, count in steps:
-        resource = "jobs.batch" if name == "job" else "pods"
-        request = EVENTS_BETWEEN.get(name) or create(resource, "default", BODIES[name])
+        request = EVENTS_BETWEEN.get(name) or requests[name]
         for _ in range(count):
             assert sides[0].outcome(request) == sides[1].outcome(request)
             for side in sides:

@@ -3,6 +3,8 @@
 cdef class Request:
     cdef public object verb, resource, namespace, name, obj, subresource, options, user
     cdef readonly bint is_trusted   # set by ``trusted``
+    cdef readonly bint is_known_valid  # set by ``known_valid``
+    cdef public tuple memo          # (``obj``, basis, result) of ``remember``, or None
 
 
 cdef class RequestSender:

@@ -24,6 +24,22 @@ cdef class Request:
         self.is_trusted = True
         return self
 
+    def known_valid(self):
+        """Vouch that the body of a built-in component's create passes validation, and return the request. Admission still runs."""
+        self.is_known_valid = True
+        return self
+
+    def remember(self, basis, result):
+        """Keep a result that depends only on this request and on ``basis``, for when the request is sent again."""
+        self.memo = (self.obj, basis, result)
+
+    def recall(self, basis):
+        """Return the result that was kept for this body and an equal ``basis``, or None."""
+        if self.memo is None:
+            return None
+        obj, kept_basis, result = self.memo
+        return result if obj is self.obj and (kept_basis is basis or kept_basis == basis) else None
+
     def warn(self, text):
         """Add a warning to the response, if the client collects warnings in ``options``."""
         warnings = self.options.get("warnings")

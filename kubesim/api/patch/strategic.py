@@ -20,6 +20,7 @@ Merging a map costs O(fields of the patch), merging a list O(items of the object
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from kubesim._core.api.shapes import equal
 from kubesim.api.errors import ApiError, bad_request, internal, unprocessable
 from kubesim.api.field import json_kind
 from kubesim.api.meta import without_keys
@@ -72,6 +73,8 @@ def _merge_map(original: Object, patch: Object, schema: Field) -> Object:
         name = _list_name(key, DELETE_PREFIX) if is_deletion else key
         if value is None:
             result.pop(name, None)
+        elif type(value) is str and not is_deletion:
+            result[name] = value
         else:
             _merge_field(result, name, value, _field_of(schema, name), is_deletion)
     return result
@@ -114,6 +117,8 @@ def _merge_field(result: Object, key: str, value: Any, schema: Field, is_deletio
         result[key] = _merge_list(old, value, schema, is_deletion)
     else:
         result[key] = value
+    if old is not None and equal(result.get(key), old):
+        result[key] = old  # an unchanged part stays shared, so the caches of later stages know it
 
 
 def _without_directives(value: Any) -> tuple[Any, bool]:

@@ -89,6 +89,11 @@ class AdmissionChain:
         groups, validating = self._plugins_for(UPDATE, resource.name, request.namespace)
         return not validating and (not groups or self.mutate(Attributes(UPDATE, resource, request, request.name, obj, old)) is obj)
 
+    def is_cacheable(self, create: Attributes) -> bool:
+        """Whether ``mutate`` gives the same result for a create until ``policy_revision`` rises."""
+        groups, _ = self._plugins_for(CREATE, create.resource.name, create.namespace)
+        return not groups or (len(groups) == 1 and groups[0][0])
+
     def cached_result(self, resource: str, namespace: str, obj: Object) -> Object | None:
         """Return the object of a create request as admission would leave it, if the cache has the result of the whole chain. O(1).
 

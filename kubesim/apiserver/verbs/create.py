@@ -48,8 +48,8 @@ def _with_type_meta(resource: Resource, body: Object) -> Object:
     return {"kind": resource.kind.kind, "apiVersion": resource.api_version, "metadata": body.get("metadata") or {}, **rest}
 
 
-def _before_create(api: Pipeline, resource: Resource, request: Request, new: Object, old: None) -> Object:
-    """Give a new object its name and system fields, and validate it."""
+def _with_system_fields(api: Pipeline, resource: Resource, request: Request, new: Object, old: None) -> Object:
+    """Give a new object its name and system fields."""
     kind, sent_metadata = resource.kind, new["metadata"]
     name = sent_metadata.get("name") or sent_metadata.get("generateName") or ""
     if name and not sent_metadata.get("name") and kind.generates_names:
@@ -57,16 +57,21 @@ def _before_create(api: Pipeline, resource: Resource, request: Request, new: Obj
     metadata = meta.for_create(resource, sent_metadata, name, request.namespace, api.storage.uid_stream.uuid(), api.storage.now_text())
     if sent_metadata.get("resourceVersion"):  # admission and a dry run see it; only the commit refuses it
         metadata["resourceVersion"] = sent_metadata["resourceVersion"]
-    obj = kind.prepare_create({**new, "metadata": metadata})
+    return kind.prepare_create({**new, "metadata": metadata})
+
+
+def _before_create(api: Pipeline, resource: Resource, request: Request, new: Object, old: None) -> Object:
+    """Complete a new object, and validate it."""
+    kind, obj = resource.kind, _with_system_fields(api, resource, request, new, old)
     if errors := create_errors(kind, obj):
         # Upstream's messages show the empty lists and maps that the client sent, which ``obj`` no longer has.
         # The request's option "decoded" keeps the body as it was before they were removed.
         errors = rerender_with_empty_values(errors, partial(create_errors, kind), obj, request.options.get("decoded"))
-        raise invalid(kind.kind, name, errors, kind.group)
+        raise invalid(kind.kind, obj["metadata"]["name"], errors, kind.group)
     return obj
 
 
-CREATE_STRATEGY = Strategy(_before_create, is_main_resource=True)
+CREATE_STRATEGY = Strategy(_before_create, is_main_resource=True, without_validation=Strategy(_with_system_fields, is_main_resource=True))
 
 
 def create_batch(sink: ServerSink, api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:

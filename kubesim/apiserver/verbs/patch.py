@@ -77,6 +77,8 @@ def _report_duplicate_keys(request: Request, lines: Sequence[str]) -> None:
 
 def patched(resource: Resource, request: Request, old: Object) -> Object:
     """Return the result of applying the patch to ``old``. It shares the untouched parts with ``old``."""
+    if (result_of_dry_run := request.recall(old)) is not None:
+        return result_of_dry_run
     kind = resource.kind
     patch_type = request.options.get("patchType")
     # A JSON patch may refer to zero values, which responses show but storage omits. ``complete`` adds them.
@@ -88,7 +90,10 @@ def patched(resource: Resource, request: Request, old: Object) -> Object:
     if (new.get("apiVersion"), new.get("kind")) != (kind.api_version, kind.kind):
         new = _undo_or_reject_kind_change(resource, request, old, new)
     decoded = _decode_changes(resource, request, old, new)
-    return unchanged_from(decoded, old, kind.schema)  # reuses each part of ``old`` that is semantically equal
+    result = unchanged_from(decoded, old, kind.schema)  # reuses each part of ``old`` that is semantically equal
+    if request.options.get("dryRun"):
+        request.remember(old, result)
+    return result
 
 
 def _undo_or_reject_kind_change(resource: Resource, request: Request, old: Object, new: Object) -> Object:

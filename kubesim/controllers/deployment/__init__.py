@@ -35,6 +35,7 @@ from kubesim.controllers.deployment import rollback, rolling
 from kubesim.controllers.deployment.revisions import (
     REVISION,
     history_to_delete,
+    makes_valid_replica_sets,
     new_replica_set,
     next_revision,
     synced_annotations,
@@ -270,6 +271,8 @@ def _create_new(rollout: Rollout, view: View) -> Result:
         return actions
 
     request = create(REPLICA_SETS, deployment["metadata"]["namespace"], replica_set)
+    if makes_valid_replica_sets(deployment):
+        request = request.known_valid()
     return Result([RequestBatch([request], on_success=on_created, on_failure=on_failure)])
 
 

@@ -12,7 +12,6 @@ from kubesim.api.meta import annotations_of, controller_reference, generation_of
 from kubesim.apiserver.requests import Request, delete
 from kubesim.controllers.deployment.rollout import (
     HASH_LABEL,
-    NO_LIMIT,
     REPLICA_SETS,
     by_age,
     max_surge,
@@ -114,10 +113,18 @@ def new_replica_set(deployment: Object, revision: int) -> Object:
     }
 
 
+def makes_valid_replica_sets(deployment: Object) -> bool:
+    """Whether nothing that ``new_replica_set`` adds to a valid Deployment can make the result invalid."""
+    may_exclude_hash = "matchExpressions" in deployment["spec"]["selector"]
+    may_be_cut_at_dot = "." in deployment["metadata"]["name"]
+    may_be_too_large = not UNCOPIED_ANNOTATIONS.issuperset(annotations_of(deployment))
+    return not (may_exclude_hash or may_be_cut_at_dot or may_be_too_large)
+
+
 def history_to_delete(deployment: Object, old: Sequence[Object]) -> list[Request]:
     """Return delete requests for the ``old`` ReplicaSets that exceed ``revisionHistoryLimit`` and have no Pods, oldest revision first."""
     limit = deployment["spec"].get("revisionHistoryLimit")
-    if limit is None or limit == NO_LIMIT:
+    if limit is None or len(old) <= limit:
         return []
     alive = sorted(
         (replica_set for replica_set in old if not replica_set["metadata"].get("deletionTimestamp")),

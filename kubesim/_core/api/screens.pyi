@@ -1,0 +1,9 @@
+"""Type stubs for the screens of walks over API objects. The .pyx file of the same name has the documentation."""
+
+from collections.abc import Callable, Mapping
+
+class SchemaScreen:
+    def __init__(self, definition: Callable[[str], object], canonical_quantity: Callable[[str], str]) -> None: ...
+    def passes(self, value: object, name: str) -> bool: ...
+
+def lacks_gated_fields(value: object, definition: str, steps_of: Callable[[str], Mapping[str, object]]) -> bool: ...
