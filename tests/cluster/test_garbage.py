@@ -1,6 +1,7 @@
 """The rooms make no cycles: the collector of cycles may look away for most of a run (``drive/session.py``), and nothing piles up."""
 
 import gc
+import sys
 from collections import Counter
 from collections.abc import Iterator
 from typing import Any
@@ -8,6 +9,7 @@ from typing import Any
 import pytest
 
 from kubesim import Cluster
+from kubesim.kernel import Kernel
 
 Object = dict[str, Any]
 CONTAINER = {"name": "main", "image": "nginx:1.27", "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}}}
@@ -66,3 +68,25 @@ def test_a_run_leaves_nothing_to_the_collector_of_cycles(unreachable: list[Any],
     assert cluster.metrics.writes()["jobs.batch"]["delete"] > 10, "of what is not there any more"
     gc.collect()
     assert not unreachable, Counter(getattr(each, "__qualname__", type(each).__name__) for each in unreachable).most_common(20)
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.version_info >= (3, 14), reason="its collector has no generations to postpone")
+def test_few_clusters_of_a_loop_reach_the_oldest_generation_and_few_pile_up() -> None:
+    def kernel_count(*generation: int) -> int:
+        return sum(type(each) is Kernel for each in gc.get_objects(*generation))
+
+    thresholds = gc.get_threshold()
+    gc.collect()
+    gc.freeze()  # as conftest.py does, so that the searches are quick
+    ballast = [[] for _ in range(400_000)]  # with this in the oldest generation, Python starts no full collection
+    gc.collect()
+    gc.set_threshold(700, 10, 10)
+    try:
+        for seed in range(40):
+            cluster = Cluster(nodes=3, seed=seed)
+    finally:
+        gc.set_threshold(*thresholds)
+    del ballast, cluster
+    assert 0 < kernel_count(2) <= 12
+    assert kernel_count(1) <= 18

@@ -23,6 +23,11 @@ from kubesim._core.memory.arenas import begin_huge_arenas, end_huge_arenas
 
 HOLD_SECONDS = 2.0
 POSTPONED_OBJECTS_MAX = 2_000_000  # net allocations after which an older collection runs anyway, which bounds garbage in a long call
+cdef enum:  # see ``Postponement.catch_up``
+    SURVIVORS_MAX = 1_000          # more objects than this are a simulation that is still held
+    DEFERRED_CREATIONS_MAX = 16
+    DEFERRED_COLLECTIONS_MAX = 60  # young ones, so about 40,000 objects
+
 cdef tuple DEFAULT_THRESHOLDS = ((700, 10, 10), (2000, 10, 10))  # CPython's defaults up to 3.12, and in 3.13
 cdef tuple SIGNALS = (
     signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT, signal.SIGALRM, signal.SIGVTALRM, signal.SIGPROF, signal.SIGXCPU,
@@ -82,6 +87,9 @@ cdef class Postponement:
     cdef bint has_begun_huge_arenas
     cdef Py_ssize_t young_count    # the collector's count of young collections when the first call began
     cdef Py_ssize_t skipped_count  # young collections during calls since the last ``catch_up``
+    cdef Py_ssize_t deferred_count  # earlier ones, for which ``catch_up`` has not collected yet
+    cdef Py_ssize_t older_count    # the collector's count of collections of generation 1 when ``catch_up`` last collected
+    cdef int deferrals_left
 
     cdef int begin(self, bint is_import) except -1:
         self.call_count += 1
@@ -113,12 +121,26 @@ cdef class Postponement:
 
         Only the first of these collections has anything to scan. The others advance the counter of generation 2, which matters only until
         it exceeds its threshold of 10.
+
+        In ``for seed in seeds: cluster = Cluster(seed=seed)``, the previous cluster is still held. A collection moves it to the oldest
+        generation, where only a scan of the whole heap frees it. After such a collection, several small simulations share the next one.
         """
-        due_count = (self.skipped_count + 9) // 10  # one for every 10 young collections
+        if not self.skipped_count or not gc.isenabled():
+            return 0
+        self.deferred_count += self.skipped_count
         self.skipped_count = 0
-        for _ in range(min(due_count, 11) if gc.isenabled() else 0):
+        if self.deferrals_left and self.deferred_count < DEFERRED_COLLECTIONS_MAX:
+            self.deferrals_left -= 1
+            return 0
+        done_count = max(gc.get_count()[2] - self.older_count, 0)  # by Python itself, between the calls
+        due_count = (self.deferred_count + 9) // 10 - done_count  # one for every 10 young collections
+        self.deferred_count = self.young_count = 0
+        object_count = len(gc.get_objects(1))
+        survivor_count = object_count - gc.collect(1)
+        self.deferrals_left = DEFERRED_CREATIONS_MAX if survivor_count > SURVIVORS_MAX else 0
+        for _ in range(1, min(due_count, 11)):
             gc.collect(1)
-            self.young_count = 0
+        self.older_count = gc.get_count()[2]
         return 0
 
 
