@@ -23,9 +23,6 @@ from kubesim.kernel.time import format_micro_time
 from kubesim.types import Object
 
 NO_SUBRESOURCE = ""
-# The fields that vary between the Events of one recorder, in the order in which the compiled correlator supplies their values.
-FIELDS = ("involvedObject", "reason", "message", "firstTimestamp", "lastTimestamp", "type")
-SERIES_FIELDS = ("involvedObject", "reason", "message", "type", "eventTime", "action")
 
 
 class EventRecorder(Correlator):
@@ -37,13 +34,13 @@ class EventRecorder(Correlator):
     __slots__ = ("_patches", "component")
 
     def __init__(self, link: Link, component: str, host: str = "", user: str = "") -> None:
-        prototype = {  # what all Events of this recorder share; the base class fills in the metadata and ``FIELDS``
-            "kind": "Event", "apiVersion": "v1", "metadata": None, "involvedObject": None, "reason": "", "message": "",
+        prototype = {  # what all Events of this recorder share; the base class fills in each ``...``
+            "kind": "Event", "apiVersion": "v1", "metadata": ..., "involvedObject": ..., "reason": ..., "message": ...,
             "source": {"component": component, "host": host} if host else {"component": component},
-            "firstTimestamp": "", "lastTimestamp": "", "count": 1, "type": "", "eventTime": None,
+            "firstTimestamp": ..., "lastTimestamp": ..., "count": 1, "type": ..., "eventTime": None,
             "reportingComponent": component, "reportingInstance": host,
         }  # fmt: skip
-        super().__init__(link, user or link.user, f"{component}/{host}", prototype, FIELDS)
+        super().__init__(link, user or link.user, f"{component}/{host}", prototype)
         self.component = component
         self._patches: dict[str, list[Object]] = {}  # name of an Event with a patch in flight -> its later versions, in order
 
@@ -86,11 +83,11 @@ class SeriesRecorder(SeriesCorrelator):
     def __init__(self, link: Link, component: str, instance: str = "") -> None:
         instance = instance or component
         prototype: Object = {
-            "kind": "Event", "apiVersion": "v1", "metadata": None, "involvedObject": None, "reason": "", "message": "", "source": {},
-            "firstTimestamp": None, "lastTimestamp": None, "type": "", "eventTime": "", "action": "",
+            "kind": "Event", "apiVersion": "v1", "metadata": ..., "involvedObject": ..., "reason": ..., "message": ..., "source": {},
+            "firstTimestamp": None, "lastTimestamp": None, "type": ..., "eventTime": ..., "action": ...,
             "reportingComponent": component, "reportingInstance": instance,
         }  # fmt: skip
-        super().__init__(link, link.user, f"{component}/{instance}", prototype, SERIES_FIELDS)
+        super().__init__(link, link.user, f"{component}/{instance}", prototype)
         self.component = component
 
     def on_series_start(self, namespace: str, name: str) -> None:

@@ -21,7 +21,7 @@ def test_expectations_and_event_history_do_not_pile_up():
     cluster = hourly().run_for("150h")
     assert max(len(worker.expectations) for worker in cluster.parts.controllers.workers) <= 64
     caches = [each for each in gc.get_referents(cluster.parts.controllers.worker("job-controller").recorder) if isinstance(each, dict)]
-    assert 0 < sum(isinstance(entry, tuple) and isinstance(entry[0], LazyEvent) for cache in caches for entry in cache.values()) <= 13
+    assert 0 < sum(isinstance(entry, list) and isinstance(entry[0], LazyEvent) for cache in caches for entry in cache.values()) <= 13
 
 
 def test_archived_pods_give_the_same_results(monkeypatch):

@@ -6,9 +6,11 @@ and calls the audit hooks. The reference implementation is in ``tests/apiserver/
 
 from cpython.dict cimport PyDict_Copy, PyDict_Next, PyDict_SetItem
 from cpython.ref cimport PyObject
+from libc.stdint cimport uint8_t, uint64_t
 
 from kubesim._core.api.mappings cimport dict_get
 from kubesim._core.apiserver.requests cimport Request, StorageDescriptor
+from kubesim._core.kernel.fingerprint cimport INTEGER, SEQUENCE, TEXT, combine, hash_bytes
 from kubesim._core.observe.tally cimport WriteObserver
 from kubesim._core.store.records cimport KeyValue, value_of
 from kubesim._core.store.revision_store cimport RevisionStore
@@ -37,6 +39,18 @@ cpdef untrack_record(record):
     """Hide the store's record of an API object, which is in no cycle either, from the garbage collector. Does nothing for None."""
     if PyObject_GC_IsTracked(record):
         PyObject_GC_UnTrack(<void*> record)
+
+
+cdef int trace_write(Trace trace, int64_t time_ns, user, verb, resource, bytes key, int64_t revision) except -1:
+    """Append the record of these six values to a trace without building it."""
+    cdef uint64_t word = combine(combine(SEQUENCE, 6), combine(INTEGER, <uint64_t> time_ns))
+    word = combine(word, trace.fingerprint.hash_cached(user))
+    word = combine(word, trace.fingerprint.hash_cached(verb))
+    word = combine(word, trace.fingerprint.hash_cached(resource))
+    word = combine(word, hash_bytes(TEXT, <const uint8_t*> <char*> key, len(key)))
+    trace.fingerprint.add_hash(combine(word, combine(INTEGER, <uint64_t> revision)))
+    trace.count += 1
+    return 0
 
 
 cdef class CommitRecorder:
@@ -77,7 +91,10 @@ cdef class CommitRecorder:
 
     cdef int record(self, user, verb, str resource, bytes key, int64_t revision) except -1:
         """Hash a write into the trace, and start the compaction timer unless it is running."""
-        self.trace.append((self.clock.now_ns, user, verb, resource, key.decode(), revision))
+        if self.trace.listeners:
+            self.trace.append((self.clock.now_ns, user, verb, resource, key.decode(), revision))
+        else:
+            trace_write(self.trace, self.clock.now_ns, user, verb, resource, key, revision)
         if not self.compactor.is_armed:
             self.compactor.on_write()
         return 0

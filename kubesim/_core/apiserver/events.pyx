@@ -1,7 +1,7 @@
 # cython: overflowcheck=False
 """Kubernetes Events that are built only when they are read. Half of a cluster's writes are new Events, and few are ever read.
 
-1. A recorder makes a ``LazyEvent``: a shared ``EventTemplate`` plus the few values that vary, such as the involved object.
+1. A recorder makes a ``LazyEvent``: a shared ``EventTemplate`` plus a flat record of what varies. The store's log holds that.
 2. Instead of sending a create request, it hands the Event to a *sink*. A ``ServerSink`` writes it to the store. A ``BatchingSink``
    collects Events for a remote apiserver.
 3. The store calls ``LazyEvent.build`` on the first read, to get the Event's dict.
@@ -13,36 +13,82 @@ cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING
 from libc.stdint cimport uint8_t
 
+from kubesim._core.api.mappings cimport dict_get
 from kubesim._core.apiserver.commit cimport CommitRecorder
 from kubesim._core.apiserver.requests cimport Request
-from kubesim._core.kernel.calendar cimport rfc3339
+from kubesim._core.kernel.calendar cimport rfc3339, rfc3339_micro
 from kubesim._core.kernel.fingerprint cimport TEXT, hash_entry, hash_mapping, hash_bytes
 from kubesim._core.kernel.random cimport Stream, uuid_text, write_uuid
 from kubesim._core.observe.tally cimport WriteObserver
 from kubesim._core.store.revision_store cimport RevisionStore
 
 cdef extern from "Python.h":
-    void PyObject_GC_UnTrack(void* container)
+    bint PyUnicode_IS_ASCII(object text)
+
+
+cdef uint64_t hash_of_field(bytes name) except? 0:
+    return hash_bytes(TEXT, <const uint8_t*> PyBytes_AS_STRING(name), len(name))
+
+
+cdef uint64_t METADATA = hash_of_field(b"metadata"), NAME = hash_of_field(b"name"), NAMESPACE = hash_of_field(b"namespace")
+cdef uint64_t UID = hash_of_field(b"uid"), VERSION = hash_of_field(b"resourceVersion"), CREATED = hash_of_field(b"creationTimestamp")
+cdef uint64_t INVOLVED = hash_of_field(b"involvedObject"), TYPE = hash_of_field(b"type"), REASON = hash_of_field(b"reason")
+cdef uint64_t MESSAGE = hash_of_field(b"message"), ACTION = hash_of_field(b"action"), EVENT_TIME = hash_of_field(b"eventTime")
+cdef uint64_t FIRST_TIME = hash_of_field(b"firstTimestamp"), LAST_TIME = hash_of_field(b"lastTimestamp")
+
+cdef tuple REFERENCE_FIELDS = ("kind", "namespace", "name", "uid", "apiVersion", "resourceVersion", "fieldPath")
+cdef uint64_t[7] REFERENCE_FIELD_HASHES = [hash_of_field(name.encode()) for name in REFERENCE_FIELDS]
 
 
 cdef class EventTemplate:
-    """The data that all Events of one recorder in one namespace share.
+    """The data that all Events of one recorder in one namespace share. ``prototype`` has every field, with ``...`` for those that vary."""
 
-    ``prototype`` is an Event with every field. ``fields`` names the fields that vary, with involvedObject first.
-    """
-
-    def __init__(self, str user not None, str namespace not None, dict prototype not None, tuple fields not None):
+    def __init__(self, str user not None, str namespace not None, dict prototype not None):
         self.user = user
         self.namespace = namespace
         self.prototype = prototype
-        self.fields = fields
+        self.is_series = "action" in prototype
         self.write_labels = (user, "create", "events", "")  # (user, verb, resource, subresource)
 
 
 @cython.final
 @cython.no_gc
+cdef class Reference:
+    """An Event's ``involvedObject``. It holds only strings, so it keeps no version of that object alive. An absent field is None."""
+
+    cdef tuple as_tuple(self):
+        return self.kind, self.namespace, self.name, self.uid, self.api_version, self.resource_version, self.field_path
+
+    cdef dict as_dict(self):
+        return {field: value for field, value in zip(REFERENCE_FIELDS, self.as_tuple()) if value is not None}
+
+    cdef uint64_t content_hash(self, Fingerprint fingerprint) except? 0:
+        cdef uint64_t total = 0
+        cdef Py_ssize_t index, size = 0
+        if not self.cached_hash:
+            for index, value in enumerate(self.as_tuple()):
+                if value is not None:
+                    total += hash_entry(REFERENCE_FIELD_HASHES[index], fingerprint.hash_cached(value))
+                    size += 1
+            self.cached_hash = hash_mapping(size, total)
+        return self.cached_hash
+
+
+cdef Reference reference_to(object obj, str field_path):
+    cdef Reference reference = Reference.__new__(Reference)
+    metadata = obj["metadata"]
+    reference.kind, reference.api_version, reference.name = obj["kind"], obj["apiVersion"], metadata["name"]
+    reference.namespace = dict_get(metadata, "namespace") or None
+    reference.uid = dict_get(metadata, "uid") or None
+    reference.resource_version = dict_get(metadata, "resourceVersion") or None
+    reference.field_path = field_path or None
+    return reference
+
+
+@cython.final
+@cython.no_gc
 cdef class LazyEvent(LazyValue):
-    """A new Event as a template plus the values that vary. It needs a fifth of the memory of the equivalent dict."""
+    """A new Event as a template plus the values that vary."""
 
     @property
     def name(self):
@@ -55,23 +101,36 @@ cdef class LazyEvent(LazyValue):
         obj = self.with_metadata({"name": name, "namespace": namespace})
         return Request("create", "events", namespace, name, obj, user=self.template.user)
 
+    cdef LazyEvent copy(self):
+        """Return a copy of an Event that no sink has stored yet."""
+        cdef LazyEvent event = LazyEvent.__new__(LazyEvent)
+        event.template, event.key, event.has_valid_name = self.template, self.key, self.has_valid_name
+        event.type, event.reason, event.message, event.action = self.type, self.reason, self.message, self.action
+        event.involved, event.time_ns = self.involved, self.time_ns
+        return event
+
     cdef dict with_metadata(self, dict metadata):
         cdef dict obj = self.template.prototype.copy()
         obj["metadata"] = metadata
-        obj.update(zip(self.template.fields, self.values))
+        obj["involvedObject"] = self.involved.as_dict()
+        obj["type"], obj["reason"], obj["message"] = self.type, self.reason, self.message
+        if self.template.is_series:
+            obj["eventTime"], obj["action"] = rfc3339_micro(self.time_ns), self.action
+        else:
+            obj["firstTimestamp"] = obj["lastTimestamp"] = rfc3339(self.time_ns)
         return obj
 
     cdef object build(self, int64_t revision):
         obj = self.with_metadata({
             "name": self.name, "namespace": self.template.namespace, "uid": uuid_text(self.uid), "resourceVersion": f"{revision}",
-            "creationTimestamp": rfc3339(self.time_ns),
+            "creationTimestamp": rfc3339(self.created_ns),
         })
         if self.template.manager_entry is not None:
             obj["metadata"]["managedFields"] = self.managed_fields()
         return obj if self.template.freeze is None else self.template.freeze(obj)
 
     cdef list managed_fields(self):
-        return [{**self.template.manager_entry, "time": rfc3339(self.time_ns)}]
+        return [{**self.template.manager_entry, "time": rfc3339(self.created_ns)}]
 
     cdef object constant_field(self, str field):
         """Return a field that is the same for all Events of the template, such as ``kind``, without building the Event."""
@@ -83,48 +142,44 @@ cdef class LazyEvent(LazyValue):
         The fingerprint is a running hash of a simulation's writes, which shows whether two runs were identical.
         """
         cdef EventTemplate template = self.template
-        cdef const uint8_t* name = <const uint8_t*> PyBytes_AS_STRING(self.key) + self.name_start
-        cdef char[36] uid  # the uid as text
-        cdef Py_ssize_t index
-        cdef uint64_t metadata_sum, total
-        # A dict's hash is ``hash_mapping(number of entries, sum of their hashes)``, so partial sums can be cached. The template caches
-        # the sum for its constant fields, and the hash of the last involvedObject, which is the first of ``values``.
+        cdef uint64_t total, time_hash
+        # A dict's hash is ``hash_mapping(number of entries, sum of their hashes)``, so the template can keep its part of the sum.
         if not template.constant_hash:
             for field, value in template.prototype.items():
-                if field != "metadata" and field not in template.fields:
+                if value is not ...:
                     template.constant_hash += fingerprint.hash_entry(field, value)
-        if template.involved_object is not self.values[0]:
-            template.involved_object_hash = fingerprint.hash_entry(template.fields[0], self.values[0])
-            template.involved_object = self.values[0]
-
-        # Sum the entries of the metadata. The name and the uid are hashed from their bytes, to avoid creating strings.
-        write_uuid(uid, self.uid)
-        metadata_sum = hash_entry(fingerprint.hash_cached("name"), hash_bytes(TEXT, name, len(self.key) - self.name_start))
-        metadata_sum += hash_entry(fingerprint.hash_cached("uid"), hash_bytes(TEXT, <const uint8_t*> uid, 36))
-        metadata_sum += fingerprint.hash_entry("namespace", template.namespace)
-        metadata_sum += fingerprint.hash_entry("resourceVersion", f"{revision}")
-        metadata_sum += fingerprint.hash_entry("creationTimestamp", rfc3339(self.time_ns))
-        cdef bint is_tracked = template.manager_entry is not None
-        if is_tracked:
-            metadata_sum += fingerprint.hash_entry("managedFields", self.managed_fields())
-
-        # Sum the entries of the Event itself.
-        total = hash_entry(fingerprint.hash_cached("metadata"), hash_mapping(5 + is_tracked, metadata_sum))
-        total += template.constant_hash + template.involved_object_hash
-        for index in range(1, len(self.values)):
-            total += fingerprint.hash_entry(template.fields[index], self.values[index])
+        total = template.constant_hash + hash_entry(METADATA, self.metadata_hash(fingerprint, revision))
+        total += hash_entry(INVOLVED, self.involved.content_hash(fingerprint))
+        total += hash_entry(TYPE, fingerprint.hash_cached(self.type))
+        total += hash_entry(REASON, fingerprint.hash_cached(self.reason))
+        total += hash_entry(MESSAGE, fingerprint.hash_cached(self.message))
+        if template.is_series:
+            total += hash_entry(EVENT_TIME, fingerprint.hash_cached(rfc3339_micro(self.time_ns)))
+            total += hash_entry(ACTION, fingerprint.hash_cached(self.action))
+        else:
+            time_hash = fingerprint.hash_cached(rfc3339(self.time_ns))
+            total += hash_entry(FIRST_TIME, time_hash) + hash_entry(LAST_TIME, time_hash)
         return hash_mapping(len(template.prototype), total)
 
+    cdef uint64_t metadata_hash(self, Fingerprint fingerprint, int64_t revision) except? 0:
+        """The name and the uid are hashed from their bytes, to avoid creating strings."""
+        cdef const uint8_t* name = <const uint8_t*> PyBytes_AS_STRING(self.key) + self.name_start
+        cdef char[36] uid
+        write_uuid(uid, self.uid)
+        cdef uint64_t total = hash_entry(NAME, hash_bytes(TEXT, name, len(self.key) - self.name_start))
+        total += hash_entry(UID, hash_bytes(TEXT, <const uint8_t*> uid, 36))
+        total += hash_entry(NAMESPACE, fingerprint.hash_cached(self.template.namespace))
+        total += hash_entry(VERSION, fingerprint.hash_cached(f"{revision}"))
+        total += hash_entry(CREATED, fingerprint.hash_cached(rfc3339(self.created_ns)))
+        if self.template.manager_entry is None:
+            return hash_mapping(5, total)
+        return hash_mapping(6, total + fingerprint.hash_entry("managedFields", self.managed_fields()))
 
-cdef LazyEvent lazy_event(EventTemplate template, bytes name, bint has_valid_name, tuple values, int64_t now_ns):
-    cdef LazyEvent event = LazyEvent.__new__(LazyEvent)
-    event.template = template
-    event.key = name
-    event.has_valid_name = has_valid_name
-    event.values = values
-    PyObject_GC_UnTrack(<void*> values)  # it has only strings and a dict of strings, so it cannot be in a cycle
-    event.time_ns = now_ns
-    return event
+
+cdef bint fits(str text, size_max) except -1:
+    if size_max is None:
+        return True
+    return 0 < (len(text) if PyUnicode_IS_ASCII(text) else len(text.encode())) <= <Py_ssize_t> size_max
 
 
 cdef class SharedLease:
@@ -234,13 +289,13 @@ cdef class ServerSink(EventSink):
             if admitted is None:
                 return False
             limits, template.manager_entry = admitted
-            template.size_limits = tuple([(index, limits[field]) for index, field in enumerate(template.fields) if field in limits])
+            template.size_limits = (limits.get("reason"), limits.get("message"), limits.get("action"))
             template.prefix = f"{self.prefix}{template.namespace}/".encode()
             template.admission_token = self.admission_token
             template.freeze = self.freeze
-        for index, size_max in template.size_limits:
-            if not 0 < len((<str> event.values[index]).encode()) <= size_max:
-                return False
+        reason_max, message_max, action_max = template.size_limits
+        if not (fits(event.reason, reason_max) and fits(event.message, message_max) and fits(event.action, action_max)):
+            return False
         return event.has_valid_name
 
     cdef int64_t assign_identity(self, LazyEvent event) except -1:
@@ -251,6 +306,7 @@ cdef class ServerSink(EventSink):
         if lease:
             event.key = event.template.prefix + event.key  # until now, ``key`` was only the Event's name
             event.name_start = len(event.template.prefix)
+            event.created_ns = self.clock.now_ns
             self.uids.draw_uuid(event.uid)
         return lease
 
@@ -280,7 +336,7 @@ cdef class ServerSink(EventSink):
         cdef LazyEvent event
         for event in events:
             # Modify a copy, because the client may send the batch again to another server.
-            event = lazy_event(event.template, event.key, event.has_valid_name, event.values, self.clock.now_ns)
+            event = event.copy()
             lease = self.assign_identity(event)
             if not lease:
                 break

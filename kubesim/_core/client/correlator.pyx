@@ -4,7 +4,7 @@ Three rules apply to the core/v1 Events about one object. A repeated Event updat
 message of one type and reason on, Events are combined into one. A token bucket (the spam filter) allows a burst of 25 Events, and then one
 every 5 minutes.
 
-The recorders in ``client/events.py`` subclass these classes. A new Event is a ``LazyEvent``: a shared template and a tuple of the values
+The recorders in ``client/events.py`` subclass these classes. A new Event is a ``LazyEvent``: a shared template and the values
 that vary, from which the Event's dict is built only when it is needed.
 
 Upstream: client-go/tools/record/events_cache.go. The reference implementation is in ``tests/client/event_rules.py``.
@@ -12,22 +12,24 @@ Upstream: client-go/tools/record/events_cache.go. The reference implementation i
 
 from itertools import islice
 
-from libc.stdint cimport int64_t
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
+from cpython.unicode cimport PyUnicode_AsUTF8AndSize
+from libc.stdint cimport int64_t, uint64_t
+from libc.string cimport memcpy
 
-from kubesim._core.api.mappings cimport dict_get
 from kubesim._core.api.texts cimport is_dns_label
-from kubesim._core.apiserver.events cimport EventSink, EventTemplate, LazyEvent, lazy_event
-from kubesim._core.kernel.calendar cimport rfc3339_micro, rfc3339
+from kubesim._core.apiserver.events cimport EventSink, EventTemplate, LazyEvent, Reference, reference_to
+from kubesim._core.kernel.calendar cimport rfc3339
 from kubesim._core.kernel.fingerprint cimport fnv32a
+
+cdef extern from "Python.h":
+    void PyObject_GC_UnTrack(void* container)
 
 cdef enum:
     CACHE_SIZE = 4096
     EVICTED_TOGETHER = 64   # entries that a full cache evicts at a time
     SIMILAR_MAX = 9         # distinct messages of one type and reason before Events are aggregated
     BURST = 25              # the size of the spam filter's token bucket, per object
-
-cdef enum:  # the positions in ``LazyEvent.values`` for a core/v1 Event
-    INVOLVED_OBJECT, REASON, MESSAGE, FIRST_TIMESTAMP, LAST_TIMESTAMP, TYPE
 
 cdef int64_t SIMILAR_INTERVAL_NS = 600_000_000_000  # after a longer gap, the count of similar Events restarts
 cdef int64_t SERIES_INTERVAL_NS = 360_000_000_000  # after a longer gap, an equal Event starts a new series
@@ -37,11 +39,29 @@ cdef int64_t IDLE_NS = 21_600_000_000_000  # after six idle hours an object's Ev
 COMBINED = "(combined from similar events): "
 
 
+cdef bytes event_name(str object_name, uint64_t time_ns):
+    """Return ``f"{object_name}.{time_ns:x}".encode()``."""
+    cdef const char* digits = b"0123456789abcdef"
+    cdef char[17] suffix
+    cdef Py_ssize_t size, start = 17
+    cdef const char* text = PyUnicode_AsUTF8AndSize(object_name, &size)
+    while time_ns:
+        start -= 1
+        suffix[start] = digits[time_ns & 15]
+        time_ns >>= 4
+    start -= 1
+    suffix[start] = c"."
+    cdef bytes name = PyBytes_FromStringAndSize(NULL, size + 17 - start)
+    memcpy(PyBytes_AS_STRING(name), text, size)
+    memcpy(PyBytes_AS_STRING(name) + size, suffix + start, 17 - start)
+    return name
+
+
 cdef class Recorder:
     """The base class of the correlators: it names, builds and sends the Events of the component ``source``.
 
     ``link`` is the component's API client, and ``user`` is the API user that creates the Events. ``prototype`` is an Event with every
-    field, and ``fields`` names the fields that vary. An ``EventTemplate`` combines these with a namespace.
+    field. An ``EventTemplate`` combines it with a namespace.
     """
 
     cdef readonly object link
@@ -49,20 +69,21 @@ cdef class Recorder:
     cdef dict cache  # the correlation state, least recently used first
     cdef dict prototype
     cdef dict templates  # namespace -> EventTemplate
-    cdef tuple fields
     # An Event's name ends in a timestamp. These are the offset that this source adds to it, and the last timestamp that it has used.
     cdef int64_t name_offset_ns, last_name_ns
     cdef int64_t swept_ns  # the time of the last ``sweep``
     cdef EventSink sink  # a fast path into the apiserver that stores Events without a create request; may be None
-    cdef object last_obj  # this and the next two fields cache the last call of ``object_reference``
-    cdef str last_field_path
-    cdef dict last_reference
+    # What ``set_subject`` has derived from its last arguments, which consecutive Events often share.
+    cdef object obj
+    cdef str field_path
+    cdef Reference involved
+    cdef EventTemplate template
+    cdef bint has_valid_name
 
-    def __init__(self, link not None, str user not None, str source not None, dict prototype not None, tuple fields not None):
+    def __init__(self, link not None, str user not None, str source not None, dict prototype not None):
         self.link = link
         self.user = user
         self.prototype = prototype
-        self.fields = fields
         self.cache = {}
         self.templates = {}
         # Upstream makes Event names unique with a nanosecond timestamp. In virtual time two sources can report on one object in the same
@@ -98,41 +119,30 @@ cdef class Recorder:
                 del self.cache[oldest]
         return 0
 
-    cdef str new_name(self, metadata, int64_t now_ns):
-        self.last_name_ns = max(self.last_name_ns + 1, now_ns + self.name_offset_ns)
-        return f"{metadata['name']}.{self.last_name_ns:x}"
+    cdef int set_subject(self, object obj, str field_path) except -1:
+        """Set the object, and its part, that the next Events are about."""
+        if obj is self.obj and field_path == self.field_path:
+            return 0
+        self.involved = reference_to(obj, field_path)
+        self.obj, self.field_path = obj, field_path
+        self.has_valid_name = is_dns_label(self.involved.name)  # the Event's name is then certain to be valid
+        namespace = self.involved.namespace or "default"
+        self.template = self.templates.get(namespace)
+        if self.template is None:
+            self.template = self.templates[namespace] = EventTemplate(self.user, namespace, self.prototype)
+        return 0
 
-    cdef dict object_reference(self, object obj, str field_path):
-        """The involvedObject of an Event; consecutive Events about one object share the dict."""
-        cdef dict reference
-        cdef object metadata, value
-        if self.last_obj is obj and self.last_field_path == field_path:
-            return self.last_reference
-        metadata = obj["metadata"]
-        reference = {"kind": obj["kind"]}
-        value = dict_get(metadata, "namespace")
-        if value:
-            reference["namespace"] = value
-        reference["name"] = metadata["name"]
-        value = dict_get(metadata, "uid")
-        if value:
-            reference["uid"] = value
-        reference["apiVersion"] = obj["apiVersion"]
-        value = dict_get(metadata, "resourceVersion")
-        if value:
-            reference["resourceVersion"] = value
-        if field_path:
-            reference["fieldPath"] = field_path
-        self.last_obj, self.last_field_path, self.last_reference = obj, field_path, reference
-        return reference
+    cdef LazyEvent unnamed_event(self, obj, str field_path, str type_, str reason, str message):
+        cdef LazyEvent event = LazyEvent.__new__(LazyEvent)
+        event.time_ns = self.begin_event()
+        self.set_subject(obj, field_path)
+        event.template, event.involved, event.has_valid_name = self.template, self.involved, self.has_valid_name
+        event.type, event.reason, event.message, event.action = type_, reason, message, ""
+        return event
 
-    cdef LazyEvent build(self, metadata, str name, tuple values, int64_t now_ns):
-        namespace = dict_get(metadata, "namespace") or "default"
-        template = self.templates.get(namespace)
-        if template is None:
-            template = self.templates[namespace] = EventTemplate(self.user, namespace, self.prototype, self.fields)
-        # If the object's name is a DNS label, the Event's name is certain to be valid.
-        return lazy_event(template, name.encode(), is_dns_label(metadata["name"]), values, now_ns)
+    cdef bytes new_name(self, LazyEvent event):
+        self.last_name_ns = max(self.last_name_ns + 1, event.time_ns + self.name_offset_ns)
+        return event_name(event.involved.name, self.last_name_ns)
 
     cdef int send(self, LazyEvent event) except -1:
         if self.sink is None or not self.sink.put(event):
@@ -142,23 +152,23 @@ cdef class Recorder:
 
 cdef tuple repeat_key_of(LazyEvent event):
     """Return (type, reason, message, field path). Events about one object are repeats of each other if these are equal."""
-    return event.values[TYPE], event.values[REASON], event.values[MESSAGE], dict_get(event.values[INVOLVED_OBJECT], "fieldPath") or ""
+    return event.type, event.reason, event.message, event.involved.field_path
 
 
 cdef class History:
     """The correlation state of one object. It is created only when a rule may apply, by replaying the object's Events so far."""
 
-    cdef dict repeats               # ``repeat_key_of`` an Event -> (count, firstTimestamp, name)
+    cdef dict repeats               # ``repeat_key_of`` an Event -> (count, the time of the first, name as bytes)
     cdef dict similar               # (type, reason) -> (the distinct messages, the time of the last one)
     cdef int64_t level_ns           # the level of the spam filter's token bucket; each token is worth REFILL_NS
     cdef int64_t level_time_ns      # when that level was computed
 
-    def __init__(self, tuple first_events not None):
+    def __init__(self, list first_events not None):
         cdef LazyEvent event = first_events[0]
         self.repeats, self.similar = {}, {}
         self.level_ns, self.level_time_ns = BURST * REFILL_NS, event.time_ns
         for event in first_events:
-            self.repeats[repeat_key_of(event)] = (1, event.values[FIRST_TIMESTAMP], event.name)
+            self.repeats[repeat_key_of(event)] = (1, event.time_ns, event.key[event.name_start :])
             self.is_aggregated(repeat_key_of(event), event.time_ns)  # called only to record the message
             self.take_token(event.time_ns)
 
@@ -189,12 +199,11 @@ cdef class History:
         return True
 
 
-cdef bint is_exempt_from_rules(tuple first_events, tuple repeat_key) except -1:
-    """Whether an Event with this ``repeat_key`` can be sent as it is: the object has few earlier Events, and it repeats none."""
-    cdef LazyEvent event
-    reason = repeat_key[1]  # of (type, reason, message, field path)
-    for event in first_events:
-        if event.values[REASON] == reason and repeat_key_of(event) == repeat_key:  # comparing the reasons first is cheaper
+cdef bint is_exempt_from_rules(list first_events, LazyEvent event) except -1:
+    """Whether an Event can be sent as it is: its object has few earlier Events, and it repeats none."""
+    cdef LazyEvent earlier
+    for earlier in first_events:
+        if earlier.reason == event.reason and earlier.message == event.message and repeat_key_of(earlier) == repeat_key_of(event):
             return False
     return len(first_events) < SIMILAR_MAX
 
@@ -202,46 +211,48 @@ cdef bint is_exempt_from_rules(tuple first_events, tuple repeat_key) except -1:
 cdef class Correlator(Recorder):
     """Records core/v1 Events. A subclass defines ``on_repeat(event)``, which sends the update of an Event that has recurred.
 
-    The cache maps each object to the tuple of its Events so far. Once a rule may apply, a ``History`` replaces the tuple.
+    The cache maps each object to the list of its Events so far. Once a rule may apply, a ``History`` replaces the list.
     """
 
     def event(self, obj, str type_ not None, str reason not None, str message not None, str field_path not None=""):
         """Record an Event about an object. ``type_`` is Normal or Warning; ``field_path`` names a part, ``spec.containers{app}``."""
-        self.correlate(obj, (type_, reason, message, field_path))
+        self.correlate(self.unnamed_event(obj, field_path, type_, reason, message))
 
     def events(self, obj, str field_path not None, *events):
         """Record several Events, each (type, reason, message), about one part of an object."""
         for type_, reason, message in events:
-            self.correlate(obj, (type_, reason, message, field_path))
+            self.correlate(self.unnamed_event(obj, field_path, type_, reason, message))
 
-    cdef int correlate(self, obj, tuple key) except -1:
-        """Apply the three rules to an Event, and send it unless it is spam. ``key`` is (type, reason, message, field path)."""
-        cdef int64_t now_ns = self.begin_event()
-        cdef History history = None
-        type_, reason, message, field_path = key
-        metadata = obj["metadata"]
-        object_id = dict_get(metadata, "uid") or metadata["name"]
-        cached = self.cache.get(object_id, ())
-        count, first_timestamp, name = 0, rfc3339(now_ns), ""  # as for an Event that has not occurred before
-        if type(cached) is History or not is_exempt_from_rules(cached, key):
-            history = cached if type(cached) is History else History(cached)
-            if history.is_aggregated(key, now_ns):
-                key = (type_, reason)  # aggregated Events count as repeats regardless of their message
-                message = COMBINED + message
-            count, first_timestamp, name = history.repeats.get(key, (count, first_timestamp, name))
-        name = name or self.new_name(metadata, now_ns)
-        values = (self.object_reference(obj, field_path), reason, message, first_timestamp, rfc3339(now_ns), type_)
-        event = self.build(metadata, name, values, now_ns)
-        self.cache_put(object_id, cached + (event,) if history is None else history)
-        if history is not None:
-            if not count and len(history.repeats) >= CACHE_SIZE:
-                history.repeats.clear()
-            history.repeats[key] = (count + 1, first_timestamp, name)
-            if not history.take_token(now_ns):
-                return 0  # dropped by the spam filter
+    cdef int correlate(self, LazyEvent event) except -1:
+        object_id = event.involved.uid or event.involved.name
+        cached = self.cache.get(object_id)
+        if cached is None:
+            cached = []
+            PyObject_GC_UnTrack(<void*> cached)  # Events are in no cycle
+        elif type(cached) is list and not is_exempt_from_rules(cached, event):
+            cached = History(cached)
+        self.cache_put(object_id, cached)
+        if type(cached) is History:
+            return self.apply_rules(cached, event)
+        event.key = self.new_name(event)
+        (<list> cached).append(event)
+        return self.send(event)
+
+    cdef int apply_rules(self, History history, LazyEvent event) except -1:
+        """Apply the three rules to an Event, and send it unless it is spam."""
+        cdef tuple key = repeat_key_of(event)
+        if history.is_aggregated(key, event.time_ns):
+            key = (event.type, event.reason)  # aggregated Events count as repeats regardless of their message
+            event.message = COMBINED + event.message
+        count, first_ns, event.key = history.repeats.get(key) or (0, event.time_ns, self.new_name(event))
+        if not count and len(history.repeats) >= CACHE_SIZE:
+            history.repeats.clear()
+        history.repeats[key] = (count + 1, first_ns, event.key)
+        if not history.take_token(event.time_ns):
+            return 0
         if not count:
             return self.send(event)
-        self.on_repeat({**event.request().obj, "count": count + 1})
+        self.on_repeat({**event.request().obj, "firstTimestamp": rfc3339(first_ns), "count": count + 1})
         return 0
 
 
@@ -253,15 +264,14 @@ cdef class SeriesCorrelator(Recorder):
 
     def event(self, obj, str type_ not None, str reason not None, str message not None, str action not None):
         """Record an Event about an object, and what the component did (``action``: Binding, Scheduling)."""
-        cdef int64_t now_ns = self.begin_event()
-        metadata = obj["metadata"]
-        key = (dict_get(metadata, "uid") or "", metadata["name"], type_, reason, action, message)
-        count, last_ns, name = self.cache.get(key, (0, 0, ""))
-        if not count or now_ns - <int64_t> last_ns > SERIES_INTERVAL_NS:
-            count, name = 0, self.new_name(metadata, now_ns)
-        self.cache_put(key, (count + 1, now_ns, name))
+        cdef LazyEvent event = self.unnamed_event(obj, "", type_, reason, message)
+        key = (event.involved.uid, event.involved.name, type_, reason, action, message)
+        count, last_ns, name = self.cache.get(key, (0, 0, b""))
+        if not count or event.time_ns - <int64_t> last_ns > SERIES_INTERVAL_NS:
+            count, name = 0, self.new_name(event)
+        self.cache_put(key, (count + 1, event.time_ns, name))
+        event.key, event.action = name, action
         if not count:
-            values = (self.object_reference(obj, ""), reason, message, type_, rfc3339_micro(now_ns), action)
-            self.send(self.build(metadata, name, values, now_ns))
+            self.send(event)
         elif count == 1:
-            self.on_series_start(dict_get(metadata, "namespace") or "default", name)
+            self.on_series_start(event.template.namespace, event.name)

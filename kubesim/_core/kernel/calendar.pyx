@@ -4,7 +4,9 @@ The calendar is the proleptic Gregorian one in UTC, without leap seconds, for th
 """
 
 cimport cython
+from cpython.unicode cimport PyUnicode_AsUTF8
 from libc.stdint cimport int64_t
+from libc.string cimport memcpy
 
 cdef extern from "Python.h":
     long long PyLong_AsLongLongAndOverflow(object number, int* overflow) except? -1
@@ -67,7 +69,12 @@ cdef str format_second_cached(int64_t second):
 
 
 cdef str format_microsecond(int64_t second, int64_t rest_ns):
-    return f"{format_second_cached(second)[:19]}.{rest_ns // MICROSECOND_NS:06d}Z"
+    cdef char[27] text
+    cdef str whole_second = format_second_cached(second)
+    memcpy(text, PyUnicode_AsUTF8(whole_second), 19)
+    write_number(text + 20, rest_ns // MICROSECOND_NS, 6)
+    text[19], text[26] = c".", c"Z"
+    return text[:27].decode("ascii")
 
 
 @cython.cdivision(False)
