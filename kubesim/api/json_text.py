@@ -71,6 +71,19 @@ def pairs(raw: bytes) -> Any:
     return json.loads(raw.decode("utf-8", "replace"), object_pairs_hook=Pairs)
 
 
+def may_repeat_keys(raw: bytes, value: Any) -> bool:
+    """False if no object in ``raw``, which decodes to ``value``, has a key twice. This is much faster than ``pairs``.
+
+    Each member has a colon, so a value that has lost a member has fewer colons than its text, unless the text escapes some.
+    """
+    if rb"\u003a" in raw or rb"\u003A" in raw:
+        return True
+    try:
+        return orjson.dumps(value).count(b":") != raw.count(b":")
+    except orjson.JSONEncodeError:
+        return True
+
+
 def member_text(raw: bytes, name: str) -> str:
     """The raw JSON of the last member called ``name`` in a valid JSON object; empty if there is none."""
     text, decoder = raw.decode("utf-8", "replace"), json.JSONDecoder()

@@ -13,13 +13,14 @@ from kubesim.api import schema
 from kubesim.api.documents import TextError, read_documents
 from kubesim.api.errors import ApiError, bad_request
 from kubesim.api.field import json_kind
-from kubesim.api.json_text import JsonError, Pairs, loads, pairs
+from kubesim.api.json_text import JsonError, Pairs, loads, may_repeat_keys, pairs
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.limits import TOO_DEEP, is_too_deep
-from kubesim.api.plain import Interner, NotJson
+from kubesim.api.plain import DEPTH_MAX, Interner, NotJson
 from kubesim.api.schema import Field, definition
 from kubesim.api.verbatim import with_raw_json
+from kubesim.apiserver.decode_cache import decoded_spec
 from kubesim.types import Object
 
 Warn = Callable[[str], object]
@@ -45,6 +46,10 @@ class Body:
         self.value = value
         self._raw = raw  # the JSON text, which is parsed again to find strict errors; empty for YAML and for custom resources
         self.duplicates = duplicates  # duplicate fields that were found while parsing
+
+    def may_have_duplicates(self) -> bool:
+        """False if no field is given twice."""
+        return may_repeat_keys(self._raw, self.value) if self._raw else bool(self.duplicates)
 
     def strict_errors(self, schema_name: str) -> list[str]:
         """Unknown and duplicate fields, in upstream's order.
@@ -82,7 +87,8 @@ def read(raw: bytes, media: str) -> Body:
 
 def _loads(raw: bytes) -> Any:
     value = loads(raw)
-    if is_too_deep(value):
+    container_count_max = raw.count(b"{") + raw.count(b"[")
+    if container_count_max >= DEPTH_MAX and is_too_deep(value):
         raise JsonError(TOO_DEEP)
     return value
 
@@ -140,7 +146,7 @@ def _parsed_without_schema(body: Body, raw: bytes, media: str) -> Body:
 
     Upstream parses a custom resource without a schema, so duplicate fields are reported first and unknown ones afterwards.
     """
-    return Body(body.value, b"", tuple(_duplicate_errors(pairs(raw), ""))) if media == JSON else body
+    return Body(body.value, b"", _duplicates_in(raw, body.value)) if media == JSON else body
 
 
 def _check_custom_type(kind: Kind, obj: Object, raw: bytes, warn: Warn | None) -> None:
@@ -176,15 +182,19 @@ def decoded(
     save_original: SaveOriginal | None = None,
 ) -> Object:
     """Check the field types of an object, and drop unknown fields and nulls. Raises ApiError 400."""
-    problems = schema.check(obj, kind.schema)
+    spec = decoded_spec(kind, obj.get("spec"))
+    rest = obj if spec is None else {**obj, "spec": {}}
+    problems = schema.check(rest, kind.schema)
     if problems:
         error = schema.decode_error(kind.kind, kind.version, [problem for problem in problems if problem.kind == "type"])
         if error is not None:
             raise error
-    if body is not None and validation != IGNORE:
+    if body is not None and validation != IGNORE and (problems or body.may_have_duplicates()):
         report(kind.kind, kind.version, body.strict_errors(kind.schema), validation, warn)
-    cleaned = schema.clean(obj, kind.schema)
-    if save_original is not None and cleaned is not obj:
+    cleaned = schema.clean(rest, kind.schema)
+    if spec is not None:
+        cleaned = {**cleaned, "spec": spec}
+    if save_original is not None and cleaned != obj:
         save_original(obj)
     return cleaned
 
@@ -292,7 +302,11 @@ def decode_patch(raw: bytes, patch_type: str) -> Body:
         value = _loads(raw)
     except JsonError as error:
         raise bad_request(str(error) if patch_type == "strategic" else f"error decoding patch: {error}") from None
-    return Body(value, raw, tuple(_duplicate_errors(pairs(raw), "")))
+    return Body(value, raw, _duplicates_in(raw, value))
+
+
+def _duplicates_in(raw: bytes, value: Any) -> tuple[str, ...]:
+    return tuple(_duplicate_errors(pairs(raw), "")) if may_repeat_keys(raw, value) else ()
 
 
 def _duplicate_errors(value: Any, path: str) -> Iterator[str]:

@@ -12,7 +12,6 @@ from kubesim.api.errors import bad_request
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.copy_on_write import get_in
 from kubesim.apiserver import decoding
-from kubesim.apiserver.decode_cache import DecodeCache
 from kubesim.kernel.time import parse_time
 from kubesim.server.apiserver.call import Call
 from kubesim.server.apiserver.encoding import protobuf
@@ -27,8 +26,6 @@ PATCH_TYPES = {
     "application/strategic-merge-patch+json": "strategic",
     "application/apply-patch+yaml": "apply",
 }
-
-_decode_cache = DecodeCache()
 
 
 def media_of(call: Call) -> str:
@@ -56,20 +53,8 @@ def decode_object(call: Call, kind: Kind) -> Object:
     if media == PROTOBUF:
         return decoding.decoded(kind, protobuf.decode(call.body, kind.api_version, kind.kind))
     validation = call.query.get("fieldValidation", "")
-    # These cases bypass the cache. ``verbatim_fields`` are fields that upstream stores as raw JSON bytes.
-    if media != JSON or kind.is_custom or kind.verbatim_fields or validation == decoding.IGNORE:
-        syntax = decoding.JSON if media == JSON else decoding.YAML
-        return decoding.decode_object(kind, call.body, syntax, validation, call.warn, call.set_decoded)
-    cached, key = _decode_cache.find(kind.schema, call.body)
-    if cached is not None:
-        return cached
-    warning_count = len(call.warnings)
-    obj = decoding.decode_object(kind, call.body, decoding.JSON, validation, call.warn, call.set_decoded)
-    # A cache hit would not repeat the side effects of decoding, so a body that had any is not cached.
-    had_side_effects = len(call.warnings) != warning_count or call.decoded is not None
-    if key is not None and not had_side_effects and isinstance(obj.get("metadata"), dict):
-        _decode_cache.remember(key, obj)
-    return obj
+    syntax = decoding.JSON if media == JSON else decoding.YAML
+    return decoding.decode_object(kind, call.body, syntax, validation, call.warn, call.set_decoded)
 
 
 def check_micro_times(kind: Kind, sent: Object | None, old: Object | None) -> None:
