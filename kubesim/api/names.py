@@ -122,6 +122,8 @@ def _byte_length_errors(text: str, size_max: int) -> list[str]:
 
 def check_dns_label(text: str) -> list[str]:
     """An RFC 1123 label: names of Namespaces, containers, volumes."""
+    if texts.is_dns_label(text):
+        return []
     problems = _length_errors(text, LABEL_SIZE_MAX)
     if _is_dns_label(text):
         return problems
@@ -130,7 +132,7 @@ def check_dns_label(text: str) -> list[str]:
 
 def check_dns_subdomain(text: str) -> list[str]:
     """An RFC 1123 subdomain: the names of most kinds."""
-    if len(text) <= SUBDOMAIN_SIZE_MAX and _is_dns_subdomain(text):
+    if texts.is_dns_label(text) or (len(text) <= SUBDOMAIN_SIZE_MAX and _is_dns_subdomain(text)):
         return []
     problems = _length_errors(text, SUBDOMAIN_SIZE_MAX)
     return problems if _is_dns_subdomain(text) else [*problems, SUBDOMAIN_MESSAGE]
@@ -331,7 +333,10 @@ def is_percent(text: str) -> bool:
 
 def label_errors(labels: Mapping[str, str] | None, path: str) -> list[FieldError]:
     """Validate the keys and values of a map of labels. The errors are sorted by key."""
-    invalid_labels = [(name, value) for name, value in (labels or {}).items() if _qualified_name_errors(name) or _label_value_errors(value)]
+    invalid_labels = []
+    for name, value in labels.items() if labels else ():
+        if _qualified_name_errors(name) or (not texts.is_dns_label(value) and _label_value_errors(value)):
+            invalid_labels.append((name, value))
     if not invalid_labels:
         return []
     return [

@@ -112,7 +112,7 @@ def for_update(given: Object, old: Object) -> Object:
     """Return the metadata for an update: the client's ``given``, with omitted and server-owned fields taken from ``old``."""
     metadata = given.copy()
     metadata["resourceVersion"] = ""
-    if given is not old:
+    if given is not old and not _changes_only_annotations(given, old):
         for key in IMMUTABLE:
             if key in old and not metadata.get(key) and metadata.get(key) != 0:  # omitted or empty; a grace period of 0 is a real value
                 metadata[key] = old[key]
@@ -129,6 +129,13 @@ def for_update(given: Object, old: Object) -> Object:
         if "namespace" not in old:
             metadata.pop("namespace", None)
     return metadata
+
+
+def _changes_only_annotations(given: Object, old: Object) -> bool:
+    """Whether ``given`` needs no repair, as in most updates by controllers."""
+    if "annotations" in given and not given["annotations"]:
+        return False
+    return {**given, "annotations": None} == {**old, "annotations": None}
 
 
 def _restore_field(metadata: Object, old: Object, key: str) -> None:
@@ -163,9 +170,11 @@ def is_next_generation(resource: Resource, new: Object, old: Object) -> bool:
     metadata_fields = GENERATION_METADATA.get(resource.name, ())
     if metadata_fields is None:
         return False
-    after, before = new["metadata"], old["metadata"]
-    if spec_changed(new, old) or has_type_change(resource, new, old) or any(after.get(key) != before.get(key) for key in metadata_fields):
+    if spec_changed(new, old) or has_type_change(resource, new, old):
         return True
+    for key in metadata_fields:
+        if new["metadata"].get(key) != old["metadata"].get(key):
+            return True
     has_inline_status = resource.kind.is_custom and "status" not in resource.kind.subresources  # its status is then an ordinary field
     return has_inline_status and new.get("status") != old.get("status")
 

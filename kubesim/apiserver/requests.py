@@ -78,7 +78,8 @@ def update(resource: str, obj: Object, subresource: str = "", **options: Any) ->
 
 def update_status(resource: str, obj: Object, status: Object) -> Request:
     """Give an object this status, through its status subresource; 409 when its resourceVersion is stale."""
-    return update(resource, {**obj, "status": status}, "status")
+    metadata = obj["metadata"]
+    return Request("update", resource, metadata.get("namespace", ""), metadata["name"], {**obj, "status": status}, "status", {})
 
 
 def patch(resource: str, namespace: str, name: str, body: Any, patch_type: str = "merge", subresource: str = "", **options: Any) -> Request:

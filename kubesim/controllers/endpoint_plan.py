@@ -54,7 +54,8 @@ def plan(family: FamilyEndpoints, orphaned_slices: frozenset[str] = frozenset())
         create.append(((), []))
         if len(delete) == 1 and delete[0] not in orphaned_slices and _is_placeholder(family.slices[delete[0]]):
             return Plan([], update, [])
-    return _merge_deletes_and_creates(Plan(create, update, delete), orphaned_slices)
+    unmerged = Plan(create, update, delete)
+    return _merge_deletes_and_creates(unmerged, orphaned_slices) if create and delete else unmerged
 
 
 def _can_update_in_place(family: FamilyEndpoints, key: str, orphaned_slices: frozenset[str]) -> bool:

@@ -67,6 +67,8 @@ class EndpointSliceController(ControllerBase):
         service = state.service
         trigger_time = self._triggers.take_earliest(key, state, view)
         groups = [_family_requests(state, family, trigger_time) for family in state.families.values()]
+        if not any(groups) and not state.unsupported_slice_keys:
+            return DONE
         for slice_key in state.unsupported_slice_keys:  # slices whose address type is not one of the Service's IP families
             groups.append([delete(SLICES, service["metadata"]["namespace"], slice_key.partition("/")[2])])
         if is_terminating(service):
@@ -91,7 +93,8 @@ def _family_requests(state: ServiceState, family: FamilyEndpoints, trigger_time:
     planned = plan(family, frozenset(stale_owner_slices))
     requests: list[Request] = []
     for ports, endpoints in planned.create:
-        requests.append(create(SLICES, namespace, new_slice(service, family.type, ports, endpoints, trigger_time)))
+        request = create(SLICES, namespace, new_slice(service, family.type, ports, endpoints, trigger_time))
+        requests.append(request if endpoints else request.known_valid())
     updated_keys = set()
     for key, ports, endpoints in planned.update:
         updated_keys.add(key)

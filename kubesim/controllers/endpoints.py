@@ -95,7 +95,8 @@ class EndpointsController(ControllerBase):
         if subsets:
             endpoints["subsets"] = subsets
         if existing is None:
-            return Result([create(RESOURCE, namespace, endpoints)])
+            request = create(RESOURCE, namespace, endpoints)
+            return Result([request if subsets else request.known_valid()])
         request = update(RESOURCE, endpoints)
         return Result([request.trusted() if state.has_valid_addresses else request])
 

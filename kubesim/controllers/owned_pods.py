@@ -14,7 +14,7 @@ from functools import reduce
 from operator import or_
 from typing import Any
 
-from kubesim._core.controllers.owned_pods import READY, TERMINATING, WAITING, PodCounts, state_of
+from kubesim._core.controllers.owned_pods import READY, WAITING, PodCounts, state_of
 from kubesim.api.conditions import get_condition, is_true
 from kubesim.api.meta import controller_of
 from kubesim.api.selectors import Selector
@@ -84,28 +84,13 @@ class PodGroup(PodCounts):
         changed_keys, self.changes = self.changes, {}
         return tuple(self.states) if changed_keys is None else changed_keys
 
-    @property
-    def active(self) -> int:
-        """The number of Pods that are neither terminal nor terminating."""
-        return self.count(WAITING) + self.count(READY)
-
-    @property
-    def ready(self) -> int:
-        """The number of active Pods whose Ready condition is True."""
-        return self.count(READY)
-
-    @property
-    def terminating(self) -> int:
-        """The number of Pods that are being deleted and are not terminal yet."""
-        return self.count(TERMINATING)
-
     def available(self, min_ready_seconds: int, now_ns: int) -> tuple[int, int | None]:
         """Return how many Pods have been ready for longer than ``min_ready_seconds``, and the ns until the next Pod has been.
 
         The delay is None if no ready Pod is still waiting. O(log n).
         """
         if min_ready_seconds == 0:
-            return self.count(READY), None
+            return self.ready, None
         if self.ready_times_ns is None:  # the sorted ready times are built on first use; the base class then keeps them up to date
             self.ready_times_ns = sorted(ready_since_ns(self._pods[key]) for key, state in self.states.items() if state == READY)
         min_ready_ns = min_ready_seconds * 1_000_000_000

@@ -25,5 +25,7 @@ class RateLimiter:
         >>> [limiter.reserve(1, 0) // 1_000_000 for _ in range(4)]
         [0, 0, 100, 200]
         """
-        self._due_ns = max(self._due_ns, now_ns) + count * self._interval_ns
-        return max(self._due_ns - self._burst_ns - now_ns, 0)
+        start_ns = self._due_ns if self._due_ns > now_ns else now_ns  # ``max`` would double the cost of this hot method
+        self._due_ns = start_ns + count * self._interval_ns
+        wait_ns = self._due_ns - now_ns - self._burst_ns
+        return wait_ns if wait_ns > 0 else 0

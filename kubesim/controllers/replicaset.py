@@ -13,10 +13,11 @@ Upstream: pkg/controller/replicaset (replica_set.go, replica_set_utils.go).
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 
 from kubesim._core.controllers.owned_pods import state_of
 from kubesim.api.errors import ApiError
-from kubesim.api.memo import evict_if_full
+from kubesim.api.memo import IdentityMemo, evict_if_full
 from kubesim.api.meta import generation_of, is_terminating, key_of, labels_of
 from kubesim.api.selectors import Selector, from_object
 from kubesim.apiserver.requests import Request, create, delete, update_status
@@ -109,15 +110,20 @@ class ReplicaSetController(ControllerBase):
         owned = view.derived(OwnedPods)
         group = owned.group(replica_set["metadata"]["uid"])
         terminating = is_terminating(replica_set)
-        ownership_changes = [] if terminating else _adopt_and_release(self.resource, replica_set, selector, owned, group, view)
-        if ownership_changes:
+        may_change_owners = not terminating and (owned.orphans or (group is not None and not group.all_match(selector)))
+        if may_change_owners and (ownership_changes := _adopt_and_release(self.resource, replica_set, selector, owned, group, view)):
             return Result(ownership_changes)
         status, wait_ns = status_counts(replica_set, group, now_ns)
         surplus = status["replicas"] - replica_set["spec"].get("replicas", 1)
         if self.reports_terminating_replicas:
             status["terminatingReplicas"] = group.terminating if group else 0
         if surplus == 0 or terminating:
-            return Result(_status_update(self.resource, replica_set, status, error=None, surplus=surplus, now_ns=now_ns), wait_ns)
+            actions = _status_update(self.resource, replica_set, status, None, surplus, now_ns)
+            return Result(actions, wait_ns) if actions or wait_ns is not None else DONE
+        return Result([self._resize(replica_set, group, view, status, surplus, now_ns)], wait_ns)
+
+    def _resize(self, replica_set: Object, group: PodGroup | None, view: View, status: Object, surplus: int, now_ns: int) -> RequestBatch:
+        """Create the missing Pods or delete the ``surplus``, and then write ``status``."""
         if surplus < 0:
             requests: Sequence[Request] = [self._create_request(replica_set)] * min(-surplus, BURST_REPLICAS)
             event = RecordEvent(replica_set, "Normal", "SuccessfulCreate", "Created pod: ")  # the batch appends each Pod's name
@@ -128,10 +134,8 @@ class ReplicaSetController(ControllerBase):
             event = RecordEvent(replica_set, "Normal", "SuccessfulDelete", "Deleted pod: ")
             on_failure = failure_callback(replica_set, "FailedDelete", "Error deleting")
 
-        def after(error: ApiError | None) -> Sequence[Action]:
-            return _status_update(self.resource, replica_set, status, error, surplus, now_ns)
-
-        return Result([RequestBatch(requests, on_failure=on_failure, after=after, event=event, slow_start=surplus < 0)], wait_ns)
+        after = partial(_status_update, self.resource, replica_set, status, surplus=surplus, now_ns=now_ns)
+        return RequestBatch(requests, on_failure=on_failure, after=after, event=event, slow_start=surplus < 0)
 
     def _create_request(self, replica_set: Object) -> Request:
         """Return the Pod create request, which is cached and reused for every Pod of the template."""
@@ -187,6 +191,12 @@ def _pods_per_node(uids: Iterable[str], view: View) -> dict[str, int]:
     return on_node
 
 
+@IdentityMemo
+def _label_set_of(template: Object) -> frozenset[tuple[str, str]]:
+    labels = (template.get("metadata") or {}).get("labels") or {}
+    return frozenset(labels.items())
+
+
 def status_counts(replica_set: Object, group: PodGroup | None, now_ns: int) -> tuple[Object, int | None]:
     """Return the replica counts for the status, and the ns until the next Pod has been ready for ``minReadySeconds`` (or None).
 
@@ -196,7 +206,7 @@ def status_counts(replica_set: Object, group: PodGroup | None, now_ns: int) -> t
     status: Object = {"replicas": group.active if group else 0}
     wait_ns = None
     if group is not None:
-        template_labels = frozenset(((spec["template"].get("metadata") or {}).get("labels") or {}).items())
+        template_labels = _label_set_of(spec["template"])
         labeled = 0
         for labels, count in group.active_count_by_labels.items():
             if template_labels <= labels:

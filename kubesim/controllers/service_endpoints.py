@@ -406,7 +406,10 @@ class ServiceEndpoints:
         """Handle an event of a slice that the EndpointSlice controller manages."""
         self.affected_keys = {}
         old_key = service_key_of(old) if old is not None and is_managed(old) else None
-        new_key = service_key_of(new) if new is not None and is_managed(new) else None
+        if old is not None and new is not None and labels_of(old) is labels_of(new):
+            new_key = old_key
+        else:
+            new_key = service_key_of(new) if new is not None and is_managed(new) else None
         if old is not None and old_key is not None and old_key != new_key:
             self.affected_keys[old_key] = None
             if old_key in self.by_key:

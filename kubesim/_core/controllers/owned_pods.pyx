@@ -60,6 +60,21 @@ cdef class PodCounts:
         """The number of Pods in a state."""
         return self.counts[state]
 
+    @property
+    def active(self):
+        """The number of Pods that are neither terminal nor terminating."""
+        return self.counts[IS_WAITING] + self.counts[IS_READY]
+
+    @property
+    def ready(self):
+        """The number of active Pods whose Ready condition is True."""
+        return self.counts[IS_READY]
+
+    @property
+    def terminating(self):
+        """The number of Pods that are being deleted and are not terminal yet."""
+        return self.counts[IS_TERMINATING]
+
     cdef frozenset label_set_of(self, object obj):
         """Return a Pod's labels as a set of (key, value). The last result is cached, because an owner's Pods usually share their labels."""
         cdef object labels = dict_get(obj["metadata"], "labels")

@@ -78,6 +78,8 @@ from kubesim.types import Object
 
 def replica_set_to_deployments(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the Deployment that controls or controlled a ReplicaSet or, for an orphan, every Deployment that selects it."""
+    if old and new and (owner := controller_of(new)) and owner is controller_of(old):  # as in every status update
+        return (f"{new['metadata']['namespace']}/{owner['name']}",) if owner["kind"] == "Deployment" else ()
     keys: list[str] = []
     for obj in (old, new):
         owner = controller_of(obj) if obj is not None else None
@@ -173,13 +175,17 @@ class DeploymentController(ControllerBase):
         return self._roll(key, rollout, owned)
 
     def _continued_rollout(self, key: str, deployment: Object, owned: list[Object], now_ns: int) -> Rollout | None:
-        """Return the rollout if only statuses have changed since the last rolling step, so that the steps before it have nothing to do."""
+        """Return the rollout if only statuses and sizes have changed since the last rolling step. The steps before it then do nothing."""
         before, new_index = self._rolling.get(key, ((), 0))
         if len(before) != 1 + len(owned):
             return None
-        for old, new in zip(before, (deployment, *owned)):
-            if new["spec"] is not old["spec"] or not equal_except(new["metadata"], old["metadata"], "resourceVersion"):
+        current = [deployment, *owned]
+        for old, new in zip(before, current):
+            if new is old or (new["spec"] is old["spec"] and equal_except(new["metadata"], old["metadata"], "resourceVersion")):
+                continue
+            if new is deployment or not _is_only_resized(new, old):
                 return None
+        self._rolling[key] = (current, new_index)
         progressing = get_condition(deployment, PROGRESSING)  # the only part of a status that those steps read
         if progressing is None or progressing.get("reason") == PAUSED:
             return None
@@ -189,9 +195,17 @@ class DeploymentController(ControllerBase):
         """Take a step of a rolling update, and write the status."""
         deployment = rollout.deployment
         actions, status_change = _rolling_step(rollout), rollout_status(rollout)
-        if not actions and status_change.status is not None:
-            self._status_writes[key] = ({**deployment, "status": status_change.status}, owned)
+        status, _ = status_change
+        if not actions and status is not None:
+            self._status_writes[key] = ({**deployment, "status": status}, owned)
         return _result_with_status(deployment, actions, status_change)
+
+
+def _is_only_resized(new: Object, old: Object) -> bool:
+    """Whether an active ReplicaSet has changed in nothing but its size and status."""
+    if not replicas_of(old) or not equal_except(new["spec"], old["spec"], "replicas"):
+        return False
+    return equal_except({**new["metadata"], "generation": generation_of(old)}, old["metadata"], "resourceVersion")
 
 
 def _is_echo(deployment: Object, written: Object, replica_set_count: int) -> bool:
@@ -203,15 +217,20 @@ def _is_echo(deployment: Object, written: Object, replica_set_count: int) -> boo
 
 
 def _build_rollout(deployment: Object, owned: Sequence[Object], new: Object | None, now_ns: int) -> Rollout:
-    old = [replica_set for replica_set in owned if replica_set is not new]
-    return Rollout(deployment, new, tuple(sorted(old, key=by_age)) if old else (), now_ns)
+    old = list(owned)
+    if new is not None:
+        old.remove(new)
+    if len(old) > 1:
+        old.sort(key=by_age)
+    return Rollout(deployment, new, tuple(old), now_ns)
 
 
 def _result_with_status(deployment: Object, actions: Sequence[Action], status_change: StatusChange) -> Result:
     """Append the status update, if one is needed, to the actions."""
-    if status_change.status is not None:
-        actions = [*actions, update_status(DEPLOYMENTS, deployment, status_change.status).trusted()]
-    return Result(actions, status_change.requeue_after_ns)
+    status, requeue_after_ns = status_change
+    if status is not None:
+        actions = [*actions, update_status(DEPLOYMENTS, deployment, status).trusted()]
+    return Result(actions, requeue_after_ns)
 
 
 def _rolling_step(rollout: Rollout) -> list[Action]:

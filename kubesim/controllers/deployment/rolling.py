@@ -14,7 +14,6 @@ from kubesim.controllers.contract import Action, Attempt
 from kubesim.controllers.deployment.rollout import (
     Rollout,
     active,
-    by_age,
     is_rolling,
     max_unavailable,
     replicas_of,
@@ -52,7 +51,7 @@ def _resize_new(rollout: Rollout, new: Object) -> list[Action]:
 
 
 def _shrink_old(rollout: Rollout, new: Object) -> list[Action]:
-    old = sorted(active(rollout.old), key=by_age)
+    old = active(rollout.old)
     if not old:
         return []
     available_min = replicas_of(rollout.deployment) - max_unavailable(rollout.deployment)

@@ -5,7 +5,6 @@ Upstream: pkg/controller/deployment/util/deployment_util.go.
 
 from collections.abc import Iterable
 from functools import lru_cache
-from typing import NamedTuple
 
 from kubesim.api.equality import POD_SPEC, equal
 from kubesim.api.memo import evict_if_full, module_cache
@@ -18,18 +17,14 @@ NO_LIMIT = 2**31 - 1  # progressDeadlineSeconds and revisionHistoryLimit: this v
 MATCHES_MAX = 8192
 
 
-class Rollout(NamedTuple):
+class Rollout:
     """The input of one reconcile. ``new`` is the current template's ReplicaSet or None; ``old`` are the others, oldest first."""
 
-    deployment: Object
-    new: Object | None
-    old: tuple[Object, ...]
-    now_ns: int
+    __slots__ = ("all", "deployment", "new", "now_ns", "old")
 
-    @property
-    def all(self) -> tuple[Object, ...]:
-        """Every ReplicaSet, the new one last."""
-        return self.old if self.new is None else (*self.old, self.new)
+    def __init__(self, deployment: Object, new: Object | None, old: tuple[Object, ...], now_ns: int) -> None:
+        self.deployment, self.new, self.old, self.now_ns = deployment, new, old, now_ns
+        self.all = old if new is None else (*old, new)
 
 
 def replicas_of(obj: Object) -> int:
@@ -40,7 +35,8 @@ def replicas_of(obj: Object) -> int:
 
 def status_of(obj: Object, field: str) -> int:
     """Return a count from an object's status, or 0 if it is absent."""
-    return int((obj.get("status") or {}).get(field) or 0)
+    status = obj.get("status")
+    return (status.get(field) or 0) if status else 0
 
 
 def total_replicas(replica_sets: Iterable[Object]) -> int:
@@ -86,16 +82,16 @@ def max_surge(deployment: Object) -> int:
 
 def max_unavailable(deployment: Object) -> int:
     """Return how many of the desired Pods may be unavailable, or 0 unless the strategy is RollingUpdate."""
-    desired = replicas_of(deployment)
-    if not is_rolling(deployment) or desired == 0:
+    if not is_rolling(deployment):
         return 0
-    return min(resolve_fenceposts(deployment)[1], desired)
+    desired, (_, unavailable) = replicas_of(deployment), resolve_fenceposts(deployment)
+    return unavailable if unavailable < desired else desired
 
 
 def progress_deadline_seconds(deployment: Object) -> int | None:
     """Return the progress deadline, or None if the Deployment has none."""
-    seconds = deployment["spec"].get("progressDeadlineSeconds")
-    return None if seconds is None or seconds == NO_LIMIT else int(seconds)
+    seconds: int | None = deployment["spec"].get("progressDeadlineSeconds")
+    return None if seconds is None or seconds == NO_LIMIT else seconds
 
 
 def equal_ignoring_hash(one: Object, other: Object) -> bool:

@@ -6,7 +6,6 @@ Upstream: pkg/controller/deployment/progress.go, sync.go (calculateStatus, check
 """
 
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple
 
 from kubesim.api.conditions import get_condition
 from kubesim.controllers.deployment.rollout import (
@@ -24,13 +23,8 @@ AVAILABLE, PROGRESSING, REPLICA_FAILURE = "Available", "Progressing", "ReplicaFa
 ROLLOUT_COMPLETE, TIMED_OUT = "NewReplicaSetAvailable", "ProgressDeadlineExceeded"
 PAUSED, RESUMED = "DeploymentPaused", "DeploymentResumed"
 Conditions = Sequence[Object]
-
-
-class StatusChange(NamedTuple):
-    """The status to write (None if unchanged), and the delay until the progress deadline must be checked."""
-
-    status: Object | None
-    requeue_after_ns: int | None
+# The status to write (None if unchanged), and the delay until the progress deadline must be checked.
+StatusChange = tuple[Object | None, int | None]
 
 
 def condition(type_: str, status: str, reason: str, message: str, now_ns: int) -> Object:
@@ -79,34 +73,46 @@ def pause_condition(deployment: Object, now_ns: int) -> Object | None:
     return condition(PROGRESSING, "Unknown", RESUMED, "Deployment is resumed", now_ns)
 
 
-def _base_status(rollout: Rollout) -> Object:
-    """Return a status with the replica counts and the Available condition. Most zero counts are omitted."""
-    deployment = rollout.deployment
+def _counts(rollout: Rollout) -> Object:
+    """Return a status with only the generation and the replica counts. Most zero counts are omitted."""
     spec_replicas = replicas = ready = available = terminating = 0
     for replica_set in rollout.all:
-        get_count = (replica_set.get("status") or {}).get
+        counts = replica_set.get("status") or {}
         spec_replicas += replicas_of(replica_set)
-        replicas += get_count("replicas") or 0
-        ready += get_count("readyReplicas") or 0
-        available += get_count("availableReplicas") or 0
-        terminating += get_count("terminatingReplicas") or 0
-    old = deployment.get("status") or {}
-    counts = {
-        "observedGeneration": deployment["metadata"].get("generation", 0),
-        "replicas": replicas,
-        "updatedReplicas": status_of(rollout.new, "replicas") if rollout.new else 0,
-        "readyReplicas": ready,
-        "availableReplicas": available,
-        "unavailableReplicas": max(spec_replicas - available, 0),
-    }
-    status: Object = {field: count for field, count in counts.items() if count}
+        replicas += counts.get("replicas") or 0
+        ready += counts.get("readyReplicas") or 0
+        available += counts.get("availableReplicas") or 0
+        terminating += counts.get("terminatingReplicas") or 0
+    status: Object = {}
+    if generation := rollout.deployment["metadata"].get("generation"):
+        status["observedGeneration"] = generation
+    if replicas:
+        status["replicas"] = replicas
+    if rollout.new and (updated := status_of(rollout.new, "replicas")):
+        status["updatedReplicas"] = updated
+    if ready:
+        status["readyReplicas"] = ready
+    if available:
+        status["availableReplicas"] = available
+    if spec_replicas > available:
+        status["unavailableReplicas"] = spec_replicas - available
     status["terminatingReplicas"] = terminating
-    missing = replicas_of(deployment) - available
+    return status
+
+
+def _base_status(rollout: Rollout) -> Object:
+    """Return a status with the replica counts and the Available condition."""
+    deployment, status = rollout.deployment, _counts(rollout)
+    old = deployment.get("status") or {}
+    missing = replicas_of(deployment) - status.get("availableReplicas", 0)
     if missing <= 0 or missing <= max_unavailable(deployment):
-        new = condition(AVAILABLE, "True", "MinimumReplicasAvailable", "Deployment has minimum availability.", rollout.now_ns)
+        value, reason, message = "True", "MinimumReplicasAvailable", "Deployment has minimum availability."
     else:
-        new = condition(AVAILABLE, "False", "MinimumReplicasUnavailable", "Deployment does not have minimum availability.", rollout.now_ns)
-    status["conditions"] = with_condition(old.get("conditions") or [], new)
+        value, reason, message = "False", "MinimumReplicasUnavailable", "Deployment does not have minimum availability."
+    conditions, existing = old.get("conditions") or [], get_condition(deployment, AVAILABLE)
+    if existing is None or existing["status"] != value or existing["reason"] != reason:
+        conditions = with_condition(conditions, condition(AVAILABLE, value, reason, message, rollout.now_ns))
+    status["conditions"] = conditions
     if old.get("collisionCount") is not None:
         status["collisionCount"] = old["collisionCount"]
     return status
@@ -115,7 +121,7 @@ def _base_status(rollout: Rollout) -> Object:
 def scaling_status(rollout: Rollout) -> StatusChange:
     """Compute the status of a Deployment that is scaling, paused or terminating. The Progressing condition is left as it is."""
     status = _base_status(rollout)
-    return StatusChange(None if status == rollout.deployment.get("status") else status, None)
+    return (None if status == rollout.deployment.get("status") else status), None
 
 
 def rollout_status(rollout: Rollout) -> StatusChange:
@@ -134,8 +140,8 @@ def rollout_status(rollout: Rollout) -> StatusChange:
         conditions = without_condition(conditions, REPLICA_FAILURE)
     status["conditions"] = conditions
     if status == deployment.get("status"):
-        return StatusChange(None, deadline_check_delay_ns(deployment, rollout.now_ns))
-    return StatusChange(status, None)
+        return None, deadline_check_delay_ns(deployment, rollout.now_ns)
+    return status, None
 
 
 def is_complete(deployment: Object, status: Object) -> bool:
