@@ -37,6 +37,9 @@ TABLES = {
     "spare minutes and seconds": ("arrival,end,cpu,elapsed\n0,3600,1,60:00\n30,930,2,15:00", "", "'elapsed'"),
     "spare nanoseconds": ("arrival,end,cpu,exec_time\n0,3600,1,3.6e12\n30,930,2,9e11", "", "'exec_time'"),
     "spare minutes": ("arrival,start,end,cpu,elapsed\n0,10,3610,1,60\n30,30,930,2,15", "", "'elapsed'"),
+    "spare unknown times": ("arrival,end,cpu,elapsed\n0,3600,1,-1\n30,930,2,-1", "", "'elapsed'"),
+    "spare dates": ("arrival,end,cpu,exec_time\n0,3600,1,2024-05-01\n30,930,2,2024-05-02", "", "'exec_time'"),
+    "a spare request without amounts": (with_column("ngpus", "-1"), "", "'ngpus'"),
     "spare words": ("arrival,end,cpu,job_duration\n0,3600,1,long\n30,930,2,short", "", "'job_duration'"),
     "a spare duration of Helios": (
         "gpu_num,cpu_num,node_num,submit_time,start_time,end_time,duration\n1,1,1,0,0,3600,3.6e9\n1,2,1,30,30,930,9e8",

@@ -12,7 +12,7 @@ from kubesim.workload.traces.tables.frame import Frame
 from kubesim.workload.traces.tables.guesses import units
 from kubesim.workload.traces.tables.guesses.advice import advice
 from kubesim.workload.traces.tables.matching import ColumnMapping, Layout
-from kubesim.workload.traces.tables.titled import Found
+from kubesim.workload.traces.tables.titled import REQUEST_FIELDS, Found
 
 _EXPECTED_IN_DEFAULT_UNIT = {
     "arrival": "seconds; for milliseconds, name the column arrival_ms or map it with a unit (a trace spans at most 10 years)",
@@ -21,21 +21,29 @@ _EXPECTED_IN_DEFAULT_UNIT = {
 }
 
 
-def spare_doubtful_times(found: Found, layout: Layout, mapping: ColumnMapping) -> Iterator[str]:
-    """Yield the fields of doubtful times that only a fallback header gives, and that the table can do without.
+def spare_doubtful_fields(found: Found, layout: Layout, mapping: ColumnMapping) -> Iterator[str]:
+    """Yield the fields of doubtful columns that only a fallback header gives, and that the table can do without.
 
     For example, a column "elapsed" in milliseconds is not needed beside a start and an end.
     """
-    for field in ("arrival", "duration"):
+    for field in ("arrival", "duration", "cpu", "gpu"):
         column = found.get(field)
         if column is None or layout.missing({*found, *mapping.constants} - {field}):
             continue
         is_fallback = header_key(column.title) in map(header_key, layout.fallbacks)
-        if not is_fallback or column.unit or mapping.title_of(field):
-            continue
-        contradicts_spans = field == "duration" and units.has_spans(found) and field in units.doubtful_units(found)
-        if contradicts_spans or not units.is_readable(column, field):
+        if is_fallback and not (column.unit or mapping.title_of(field)) and _is_doubtful(found, field):
             yield field
+
+
+def _is_doubtful(found: Found, field: str) -> bool:
+    column = found[field]
+    if field in REQUEST_FIELDS:  # with even one amount, any other cell is a bad cell
+        if column.sample().size:
+            return False
+        texts = set(column.cells.factorized[1]) - {"", "0", "0.0"}
+        return bool(texts) and not any(text[0] in "+.0123456789" for text in texts)
+    contradicts_spans = field == "duration" and units.has_spans(found) and field in units.doubtful_units(found)
+    return contradicts_spans or not units.is_readable(column, field)
 
 
 def warn_of_percentages(found: Found, mapping: ColumnMapping, warn: Warn, where: str) -> None:

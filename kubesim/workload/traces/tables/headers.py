@@ -41,7 +41,7 @@ def to_frame(grid: Grid, layout: Layout, warn: Warn, mapping: ColumnMapping = Co
     match = Match(columns, layout, mapping, where)
     found = match.found
     if layout.is_any_table:
-        spare_fields = list(doubts.spare_doubtful_times(found, layout, mapping))
+        spare_fields = list(doubts.spare_doubtful_fields(found, layout, mapping))
         match.unused += map(found.pop, spare_fields)
     unknown = _unknown_columns(match.unused, layout)
     _check_columns(grid.header, layout, match, unknown, {*found, *mapping.constants}, warn, where)

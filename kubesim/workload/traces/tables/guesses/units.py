@@ -226,13 +226,14 @@ def is_readable(column: TitledColumn, field: str) -> bool:
     """Whether a column of times can be read in the default unit. Of a column of text, only the first cells are tried."""
     numbers = column.cells.as_floats
     if numbers is not None:
-        return not (is_impossible(numbers, field).any() or (numbers < -1).any())  # -1 means unknown
+        return not (is_impossible(numbers, field).any() or (numbers < -1).any() or (numbers == -1).all())  # -1 means unknown
+    _, texts = column.cells.head.factorized
+    rows = [Row("", {field: text}, {field: ("", "")}, decimal_mark=".", point_may_group=False) for text in texts if text]
     try:
-        for text in filter(None, column.cells.head.factorized[1]):
-            time_ns(Row("", {field: text}, {field: ("", "")}, decimal_mark=".", point_may_group=False), field)
+        times_ns = [time_ns(row, field) or 0 for row in rows]
     except ValueError:
         return False
-    return True
+    return field != "duration" or max(times_ns, default=0) <= SPAN_NS_MAX
 
 
 def unix_origin(numbers: np.ndarray) -> float:
