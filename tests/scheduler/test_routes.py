@@ -80,12 +80,10 @@ class Anything(ScalarPlugin):
     ("reason", "options", "more"),
     [
         (routes.CUSTOM, {"scheduler_plugins": [Anything]}, {}),
-        (routes.HAS_HOST_PORTS, {}, {"ports": [80]}),
         (routes.HAS_VOLUMES, {}, {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}),
         (routes.HAS_DEVICES, {}, {"resourceClaims": [{"name": "gpu", "resourceClaimName": "gpu"}]}),
         (routes.NAMES_NODE, {}, {"affinity": {"nodeAffinity": {REQUIRED: BY_NAME}}}),
         (routes.NO_NODES, {"nodes": []}, {}),
-        (routes.BLOCKED, {}, {"affinity": {"podAffinity": apart("absent")["podAntiAffinity"]}}),
         (routes.OTHER, {"nodes": [node("huge", memory="100Ti")]}, {}),
     ],
 )

@@ -77,9 +77,11 @@ def random_relations(rng):
 class World:
     """An engine, and what the loop and the kubelets would do around it."""
 
+    version = "1.36"
+
     def __init__(self, seed, is_compiled):
         self.rng = rng = Random(seed)
-        self.engine, self.is_compiled = SchedulingEngine(random_config(rng, seed)), is_compiled
+        self.engine, self.is_compiled = SchedulingEngine(random_config(rng, seed), kubernetes_version=self.version), is_compiled
         self.placer = self.engine.placers["default-scheduler"]
         if not is_compiled:
             self.placer.compiled = NoCompiledCycle()
@@ -116,10 +118,14 @@ class World:
                 engine.set_object("namespaces", {"metadata": {"name": "default", "labels": {"shared": rng.choice(["yes", "no"])}}})
         if self.pending and rng.random() < 0.4:
             return self.attempt(self.pending.pop(rng.randrange(len(self.pending))))
+        return self.attempt(self.new_pod(number))
+
+    def new_pod(self, number):
+        rng = self.rng
         obj = random_pod(rng, f"p{number}")
         if self.has_relations and rng.random() < 0.35:
             obj["spec"] |= random_relations(rng)
-        return self.attempt(obj)
+        return obj
 
     def show(self, info, metadata=(), **status):
         obj = {**info.obj, "metadata": {**info.obj["metadata"], **dict(metadata)}, "status": {**info.obj["status"], **status}}
@@ -191,7 +197,7 @@ def compare(seed, steps=160):
 def test_decisions_equal_those_of_the_numpy_plugins():
     seen = sum(map(compare, range(24)), Counter())
     assert seen["compiled"] > 1000 and seen["preempted"] > 300 and min(seen["gpu"], seen["waited"]) > 20, seen
-    assert min(seen[routes.BLOCKED], seen[routes.BESIDE_NOMINATED]) > 5, seen
+    assert not seen[routes.OTHER], seen
 
 
 class PlainGpuDevices(GpuDevices):

@@ -32,12 +32,13 @@ cdef class Backlog:
     cdef readonly list masks_C          # one byte per row, nonzero if the node is allowed; None retries all Pods of the class
     cdef readonly bytearray plane_C     # FREE_PLANE if the Pods can use only free resources, PREEMPTED_PLANE if they may preempt
     cdef readonly bytearray is_local_C  # whether the mask omits some filters, which ``BacklogScreen.narrowed`` runs during a search
+    cdef readonly dict ports_by_class   # the host ports of the classes that have some
     cdef readonly dict stale            # the classes whose mask ``BacklogScreen.refresh`` must recompute, as keys
     cdef readonly dict shortcuts        # a cache for ``admit``: a Pod's constraints other than its requests -> its class
     # The slots:
     cdef list free_slots                 # the released slots, which are reused first
     cdef Py_ssize_t width, slot_count
-    cdef int64_t[:, ::1] fields_S5       # per slot: class, nominated row, copies that must fit, left child, right child
+    cdef int64_t[:, ::1] fields_S6       # per slot: class, nominated row and since when, copies that must fit, left and right child
     cdef int64_t[:, :, ::1] amounts_S2W  # per slot: its requests, and the minimum requests in its subtree
     # The last request that was found to fit on no node, and the value of ``changes.clock`` at that time:
     cdef Facts no_fit_facts  # the parsed Pod spec
@@ -50,6 +51,7 @@ cdef class Backlog:
     cdef int64_t[::1] max_available_W  # per resource, the most that is available on any of those rows
     cdef bint can_prune          # subtrees that fit nowhere can be skipped, because no Pod is retried unconditionally
     cdef list narrowed_masks_C   # ``masks_C`` without the changed rows that the omitted filters reject; see ``is_local_C``
+    cdef int64_t rejected_slot   # the last slot that fitted on no changed row, or EMPTY
     cdef int64_t before, after   # the sequences on both sides of the slot that was found
 
     cpdef int64_t admit(self, PodInfo pod, tuple rejected_by, int64_t copies) except -2
@@ -60,6 +62,7 @@ cdef class Backlog:
     cpdef bint wakes(self, event, old, new) except -1
     cpdef int64_t joined(self, int64_t first, int64_t second) noexcept
     cdef int64_t split(self, int64_t sequence, int64_t priority, int64_t since) except -2
+    cdef object nominated_node(self, int64_t slot)
     cdef int record_no_fit(self, Facts facts, int64_t copies, int64_t gpu_need) except -1
     cdef int resize_to_table(self) except -1
     cdef int refresh(self) except -1

@@ -20,6 +20,7 @@ class Backlog:
     counts_C: list[int]
     plane_C: bytearray
     is_local_C: bytearray
+    ports_by_class: dict[int, tuple[tuple[str, str, int], ...]]
     stale: dict[PodClass, None]
     shortcuts: dict[Hashable, int]
     events: set[ClusterEvent]

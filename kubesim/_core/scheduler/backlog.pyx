@@ -20,6 +20,7 @@ from cpython.bytes cimport PyBytes_AS_STRING
 from libc.stdint cimport int64_t, uint64_t
 
 from kubesim._core.scheduler.changes cimport RowChanges
+from kubesim._core.scheduler.limits cimport ports_conflict
 from kubesim._core.scheduler.placement cimport Demand
 from kubesim._core.scheduler.pods cimport Facts, PodInfo
 from kubesim._core.scheduler.availability cimport EXTRA_COLUMNS, GPU_FROM_END, PREEMPTED_PLANE, AvailabilityCache, add_demand
@@ -37,14 +38,15 @@ cdef extern from *:
     """
     uint64_t heap_priority "kubesim_weight"(uint64_t value) noexcept nogil
 
-cdef enum:  # the columns of ``fields_S5``
-    CLASS, NOMINATED_ROW, COPIES, LEFT, RIGHT, FIELD_COUNT
+cdef enum:  # the columns of ``fields_S6``
+    CLASS, NOMINATED_ROW, NOMINATED_AT, COPIES, LEFT, RIGHT, FIELD_COUNT
 
 cdef enum:  # the second index of ``amounts_S2W``: a slot's requests, and the minimum requests in its subtree
     REQUESTS, SUBTREE_MIN
 
 cdef enum:
     INITIAL_SLOT_COUNT = 64
+    MANY_ROWS = 16  # after a search that found more changed rows, the next one first tries to do without collecting them
 
 RETRY, NO_SLOT = RETRY_CLASS, EMPTY  # the names under which Python code imports these constants
 
@@ -71,13 +73,14 @@ cdef class Backlog:
         self.counts_C = [0]
         self.plane_C = bytearray(1)
         self.is_local_C = bytearray(1)
+        self.ports_by_class = {}
         self.stale = {}
         self.shortcuts = {}
         self.events = set()
         self.free_slots = []
         self.nodes_version = -1
         self.width = EXTRA_COLUMNS
-        self.fields_S5 = np.zeros((INITIAL_SLOT_COUNT, FIELD_COUNT), np.int64)
+        self.fields_S6 = np.zeros((INITIAL_SLOT_COUNT, FIELD_COUNT), np.int64)
         self.amounts_S2W = np.zeros((INITIAL_SLOT_COUNT, 2, self.width), np.int64)
         self.changed_rows_K, self.max_available_W = np.zeros(0, np.int64), np.zeros(self.width, np.int64)
 
@@ -141,12 +144,12 @@ cdef class Backlog:
         cdef int64_t slot = self.free_slots.pop() if self.free_slots else self.slot_count
         cdef Py_ssize_t index
         self.resize_to_table()
-        if slot == self.fields_S5.shape[0]:  # the arrays are full, so double them
-            self.fields_S5 = np.pad(self.fields_S5, ((0, slot), (0, 0)))
+        if slot == self.fields_S6.shape[0]:  # the arrays are full, so double them
+            self.fields_S6 = np.pad(self.fields_S6, ((0, slot), (0, 0)))
             self.amounts_S2W = np.pad(self.amounts_S2W, ((0, slot), (0, 0), (0, 0)))
         self.slot_count = max(self.slot_count, slot + 1)
-        self.fields_S5[slot, CLASS], self.fields_S5[slot, COPIES] = RETRY_CLASS, copies
-        self.fields_S5[slot, NOMINATED_ROW] = self.fields_S5[slot, LEFT] = self.fields_S5[slot, RIGHT] = EMPTY
+        self.fields_S6[slot, CLASS], self.fields_S6[slot, COPIES] = RETRY_CLASS, copies
+        self.fields_S6[slot, NOMINATED_ROW] = self.fields_S6[slot, LEFT] = self.fields_S6[slot, RIGHT] = EMPTY
         self.counts_C[RETRY_CLASS] += 1
         for index in range(self.width):
             self.amounts_S2W[slot, REQUESTS, index] = 0
@@ -158,13 +161,18 @@ cdef class Backlog:
 
     def nominate(self, int64_t slot, int64_t row):
         """Retry the Pod of a slot whenever ``row`` changes; -1 means no row. Call this before the slot is joined with others."""
-        self.fields_S5[slot, NOMINATED_ROW] = row
+        self.fields_S6[slot, NOMINATED_ROW], self.fields_S6[slot, NOMINATED_AT] = row, self.changes.clock
         self.update_subtree_min(slot)
+
+    cdef object nominated_node(self, int64_t slot):
+        """Return the name of the node that ``nominate`` has recorded, or ""."""
+        cdef int64_t row = self.fields_S6[slot, NOMINATED_ROW]
+        return "" if row == EMPTY else self.availability.names[row]
 
     cpdef int assign(self, int64_t slot, Py_ssize_t class_index) except -1:
         """Move a slot to a class, and drop its old class if that is now empty. In RETRY_CLASS, the next search returns it."""
-        cdef Py_ssize_t old = self.fields_S5[slot, CLASS]
-        self.fields_S5[slot, CLASS] = class_index
+        cdef Py_ssize_t old = self.fields_S6[slot, CLASS]
+        self.fields_S6[slot, CLASS] = class_index
         self.counts_C[class_index] += 1
         self.counts_C[old] -= 1
         if old != RETRY_CLASS and not self.counts_C[old]:
@@ -188,7 +196,7 @@ cdef class Backlog:
             self.width = width
             self.max_available_W = np.zeros(self.width, np.int64)
         if self.changed_rows_K.shape[0] != self.rows.count_N.shape[0]:
-            self.changed_rows_K = np.zeros(self.rows.count_N.shape[0], np.int64)
+            self.changed_rows_K, self.changed_count = np.zeros(self.rows.count_N.shape[0], np.int64), 0
         return 0
 
     cpdef bint wakes(self, event, old, new) except -1:
@@ -201,10 +209,10 @@ cdef class Backlog:
 
     cdef void update_subtree_min(self, int64_t slot) noexcept:
         """Recompute the minimum requests of a slot's subtree. A nominated Pod counts as 0, so that no search skips it."""
-        cdef int64_t smallest, left = self.fields_S5[slot, LEFT], right = self.fields_S5[slot, RIGHT]
+        cdef int64_t smallest, left = self.fields_S6[slot, LEFT], right = self.fields_S6[slot, RIGHT]
         cdef Py_ssize_t column
         for column in range(self.width):
-            smallest = self.amounts_S2W[slot, REQUESTS, column] if self.fields_S5[slot, NOMINATED_ROW] == EMPTY else 0
+            smallest = self.amounts_S2W[slot, REQUESTS, column] if self.fields_S6[slot, NOMINATED_ROW] == EMPTY else 0
             if left != EMPTY:
                 smallest = min(smallest, self.amounts_S2W[left, SUBTREE_MIN, column])
             if right != EMPTY:
@@ -219,7 +227,7 @@ cdef class Backlog:
         """Return the slots of a sequence, in order."""
         if sequence == EMPTY:
             return []
-        return [*self.slots(self.fields_S5[sequence, LEFT]), sequence, *self.slots(self.fields_S5[sequence, RIGHT])]
+        return [*self.slots(self.fields_S6[sequence, LEFT]), sequence, *self.slots(self.fields_S6[sequence, RIGHT])]
 
     def cut(self, int64_t sequence, int64_t priority, int64_t since):
         """Split a sequence at its first Pod that is worth retrying. Return (before, slot, after), or (sequence, -1, -1) if there is none.
@@ -234,6 +242,11 @@ cdef class Backlog:
         cdef int64_t slot = EMPTY
         if sequence != EMPTY:
             self.refresh()
+            if self.changed_count > MANY_ROWS:
+                slot = first_slot(self, sequence)
+                if is_plainly_worth_retrying(self, slot, priority, since):
+                    self.before, self.after = EMPTY, without_first(self, sequence)
+                    return slot
             self.begin_search(priority, since, sequence)
             slot = self.search(sequence)
         if slot == EMPTY:
@@ -274,6 +287,7 @@ cdef class Backlog:
             row = self.changes.older_N[row]
         self.since = since
         self.changed_count = count
+        self.rejected_slot = EMPTY
         self.narrowed_masks_C = self.masks_C
         # The Pods of a class without a mask are retried whatever they request. While any exist, no subtree may be skipped.
         self.can_prune = True
@@ -291,21 +305,21 @@ cdef class Backlog:
             return EMPTY
         if self.can_prune and not self.may_fit(&self.amounts_S2W[slot, SUBTREE_MIN, 0]):
             return EMPTY
-        cdef int64_t found = self.search(self.fields_S5[slot, LEFT])
+        cdef int64_t found = self.search(self.fields_S6[slot, LEFT])
         if found != EMPTY:
             # This slot and its right subtree come after the found slot.
-            self.fields_S5[slot, LEFT] = self.after
+            self.fields_S6[slot, LEFT] = self.after
             self.after = slot
         elif self.is_worth_retrying(slot):
             found = slot
-            self.before, self.after = self.fields_S5[slot, LEFT], self.fields_S5[slot, RIGHT]
-            self.fields_S5[slot, LEFT] = self.fields_S5[slot, RIGHT] = EMPTY
+            self.before, self.after = self.fields_S6[slot, LEFT], self.fields_S6[slot, RIGHT]
+            self.fields_S6[slot, LEFT] = self.fields_S6[slot, RIGHT] = EMPTY
         else:
-            found = self.search(self.fields_S5[slot, RIGHT])
+            found = self.search(self.fields_S6[slot, RIGHT])
             if found == EMPTY:
                 return EMPTY
             # This slot and its left subtree come before the found slot.
-            self.fields_S5[slot, RIGHT] = self.before
+            self.fields_S6[slot, RIGHT] = self.before
             self.before = slot
         self.update_subtree_min(slot)
         return found
@@ -321,12 +335,11 @@ cdef class Backlog:
 
     cdef bint is_worth_retrying(self, int64_t slot) except -1:
         """Return whether a slot's Pod may fit on a changed row, its nominated node has changed, or its class has no mask."""
-        cdef Py_ssize_t class_index = self.fields_S5[slot, CLASS]
-        cdef int64_t nominated = self.fields_S5[slot, NOMINATED_ROW]
+        cdef Py_ssize_t class_index = self.fields_S6[slot, CLASS]
         mask = self.masks_C[class_index]
-        if mask is None or (nominated != EMPTY and self.changes.changed_at[nominated] > self.since):
+        if mask is None or has_changed_nomination(self, slot, self.since):
             return True
-        if not fits(requests_of(self, slot), &self.max_available_W[0], self.width):
+        if not fits(requests_of(self, slot), &self.max_available_W[0], self.width) or is_like_rejected(self, slot):
             return False
         # If the class's mask omits some filters, run them on the changed rows: once per search, and only after a Pod's requests fit.
         cdef bint has_pending_filters = self.is_local_C[class_index] != 0 and self.narrowed_masks_C[class_index] is mask
@@ -335,22 +348,26 @@ cdef class Backlog:
                 self.narrowed_masks_C = list(self.masks_C)
             rows = np.sort(self.changed_rows_K[: self.changed_count])
             self.narrowed_masks_C[class_index] = self.screen.narrowed(class_index, mask, rows, self.available.priority)
-        return self.fits_on_changed(slot, self.narrowed_masks_C[class_index]) and self.all_copies_fit(slot)
+        if self.fits_on_changed(slot, self.narrowed_masks_C[class_index]):
+            return self.all_copies_fit(slot)
+        self.rejected_slot = slot
+        return False
 
     cdef bint fits_on_changed(self, int64_t slot, bytes mask) except -1:
         """Return whether a slot's requests fit on a changed row that the mask allows."""
         cdef const char *allowed_N = mask_bytes(self, mask)
-        cdef int plane = self.plane_C[self.fields_S5[slot, CLASS]]
+        cdef int plane = self.plane_C[self.fields_S6[slot, CLASS]]
         cdef Py_ssize_t index, row
         for index in range(self.changed_count):
             row = self.changed_rows_K[index]
             if allowed_N[row] and fits(requests_of(self, slot), available_on(self, row, plane), self.width):
-                return True
+                if not self.ports_by_class or has_free_ports(self, slot, row):
+                    return True
         return False
 
     cdef bint fits_anywhere(self, int64_t slot) except -1:
-        """Like ``is_worth_retrying``, but examine all rows. The slot's class must not need ``BacklogScreen.narrowed``."""
-        cdef Py_ssize_t row, class_index = self.fields_S5[slot, CLASS]
+        """Like ``is_worth_retrying``, but examine all rows. The slot's class must not be local, nor have host ports."""
+        cdef Py_ssize_t row, class_index = self.fields_S6[slot, CLASS]
         cdef int plane = self.plane_C[class_index]
         if self.masks_C[class_index] is None:
             return True
@@ -364,10 +381,10 @@ cdef class Backlog:
 
     cdef bint all_copies_fit(self, int64_t slot) except -1:
         """Return whether the requests of all Pods of a gang fit on the allowed rows, given that those of one Pod do."""
-        cdef int64_t count, missing = self.fields_S5[slot, COPIES]
+        cdef int64_t count, missing = self.fields_S6[slot, COPIES]
         if missing == 1:
             return True
-        cdef Py_ssize_t row, column, class_index = self.fields_S5[slot, CLASS]
+        cdef Py_ssize_t row, column, class_index = self.fields_S6[slot, CLASS]
         cdef const char *allowed_N = mask_bytes(self, self.masks_C[class_index])
         cdef const int64_t *requests = requests_of(self, slot)
         cdef int plane = self.plane_C[class_index]
@@ -382,6 +399,63 @@ cdef class Backlog:
                 if not missing:
                     return True
         return False
+
+
+cdef bint is_plainly_worth_retrying(Backlog backlog, int64_t slot, int64_t priority, int64_t since) except -1:
+    """Return True if a slot is worth retrying by its nomination, or by a row that the last search collected. Amortized O(1).
+
+    When many nodes become free at once, one Pod after the other is retried. Collecting the changed rows for each would be quadratic.
+    """
+    cdef Py_ssize_t row, class_index = backlog.fields_S6[slot, CLASS]
+    mask = backlog.masks_C[class_index]
+    if mask is None or has_changed_nomination(backlog, slot, since):
+        return True
+    if backlog.is_local_C[class_index] or backlog.fields_S6[slot, COPIES] != 1:
+        return False
+    backlog.resize_to_table()
+    backlog.available = backlog.availability.for_priority(priority, uid=None)
+    cdef const char *allowed_N = mask_bytes(backlog, mask)
+    cdef int plane = backlog.plane_C[class_index]
+    while backlog.changed_count:
+        row = backlog.changed_rows_K[backlog.changed_count - 1]
+        if allowed_N[row] and backlog.changes.changed_at[row] > since:
+            backlog.availability.update(backlog.available, row)
+            if fits(requests_of(backlog, slot), available_on(backlog, row, plane), backlog.width) and has_free_ports(backlog, slot, row):
+                return True
+        backlog.changed_count -= 1
+    return False
+
+
+cdef inline bint has_changed_nomination(Backlog backlog, int64_t slot, int64_t since) noexcept:
+    """Return whether a slot's Pod is nominated to a row that has changed."""
+    cdef int64_t row = backlog.fields_S6[slot, NOMINATED_ROW]
+    return row != EMPTY and backlog.changes.changed_at[row] > max(since, backlog.fields_S6[slot, NOMINATED_AT])
+
+
+cdef inline bint is_like_rejected(Backlog backlog, int64_t slot) noexcept:
+    """Return whether this search has just found no row for a slot of the same class that requests no more."""
+    cdef int64_t other = backlog.rejected_slot
+    if other == EMPTY or backlog.fields_S6[other, CLASS] != backlog.fields_S6[slot, CLASS]:
+        return False
+    return fits(requests_of(backlog, other), requests_of(backlog, slot), backlog.width)
+
+
+cdef bint has_free_ports(Backlog backlog, int64_t slot, Py_ssize_t row) except -1:
+    """Return whether a slot's host ports are free on a row, or held only by Pods that it may preempt."""
+    cdef Py_ssize_t class_index = backlog.fields_S6[slot, CLASS]
+    cdef int64_t priority = backlog.available.priority
+    cdef bint preempts = backlog.plane_C[class_index] == PREEMPTED_PLANE
+    cdef tuple ports = backlog.ports_by_class.get(class_index)
+    cdef PodInfo pod
+    if ports is None:
+        return True
+    for pod in (<dict> backlog.availability.pods[row]).values():
+        if (pod.facts.priority >= priority or not preempts) and ports_conflict(ports, pod.facts.host_ports):
+            return False
+    for pod in backlog.availability.nominated_on(row, priority) or ():
+        if ports_conflict(ports, pod.facts.host_ports):
+            return False
+    return True
 
 
 cdef inline const int64_t *requests_of(Backlog backlog, int64_t slot) noexcept:
@@ -411,12 +485,30 @@ cdef int64_t join(Backlog backlog, int64_t first, int64_t second) noexcept:
     if first == EMPTY or second == EMPTY:
         return max(first, second)  # the one that is not EMPTY, if any
     if heap_priority(first) > heap_priority(second):
-        backlog.fields_S5[first, RIGHT] = join(backlog, backlog.fields_S5[first, RIGHT], second)
+        backlog.fields_S6[first, RIGHT] = join(backlog, backlog.fields_S6[first, RIGHT], second)
         backlog.update_subtree_min(first)
         return first
-    backlog.fields_S5[second, LEFT] = join(backlog, first, backlog.fields_S5[second, LEFT])
+    backlog.fields_S6[second, LEFT] = join(backlog, first, backlog.fields_S6[second, LEFT])
     backlog.update_subtree_min(second)
     return second
+
+
+cdef inline int64_t first_slot(Backlog backlog, int64_t sequence) noexcept:
+    while backlog.fields_S6[sequence, LEFT] != EMPTY:
+        sequence = backlog.fields_S6[sequence, LEFT]
+    return sequence
+
+
+cdef int64_t without_first(Backlog backlog, int64_t sequence) noexcept:
+    """Detach the first slot of a sequence, and return the rest."""
+    cdef int64_t rest = sequence, left = backlog.fields_S6[sequence, LEFT]
+    if left == EMPTY:
+        rest = backlog.fields_S6[sequence, RIGHT]
+        backlog.fields_S6[sequence, RIGHT] = EMPTY
+    else:
+        backlog.fields_S6[sequence, LEFT] = without_first(backlog, left)
+    backlog.update_subtree_min(sequence)
+    return rest
 
 
 cdef inline bint fits(const int64_t *requests, const int64_t *available, Py_ssize_t width) noexcept nogil:

@@ -25,6 +25,7 @@ cdef class CompiledCycle:
     cdef int64_t nodes_version  # the position in ``node_log`` for which ``rule_sets`` is valid
     cdef Py_ssize_t capacity  # the capacity of the node table for which ``rule_sets`` is valid
     cdef list recent_fits  # cached filter results (``NodeFits`` or None), hashed by the Pod's requests; a collision replaces the entry
+    cdef dict limits_by_rules  # (the Pod index's generation, the rules of limits.pyx) -> ``Limits``
     cdef public int64_t placed_count, rejected_count, preempting_count  # the attempts that were compiled, by their outcome
 
     cpdef object attempt(self, PodInfo info, bint may_reject=*)

@@ -1,16 +1,16 @@
 """The scheduler's compiled fast path: choose a node for a Pod, or build its failure message and select its preemption victims.
 
-It handles the Pods without host ports, volumes to attach, ResourceClaims or a node name. Where it cannot decide, the methods return
-UNDECIDED or None, and the caller runs the reference implementation, ``SchedulingEngine.decide``. ``Placer.python_reason`` names the
-cause. Nothing here changes the cluster; ``outcomes.pyx`` acts on the results.
+Where it cannot decide, the methods return UNDECIDED or None, and the caller runs the reference implementation,
+``SchedulingEngine.decide``. ``Placer.python_reason`` names the cause.
+Nothing here changes the cluster; ``outcomes.pyx`` acts on the results.
 
 1. ``choose`` looks up the steps for the Pod's *node rules* (``FixedPlan``), which are its node selector, node affinity and tolerations, and
-   for the spread, affinity and images that concern it (``Relations``). A ``Scan`` runs them on all nodes at once.
+   for the spread, affinity and images that concern it (``Relations``). The plugins for host ports, volumes and devices add
+   theirs. A ``Scan`` runs them on all nodes at once.
 2. If no node fits, ``reject`` gets each node's reasons from a ``NodeFits``, a cache that Pods with the same requests share.
 3. ``reject`` then builds the message, and selects victims if there is a *candidate*: a node on which preemption would succeed.
 
-A ``NodeFits`` knows nothing of hard spread and affinity rules. So a Pod that these concern is rejected here only if resources alone rule
-out every node, even after preemption.
+Steps see the nodes as they are. With nominated Pods and for preemption, the filters that count other Pods run as ``Limits``.
 """
 
 cimport cython
@@ -20,13 +20,14 @@ from libc.stdint cimport int64_t, uint32_t
 from kubesim._core.kernel.random cimport Stream
 from kubesim._core.scheduler.availability cimport PREEMPTED_PLANE, AvailableResources, AvailabilityCache
 from kubesim._core.scheduler.failure cimport Failure
-from kubesim._core.scheduler.fits cimport AMOUNTS_MAX, CANDIDATE_BIT, VERDICT_BITS, NodeFits, filter_reasons
+from kubesim._core.scheduler.fits cimport AMOUNTS_MAX, CANDIDATE_BIT, FIRST_LIMIT_BIT, VERDICT_BITS, NodeFits, filter_reasons
 from kubesim._core.scheduler.gpus cimport GpuColumns
 from kubesim._core.scheduler.kernels cimport BLOCK_ROWS
+from kubesim._core.scheduler.limits cimport Limits
 from kubesim._core.scheduler.messages cimport FailureMessages
 from kubesim._core.scheduler.placement cimport Demand, Rows
 from kubesim._core.scheduler.pods cimport PodInfo
-from kubesim._core.scheduler.reading cimport POD_TERMS, SPREAD
+from kubesim._core.scheduler.reading cimport DEVICES, HOST_PORTS, STORAGE
 from kubesim._core.scheduler.relations cimport RelationPlanner, Relations
 from kubesim._core.scheduler.reprieve cimport EvictablePodsCache, EvictablePods, VictimSelector
 from kubesim._core.scheduler.scan cimport NO_ROW, UNDECIDED, Scan, Step
@@ -41,6 +42,8 @@ cdef enum:
     FAILURES_MAX = 256  # for each set of node rules
     RECENT_FITS = 127  # the number of buckets in ``CompiledCycle.recent_fits``
     PROBED_BUCKETS = 4
+    LIMITS_MAX = 64  # each takes up to about 20 bytes per node and limit
+    PLUGIN_FEATURES = HOST_PORTS | STORAGE | DEVICES  # Python plugins supply the steps for these
 
 
 @cython.final
@@ -66,6 +69,25 @@ cdef class GpuFilter(Step):
 
     cdef int apply_to_block(self, Scan scan, Py_ssize_t start) except -1:
         scan.kernels.keep_between(scan.totals.values + start, &self.gpus.largest_N[start], self.need, INFINITY, BLOCK_ROWS)
+        return 0
+
+
+@cython.final
+cdef class NominatedFilter(Step):
+    """Applies ``fits``, which has no limits, and then rejects the rows on which nominated Pods break ``limits``. O(nominated nodes)."""
+
+    cdef NodeFits fits
+    cdef Limits limits
+    cdef AvailabilityCache availability
+
+    cdef int apply(self, Scan scan) except -1:
+        cdef Py_ssize_t row
+        self.fits.apply(scan)
+        for name in self.availability.nominator.by_node:
+            row = self.availability.nominator.row_of.get(name, NO_ROW)
+            if 0 <= row < scan.size and scan.totals.values[row] > -INFINITY:
+                if self.limits.reasons(row, None, self.availability.nominated_on(row, self.fits.priority)):
+                    scan.totals.values[row] = -INFINITY
         return 0
 
 
@@ -136,7 +158,7 @@ cdef class CompiledCycle:
     def __init__(self, source, AvailabilityCache availability not None, RelationPlanner planner not None, bint filters_gpus):
         self.source, self.availability, self.table, self.planner = source, availability, availability.table, planner
         self.node_log = self.table.node_log
-        self.rule_sets = {}
+        self.rule_sets, self.limits_by_rules = {}, {}
         if filters_gpus:
             self.gpus = availability.gpus = self.table.gpus
 
@@ -172,21 +194,32 @@ cdef class CompiledCycle:
         cdef FixedPlan plan = plan_for(self, rules, info)
         if plan is None:
             return UNDECIDED
-        # Only a ``NodeFits`` accounts for nominated Pods. Without any, it is used only if it is already cached.
-        cdef bint has_nominated_pods = len(self.availability.nominator) > 0
-        cdef NodeFits fits = node_fits_for(self, rules, info, must_compute=has_nominated_pods)
-        if fits is not None and fits.feasible_count == 0 and not plan.samples:  # node sampling must run even if no node fits
+        own_plan = None
+        if info.facts.features & PLUGIN_FEATURES:
+            own_plan = self.source.own_plan(info)
+            if own_plan is None:
+                return UNDECIDED
+        # Without nominated Pods, a ``NodeFits`` is used only if it is already cached.
+        cdef Step step = None
+        if len(self.availability.nominator):
+            step = nominated_step(self, rules, info)
+        elif self.recent_fits is not None:
+            step = node_fits_for(self, rules, info, None, must_compute=False)
+        if type(step) is NodeFits and not (<NodeFits> step).feasible_count and not plan.samples:  # sampling must run even if no node fits
             return NO_ROW
-        cdef Relations relations = relations_of(self, info)
-        cdef tuple filters = filter_steps(self, plan, fits, info)
-        if filters is None or relations is None:
+        cdef Relations relations = self.planner.plan(info)
+        cdef tuple filters = filter_steps(self, plan, step, info)
+        if filters is None:
             return UNDECIDED
-        return plan.scan.choose(info.facts.demand, filters + relations.filters, plan.later + relations.scores)
+        cdef tuple later = plan.later + relations.scores
+        if own_plan is not None:
+            filters, later = filters + own_plan.filters, later + own_plan.scores
+        return plan.scan.choose(info.facts.demand, filters + relations.filters, later)
 
     cpdef int fits(self, PodInfo info, Py_ssize_t row) except -3:
         """Return whether the Pod fits on one row together with the Pods that are nominated to it, or UNDECIDED."""
         cdef CachedRules rules = cached_rules(self, info)
-        if rules is None:
+        if rules is None or info.facts.features & DEVICES:
             return UNDECIDED
         cdef Demand demand = required_demand(self, rules, info)
         if demand is None:
@@ -197,18 +230,19 @@ cdef class CompiledCycle:
         cdef AvailableResources available = self.availability.for_priority(info.facts.priority, info.uid)
         if filter_reasons(self.availability, available, row, demand, need):
             return False
-        return UNDECIDED if self.planner.plan(info).may_reject() else True
+        cdef tuple limit_rules = limit_rules_of(self, info)
+        if not limit_rules:
+            return UNDECIDED if limit_rules is None else True
+        return not limits_for(self, limit_rules).rejects(row, None, self.availability.nominated_on(row, info.facts.priority))
 
     def filter_step(self, PodInfo info not None):
-        """Return the effect of nominated Pods as one step, valid until the next call; None if more than their requests may matter."""
+        """Return the effect of nominated Pods as one step, valid until the next call; None if the Python cycle must apply it."""
         cdef CachedRules rules = cached_rules(self, info)
-        if rules is None or relations_of(self, info) is None:
-            return None
-        return node_fits_for(self, rules, info, must_compute=True)
+        return None if rules is None or info.facts.features & DEVICES else nominated_step(self, rules, info)
 
     def verdicts(self, PodInfo info not None):
-        """Return a copy of the verdict of each row (fits.pxd), as the bytes of uint32s, for a Pod that ``reject`` has just rejected."""
-        return node_fits_for(self, cached_rules(self, info), info, must_compute=True).frozen_verdicts()
+        """Return a copy of the verdict of each row (fits.pxd), as the bytes of uint64s, for a Pod that ``reject`` has just rejected."""
+        return complete_fits(self, cached_rules(self, info), info).frozen_verdicts()
 
     cdef bint is_filtered_by_other_pods(self, PodInfo info) except -1:
         return len(self.planner.plan(info).filters) > 0
@@ -243,12 +277,10 @@ cdef class CompiledCycle:
     cpdef Failure reject(self, PodInfo info):
         """Return the ``Failure`` of a Pod that fits on no node, with its message and victims; None if the Python cycle must do so."""
         cdef CachedRules rules = cached_rules(self, info)
-        if rules is None:
+        if rules is None or info.facts.features & DEVICES:
             return None
-        cdef NodeFits fits = node_fits_for(self, rules, info, must_compute=True)
+        cdef NodeFits fits = complete_fits(self, rules, info)
         if fits is None or fits.feasible_count:
-            return None
-        if (fits.gpu_need or fits.counts[CANDIDATE_BIT]) and self.planner.plan(info).may_reject():
             return None
         if rules.messages is None:
             rules.messages, rules.failures = self.source.failure_messages(info), {}
@@ -262,8 +294,7 @@ cdef class CompiledCycle:
         failure.plugins = rules.messages.plugins(fits)
         failure.reasons = rules.messages.reasons(fits)
         failure.victims = ()
-        # ``counts[CANDIDATE_BIT]`` is the number of candidates. ``lacks_resources``: the requests fit nowhere, even after preemption.
-        failure.lacks_resources = not fits.gpu_need and not fits.counts[CANDIDATE_BIT]
+        failure.lacks_resources = lacks_resources(fits)
         failure.post_filter_message = run_post_filter(self, info, fits, rules.messages, failure)
         if failure.post_filter_message is None:
             return None
@@ -280,8 +311,8 @@ cdef class CompiledCycle:
 
 
 cdef CachedRules cached_rules(CompiledCycle cycle, PodInfo info):
-    """Return the cache entry for a Pod's node rules, or None if the Pod has host ports, volumes, ResourceClaims or a node name."""
-    if info.facts.features & ~(SPREAD | POD_TERMS) or info.node_name:
+    """Return the cache entry for a Pod's node rules, or None if the Pod has a node name."""
+    if info.node_name:
         return None
     if info.facts.demand is None:
         cycle.table.demand(info.facts)  # computes and stores ``info.facts.demand``
@@ -309,10 +340,57 @@ cdef FixedPlan plan_for(CompiledCycle cycle, CachedRules rules, PodInfo info):
     return rules.plan
 
 
-cdef Relations relations_of(CompiledCycle cycle, PodInfo info):
-    """Return the steps of spread, affinity and images for a Pod, or None if they would have to count a nominated Pod."""
-    cdef Relations relations = cycle.planner.plan(info)
-    return None if cycle.planner.depends_on_nominated(relations, info, cycle.availability.nominator) else relations
+cdef tuple limit_rules_of(CompiledCycle cycle, PodInfo info):
+    """Return the rules of a Pod's limits in the order of the filters, or None if limits cannot express these."""
+    cdef tuple rules = cycle.planner.plan(info).limit_rules()
+    if not rules and not info.facts.features & (HOST_PORTS | STORAGE):
+        return rules
+    cdef tuple earlier_rules = cycle.source.limits.rules(info)
+    return None if earlier_rules is None else earlier_rules + rules
+
+
+cdef Limits limits_for(CompiledCycle cycle, tuple rules):
+    """Return the up-to-date ``Limits`` of some rules."""
+    key = (cycle.planner.index.generation, rules)
+    cdef Limits limits = cycle.limits_by_rules.get(key)
+    if limits is None:
+        evict_if_full(cycle.limits_by_rules, LIMITS_MAX)
+        limits = cycle.limits_by_rules[key] = Limits(cycle.table, rules, cycle.source.limits.changes)
+    limits.sync()
+    return limits
+
+
+cdef inline bint lacks_resources(NodeFits fits) noexcept:
+    """Return whether the requests alone fit on no node, not even after preemption."""
+    return not (fits.feasible_count or fits.counts[CANDIDATE_BIT] or fits.gpu_need) and fits.limits is None
+
+
+cdef NodeFits complete_fits(CompiledCycle cycle, CachedRules rules, PodInfo info):
+    """Return the verdicts of all of a Pod's filters, or None. Its limits are left out if no node gets as far as those."""
+    cdef NodeFits fits = node_fits_for(cycle, rules, info, None, must_compute=True)
+    if fits is None or (lacks_resources(fits) and not info.facts.features & PLUGIN_FEATURES):
+        return fits
+    cdef tuple limit_rules = limit_rules_of(cycle, info)
+    if not limit_rules:
+        return None if limit_rules is None else fits
+    return node_fits_for(cycle, rules, info, limits_for(cycle, limit_rules), must_compute=True)
+
+
+cdef Step nominated_step(CompiledCycle cycle, CachedRules rules, PodInfo info):
+    """Return a filter for the node rules and for all that nominated Pods change, or None."""
+    cdef NodeFits fits = node_fits_for(cycle, rules, info, None, must_compute=True)
+    if fits is None or not fits.feasible_count:
+        return fits
+    cdef tuple limit_rules = limit_rules_of(cycle, info)
+    if not limit_rules:
+        return None if limit_rules is None else fits
+    cdef Limits limits = limits_for(cycle, limit_rules)
+    if limits.is_local:
+        return node_fits_for(cycle, rules, info, limits, must_compute=True)
+    # Each placed Pod may change these limits on all rows, so cached verdicts would not last.
+    cdef NominatedFilter step = NominatedFilter.__new__(NominatedFilter)
+    step.fits, step.limits, step.availability = fits, limits, cycle.availability
+    return step
 
 
 cdef inline int64_t gpu_need(CompiledCycle cycle, PodInfo info) except -1:
@@ -336,13 +414,11 @@ cdef Demand required_demand(CompiledCycle cycle, CachedRules rules, PodInfo info
     return demand if demand.size <= AMOUNTS_MAX else None  # a ``NodeFits`` has only this many bits for insufficient resources
 
 
-cdef NodeFits node_fits_for(CompiledCycle cycle, CachedRules rules, PodInfo info, bint must_compute):
+cdef NodeFits node_fits_for(CompiledCycle cycle, CachedRules rules, PodInfo info, Limits limits, bint must_compute):
     """Return the up-to-date filter results of a Pod on all nodes, or None if ``required_demand`` is.
 
     Unless ``must_compute`` is true, also return None if no results are cached for the Pod's request.
     """
-    if cycle.recent_fits is None and not must_compute:
-        return None
     cdef Demand demand = required_demand(cycle, rules, info)
     if demand is None:
         return None
@@ -352,9 +428,9 @@ cdef NodeFits node_fits_for(CompiledCycle cycle, CachedRules rules, PodInfo info
     cdef int64_t need = gpu_need(cycle, info)
     cdef int64_t priority = info.facts.priority
     cdef bint preempts = (<PostFilter?> cycle.post_filter).preemption is not None and info.facts.preemption_policy != "Never"
-    # Hash the requests, the priority and the mask's address. An entry is in one of the next buckets: with only one, two requests
+    # Hash the requests, the priority and two addresses. An entry is in one of the next buckets: with only one, two requests
     # that collide would evict each other, and each attempt would evaluate all nodes.
-    cdef size_t first = (demand.fingerprint() ^ <uint32_t> priority ^ <size_t> <void *> rules.mask) % RECENT_FITS
+    cdef size_t first = (demand.fingerprint() ^ <uint32_t> priority ^ <size_t> <void *> rules.mask ^ <size_t> <void *> limits) % RECENT_FITS
     cdef size_t bucket
     cdef NodeFits fits, oldest = None
     for bucket in range(first, first + PROBED_BUCKETS):
@@ -363,8 +439,8 @@ cdef NodeFits node_fits_for(CompiledCycle cycle, CachedRules rules, PodInfo info
             if not must_compute:
                 return None
             fits = cycle.recent_fits[bucket] = NodeFits.__new__(NodeFits)
-            fits.reset(rules.mask, demand, priority, need, preempts)
-        if fits.matches(rules.mask, demand, priority, need, preempts):
+            fits.reset(rules.mask, demand, priority, need, preempts, limits)
+        if fits.matches(rules.mask, demand, priority, need, preempts, limits):
             break
         if oldest is None or fits.evaluated_at < oldest.evaluated_at:
             oldest = fits
@@ -372,7 +448,7 @@ cdef NodeFits node_fits_for(CompiledCycle cycle, CachedRules rules, PodInfo info
         if not must_compute:
             return None
         fits = oldest
-        fits.reset(rules.mask, demand, priority, need, preempts)
+        fits.reset(rules.mask, demand, priority, need, preempts, limits)
     fits.refresh(cycle.availability, cycle.availability.for_priority(priority, info.uid))
     return fits
 
@@ -381,20 +457,20 @@ cdef bytes failure_key(NodeFits fits):
     """Return all that the messages of a failure depend on, apart from the node rules and the Pod's nomination."""
     cdef uint32_t words[1 + AMOUNTS_MAX + VERDICT_BITS]
     cdef Py_ssize_t index, count = 1 + fits.demand.size
-    words[0] = fits.demand.size << 2 | (fits.gpu_need != 0) << 1 | (fits.preempts != 0)
+    words[0] = fits.demand.size << 3 | (fits.limits is not None) << 2 | (fits.gpu_need != 0) << 1 | (fits.preempts != 0)
     for index in range(fits.demand.size):
         words[1 + index] = fits.demand.columns[index]
-    for index in range(VERDICT_BITS):
+    for index in range(FIRST_LIMIT_BIT if fits.limits is None else VERDICT_BITS):
         if fits.counts[index]:
             words[count] = fits.counts[index] * VERDICT_BITS + index
             count += 1
     return (<char *> words)[: count * sizeof(uint32_t)]
 
 
-cdef tuple filter_steps(CompiledCycle cycle, FixedPlan plan, NodeFits fits, PodInfo info):
-    """Return the filters that a ``Scan`` must apply after its resource filter. Return None if nominated Pods exist and ``fits`` is None."""
+cdef tuple filter_steps(CompiledCycle cycle, FixedPlan plan, Step for_nominated, PodInfo info):
+    """Return the filters that a ``Scan`` must apply after its resource filter; None if nominated Pods exist and have no step."""
     if len(cycle.availability.nominator):
-        return None if fits is None else (fits,)
+        return None if for_nominated is None else (for_nominated,)
     cdef int64_t need = gpu_need(cycle, info)
     if not need:
         return plan.filters
@@ -406,16 +482,16 @@ cdef tuple filter_steps(CompiledCycle cycle, FixedPlan plan, NodeFits fits, PodI
 cdef Scan filtered_scan(CompiledCycle cycle, PodInfo info):
     """Run all filters for a Pod, and return the ``Scan``, whose ``totals`` are -inf on rejected rows; None if the Python cycle must."""
     cdef CachedRules rules = cached_rules(cycle, info)
-    if rules is None:
+    if rules is None or info.facts.features & PLUGIN_FEATURES:
         return None
     cdef FixedPlan plan = plan_for(cycle, rules, info)
     if plan is None:
         return None
-    cdef NodeFits fits = node_fits_for(cycle, rules, info, must_compute=True) if len(cycle.availability.nominator) else None
-    cdef tuple filters = filter_steps(cycle, plan, fits, info)
-    cdef Relations relations = relations_of(cycle, info)
+    cdef Step step = nominated_step(cycle, rules, info) if len(cycle.availability.nominator) else None
+    cdef tuple filters = filter_steps(cycle, plan, step, info)
+    cdef Relations relations = cycle.planner.plan(info)
     # ``start`` takes the requests to score and the requests that must fit, which are the same here.
-    if filters is None or relations is None or not plan.scan.start(info.facts.demand, info.facts.demand):
+    if filters is None or not plan.scan.start(info.facts.demand, info.facts.demand):
         return None
     plan.scan.apply(filters + relations.filters)
     return plan.scan
@@ -448,8 +524,6 @@ cdef str run_post_filter(CompiledCycle cycle, PodInfo info, NodeFits fits, Failu
     if not fits.counts[CANDIDATE_BIT]:
         failure.nominated = ""  # clears the Pod's nomination
         return post_filter.message(messages.preemption_message(fits))
-    if post_filter.preemption.has_group_victims():
-        return None
     select_victims(cycle.availability, post_filter, info, fits, failure)
     return "" if failure.victims else None
 
@@ -474,6 +548,7 @@ cdef int select_victims(AvailabilityCache availability, PostFilter post_filter, 
     cdef AvailableResources available = availability.for_priority(fits.priority, info.uid)
     cdef EvictablePodsCache evictable = post_filter.evictable
     cdef VictimSelector selector = VictimSelector(availability, fits.demand, fits.gpu_need)
+    selector.limits = fits.limits
     cdef Py_ssize_t row = fits.best_candidate(evictable, available, selector, start, wanted)
     # The search kept only statistics about each node's victims, so select the victims on the best node again.
     cdef EvictablePods node_pods = evictable.pods_on(evictable.for_priority(fits.priority), row, fits.priority)

@@ -1,9 +1,10 @@
 # Declarations for fits.pyx, which caches the result of the scheduler's filters and of preemption on every node. One ``NodeFits`` serves all
-# Pods with the same resource requests, priority and allowed nodes. A verdict is the result for one node, as a bit set; 0 means that the
-# Pod fits. A row is a node's index in the node table, and an array that ends in ``_N`` has an item per row.
+# Pods with the same resource requests, priority, allowed nodes and limits. A verdict is the result for one node, as a bit set; 0 means
+# that the Pod fits. A row is a node's index in the node table, and an array that ends in ``_N`` has an item per row.
 cimport cython
-from libc.stdint cimport int64_t, uint8_t, uint32_t
+from libc.stdint cimport int64_t, uint8_t, uint64_t
 
+from kubesim._core.scheduler.limits cimport Limits
 from kubesim._core.scheduler.placement cimport Demand
 from kubesim._core.scheduler.reprieve cimport EvictablePodsCache, VictimStats, VictimSelector
 from kubesim._core.scheduler.availability cimport AvailableResources, AvailabilityCache
@@ -15,11 +16,12 @@ cdef enum:  # The bits of a verdict. Bit i below AMOUNTS_MAX means that the node
     TOO_MANY_PODS_BIT = 12  # the node has reached its limit of Pods
     NO_GPU_BIT = 13         # no GPU has enough free; set only if all other requests fit
     REASON_BITS = 14        # bits 0-13 are the filters' reasons; bits 14-27 are the reasons that remain after preemption
-    TOO_SMALL_BIT = 28      # the Pod would not fit even on the empty node
+    UNRESOLVABLE_BIT = 28   # evicting Pods cannot help, for example because the Pod would not fit even on the empty node
     NO_VICTIMS_BIT = 29     # the node has no Pod of lower priority
     CANDIDATE_BIT = 30      # the Pod would fit after preemption
     EXCLUDED_BIT = 31       # the Pod's selector, node affinity or tolerations exclude the node, or the row has no node
-    VERDICT_BITS = 32
+    FIRST_LIMIT_BIT = 32    # the reasons of limits.pxd; again, those that remain after preemption are REASON_BITS higher
+    VERDICT_BITS = 60
 
 
 @cython.final
@@ -29,10 +31,12 @@ cdef class NodeFits(Step):
     cdef Demand demand               # its resource requests
     cdef int64_t priority, gpu_need  # ``gpu_need`` is in thousandths of a GPU
     cdef bint preempts               # whether it may preempt
+    cdef Limits limits               # its filters that count other Pods, or None
     # The verdicts:
     cdef int64_t layout_version           # the value of ``AvailabilityCache.layout_version`` for which the arrays were allocated
     cdef int64_t evaluated_at             # the clock of ``AvailabilityCache.changes`` at the last ``refresh``; -1 to evaluate all rows
-    cdef uint32_t[::1] verdict_N
+    cdef int64_t limits_at, limits_version  # the clock of ``limits.changes``, and ``limits.version``, at that time
+    cdef uint64_t[::1] verdict_N
     cdef uint8_t[::1] is_rejected_N
     cdef Py_ssize_t counts[VERDICT_BITS]  # for each bit, the number of rows that have it
     cdef Py_ssize_t feasible_count
@@ -42,8 +46,8 @@ cdef class NodeFits(Step):
     cdef VictimStats *victim_stats_N  # NULL until the first search
     cdef int64_t stats_at             # the clock of ``EvictablePodsCache.changes`` when stale entries were last invalidated
 
-    cdef bint matches(self, Mask mask, Demand demand, int64_t priority, int64_t gpu_need, bint preempts) noexcept
-    cdef void reset(self, Mask mask, Demand demand, int64_t priority, int64_t gpu_need, bint preempts) noexcept
+    cdef bint matches(self, Mask mask, Demand demand, int64_t priority, int64_t gpu_need, bint preempts, Limits limits) noexcept
+    cdef void reset(self, Mask mask, Demand demand, int64_t priority, int64_t gpu_need, bint preempts, Limits limits) noexcept
     cdef int refresh(self, AvailabilityCache availability, AvailableResources available) except -1
     cdef int allocate(self, AvailabilityCache availability) except -1
     cdef int evaluate_row(self, AvailabilityCache availability, AvailableResources available, Py_ssize_t row) except -1
@@ -57,6 +61,6 @@ cdef class NodeFits(Step):
     cdef int invalidate_stats(self, EvictablePodsCache evictable) except -1
 
 
-cdef uint32_t filter_reasons(
+cdef uint64_t filter_reasons(
     AvailabilityCache availability, AvailableResources available, Py_ssize_t row, Demand demand, int64_t gpu_need
 ) except? 0xFFFFFFFF

@@ -1,7 +1,7 @@
 """Cache why a Pod does not fit on each node, and whether preemption would help there, for the compiled scheduling cycle (``cycle.pyx``).
 
-All Pods with the same requests (``Demand``), priority and allowed nodes (``Mask``) share one ``NodeFits``. It stores a *verdict* for each
-row (node) of the node table. A verdict is a set of the bits that fits.pxd lists, for example:
+All Pods with the same requests (``Demand``), priority, allowed nodes (``Mask``) and ``Limits`` share one ``NodeFits``. It stores a
+*verdict* for each row (node) of the node table. A verdict is a set of the bits that fits.pxd lists, for example:
 
 - no bits: the Pod fits.
 - bit 0 and CANDIDATE_BIT: the node lacks the first requested resource, but is a *candidate*, where the Pod would fit after preemption.
@@ -18,10 +18,11 @@ further Pods that fit (SLOTS_FROM_END).
 
 cimport cython
 from cpython.mem cimport PyMem_Free, PyMem_Malloc
-from libc.stdint cimport int64_t, uint8_t, uint32_t
+from libc.stdint cimport int64_t, uint8_t, uint64_t
 from libc.string cimport memcmp, memset
 
 from kubesim._core.scheduler.changes cimport RowChanges
+from kubesim._core.scheduler.limits cimport LIMIT_REASON_COUNT, RESOLVABLE_REASONS, Limits
 from kubesim._core.scheduler.placement cimport Demand
 from kubesim._core.scheduler.reprieve cimport EvictablePodsCache, VictimStats, VictimSelector, is_better
 from kubesim._core.scheduler.availability cimport (
@@ -32,24 +33,24 @@ from kubesim._core.scheduler.verdicts cimport Mask
 
 import numpy as np
 
-from kubesim._core.scheduler.placement import SHORTAGE_BIT, UNRESOLVABLE_BIT, TOO_MANY_PODS_BIT as FIT_TOO_MANY_PODS_BIT
+from kubesim._core.scheduler import placement as fit_codes
 
 cdef extern from *:
-    int lowest_bit "__builtin_ctz"(unsigned int) noexcept nogil
+    int lowest_bit "__builtin_ctzll"(unsigned long long) noexcept nogil
 
-cdef uint32_t ONE = 1
-cdef uint32_t EXCLUDED = ONE << EXCLUDED_BIT
-cdef uint32_t TOO_SMALL = ONE << TOO_SMALL_BIT  # the Pod would not fit even on the empty node
-cdef uint32_t CANDIDATE = ONE << CANDIDATE_BIT
+cdef uint64_t ONE = 1
+cdef uint64_t EXCLUDED = ONE << EXCLUDED_BIT
+cdef uint64_t UNRESOLVABLE = ONE << UNRESOLVABLE_BIT
+cdef uint64_t CANDIDATE = ONE << CANDIDATE_BIT
 
 
 def filter_codes(bytes verdicts not None):
-    """Return the reason codes of NodeResourcesFit and of GpuDevices for each row of ``NodeFits.frozen_verdicts``."""
-    verdict_N = np.frombuffer(verdicts, np.uint32).astype(np.int64)
-    fit_N = (verdict_N & ((1 << AMOUNTS_MAX) - 1)) << int(SHORTAGE_BIT)
-    fit_N |= (verdict_N >> TOO_MANY_PODS_BIT & 1) << int(FIT_TOO_MANY_PODS_BIT)
-    fit_N |= (verdict_N >> TOO_SMALL_BIT & 1) << int(UNRESOLVABLE_BIT)
-    return fit_N, verdict_N >> NO_GPU_BIT & 1
+    """Return the reason codes of NodeResourcesFit and of GpuDevices, and the limits' reasons, for each row of ``NodeFits.frozen_verdicts``."""
+    verdict_N = np.frombuffer(verdicts, np.uint64).astype(np.int64)
+    fit_N = (verdict_N & ((1 << AMOUNTS_MAX) - 1)) << int(fit_codes.SHORTAGE_BIT)
+    fit_N |= (verdict_N >> TOO_MANY_PODS_BIT & 1) << int(fit_codes.TOO_MANY_PODS_BIT)
+    fit_N |= (verdict_N >> UNRESOLVABLE_BIT & (fit_N != 0)) << int(fit_codes.UNRESOLVABLE_BIT)
+    return fit_N, verdict_N >> NO_GPU_BIT & 1, verdict_N >> FIRST_LIMIT_BIT & ((1 << LIMIT_REASON_COUNT) - 1)
 
 
 @cython.final
@@ -59,39 +60,43 @@ cdef class NodeFits(Step):
     def __dealloc__(self):
         PyMem_Free(self.victim_stats_N)
 
-    cdef bint matches(self, Mask mask, Demand demand, int64_t priority, int64_t gpu_need, bint preempts) noexcept:
+    cdef bint matches(self, Mask mask, Demand demand, int64_t priority, int64_t gpu_need, bint preempts, Limits limits) noexcept:
         """Return whether these verdicts are for the given request."""
-        if mask is not self.mask or priority != self.priority or gpu_need != self.gpu_need or preempts != self.preempts:
+        if mask is not self.mask or limits is not self.limits:
+            return False
+        if priority != self.priority or gpu_need != self.gpu_need or preempts != self.preempts:
             return False
         # ``amounts`` follows ``columns`` in the same allocation, so one memcmp compares both.
         return demand.size == self.demand.size and not memcmp(demand.columns, self.demand.columns, 2 * demand.size * sizeof(int64_t))
 
-    cdef void reset(self, Mask mask, Demand demand, int64_t priority, int64_t gpu_need, bint preempts) noexcept:
+    cdef void reset(self, Mask mask, Demand demand, int64_t priority, int64_t gpu_need, bint preempts, Limits limits) noexcept:
         """Reuse this object and its arrays for another request."""
         self.mask, self.demand, self.priority, self.gpu_need, self.preempts = mask, demand, priority, gpu_need, preempts
-        self.evaluated_at = -1
+        self.limits, self.evaluated_at = limits, -1
 
     # ---- filters -------------------------------------------------------------------------------------------------------------
 
     cdef int refresh(self, AvailabilityCache availability, AvailableResources available) except -1:
-        """Evaluate the rows that changed since the last call. The mask must be up to date."""
-        cdef RowChanges changes = availability.changes
-        cdef Py_ssize_t row = changes.newest
+        """Evaluate the rows that changed since the last call. The mask and the limits must be up to date."""
+        cdef Limits limits = self.limits
+        cdef Py_ssize_t row
         if self.layout_version != availability.layout_version:
             self.allocate(availability)
-        if self.evaluated_at < 0:  # the first call for this request, or the arrays are new
+        if self.evaluated_at < 0 or (limits is not None and limits.version != self.limits_version):
             for row in range(len(availability.pods)):
                 self.evaluate_row(availability, available, row)
-        else:  # the changed rows form a linked list, from the latest change to the oldest
-            while row >= 0 and changes.changed_at[row] > self.evaluated_at:
-                self.evaluate_row(availability, available, row)
-                row = changes.older_N[row]
-        self.evaluated_at = changes.clock
+        else:
+            evaluate_changed_rows(self, availability, available, availability.changes, self.evaluated_at)
+            if limits is not None:
+                evaluate_changed_rows(self, availability, available, limits.changes, self.limits_at)
+        self.evaluated_at = availability.changes.clock
+        if limits is not None:
+            self.limits_at, self.limits_version = limits.changes.clock, limits.version
         return 0
 
     cdef int allocate(self, AvailabilityCache availability) except -1:
         """Create the arrays for the node table's current capacity, with every row excluded."""
-        self.verdict_N = np.full(availability.capacity, EXCLUDED, np.uint32)
+        self.verdict_N = np.full(availability.capacity, EXCLUDED, np.uint64)
         self.is_rejected_N = np.ones(availability.capacity, np.uint8)
         self.has_stats_N = np.zeros(availability.capacity, np.uint8)
         PyMem_Free(self.victim_stats_N)
@@ -105,15 +110,17 @@ cdef class NodeFits(Step):
 
     cdef int evaluate_row(self, AvailabilityCache availability, AvailableResources available, Py_ssize_t row) except -1:
         """Recompute the verdict of one row, and update the counts of the bits that changed."""
-        cdef uint32_t verdict = EXCLUDED, old = self.verdict_N[row]
+        cdef uint64_t verdict = EXCLUDED, old = self.verdict_N[row]
         if self.mask.allows(row):
             verdict = filter_reasons(availability, available, row, self.demand, self.gpu_need)
-            if verdict and is_too_small(availability, row, self.demand):
-                verdict |= TOO_SMALL
+            if self.limits is not None:
+                verdict = verdict_with_limits(self, availability, available, row, verdict)
+            elif verdict and is_too_small(availability, row, self.demand):
+                verdict |= UNRESOLVABLE
             elif verdict and self.preempts:
                 verdict |= preemption_verdict(availability, available, row, self.demand, self.gpu_need)
         self.has_stats_N[row] = False
-        cdef uint32_t changed_bits = verdict ^ old
+        cdef uint64_t changed_bits = verdict ^ old
         cdef int bit
         if not changed_bits:
             return 0
@@ -128,7 +135,7 @@ cdef class NodeFits(Step):
 
     cdef bytes frozen_verdicts(self):
         if self.frozen is None:
-            self.frozen = (<char *> &self.verdict_N[0])[: self.verdict_N.shape[0] * sizeof(uint32_t)]
+            self.frozen = (<char *> &self.verdict_N[0])[: self.verdict_N.shape[0] * sizeof(uint64_t)]
         return self.frozen
 
     cdef int apply(self, Scan scan) except -1:
@@ -143,11 +150,11 @@ cdef class NodeFits(Step):
 
     cdef bint is_resolvable(self, Py_ssize_t row) noexcept:
         """Return whether preemption might help on a row, because the Pod is allowed on the node and would fit if it were empty."""
-        return (self.verdict_N[row] & (EXCLUDED | TOO_SMALL)) == 0
+        return (self.verdict_N[row] & (EXCLUDED | UNRESOLVABLE)) == 0
 
     cdef Py_ssize_t resolvable_count(self) noexcept:
         """For a Pod that fits nowhere, return the number of nodes on which preemption might help."""
-        return self.verdict_N.shape[0] - self.counts[EXCLUDED_BIT] - self.counts[TOO_SMALL_BIT]
+        return self.verdict_N.shape[0] - self.counts[EXCLUDED_BIT] - self.counts[UNRESOLVABLE_BIT]
 
     cdef Py_ssize_t resolvable_row(self, Py_ssize_t number) noexcept:
         """Return the row of the ``number``-th node, counted from 0, on which preemption might help."""
@@ -183,7 +190,7 @@ cdef class NodeFits(Step):
                 evictable.availability.update(available, row)
                 node_pods = evictable.pods_on(pods_by_row, row, self.priority)
                 selector.select(node_pods, &available.amounts_N2W[row, PREEMPTED_PLANE, 0], stats, None)
-                self.has_stats_N[row] = True
+                self.has_stats_N[row] = not node_pods.spans_nodes
             if best < 0 or is_better(stats, &self.victim_stats_N[best]):
                 best = row
             elif row < best and not is_better(&self.victim_stats_N[best], stats):  # a tie
@@ -208,23 +215,70 @@ cdef class NodeFits(Step):
         return 0
 
 
-cdef inline uint32_t shortage_bits(const int64_t *available_W, Py_ssize_t width, Demand demand) noexcept:
+cdef inline int evaluate_changed_rows(
+    NodeFits fits, AvailabilityCache availability, AvailableResources available, RowChanges changes, int64_t since
+) except -1:
+    cdef Py_ssize_t row = changes.newest  # the changed rows form a linked list, from the latest change to the oldest
+    while row >= 0 and changes.changed_at[row] > since:
+        fits.evaluate_row(availability, available, row)
+        row = changes.older_N[row]
+    return 0
+
+
+cdef uint64_t verdict_with_limits(
+    NodeFits fits, AvailabilityCache availability, AvailableResources available, Py_ssize_t row, uint64_t resource_reasons
+) except? 0xFFFFFFFF:
+    """Return the whole verdict of a row, given the result of ``filter_reasons``."""
+    cdef list nominated = availability.nominated_on(row, fits.priority)
+    cdef uint64_t verdict = first_reasons(fits.limits, row, None, nominated, resource_reasons)
+    cdef uint64_t limit_reasons = verdict >> FIRST_LIMIT_BIT
+    if not verdict:
+        return 0
+    cdef bint may_resolve = (limit_reasons & RESOLVABLE_REASONS) != 0 if limit_reasons else not is_too_small(availability, row, fits.demand)
+    if not may_resolve:
+        return verdict | UNRESOLVABLE
+    if not fits.preempts:
+        return verdict
+    cdef uint64_t after = preemption_verdict(availability, available, row, fits.demand, fits.gpu_need)
+    if after == ONE << NO_VICTIMS_BIT:
+        return verdict | after
+    resource_reasons = (after & ~CANDIDATE) >> REASON_BITS
+    after = first_reasons(fits.limits, row, fits.limits.evictable_on(row, fits.priority), nominated, resource_reasons)
+    return verdict | (after << REASON_BITS if after else CANDIDATE)
+
+
+cdef uint64_t first_reasons(Limits limits, Py_ssize_t row, list removed, list nominated, uint64_t resource_reasons) except? 0xFFFFFFFF:
+    """Return the reasons of the first filter that rejects a row: host ports, resources, the other limits, and then GPUs.
+
+    As upstream, the filters run with the nominated Pods, and then without them.
+    """
+    cdef uint64_t found
+    if resource_reasons & ~(ONE << NO_GPU_BIT):
+        found = 0 if limits.ports is None else limits.ports.reasons(row, removed, nominated)
+    else:
+        found = limits.reasons(row, removed, nominated)
+    if nominated and not found and not resource_reasons:
+        found = limits.reasons(row, removed, None)
+    return found << FIRST_LIMIT_BIT if found else resource_reasons
+
+
+cdef inline uint64_t shortage_bits(const int64_t *available_W, Py_ssize_t width, Demand demand) noexcept:
     """Return a verdict with bit i set if the i-th request exceeds ``available_W``, and TOO_MANY_PODS_BIT if no further Pod fits."""
     cdef bint is_full = available_W[width - SLOTS_FROM_END] < 1
-    cdef uint32_t bits = <uint32_t> is_full << TOO_MANY_PODS_BIT
+    cdef uint64_t bits = <uint64_t> is_full << TOO_MANY_PODS_BIT
     cdef Py_ssize_t index
     for index in range(demand.size):
-        bits |= <uint32_t> (demand.amounts[index] > available_W[demand.columns[index]]) << index
+        bits |= <uint64_t> (demand.amounts[index] > available_W[demand.columns[index]]) << index
     return bits
 
 
-cdef uint32_t filter_reasons(
+cdef uint64_t filter_reasons(
     AvailabilityCache availability, AvailableResources available, Py_ssize_t row, Demand demand, int64_t gpu_need
 ) except? 0xFFFFFFFF:
     """Return the verdict bits that say why a request does not fit on a row, counting nominated Pods; 0 if it fits."""
     availability.update(available, row)
     cdef const int64_t *free = &available.amounts_N2W[row, FREE_PLANE, 0]
-    cdef uint32_t bits = shortage_bits(free, available.width, demand)
+    cdef uint64_t bits = shortage_bits(free, available.width, demand)
     if bits or not gpu_need:
         return bits
     if free[available.width - GPU_FROM_END] < gpu_need:
@@ -245,14 +299,14 @@ cdef inline bint is_too_small(AvailabilityCache availability, Py_ssize_t row, De
     return False
 
 
-cdef inline uint32_t preemption_verdict(
+cdef inline uint64_t preemption_verdict(
     AvailabilityCache availability, AvailableResources available, Py_ssize_t row, Demand demand, int64_t gpu_need
 ) except? 0xFFFFFFFF:
     """Return the verdict bits that say whether preemption would help on a row where a request does not fit."""
     if not available.preemptable_count_N[row]:  # the number of Pods of lower priority
         return ONE << NO_VICTIMS_BIT
     cdef const int64_t *free_after_preemption = &available.amounts_N2W[row, PREEMPTED_PLANE, 0]
-    cdef uint32_t bits = shortage_bits(free_after_preemption, available.width, demand)
+    cdef uint64_t bits = shortage_bits(free_after_preemption, available.width, demand)
     if not bits and gpu_need and largest_gpu_after_preemption(availability, row, available.priority) < gpu_need:
         bits = ONE << NO_GPU_BIT
     if not bits:

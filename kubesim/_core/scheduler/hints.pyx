@@ -44,6 +44,17 @@ cdef class HintGroups:
         """Return the set of events that have a hint."""
         return {event for events in self.hints_by_scheduler().values() for event in events}
 
+    def changed_object(self, tuple event_record not None):
+        """Return (resource, namespace, name) of the object that an event adds or updates, or (). A Pod stands for its PodGroup."""
+        event, _, new = event_record
+        if not new:
+            return ()
+        resource, metadata = event[0], new["metadata"]
+        name = metadata["name"]
+        if resource in ("Pod", "AssignedPod"):
+            resource, name = "podgroups", (new["spec"].get("schedulingGroup") or {}).get("podGroupName")
+        return resource, metadata.get("namespace") or "default", name
+
     cpdef tuple group_of(self, QueuedPod queued):
         """Return the key of a Pod's group. A Pod with claims is alone in its group, since generated claims are named after their Pod."""
         cdef PodInfo info = queued.info

@@ -13,6 +13,7 @@ cdef class FailureMessages:
     cdef tuple rule_reasons                   # why the Pod's node selector, node affinity or tolerations exclude nodes
     cdef list counted_rule_reasons            # the same reasons, each prefixed with its number of nodes
     cdef tuple rejecting_plugin_sets          # the rejecting plugins' names, without and with NodeResourcesFit and GpuDevices
+    cdef tuple limit_reasons                  # (plugin name, reason) for each bit of the limits' reasons
     cdef str no_gpu, no_victims, not_helpful  # the reasons: no GPU has enough free, there are no victims, preemption does not help
 
     cdef str filters_message(self, NodeFits fits)

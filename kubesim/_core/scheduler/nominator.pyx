@@ -8,6 +8,7 @@ Upstream: pkg/scheduler/backend/queue/nominator.go.
 from libc.stdint cimport int64_t
 
 from kubesim._core.scheduler.changes cimport ChangeLog
+from kubesim._core.scheduler.limits cimport selects
 from kubesim._core.scheduler.pods cimport PodInfo
 
 
@@ -41,6 +42,8 @@ cdef class Nominator(dict):
 
     cdef int record_change(self, PodInfo info, node_name) except -1:
         self.version += 1
+        if info.facts.has_pod_terms and self.table is not None:
+            self.table.index_of_pods.add_nominated(info.facts.terms(info.namespace), 1 if info.uid in self else -1)
         row = self.row_of.get(node_name)
         if row is not None:
             self.log.append(row)
@@ -70,6 +73,16 @@ cdef class Nominator(dict):
     def nodes(self):
         """Iterate over the names of the nodes that have a nominated Pod."""
         return iter(list(self.by_node))
+
+    def rows_selected_by(self, namespaces, selector, int64_t priority, rows):
+        """Return those of ``rows`` that have a nominated Pod of at least this priority which a ``Selector`` selects in ``namespaces``."""
+        cdef PodInfo pod
+        cdef list found = []
+        names = self.table.names
+        for row in rows:
+            if any([pod.facts.priority >= priority and selects(namespaces, selector, pod) for pod in self.on(names[row])]):
+                found.append(row)
+        return found
 
     def nominated_ahead_of(self, PodInfo info not None, node_name):
         """Return the other Pods that are nominated to a node and have at least the priority of ``info``."""

@@ -97,9 +97,15 @@ cdef class Outcomes:
         if failure.lacks_resources and self.backlog is not None:
             # Tell the backlog that not even one such Pod fits on any node now, so that it need not search the nodes again.
             self.backlog.record_no_fit(queued.info.facts, copies=1, gpu_need=0)
+        # A nominated Pod whose victims are all leaving anyway only renews or moves its nomination. The backlog must see the new one.
+        cdef bint is_renewal = self.backlog is not None and renews_nomination(self, queued.info, failure)
+        if is_renewal:
+            self.assumptions.nominator.add(queued.info, failure.nominated)
+        elif failure.nominated:
+            copies = 0  # it fits after preemption, so the backlog would not take it
         self.queue.fail(queued, failure.plugins, self.kernel.now_ns, copies)
         self.report(queued, failure)
-        if failure.nominated:
+        if failure.nominated and not is_renewal:
             self.preempt(queued.info, failure.nominated, failure.victims)
         return 0
 
@@ -156,3 +162,10 @@ cdef class Outcomes:
         if node_name and info.uid not in self.assumptions.nominator and not self.assumptions.cache.is_assumed(info.uid):
             self.assumptions.nominator.add(info, node_name)
         return 0
+
+
+cdef bint renews_nomination(Outcomes outcomes, PodInfo info, Failure failure) except -1:
+    cdef PodInfo victim
+    if not failure.nominated or not info.nominated_name() or info.uid not in outcomes.assumptions.nominator:
+        return False
+    return all([victim.is_being_deleted() for victim in failure.victims])

@@ -18,7 +18,8 @@ cdef class PodCounts:
     cdef dict groups_by_label          # label -> value -> group key -> LabelGroup; only for the labels that a query has named
     cdef SelectorIndex counters_by_selector  # by the first selector of their query
     cdef SelectorIndex term_counts_by_selector
-    cdef object selector_of            # requirements -> Selector
+    cdef dict nominated_terms          # AffinityTerm -> how many nominated Pods have it
+    cdef readonly object selector_of   # requirements -> Selector
     cdef Py_ssize_t sweep_min, sweep_threshold  # ``sweep`` does nothing while there are fewer counters and terms than the threshold
 
     cpdef int add(self, int32_t row, tuple key, tuple terms, int32_t sign=*) except -1

@@ -21,6 +21,7 @@ cdef class PodCounts:
         self.selector_of, self.sweep_min, self.sweep_threshold = selector_of, sweep_min, sweep_min
         self.groups, self.counters, self.counts_by_term, self.groups_by_label = {}, {}, {}, {}
         self.counters_by_selector, self.term_counts_by_selector = SelectorIndex(), SelectorIndex()
+        self.nominated_terms = {}
 
     cpdef int add(self, int32_t row, tuple key, tuple terms, int32_t sign=1) except -1:
         """Count a Pod on a row, or remove it with ``sign=-1``. O(matching counters + its terms)."""
@@ -44,6 +45,14 @@ cdef class PodCounts:
             self.term_counts_by_selector.set(counts, self.selector_of(term[REQUIREMENTS]), namespaces)
             self.term_epoch += 1
         return counts
+
+    def add_nominated(self, tuple terms not None, int sign):
+        """Keep the terms of a nominated Pod known although it is on no row, or stop that with ``sign=-1``."""
+        for term in terms:
+            self.counts_of_term(term)
+            count = self.nominated_terms.pop(term, 0) + sign
+            if count:
+                self.nominated_terms[term] = count
 
     cpdef list terms_selecting(self, namespace, labels, namespace_labels):
         """Return the counts of each term that selects a Pod with this namespace and these labels, the oldest term first."""
@@ -87,7 +96,7 @@ cdef class PodCounts:
         if total < self.sweep_threshold:
             return 0
         queries = [query for query, counter in self.counters.items() if not (<Counts> counter).size]
-        terms = [term for term, counts in self.counts_by_term.items() if not (<Counts> counts).size]
+        terms = [term for term, counts in self.counts_by_term.items() if not (<Counts> counts).size and term not in self.nominated_terms]
         if 2 * (len(queries) + len(terms)) > total:
             for query in queries:
                 self.counters_by_selector.remove(self.counters.pop(query))

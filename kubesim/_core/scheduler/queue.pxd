@@ -19,7 +19,7 @@ cdef class Queue:
     cdef readonly dict pods       # all Pods in the queue or in flight, by uid
     cdef readonly PodHeap active, backoff, error_backoff
     cdef readonly Unschedulable waiting  # the unschedulable Pods
-    cdef readonly dict gated      # gating plugin (see ``ungating_plugin``) -> uid -> Pod
+    cdef readonly dict gated      # what gated Pods wait for (see ``gate_key``) -> uid -> Pod
     cdef readonly Py_ssize_t flight_count  # the Pods in flight
     # The events seen while Pods were in flight, as (uid, (event, old, new)). A uid of "" means that the event concerns all Pods.
     cdef list flight_events

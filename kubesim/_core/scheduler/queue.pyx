@@ -29,15 +29,16 @@ from kubesim._core.scheduler import waiting as places
 cdef enum:
     FLIGHT_EVENTS_MAX = 1024  # recorded events that no Pod in flight needs are dropped once there are more than this
 
+cdef str ANY_EVENT = "any event"
 cdef int64_t SECOND = 1_000_000_000
 cdef object GONE = places.GONE, ACTIVE = places.ACTIVE, BACKOFF = places.BACKOFF, ERROR_BACKOFF = places.ERROR_BACKOFF
 cdef object WAITING = places.WAITING, GATED = places.GATED, IN_FLIGHT = places.IN_FLIGHT, PARKED = places.PARKED
 
 
-cdef object ungating_plugin(QueuedPod queued):
-    """Return the plugin whose events may ungate a Pod, or None if only an update of the Pod can."""
-    plugin, message = queued.gate
-    return None if getattr(message, "needs_pod_update", False) else plugin
+cdef object gate_key(tuple gate):
+    """Return what may end a gate besides an update of its Pod: nothing (None), a change of one object, or any event with a hint."""
+    _, message = gate
+    return getattr(message, "awaited_object", ANY_EVENT)
 
 
 cdef class Queue:
@@ -108,7 +109,7 @@ cdef class Queue:
             if queued.place is WAITING:
                 self.waiting.remove(queued)
             elif queued.gate is not None:
-                del self.gated[ungating_plugin(queued)][uid]
+                remove_gated(self, queued)
             queued.ticket = 0
             self.end_flight(queued, GONE)
 
@@ -278,13 +279,13 @@ cdef class Queue:
     cdef int enqueue_active(self, QueuedPod queued) except -1:
         """Run PreEnqueue for an entry, and add it to the active heap or to the gated Pods."""
         if queued.gate is not None:
-            self.gated[ungating_plugin(queued)].pop(queued.info.uid, None)
+            remove_gated(self, queued)
         queued.gate = None if self.gate is None or type(queued) is Cohort else self.gate(queued.info)
         if queued.gate is None:
             return self.push(queued, ACTIVE)
         queued.place, queued.ticket = GATED, 0
         queued.plugins = (queued.gate[0],)  # the plugin that gates the Pod
-        self.gated.setdefault(ungating_plugin(queued), {})[queued.info.uid] = queued
+        self.gated.setdefault(gate_key(queued.gate), {})[queued.info.uid] = queued
         return 0
 
     cdef int requeue(self, QueuedPod queued, int64_t now_ns) except -1:
@@ -328,12 +329,30 @@ cdef Py_ssize_t apply_event(Queue queue, event, old, new, int64_t now_ns, except
     event_record = (event, old, new)
     if queue.flight_count:
         queue.flight_events.append(("", event_record))
-    # O(gated Pods). Pods under the key None are skipped, because only their own update can ungate them.
-    for pods in [pods for plugin, pods in queue.gated.items() if plugin is not None]:
-        for queued in [each for each in pods.values() if queue.hints.may_help(each, event_record)]:
-            queue.enqueue_active(queued)
-            moved += queued.place is ACTIVE
-    return moved
+    return moved + ungate(queue, event_record) if queue.gated else moved
+
+
+cdef Py_ssize_t ungate(Queue queue, tuple event_record) except -1:
+    """Run PreEnqueue again for the gated Pods that an event concerns, and return how many became active."""
+    cdef QueuedPod queued
+    cdef list concerned = [queued for queued in queue.gated.get(ANY_EVENT, {}).values() if queue.hints.may_help(queued, event_record)]
+    cdef dict waiters = queue.gated.get(queue.hints.changed_object(event_record))
+    if waiters is not None:
+        queued = next(iter(waiters.values()))
+        if queue.gate(queued.info) != queued.gate:  # otherwise the object still holds back all of them
+            concerned.extend(waiters.values())
+    for queued in concerned:
+        queue.enqueue_active(queued)
+    return sum([queued.place is ACTIVE for queued in concerned])
+
+
+cdef int remove_gated(Queue queue, QueuedPod queued) except -1:
+    key = gate_key(queued.gate)
+    del queue.gated[key][queued.info.uid]
+    if not queue.gated[key]:
+        del queue.gated[key]
+    queued.gate = None
+    return 0
 
 
 cdef inline int64_t earlier_ns(PodHeap heap, int64_t time_ns) except -2:

@@ -3,7 +3,6 @@ cimport cython
 from libc.stdint cimport int64_t
 
 from kubesim._core.scheduler.changes cimport ChangeLog
-from kubesim._core.scheduler.nominator cimport Nominator
 from kubesim._core.scheduler.placement cimport Rows
 from kubesim._core.scheduler.pod_counts cimport PodCounts
 from kubesim._core.scheduler.pods cimport PodInfo
@@ -12,15 +11,16 @@ from kubesim._core.scheduler.pods cimport PodInfo
 @cython.final
 cdef class Relations:
     cdef readonly tuple filters, scores  # the steps
-    cdef list hard_selectors  # the label requirements of the Pod's DoNotSchedule constraints and required terms
-    cdef list repelling       # the counts of other Pods' required anti-affinity terms that select this Pod
+    # The same filters as the rules of limits (limits.pyx): the Pod's DoNotSchedule constraints, its required terms, and the required
+    # anti-affinity terms of other Pods that select it.
+    cdef tuple spread_rules, term_rules, repelling_rules
     # What the plan is valid for, besides the spec:
     cdef object namespace, labels, owners
     cdef int64_t version      # the result of ``current_version``
     cdef int64_t term_epoch   # that of the Pod index when ``term_count`` was last confirmed
     cdef Py_ssize_t term_count  # how many known terms may select the Pod; it only grows within a version
 
-    cpdef bint may_reject(self) noexcept
+    cdef tuple limit_rules(self)
 
 
 @cython.final
@@ -42,4 +42,3 @@ cdef class RelationPlanner:
     cdef int64_t nodes_version  # the state of the nodes for which ``topologies`` is valid
 
     cpdef Relations plan(self, PodInfo info)
-    cpdef bint depends_on_nominated(self, Relations relations, PodInfo info, Nominator nominator) except -1

@@ -10,11 +10,11 @@ cimport cython
 from libc.stdint cimport int64_t
 
 from kubesim._core.scheduler.counts cimport Counts, Topology
-from kubesim._core.scheduler.nominator cimport Nominator
 from kubesim._core.scheduler.pod_counts cimport KIND, NAMESPACE_REQUIREMENTS, NAMESPACES, REQUIREMENTS, TOPOLOGY_KEY, WEIGHT
 from kubesim._core.scheduler.pods cimport PodInfo
 from kubesim._core.scheduler.reading cimport POD_TERMS, SPREAD
 
+from kubesim._core.scheduler.limits import AffinityLimit, AntiAffinityLimit, SpreadLimit
 from kubesim._core.scheduler.steps import AffinityFilter, AffinityScore, AntiAffinityFilter, SpreadFilter, SpreadScore
 from kubesim._core.api.memo import evict_if_full
 
@@ -34,20 +34,27 @@ cdef class Relations:
 
     def __cinit__(self):
         self.filters = self.scores = ()
-        self.hard_selectors, self.repelling = [], []
+        self.spread_rules = self.term_rules = self.repelling_rules = ()
 
-    cpdef bint may_reject(self) noexcept:
-        """Return whether these filters matter now: the Pod has hard rules, or a Pod on some node has anti-affinity against it."""
-        return len(self.hard_selectors) or has_pods(self.repelling)
+    cdef tuple limit_rules(self):
+        """Return the rules that apply now. As upstream, the anti-affinity of a nominated Pod counts only if the filter runs anyway."""
+        if self.term_rules or is_repelled(self):
+            return self.spread_rules + self.term_rules + self.repelling_rules
+        return self.spread_rules
 
 
 cdef Relations UNRELATED = Relations()
 
 
-cdef inline bint has_pods(list all_counts) noexcept:
-    for counts in all_counts:
-        if (<Counts> counts).size:
-            return True
+cdef bint is_repelled(Relations relations) except -1:
+    """Return whether a Pod in some domain has required anti-affinity against this Pod."""
+    cdef Counts counts
+    cdef Topology topology
+    cdef Py_ssize_t index
+    for _, counts, topology in relations.repelling_rules:
+        for index in range(counts.size):
+            if topology.counted_N[counts.entries[index].row]:
+                return True
     return False
 
 
@@ -83,30 +90,6 @@ cdef class RelationPlanner:
                 evict_if_full(self.plans, PLANS_MAX)
             self.plans[info.facts] = relations
         return relations
-
-    cpdef bint depends_on_nominated(self, Relations relations, PodInfo info, Nominator nominator) except -1:
-        """Return whether a nominated Pod may change what these filters say about its node. O(nominated Pods).
-
-        As upstream, the anti-affinity of a nominated Pod counts only if the filter runs anyway.
-        """
-        cdef PodInfo other
-        if not len(nominator) or not relations.may_reject():
-            return False
-        matchers = [self.index.selector_of(requirements).matches for requirements in relations.hard_selectors]
-        for pods in nominator.by_node.values():
-            for other in (<dict> pods).values():
-                if other.facts.priority >= info.facts.priority and other.uid != info.uid:
-                    if any([matches(other.labels) for matches in matchers]) or repels(self, other, relations.labels):
-                        return True
-        return False
-
-
-cdef bint repels(RelationPlanner planner, PodInfo other, labels) except -1:
-    """Return whether a Pod has required anti-affinity against these labels, in any namespace."""
-    for term in other.facts.terms(other.namespace) if other.facts.has_pod_terms else ():
-        if term[KIND] == REQUIRED_ANTI_AFFINITY and planner.index.selector_of(term[REQUIREMENTS]).matches(labels):
-            return True
-    return False
 
 
 # ---- what concerns a Pod, and when its plan is stale ---------------------------------------------------------------------------
@@ -193,8 +176,10 @@ cdef int add_spread_filters(RelationPlanner planner, Relations relations, PodInf
         slack = constraint["maxSkew"] - bool(planner.index.selector_of(requirements).matches(relations.labels))
         topology = spread_topology(planner, info, constraint, keys)
         counts = spread_counts(planner, relations.namespace, requirements)
-        relations.filters += (SpreadFilter(counts, topology, slack, constraint.get("minDomains") or 1),)
-        relations.hard_selectors.append(requirements)
+        domain_count_min = constraint.get("minDomains") or 1
+        relations.filters += (SpreadFilter(counts, topology, slack, domain_count_min),)
+        selector = (planner.source.namespace_set(relations.namespace), requirements)
+        relations.spread_rules += ((SpreadLimit, counts, topology, slack, domain_count_min, selector),)
     return 0
 
 
@@ -260,8 +245,9 @@ cdef int add_affinity(RelationPlanner planner, Relations relations, PodInfo info
             if planner.affinity_weight:
                 scored.append((selected_by(planner, [term]), topology_of(planner, term), term[WEIGHT]))
         elif planner.filters_affinity:
-            relations.filters += (AntiAffinityFilter(selected_by(planner, [term]), topology_of(planner, term)),)
-            relations.hard_selectors.append(term[REQUIREMENTS])
+            counts, topology = selected_by(planner, [term]), topology_of(planner, term)
+            relations.filters += (AntiAffinityFilter(counts, topology),)
+            relations.term_rules += ((AntiAffinityLimit, counts, topology),)
     if required and planner.filters_affinity:
         add_required_affinity(planner, relations, required)
     add_existing_terms(planner, relations, scored)
@@ -273,8 +259,9 @@ cdef int add_affinity(RelationPlanner planner, Relations relations, PodInfo info
 cdef int add_required_affinity(RelationPlanner planner, Relations relations, list terms) except -1:
     topologies = [topology_of(planner, term) for term in terms]
     matches_itself = all([planner.index.selects(pod_selector(planner, term), relations.namespace, relations.labels) for term in terms])
-    relations.filters += (AffinityFilter(selected_by(planner, terms), topologies, matches_itself),)
-    relations.hard_selectors += [term[REQUIREMENTS] for term in terms]
+    counts = selected_by(planner, terms)
+    relations.filters += (AffinityFilter(counts, topologies, matches_itself),)
+    relations.term_rules = ((AffinityLimit, counts, tuple(topologies), matches_itself), *relations.term_rules)  # its reason comes first
     return 0
 
 
@@ -289,8 +276,9 @@ cdef int add_existing_terms(RelationPlanner planner, Relations relations, list s
         term = counts.term
         if term[KIND] == REQUIRED_ANTI_AFFINITY:
             if planner.filters_affinity:
-                relations.filters += (AntiAffinityFilter(counts, topology_of(planner, term)),)
-                relations.repelling.append(counts)
+                topology = topology_of(planner, term)
+                relations.filters += (AntiAffinityFilter(counts, topology),)
+                relations.repelling_rules += ((AntiAffinityLimit, counts, topology),)
         elif scores and (term[KIND] != REQUIRED_AFFINITY or planner.hard_affinity_weight > 0):
             weight = planner.hard_affinity_weight if term[KIND] == REQUIRED_AFFINITY else term[WEIGHT]
             scored.append((counts, topology_of(planner, term), weight))

@@ -4,6 +4,7 @@ cimport cython
 from libc.stdint cimport int64_t
 
 from kubesim._core.scheduler.changes cimport RowChanges
+from kubesim._core.scheduler.limits cimport Limits
 from kubesim._core.scheduler.placement cimport Demand
 from kubesim._core.scheduler.availability cimport AvailabilityCache
 
@@ -20,6 +21,9 @@ cdef struct VictimStats:  # describes the victims on one node; nodes are compare
 cdef class EvictablePods:
     cdef readonly object node_name
     cdef readonly list pods          # in the order in which they are considered for being spared
+    # Where PodGroups matter: for each of ``pods``, the ``Victim`` that it stands for, and those of its Pods that are on this node.
+    cdef list units, local_pods
+    cdef bint spans_nodes            # a victim may have Pods on other nodes, so this snapshot serves only one search
     cdef Py_ssize_t row
     cdef Py_ssize_t violating_count  # this many Pods at the start of ``pods`` cannot be evicted without violating a PodDisruptionBudget
     cdef int64_t priority            # the preemptor's priority; all of ``pods`` have a lower one
@@ -32,7 +36,8 @@ cdef class EvictablePods:
 cdef class EvictablePodsCache:
     cdef readonly AvailabilityCache availability  # the resources that each node has available to Pods of each priority
     cdef object budgets          # the PodDisruptionBudgets; has ``version()``, ``exist()`` and ``order(pods)``
-    cdef object budgets_version
+    cdef object groups           # a ``GroupVictims``, or None in a version whose preemption ignores PodGroups
+    cdef object version          # that of both, for which ``by_priority`` is valid
     cdef bint has_budgets
     cdef RowChanges changes      # when each row last changed, including the start times of its Pods
     cdef dict by_priority        # preemptor's priority -> a list with the ``EvictablePods`` (or None) of each row
@@ -47,6 +52,7 @@ cdef class VictimSelector:
     cdef AvailabilityCache availability
     cdef Demand demand     # the preemptor's resource requests
     cdef int64_t gpu_need  # its GPU request in thousandths of a GPU, or 0 if individual GPUs need not be checked
+    cdef Limits limits     # its filters that count other Pods, or None
 
     cdef int select(self, EvictablePods node_pods, const int64_t *available_W, VictimStats *stats, list victims) except -1
     cdef tuple victims_in(self, EvictablePods node_pods, const int64_t *available_W)

@@ -1,4 +1,4 @@
-"""Select the victims of a preemption on one node, for preemptors whose fit depends only on resource amounts.
+"""Select the victims of a preemption on one node, for preemptors whose fit depends only on resource amounts and ``Limits``.
 
 As upstream does, this first removes all Pods of lower priority from the node. It then *reprieves* (adds back) each Pod, the most important
 first, if the preemptor still fits. The remaining Pods are the victims. The reference implementation is ``dry_runs.try_on_table``.
@@ -69,6 +69,20 @@ cdef EvictablePods new_evictable_pods(list pods, Py_ssize_t width):
     return node_pods
 
 
+cdef EvictablePods new_evictable_units(list units, dict on_row, Py_ssize_t width):
+    """Like ``new_evictable_pods``, for ``Victim`` objects. A unit's first Pod on the node stands for it, with the requests of all there."""
+    cdef PodInfo pod
+    cdef Py_ssize_t position
+    cdef list local_pods = [[pod for pod in unit.pods if pod.uid in on_row] for unit in units]
+    cdef EvictablePods node_pods = new_evictable_pods([pods[0] for pods in local_pods], width)
+    node_pods.units, node_pods.local_pods = units, local_pods
+    for position in range(len(units)):
+        node_pods.spans_nodes |= <bint> units[position].is_group
+        for pod in local_pods[position][1:]:
+            add_demand(node_pods.pod_fields + position * (REQUESTS + width) + REQUESTS, width, pod.facts.demand, 1)
+    return node_pods
+
+
 @cython.final
 cdef class EvictablePodsCache:
     """Caches the ``EvictablePods`` of each node for each preemptor priority.
@@ -76,10 +90,11 @@ cdef class EvictablePodsCache:
     Args:
         availability: The resources that are available on each node.
         budgets: The PodDisruptionBudgets, as a ``DisruptionBudgets``.
+        groups: The ``GroupVictims``, which ranks the victims on a node with members of PodGroups; None to ignore those.
     """
 
-    def __init__(self, AvailabilityCache availability not None, budgets):
-        self.availability, self.budgets, self.by_priority = availability, budgets, {}
+    def __init__(self, AvailabilityCache availability not None, budgets, groups):
+        self.availability, self.budgets, self.groups, self.by_priority = availability, budgets, groups, {}
 
     cdef list for_priority(self, int64_t priority):
         """Return the per-row cache for a preemptor priority, to pass to ``pods_on``. Call ``AvailabilityCache.for_priority`` first."""
@@ -88,11 +103,13 @@ cdef class EvictablePodsCache:
             self.changes = RowChanges(table, (table.node_log, table.pod_log, table.start_log, self.availability.nominator.log))
         self.changes.read_logs()
         version = self.budgets.version()
-        if self.layout_version != self.availability.layout_version or version != self.budgets_version:
-            # The node table's layout or the PodDisruptionBudgets have changed, so all entries are stale.
+        if self.groups is not None:
+            version += self.groups.begin_search()  # both numbers only grow
+        if self.layout_version != self.availability.layout_version or version != self.version:
+            # The node table's layout, the PodDisruptionBudgets or the PodGroups have changed, so all entries are stale.
             self.has_budgets = self.budgets.exist()
             self.layout_version = self.availability.layout_version
-            self.budgets_version = version
+            self.version = version
             self.by_priority.clear()
             self.changes.mark_all()
         cdef list pods_by_row = self.by_priority.get(priority)
@@ -105,12 +122,17 @@ cdef class EvictablePodsCache:
         """Return the evictable Pods of a row, from ``pods_by_row`` if that entry is up to date."""
         cdef EvictablePods node_pods = <EvictablePods> pods_by_row[row]
         cdef Py_ssize_t violating_count = 0
-        if node_pods is not None and node_pods.built_at >= self.changes.changed_at[row]:
+        if node_pods is not None and node_pods.built_at >= self.changes.changed_at[row] and not node_pods.spans_nodes:
             return node_pods
         cdef list pods = by_importance(PyDict_Values(self.availability.pods[row]), priority)
-        if self.has_budgets:
-            pods, violating_count = self.budgets.order(pods)  # Pods whose eviction would violate a budget come first
-        node_pods = pods_by_row[row] = new_evictable_pods(pods, self.availability.width)
+        if self.groups is not None and any([(<PodInfo> pod).facts.group for pod in pods]):
+            on_row = self.availability.pods[row]
+            node_pods = new_evictable_units(self.groups.order(on_row.values(), priority), on_row, self.availability.width)
+        else:
+            if self.has_budgets:
+                pods, violating_count = self.budgets.order(pods)  # Pods whose eviction would violate a budget come first
+            node_pods = new_evictable_pods(pods, self.availability.width)
+        pods_by_row[row] = node_pods
         node_pods.node_name, node_pods.row, node_pods.priority = self.availability.names[row], row, priority
         node_pods.violating_count, node_pods.built_at = violating_count, self.changes.clock
         return node_pods
@@ -145,21 +167,24 @@ cdef class VictimSelector:
         cdef bint is_reprieved
         cdef const int64_t *pod = node_pods.pod_fields
         cdef Py_ssize_t index, position
-        # The Pods that stay on the node. They are tracked only if individual GPUs must be checked.
-        cdef list kept = self.availability.unpreemptable_on(node_pods.row, node_pods.priority) if self.gpu_need else None
+        cdef Py_ssize_t slots_field = REQUESTS + node_pods.width - SLOTS_FROM_END
+        cdef ReprieveCheck check = ReprieveCheck(self, node_pods) if self.gpu_need or self.limits is not None else None
         for index in range(demand.size):
             spare[index] = available_W[demand.columns[index]] - demand.amounts[index]
         stats[0] = VictimStats(violations=0, highest_priority=INT64_MIN, priority_sum=0, count=0, negated_start=0)
         for position in range(len(node_pods.pods)):
-            is_reprieved = pod_slots_left != 0 and fits(pod + REQUESTS, demand, spare)
-            if is_reprieved and kept is not None:
-                is_reprieved = reprieve_if_gpus_fit(self, node_pods, position, kept)
+            is_reprieved = pod_slots_left >= pod[slots_field] and fits(pod + REQUESTS, demand, spare)
+            if is_reprieved and check is not None:
+                is_reprieved = check.add_back([node_pods.pods[position]] if node_pods.units is None else node_pods.local_pods[position])
             if is_reprieved:
-                pod_slots_left -= 1
+                pod_slots_left -= pod[slots_field]
                 for index in range(demand.size):
                     spare[index] -= pod[REQUESTS + demand.columns[index]]
+            elif node_pods.units is not None:
+                count_unit(stats, node_pods.units[position], victims)
             else:
-                count_victim(stats, pod, position < node_pods.violating_count)
+                count_victim(stats, pod[PRIORITY], pod[START])
+                stats.violations += position < node_pods.violating_count
                 if victims is not None:
                     victims.append(node_pods.pods[position])
             pod += REQUESTS + node_pods.width  # advance to the next Pod's fields
@@ -170,7 +195,9 @@ cdef class VictimSelector:
         cdef VictimStats stats
         cdef list found = []
         self.select(node_pods, available_W, &stats, found)
-        if node_pods.violating_count:  # the Pods that a PodDisruptionBudget protects were moved to the front
+        if node_pods.units is not None:
+            found.sort(key=importance)
+        elif node_pods.violating_count:  # the Pods that a PodDisruptionBudget protects were moved to the front
             found = by_importance(found, node_pods.priority)
         return tuple(found)
 
@@ -228,24 +255,56 @@ cdef inline bint fits(const int64_t *requests_W, Demand demand, const int64_t *s
     return True
 
 
-cdef bint reprieve_if_gpus_fit(VictimSelector selector, EvictablePods node_pods, Py_ssize_t position, list kept) except -1:
-    """Return whether the preemptor's GPUs still fit if the Pod at ``position`` is reprieved. If so, append that Pod to ``kept``."""
-    cdef AvailabilityCache availability = selector.availability
-    kept.append(node_pods.pods[position])
-    cdef list nominated = availability.nominated_on(node_pods.row, node_pods.priority)
-    if availability.gpus.largest_with_pods(node_pods.row, kept + nominated if nominated else kept) >= selector.gpu_need:
+@cython.final
+cdef class ReprieveCheck:
+    """Checks a preemptor's individual GPUs and its limits on one node, while Pods are added back to it."""
+
+    cdef VictimSelector selector
+    cdef Py_ssize_t row
+    cdef list nominated
+    cdef list kept     # the Pods on the node so far; None if no GPUs are checked
+    cdef list removed  # the Pods that matter to a limit and are still off the node; None without limits
+
+    def __cinit__(self, VictimSelector selector not None, EvictablePods node_pods not None):
+        self.selector, self.row = selector, node_pods.row
+        self.nominated = selector.availability.nominated_on(self.row, node_pods.priority) or []
+        if selector.gpu_need:
+            self.kept = selector.availability.unpreemptable_on(self.row, node_pods.priority)
+        if selector.limits is not None:
+            self.removed = selector.limits.evictable_on(self.row, node_pods.priority)
+
+    cdef bint add_back(self, list pods) except -1:
+        """Put Pods back if the preemptor still fits with them, and return whether it does."""
+        cdef list kept = self.kept, removed = self.removed
+        if removed:
+            removed = [pod for pod in removed if pod not in pods]
+            if len(removed) < len(self.removed) and self.selector.limits.rejects(self.row, removed, self.nominated):
+                return False
+        if kept is not None:
+            kept = kept + pods
+            users = kept + self.nominated if self.nominated else kept
+            if self.selector.availability.gpus.largest_with_pods(self.row, users) < self.selector.gpu_need:
+                return False
+        self.kept, self.removed = kept, removed
         return True
-    kept.pop()
-    return False
 
 
-cdef inline void count_victim(VictimStats *stats, const int64_t *pod, bint violates) noexcept:
-    """Add one victim to ``stats``. ``violates`` says whether its eviction violates a PodDisruptionBudget."""
-    stats.violations += violates
-    stats.priority_sum += pod[PRIORITY] + PRIORITY_OFFSET
+cdef inline void count_victim(VictimStats *stats, int64_t priority, int64_t start) noexcept:
+    stats.priority_sum += priority + PRIORITY_OFFSET
     stats.count += 1
-    if pod[PRIORITY] > stats.highest_priority or (pod[PRIORITY] == stats.highest_priority and -pod[START] > stats.negated_start):
-        stats.highest_priority, stats.negated_start = pod[PRIORITY], -pod[START]
+    if priority > stats.highest_priority or (priority == stats.highest_priority and -start > stats.negated_start):
+        stats.highest_priority, stats.negated_start = priority, -start
+
+
+cdef int count_unit(VictimStats *stats, unit, list victims) except -1:
+    """Add the Pods of a ``Victim`` to ``stats``, and to ``victims`` unless that is None."""
+    cdef PodInfo pod
+    stats.violations += <int64_t> unit.violation_count
+    for pod in unit.pods:
+        count_victim(stats, pod.facts.priority, start_of(pod))
+    if victims is not None:
+        victims.extend(unit.pods)
+    return 0
 
 
 cpdef list by_importance(pods, int64_t priority):

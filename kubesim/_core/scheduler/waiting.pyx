@@ -182,7 +182,8 @@ cdef class Unschedulable:
             queued.info = info
             self.groups.add(queued)
             return 0
-        if queued.info.nominated_node != info.nominated_node or backlog_inputs(queued.info) != backlog_inputs(info):
+        known_nominations = (queued.info.nominated_node, self.backlog.nominated_node(queued.slot))
+        if info.nominated_node not in known_nominations or backlog_inputs(queued.info) != backlog_inputs(info):
             self.backlog.assign(queued.slot, RETRY_CLASS)  # the slot is out of date, so have the next search retry the Pod
         queued.info = info
         return 0

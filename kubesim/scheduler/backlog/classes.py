@@ -19,7 +19,7 @@ from kubesim.api.selector_index import SelectorIndex
 from kubesim.scheduler.backlog.topology import TopologyFilter
 from kubesim.scheduler.framework.contract import Plugin, Scope
 from kubesim.scheduler.runtime.profile_filters import ProfileFilters, passes
-from kubesim.scheduler.state import AffinityTerm, Bools, Ints, NodeTable, PodInfo, claims_key, grown
+from kubesim.scheduler.state import AffinityTerm, Bools, Ints, NodeTable, PodInfo, PortKey, claims_key, grown
 from kubesim.types import Object
 
 IDLE_CLASSES_MAX = 16  # a class without Pods is kept for reuse only while there are at most this many classes
@@ -35,17 +35,19 @@ class PodClass:
     per_node_plugins: tuple[Plugin, ...]  # the filters that the mask omits; they are called for each node where a Pod's requests fit
     topology: TopologyFilter | None = None  # its topology spread and Pod affinity rules, if the mask takes them into account
     claims: tuple[Object, ...] = ()  # ResourceClaims like those that its Pods need devices for
+    ports: tuple[PortKey, ...] = ()  # the host ports that its Pods wait for, which the backlog checks beside their requests
     is_closed: bool = False  # whether the filters that read only the Node object rejected all nodes when the mask was computed
     key: Hashable = None  # identifies the class; set by ``PodClasses.join``
     number: int = RETRY  # its index in the ``_C`` arrays, once registered; the number RETRY stands for Pods that are always retried
     computed_at: int = -1  # the value of ``Backlog.changes.clock``, a counter of node changes, when the mask was computed
+    no_fit: tuple[object, int] = (None, 0)  # the last request that fitted on no node, and that clock then
 
     def current_key(self) -> Hashable:
         """Return what identifies the class. It changes when a custom plugin reads a part of the Pod for the first time."""
         # A plugin's signature is the part of a Pod that the plugin reads. The ``static`` filters read only the Node object.
         signatures = [(plugin, plugin.signature(self.pod)) for plugin in (*self.filters.static, *self.per_node_plugins)]
         topology_key = None if self.topology is None else self.topology.key
-        return self.filters, self.preempts, topology_key, claims_key(self.claims), *signatures
+        return self.filters, self.preempts, self.ports, topology_key, claims_key(self.claims), *signatures
 
 
 class PodClasses:
@@ -86,6 +88,8 @@ class PodClasses:
         self._backlog.is_local_C[new.number] = bool(new.per_node_plugins)  # whether the backlog must call ``narrowed`` for this class
         if new.topology is not None:
             self._add_to_indexes(new, new.topology)
+        if new.ports:
+            self._backlog.ports_by_class[new.number] = new.ports
         if new.claims:
             self._with_claims[new] = None
         self._update_depends_on_pods()
@@ -135,6 +139,7 @@ class PodClasses:
         del self._by_key[old.key]
         self._stale.pop(old, None)
         self._with_claims.pop(old, None)
+        self._backlog.ports_by_class.pop(old.number, None)
         self.masks_C[old.number] = None
         self._backlog.shortcuts.clear()  # the backlog's cache of which class a Pod belongs to
         if old.topology is not None:

@@ -23,8 +23,7 @@ from kubesim.scheduler.backlog.topology import TopologyFilter
 from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.framework.contract import ASSIGNED_POD_DELETE, ASSIGNED_POD_SCALE_DOWN, NODE_CONDITION, ClusterEvent, Handle
 from kubesim.scheduler.plugins.gpu_devices import GpuDevices
-from kubesim.scheduler.preemption.candidates import awaits_victims
-from kubesim.scheduler.runtime.profile_filters import ProfileFilters
+from kubesim.scheduler.runtime.profile_filters import PORTS, ProfileFilters
 from kubesim.scheduler.state import DEVICE_RESOURCES, DEVICES, POD_TERMS, SPREAD, Ints, PodInfo, key_of
 from kubesim.types import Object
 
@@ -81,16 +80,18 @@ class BacklogScreen:
         checked_requests = filters.checked_requests(pod)  # the requests that NodeResourcesFit does not ignore
         gpu_milli = 0 if filters.gpu_devices is None else backlog.gpu_need(pod, rejected_by)
         slot = backlog.new_slot(checked_requests, copies, gpu_milli)
+        request = (None if checked_requests is None else checked_requests.items(), copies, gpu_milli, pod.facts.priority)
 
         # Find a class whose mask confirms that the Pod fits nowhere: first a cheap one, then one with topology constraints.
         preempts = filters.preempts and pod.facts.preemption_policy != "Never" and nominated_row == NOT_NOMINATED
-        base_class = PodClass(pod.copy(), filters, preempts, per_node_plugins, claims=claims)
+        ports = pod.facts.host_ports if filters.checks_ports and PORTS in rejected_by else ()
+        base_class = PodClass(pod.copy(), filters, preempts, per_node_plugins, claims=claims, ports=ports)
         class_number = self._classes.join(replace(base_class)).number  # joins with a copy, because ``base_class`` may be changed below
-        if self._fits_nowhere_in_class(slot, class_number, pod):
+        if self._fits_nowhere_in_class(slot, class_number, pod, request):
             ignores_no_request = checked_requests is pod.facts.demand  # ``demand`` has all of the Pod's requests
             if key is not None and not per_node_plugins and ignores_no_request:
                 backlog.shortcuts[key] = class_number  # the cache in which ``Backlog.admit`` looks up the class of later Pods
-        elif copies > 1 or not self._fits_nowhere_with_topology(slot, base_class, pod):
+        elif copies > 1 or not self._fits_nowhere_with_topology(slot, base_class, pod, request):
             backlog.release(slot)
             return NO_SLOT
 
@@ -102,24 +103,29 @@ class BacklogScreen:
         return slot
 
     def _nominated_row(self, pod: PodInfo) -> int | None:
-        """Return the row where the Pod waits for its preemption victims to terminate, NOT_NOMINATED, or None in any other state."""
-        name = pod.nominated_node
-        if name != self._nominator.node_of(pod.uid):
+        """Return the row where the Pod waits for Pods of lower priority to terminate, NOT_NOMINATED, or None in any other state."""
+        name = self._nominator.node_of(pod.uid)  # if the nomination has just moved, the Pod's status still has the old node
+        if bool(name) != bool(pod.nominated_node):
             return None
         if not name:
             return NOT_NOMINATED
         row = self._table.find(name)
-        return row if row >= 0 and awaits_victims(pod, self._table.pods[row].values()) else None
+        others = self._table.pods[row].values() if row >= 0 else ()
+        return row if any(other.facts.priority < pod.facts.priority and other.is_terminating for other in others) else None
 
-    def _fits_nowhere_in_class(self, slot: int, class_number: int, pod: PodInfo) -> bool:
-        """Move a slot to a class; return whether its Pod then fits on no node."""
+    def _fits_nowhere_in_class(self, slot: int, class_number: int, pod: PodInfo, request: object) -> bool:
+        """Move a slot to a class; return whether its Pod then fits on no node. ``request`` is equal for slots that need the same."""
+        pod_class = self._classes.by_number[class_number]
+        last_request, checked_at = pod_class.no_fit
         self.backlog.assign(slot, class_number)
         # ``cut`` searches a sequence of slots, and returns (the slots before, the first slot worth retrying, the slots after).
         # Here the sequence has just this slot. With ``since=0``, all nodes are checked and not only the recently changed ones.
-        _, slot_worth_retrying, _ = self.backlog.cut(slot, pod.facts.priority, since=0)
+        _, slot_worth_retrying, _ = self.backlog.cut(slot, pod.facts.priority, since=checked_at if request == last_request else 0)
+        if slot_worth_retrying == NO_SLOT:
+            pod_class.no_fit = (request, self.backlog.clock)
         return slot_worth_retrying == NO_SLOT
 
-    def _fits_nowhere_with_topology(self, slot: int, base_class: PodClass, pod: PodInfo) -> bool:
+    def _fits_nowhere_with_topology(self, slot: int, base_class: PodClass, pod: PodInfo, request: object) -> bool:
         """Move a slot to a class whose mask includes topology spread and Pod affinity; return whether its Pod then fits on no node.
 
         Such masks are expensive to keep current, so this is tried only for Pods that seem to fit without them.
@@ -132,7 +138,7 @@ class BacklogScreen:
             self._nominator.listeners.append(self._on_nomination)
         base_class.topology = TopologyFilter(base_class.pod, base_class.filters, self._handle, base_class.preempts)
         self.backlog.assign(slot, RETRY)  # leave the first class; RETRY is the class without a mask
-        return self._fits_nowhere_in_class(slot, self._classes.join(base_class).number, pod)
+        return self._fits_nowhere_in_class(slot, self._classes.join(base_class).number, pod, request)
 
     def refresh(self) -> None:
         """Recompute the stale masks."""

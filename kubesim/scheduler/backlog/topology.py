@@ -16,7 +16,7 @@ from typing import Any
 import numpy as np
 
 from kubesim._core.scheduler.changes import RowChanges
-from kubesim.api.selectors import Selector
+from kubesim.api.selectors import Selector, selector_of
 from kubesim.scheduler.framework.contract import Handle, Plugin
 from kubesim.scheduler.runtime.profile_filters import POD_AFFINITY, SPREAD, ProfileFilters, passes
 from kubesim.scheduler.state import (
@@ -78,6 +78,8 @@ class TopologyFilter:
 
         self._has_blocker_N = np.zeros(0, bool)  # the cached results of ``_has_evictable_blocker``
         self._checked_at_N = np.zeros(0, np.int64)  # the value of the change counter ``RowChanges.clock`` when each was computed
+        self._has_conflict_N = np.zeros(0, bool)  # the cached result of ``_has_nominated_conflict``
+        self._conflicts_at = 0
 
     def _required_terms(self) -> list[Any]:
         """Return the Pod's own [required affinity terms, required anti-affinity terms]."""
@@ -117,7 +119,7 @@ class TopologyFilter:
             closed = np.flatnonzero(~open_N)
             open_N[closed] = self._has_evictable_blocker(closed, changes)
         if self._anti_affinity:
-            self._close_rows_with_nominated_conflict(open_N)
+            open_N &= ~self._has_nominated_conflict(changes)
         return open_N
 
     def _has_evictable_blocker(self, rows: Ints, changes: RowChanges) -> Bools:
@@ -137,17 +139,16 @@ class TopologyFilter:
         has_anti_affinity = any(term in self.existing_anti_affinity for term in other.facts.terms(other.namespace))
         return has_anti_affinity or any(selector.matches(other.labels) for selector in self._blocking_selectors)
 
-    def _close_rows_with_nominated_conflict(self, open_N: Bools) -> None:
-        """Close each row where this Pod's anti-affinity selects a Pod of at least its priority that is nominated to that node."""
+    def _has_nominated_conflict(self, changes: RowChanges) -> Bools:
+        """Return the rows where this Pod's anti-affinity selects a nominated Pod of at least its priority. O(changed rows)."""
         table, nominator = self._handle.table, self._handle.nominated
-        assert nominator is not None
-        for name in nominator.nodes():
-            row = table.find(name)
-            if row >= 0 and open_N[row]:
-                has_conflict = any(
-                    term.topology_key in table.labels[row] and term.selector.matches(nominee.namespace, nominee.labels)
-                    for nominee in nominator.on(name)
-                    if nominee.facts.priority >= self._pod.facts.priority
-                    for term in self._anti_affinity
-                )
-                open_N[row] = not has_conflict
+        if not nominator:
+            return np.zeros(table.row_count, bool)
+        changed_rows, self._conflicts_at = changes.since(self._conflicts_at), changes.clock
+        self._has_conflict_N = grown(self._has_conflict_N, table.row_count)
+        self._has_conflict_N[changed_rows] = False
+        for term in self._anti_affinity:
+            namespaces, requirements = term.selector
+            for row in nominator.rows_selected_by(namespaces, selector_of(requirements), self._pod.facts.priority, changed_rows):
+                self._has_conflict_N[row] |= term.topology_key in table.labels[row]
+        return self._has_conflict_N

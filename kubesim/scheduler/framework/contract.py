@@ -86,7 +86,23 @@ class UntilPodUpdate(str):
     """A PreEnqueue message that stays valid until the Pod itself changes, so the queue runs no queueing hints for the Pod."""
 
     __slots__ = ()
-    needs_pod_update = True
+    awaited_object = None
+
+
+class UntilObjectChange(str):
+    """A PreEnqueue message that stays valid until the Pod or one other object changes. A new member counts as a change of its PodGroup.
+
+    All Pods that await an object must do so for the same reason, because the queue asks only the first whether that still holds.
+    """
+
+    awaited_object: tuple[str, str, str]
+
+    @classmethod
+    def of(cls, message: str, resource: str, namespace: str, name: str) -> "UntilObjectChange":
+        """Return the message for a Pod that awaits this object."""
+        gate = cls(message)
+        gate.awaited_object = (resource, namespace, name)
+        return gate
 
 
 class Skip:

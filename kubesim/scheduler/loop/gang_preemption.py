@@ -35,13 +35,17 @@ def preempt_for_group(engine: SchedulingEngine, members: list[PodInfo], place: C
         for info in node_of_victim:
             table.remove_pod(info)
         nodes = place()
-        used_nodes = set(nodes.values())
+        members_by_node: dict[str, list[PodInfo]] = {}
+        for pod, name in nodes.items():
+            members_by_node.setdefault(name, []).append(pod)
         reads_other_nodes = any(pod.facts.features & (POD_TERMS | SPREAD) for pod in nodes)
         for victim in victims if nodes else ():
             for info in victim.pods:
                 table.add_pod(info, node_of_victim[info])
-            may_conflict = reads_other_nodes or any(info.node_name in used_nodes or info.facts.has_pod_terms for info in victim.pods)
-            if may_conflict and not _all_fit(engine, nodes):
+            affected = {pod: info.node_name for info in victim.pods for pod in members_by_node.get(info.node_name, ())}
+            if reads_other_nodes or any(info.facts.has_pod_terms for info in victim.pods):
+                affected = nodes
+            if affected and not _all_fit(engine, affected):
                 for info in victim.pods:
                     table.remove_pod(info)
                 evicted += victim.pods

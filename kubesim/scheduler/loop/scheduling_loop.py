@@ -32,6 +32,7 @@ from kubesim.scheduler.plugins.priority_sort import PrioritySort
 from kubesim.scheduler.queue.hints import Hints
 from kubesim.scheduler.queue.scheduling_queue import SchedulingQueue
 from kubesim.scheduler.state import PodInfo
+from kubesim.scheduler.state.gangs import Gang
 from kubesim.types import Object
 
 
@@ -77,6 +78,8 @@ class SchedulingLoop:
         self.screen = BacklogScreen(engine) if self.config.backlog == SCREENED and not self.config.cycle_ns else None
         self.queue = self._new_queue()
         engine.gangs.activate = self.queue.activate
+        engine.gangs.activate_unplaced = self._activate_unplaced
+        self._last_activation: tuple[Gang, int] | None = None
         self.bindings = BindingCycles(kernel, link, engine, self._on_bound, self._on_binding_failed)
         self.outcomes = Outcomes(kernel, self.queue, engine.assumptions, publisher, self.bindings)
         # The compiled scheduling cycle of each profile, which can be used only if cycles take no time.
@@ -307,6 +310,13 @@ class SchedulingLoop:
         if self._preempts_as_group:
             return max(required_count, 1)
         return required_count if required_count > 1 else 0
+
+    def _activate_unplaced(self, gang: Gang) -> None:
+        """Permit asks for this once for each member. Only a failed attempt in between can give it something more to do."""
+        activation = (gang, self.failed_count)
+        if activation != self._last_activation:
+            self._last_activation = activation
+            self.queue.activate([uid for uid in gang.members if uid not in gang.placed])
 
     def _resume_gang(self, popped: QueuedPod, required_count: int, node_names: Sequence[str] | None) -> None:
         infos = self.paused_pods()

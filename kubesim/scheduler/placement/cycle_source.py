@@ -7,7 +7,7 @@ affinity), it calls ``CycleSource`` and caches what that returns:
 - ``fixed_plan``: the compiled filter and score steps to run.
 - ``failure_messages``: how to word the FailedScheduling message if no node fits.
 
-``fitted`` gives the requests of a Pod that must fit on a node.
+``fitted`` gives the requests of a Pod that must fit on a node. ``own_plan`` and ``limits`` cover its host ports, volumes and devices.
 """
 
 from collections.abc import Callable
@@ -22,6 +22,8 @@ from kubesim._core.scheduler.placement import Demand
 from kubesim.kernel.rng import Stream
 from kubesim.scheduler.framework.contract import PostFilterResult, Prepared
 from kubesim.scheduler.framework.diagnosis import Diagnosis, histogram_of
+from kubesim.scheduler.placement.limit_source import LIMIT_MESSAGES, LimitSource
+from kubesim.scheduler.placement.plan import Plan
 from kubesim.scheduler.placement.relation_source import RELATION_PLUGINS
 from kubesim.scheduler.plugins.default_preemption import NOT_HELPFUL, DefaultPreemption
 from kubesim.scheduler.plugins.dynamic_resources import NOTHING_TO_DEALLOCATE, DynamicResources
@@ -45,12 +47,25 @@ class CycleSource:
         framework: The profile's plugins, and the table of nodes that they read.
         stream: The random generator that picks the node at which preemption starts its search. With None, it starts at the first node.
         fixed_plan: A function that returns a Pod's filter and score steps if all Pods with the same node rules share them, else None.
+        own_plan: A function that returns the steps for a Pod's host ports, volumes and devices, or None.
     """
 
-    def __init__(self, framework: Framework, stream: Stream | None, fixed_plan: Callable[[PodInfo], FixedPlan | None]) -> None:
+    def __init__(
+        self,
+        framework: Framework,
+        stream: Stream | None,
+        fixed_plan: Callable[[PodInfo], FixedPlan | None],
+        own_plan: Callable[[PodInfo], Plan | None],
+    ) -> None:
         self._framework = framework
         self._stream = stream
         self.fixed_plan = fixed_plan
+        self.own_plan = own_plan
+
+    @cached_property
+    def limits(self) -> LimitSource:
+        """Describes the filters that count other Pods."""
+        return LimitSource(self._framework)
 
     @cached_property
     def _resources_fit_plugin(self) -> NodeResourcesFit | None:
@@ -92,10 +107,14 @@ class CycleSource:
 
     def _diagnosis(self, pod: PodInfo, by_rules: FrozenVerdicts, verdicts: bytes) -> Diagnosis:
         filters, codes = list(by_rules.filters), by_rules.codes()
-        for plugin, codes_N in zip((self._resources_fit_plugin, self._framework.gpu_devices), filter_codes(verdicts)):
+        *resource_codes, limit_reasons_N = filter_codes(verdicts)
+        for plugin, codes_N in zip((self._resources_fit_plugin, self._framework.gpu_devices), resource_codes):
             if plugin is not None and isinstance(prepared := plugin.pre_filter(pod), Prepared):
                 codes[len(filters)] = codes_N[: by_rules.row_count]
                 filters.append((plugin, prepared.state))
+        for plugin, codes_N in self.limits.codes(limit_reasons_N[: by_rules.row_count]) if limit_reasons_N.any() else ():
+            codes[len(filters)] = codes_N
+            filters.append((plugin, None))  # these rejections need no state
         # A diagnosis whose codes are all known reads only which rows have a node, and ``by_rules`` has that.
         return Diagnosis(cast("NodeTable", by_rules), filters, node_names=None, restricting_plugins=(), pre_filter=None, known_codes=codes)
 
@@ -118,7 +137,7 @@ class CycleSource:
         rejections = list(self._framework.verdicts.of(pod).rejections())
         histogram = histogram_of((rejection, count) for _, rejection, count in rejections)
         plugins = {plugin for plugin, _, _ in rejections}
-        return FailureMessages(self._framework.table, histogram, plugins, NodeResourcesFit.name, GpuDevices.name, REASONS)
+        return FailureMessages(self._framework.table, histogram, plugins, NodeResourcesFit.name, GpuDevices.name, REASONS, LIMIT_MESSAGES)
 
     def post_filter(self) -> PostFilter:
         """Describe the profile's PostFilter plugins to the compiled cycle.

@@ -32,7 +32,7 @@ from kubesim.scheduler.preemption.nominations import Nominations
 from kubesim.scheduler.runtime.cycle import SignatureState, SignatureStateCache
 from kubesim.scheduler.runtime.decision import ScheduleResult
 from kubesim.scheduler.runtime.framework import Framework
-from kubesim.scheduler.state import DEVICES, HOST_PORTS, STORAGE, Bools, Ints, PodInfo
+from kubesim.scheduler.state import DEVICES, STORAGE, Bools, Ints, PodInfo
 
 
 class Placer:
@@ -74,7 +74,7 @@ class Placer:
         self._sampler = sampler
         self._percentage = percentage
         self._new_scan()
-        self._source = CycleSource(framework, stream, self._fixed_plan)
+        self._source = CycleSource(framework, stream, self._fixed_plan, self._planner.own_plan)
         filters_gpus = framework.gpu_devices is not None
         self.compiled = CompiledCycle(self._source, availability, self._planner.relations, filters_gpus)
         self.python_counts: Counter[str] = Counter()
@@ -87,23 +87,17 @@ class Placer:
 
     def python_reason(self, pod: PodInfo, has_node: bool) -> str:
         """Return why the fast path could not decide the attempt that has just ended. ``has_node`` is whether that found a node."""
-        features, nominator = pod.facts.features, self._nominations.nominator
         if self._has_custom_choice or (self._has_custom_post_filter and not has_node):
             return routes.CUSTOM
-        for feature, reason in ((DEVICES, routes.HAS_DEVICES), (STORAGE, routes.HAS_VOLUMES), (HOST_PORTS, routes.HAS_HOST_PORTS)):
-            if features & feature:
+        for feature, reason in ((DEVICES, routes.HAS_DEVICES), (STORAGE, routes.HAS_VOLUMES)):
+            if pod.facts.features & feature:
                 return reason
         if pod.node_name or pod.facts.node_rules.selects_by_name:
             return routes.NAMES_NODE
         if not self._table.node_count:
             return routes.NO_NODES
-        planner = self._planner.relations
-        if (relations := planner.plan(pod)).may_reject():
-            if not has_node:
-                return routes.BLOCKED
-            if pod.nominated_node or planner.depends_on_nominated(relations, pod, nominator):
-                return routes.BESIDE_NOMINATED
-        return routes.OTHER if self._source.can_reject and self._fixed_plan(pod) is not None else routes.PROFILE
+        is_supported = self._source.can_reject and self._source.limits.has_known_order
+        return routes.OTHER if is_supported and self._fixed_plan(pod) is not None else routes.PROFILE
 
     def count_copies(self, decision: ScheduleResult, count: int) -> None:
         """Count the attempts of further Pods that were given the same rejection."""

@@ -26,7 +26,7 @@ from kubesim.scheduler.plugins.node_resources_balanced_allocation import NodeRes
 from kubesim.scheduler.plugins.node_resources_fit import NodeResourcesFit
 from kubesim.scheduler.runtime.framework import Framework
 from kubesim.scheduler.runtime.node_verdicts import NODE_RULE_PLUGINS
-from kubesim.scheduler.state import DomainCache, PodInfo, grown
+from kubesim.scheduler.state import DEVICES, HOST_PORTS, STORAGE, DomainCache, PodInfo, grown
 
 # These are compared as exact types, because a subclass may override any method.
 FUSED_PLUGINS = (NodeResourcesFit, NodeResourcesBalancedAllocation)
@@ -114,16 +114,26 @@ class Planner:
         return plan if by_pod is None else self._extended(plan, pod, by_pod)
 
     def fixed_plan(self, pod: PodInfo) -> Plan | None:
-        """Return the plan of stage 1, or None if the Pod names its node or has plugins in stage 3.
-
-        The plan leaves out the plugin GpuDevices, because the caller filters by GPUs itself.
-        """
+        """Return the plan of stage 1, or None if the Pod names its node or has plugins in stage 3 that the compiled cycle does not know."""
         by_rules, by_pod = self._stages_of(pod)
         if pod.facts.node_rules.selects_by_name:
             return None
-        if by_pod is not None and any(plugin is not self._framework.gpu_devices for plugin, _ in by_pod.filters + by_pod.scores):
+        if by_pod is not None and not all(self._is_known(plugin) for plugin, _ in by_pod.filters + by_pod.scores):
             return None
         return self._rules_plan(pod, by_rules)
+
+    def _is_known(self, plugin: Plugin) -> bool:
+        """The compiled cycle filters by GPUs itself, and asks for the ``own_plan`` of a Pod with host ports, volumes or devices."""
+        is_in_own_plan = bool(plugin.feature & (HOST_PORTS | STORAGE | DEVICES)) and plugin not in self._framework.custom
+        return is_in_own_plan or plugin is self._framework.gpu_devices
+
+    def own_plan(self, pod: PodInfo) -> Plan | None:
+        """Return the plan of stage 3 alone, or None if steps cannot express it."""
+        _, by_pod = self._stages_of(pod)
+        if pod.facts.features & DEVICES and self._framework.objects.device_classes_for(pod.facts.requests.real):
+            return None  # which of its requests must fit depends on the node
+        plan = self._empty_plan if by_pod is None else self._extended(self._empty_plan, pod, by_pod)
+        return None if plan is None or plan.python_scores else plan
 
     def _stages_of(self, pod: PodInfo) -> Stages:
         self._domains.refresh()

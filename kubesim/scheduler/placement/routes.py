@@ -6,11 +6,8 @@ from dataclasses import dataclass, field
 CUSTOM = "custom plugin or extender"
 HAS_DEVICES = "ResourceClaims"
 HAS_VOLUMES = "volumes"
-HAS_HOST_PORTS = "host ports"
 NAMES_NODE = "names its node"
 NO_NODES = "no nodes"
-BESIDE_NOMINATED = "hard spread or affinity, with a nominated Pod"
-BLOCKED = "hard spread or affinity, and no node fits"
 PROFILE = "profile"
 OTHER = "unusual amounts, or a full diagnosis"
 

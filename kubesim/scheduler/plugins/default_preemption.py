@@ -58,10 +58,10 @@ class DefaultPreemption(Plugin):
             percentage = PERCENTAGE_DEFAULT
         self.percentage: int = 100 if handle.tries_all_nodes else percentage  # a kubesim setting that overrides the argument
         self.absolute: int = ABSOLUTE_DEFAULT if absolute is None else absolute
-        self._knows_groups = handle.release.has("WorkloadsV1beta1")
+        self._groups = GroupVictims(handle.gangs, self.objects, handle.placed_pod) if handle.release.has("WorkloadsV1beta1") else None
         self._nominator = Nominator(self.table) if handle.nominated is None else handle.nominated  # tracks the nominated Pods
         self.evictable = EvictablePodsCache(
-            handle.availability or AvailabilityCache(self.table, self._nominator), DisruptionBudgets(self.objects)
+            handle.availability or AvailabilityCache(self.table, self._nominator), DisruptionBudgets(self.objects), self._groups
         )
 
     def post_filter(self, pod: PodInfo, diagnosis: Diagnosis, state: Any) -> PostFilterResult:
@@ -126,10 +126,6 @@ class DefaultPreemption(Plugin):
         """Return whether a victim of lower priority is still terminating on a row."""
         return awaits_victims(pod, self.table.pods[row].values())
 
-    def has_group_victims(self) -> bool:
-        """Return whether the choice of victims depends on their PodGroups, which the compiled search does not know."""
-        return self._knows_groups and bool(self.handle.gangs.by_name)
-
     def _search(self, pod: PodInfo, state: Any, rows: Ints) -> tuple[DryRuns, Preemption | None]:
         """Dry-run preemption on ``rows`` until there are enough candidates. Return the dry runs, and the preemption if one was found.
 
@@ -137,7 +133,7 @@ class DefaultPreemption(Plugin):
         start matters: there are more rows than candidates wanted, and at least one row is a candidate.
         """
         wanted = min(max(len(rows) * self.percentage // 100, self.absolute), len(rows))
-        groups = GroupVictims(self.handle.gangs, self.objects, self.handle.placed_pod) if self.has_group_victims() else None
+        groups = self._groups if self.handle.gangs.by_name else None
         dry_runs = DryRuns(state, pod, self.evictable, rows, groups)
         if self.handle.below is not None and len(rows) > wanted and dry_runs.search(wanted=1) is not None:
             dry_runs = DryRuns(state, pod, self.evictable, np.roll(rows, -self.handle.below(len(rows))), groups)

@@ -21,6 +21,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
+from kubesim._core.scheduler.scan import Step
+from kubesim._core.scheduler.steps import Reject
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import finalizers_of, is_terminating, owner_references_of, with_metadata, without_field
 from kubesim.apiserver.requests import create, patch, update, update_status
@@ -45,17 +47,20 @@ from kubesim.scheduler.framework.contract import (
     Scope,
     Skip,
     Steps,
+    UntilObjectChange,
     UntilPodUpdate,
     always,
 )
 from kubesim.scheduler.state import (
     DEVICES,
     Bools,
+    DomainCache,
     Ints,
     PodInfo,
     RowsOrAll,
     claims_key,
     compile_terms,
+    grown,
     new_claim,
     requests_and_mappings,
     term_matches,
@@ -157,7 +162,7 @@ class DynamicResources(Plugin):
         self._failed_uids.discard(pod.uid)
         claims = self._claims_of(pod)
         if isinstance(claims, str):
-            return Rejection(UNRESOLVABLE, (claims,))
+            return Rejection(UNRESOLVABLE, (str(claims),))
         classes = self.objects.device_classes_for(pod.facts.requests.real)
         if classes and (earlier_claims := self.objects.extended_resource_claims(pod.uid)):  # its binding has failed, or is under way
             claims, classes = [*claims, *earlier_claims], {}
@@ -183,10 +188,9 @@ class DynamicResources(Plugin):
                 if name is None:
                     continue  # the Pod needs none
             claim = self.objects.get("resourceclaims", f"{pod.namespace}/{name}")
-            if claim is None:
-                return f'resourceclaim "{name}" not found'
-            if is_terminating(claim):
-                return f'resourceclaim "{name}" is being deleted'
+            if claim is None or is_terminating(claim):
+                problem = "not found" if claim is None else "is being deleted"
+                return UntilObjectChange.of(f'resourceclaim "{name}" {problem}', "resourceclaims", pod.namespace, name)
             if is_generated and not any(owner.get("uid") == pod.uid for owner in owner_references_of(claim)):
                 return f"ResourceClaim {pod.namespace}/{name} was not created for pod {pod.key} (pod is not owner)"
             claims.append(claim)
@@ -197,7 +201,7 @@ class DynamicResources(Plugin):
         if _allocation(claim):
             reservations = (claim.get("status") or {}).get("reservedFor") or ()
             return "resourceclaim in use" if len(reservations) >= RESERVATIONS_MAX and not _is_reserved(claim, pod) else ""
-        for request in ((claim.get("spec") or {}).get("devices") or {}).get("requests") or ():
+        for request in _requests_of(claim):
             subrequests = [(f"{request['name']}/{sub['name']}", sub) for sub in request.get("firstAvailable") or ()]
             for name, details in subrequests or [(request["name"], request.get("exactly") or {})]:
                 class_name = details.get("deviceClassName")
@@ -228,6 +232,8 @@ class DynamicResources(Plugin):
 
     def _scores(self, state: ClaimState, index: Ints) -> Ints:
         """Return the inventory's score of each row. Rows whose device plugins serve the same resources need the same claims."""
+        if state.unallocated and not state.classes:
+            return np.take(self._inventory.scores(state.unallocated), index)
         plugin_bits_K = np.zeros(len(index), np.int64)
         for bit, name in enumerate(state.classes):
             plugin_bits_K |= (self._allocatable_N(name)[index] > 0) << bit
@@ -254,6 +260,14 @@ class DynamicResources(Plugin):
             # Search again, to get the error message.
             codes_K[position] = self._allocation_code(state, self._inventory.allocate, int(index[position]))
         return codes_K
+
+    def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step] | None:
+        """Return the mask of the nodes without free devices as a step, or None if more than the claims' specs decides."""
+        claims = self.unallocated_claims(pod)
+        if not claims:
+            return None
+        self._failed_uids.discard(pod.uid)
+        return (Reject(grown(~self.may_allocate(claims), self.table.capacity)),)
 
     def filter_row(self, state: ClaimState, row: int) -> int:
         if self.table.nodes[row] is None:
@@ -302,6 +316,13 @@ class DynamicResources(Plugin):
         if state is None or not state.unallocated:
             return np.zeros(len(index), np.int64)
         return np.where(self.filter(state, rows) == 0, self._scores(state, index), 0)
+
+    def group_scores(self, pod: PodInfo, domains: DomainCache, weight: int) -> Sequence[Step] | None:
+        """Return no step if all nodes would score 0, and otherwise None, so that ``score`` is called."""
+        claims = self._claims_of(pod)
+        if isinstance(claims, str):
+            return ()
+        return None if any(request.get("firstAvailable") for claim in claims for request in _requests_of(claim)) else ()
 
     def score_row(self, state: ClaimState | None, row: int) -> int:
         from kubesim.scheduler.plugins.devices.inventory import allocation_score
@@ -450,6 +471,10 @@ class DynamicResources(Plugin):
 
 def _allocation(claim: Object) -> Object | None:
     return (claim.get("status") or {}).get("allocation") or None
+
+
+def _requests_of(claim: Object) -> Sequence[Object]:
+    return ((claim.get("spec") or {}).get("devices") or {}).get("requests") or ()
 
 
 def _is_reserved(claim: Object, pod: PodInfo) -> bool:

@@ -14,7 +14,17 @@ from collections.abc import Mapping
 from typing import Any
 
 from kubesim.kernel.time import MINUTE
-from kubesim.scheduler.framework.contract import ASSIGNED_POD_ADD, ERROR, POD_ADD, ClusterEvent, Hint, Plugin, Rejection, Wait
+from kubesim.scheduler.framework.contract import (
+    ASSIGNED_POD_ADD,
+    ERROR,
+    POD_ADD,
+    ClusterEvent,
+    Hint,
+    Plugin,
+    Rejection,
+    UntilObjectChange,
+    Wait,
+)
 from kubesim.scheduler.state import PodInfo
 
 PERMIT_TIMEOUT_NS = 5 * MINUTE
@@ -42,10 +52,12 @@ class GangScheduling(Plugin):
             return None
         required_count = self.min_count(pod)
         if required_count is None:
-            return f'waiting for pods\'s pod group "{pod.facts.group}" to appear in scheduling queue'
-        if len(self.handle.gangs.of(pod).members) < required_count:
-            return "waiting for minCount pods from a gang to appear in scheduling queue"
-        return None
+            message = f'waiting for pods\'s pod group "{pod.facts.group}" to appear in scheduling queue'
+        elif len(self.handle.gangs.of(pod).members) < required_count:
+            message = "waiting for minCount pods from a gang to appear in scheduling queue"
+        else:
+            return None
+        return UntilObjectChange.of(message, GROUPS, pod.namespace, pod.facts.group)
 
     def reserve(self, pod: PodInfo, row: int) -> Rejection | None:
         self.handle.gangs.place(pod)
@@ -63,10 +75,11 @@ class GangScheduling(Plugin):
             return Rejection(ERROR, (f'failed to get podGroup {key}: podgroup.scheduling.k8s.io "{pod.facts.group}" not found',))
         gang = self.handle.gangs.of(pod)
         if len(gang.placed) < required_count:  # ``placed`` has the members that have a node; move the others to the active queue
-            self.handle.gangs.activate([uid for uid in gang.members if uid not in gang.placed])
+            self.handle.gangs.activate_unplaced(gang)
             return Wait(PERMIT_TIMEOUT_NS)
-        for uid in list(gang.placed):
-            self.handle.waiting.allow(uid, self.name)
+        waiting = self.handle.waiting
+        for uid in waiting.among(gang.placed):
+            waiting.allow(uid, self.name)
         return None
 
     def events(self) -> Mapping[ClusterEvent, Hint]:

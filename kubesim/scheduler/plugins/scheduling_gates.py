@@ -5,7 +5,7 @@ Upstream: plugins/schedulinggates/scheduling_gates.go.
 
 from collections.abc import Mapping
 
-from kubesim.scheduler.framework.contract import POD_GATES_ELIMINATED, ClusterEvent, Hint, Plugin, always
+from kubesim.scheduler.framework.contract import POD_GATES_ELIMINATED, ClusterEvent, Hint, Plugin, UntilPodUpdate, always
 from kubesim.scheduler.state import PodInfo
 
 
@@ -18,7 +18,7 @@ class SchedulingGates(Plugin):
 
     def pre_enqueue(self, pod: PodInfo) -> str | None:
         gates = pod.facts.gates  # the names of the gates, from the parsed spec
-        return f"waiting for scheduling gates: [{' '.join(gates)}]" if gates else None
+        return UntilPodUpdate(f"waiting for scheduling gates: [{' '.join(gates)}]") if gates else None
 
     def events(self) -> Mapping[ClusterEvent, Hint]:
         return {POD_GATES_ELIMINATED: always}

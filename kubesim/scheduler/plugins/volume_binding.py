@@ -10,13 +10,14 @@ checks many with numpy; its ``_K`` arrays have one entry per requested row. ``se
 Upstream: plugins/volumebinding/{volume_binding,binder}.go.
 """
 
-from collections.abc import Mapping, Sequence
-from functools import partial
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import cached_property, partial
 from typing import Any, NamedTuple
 
 import numpy as np
 
 from kubesim._core.scheduler.scan import Step
+from kubesim._core.scheduler.steps import Score
 from kubesim.api.meta import annotations_of, is_terminating, phase_of
 from kubesim.scheduler.framework.contract import (
     CLAIM_ADD,
@@ -51,6 +52,7 @@ from kubesim.scheduler.plugins.volumes.claims import (
     claim_of,
     claim_uses,
     class_of,
+    in_reach,
     is_bound,
     largest_volume,
     migrated_plugins,
@@ -65,9 +67,10 @@ from kubesim.scheduler.plugins.volumes.claims import (
     volumes_for,
     waits_for_consumer,
 )
+from kubesim.scheduler.plugins.volumes.free import UNMATCHED, FreeVolumes
 from kubesim.scheduler.plugins.volumes.scores import volume_scores
 from kubesim.scheduler.plugins.volumes.writes import VolumeWrites
-from kubesim.scheduler.state import Bools, DomainCache, Ints, PodInfo, RowsOrAll, requirements_match_rows
+from kubesim.scheduler.state import Bools, DomainCache, Ints, PodInfo, RowsOrAll, grown
 from kubesim.types import Labels, Object, OrderedSet
 
 AFFINITY_CONFLICT, NO_VOLUME, NO_SPACE, VOLUME_MISSING = 1, 2, 4, 8  # the bits of the filter's reason code
@@ -113,6 +116,10 @@ class VolumeBinding(StoragePlugin):
         self._shape_scores = shape_scores(arguments.get("shape") or DEFAULT_SHAPE) if self._is_scoring else []
         self._reserved: dict[str, VolumeWrites] = {}  # by the Pod's uid, until it is bound
 
+    @cached_property
+    def _free(self) -> FreeVolumes:
+        return FreeVolumes(self.table, self.objects)
+
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
         uses = claim_uses(pod)
         if not uses:
@@ -138,8 +145,8 @@ class VolumeBinding(StoragePlugin):
     def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step] | None:
         """Return the filter as steps for the compiled scheduler. Each step is a cached mask of the nodes outside one reach.
 
-        Return None if masks cannot express the filter: PreFilter rejects the Pod, or an unbound claim has a selected node or candidate
-        volumes.
+        Return None if PreFilter rejects the Pod, or an unbound claim has a selected node or candidate volumes. ``filter`` then gives
+        the mask.
         """
         outcome = self.pre_filter(pod)
         if not isinstance(outcome, Prepared):
@@ -149,7 +156,7 @@ class VolumeBinding(StoragePlugin):
         volumes = [objects.get("persistentvolumes", claim["spec"]["volumeName"]) for claim in bound]
         required_reaches = [() if volume is None else reach_of(volume) for volume in volumes]  # a missing volume reaches no node
         for claim in waiting:
-            if _selected_node(claim) or volumes_for(objects, claim):
+            if _selected_node(claim) or self._free.may_match(claim):
                 return None
             required_reaches += (provisioning_reach(class_of(objects, claim)), capacity_reach(objects, claim))
         return [step for reach in required_reaches for step in domains.mask((self.name, reach), partial(self._out_of_reach, reach))]
@@ -158,11 +165,11 @@ class VolumeBinding(StoragePlugin):
         return ~self._in_reach(reach, None)
 
     def _in_reach(self, reach: Reach, rows: RowsOrAll) -> Bools:
-        """Return whether each row is in a reach: bool (K,)."""
-        reached_K = self.table.zeros(rows, bool)
-        for term in reach:
-            reached_K |= requirements_match_rows(term, self.table, rows)
-        return reached_K
+        return in_reach(reach, self.table, rows)
+
+    def _matched_sizes(self, state: Claims, rows: RowsOrAll) -> Ints:
+        size_CN = self._free.matched_sizes(state.waiting)
+        return size_CN if rows is None else size_CN[:, rows]
 
     def _bound_codes(self, state: Claims, rows: RowsOrAll) -> Ints:
         """Return each row's reason code for the bound claims, as ``_bound_code`` does for one row. The first failing claim decides."""
@@ -176,7 +183,7 @@ class VolumeBinding(StoragePlugin):
         return codes_K
 
     def _unbound_codes(self, state: Claims, rows: RowsOrAll) -> Ints:
-        """Return each row's reason code for the unbound claims, as ``bindings`` does for one row. O(K) per candidate volume."""
+        """Return each row's reason code for the unbound claims, as ``bindings`` does for one row."""
         index = self.table.index(rows)
         codes_K = np.zeros(len(index), np.int64)
         selected = next(filter(None, map(_selected_node, state.waiting)), "")
@@ -184,14 +191,8 @@ class VolumeBinding(StoragePlugin):
             row = self.table.find(selected)
             selected_code = self.bindings(state, row).code if row >= 0 else NO_VOLUME
             return np.where(index == row, selected_code, NO_VOLUME)
-        taken: dict[str, Any] = {}  # volume name -> a mask of the rows on which an earlier claim was matched to it
-        for claim in state.waiting:
-            unmatched_K = codes_K == 0
-            for volume in volumes_for(self.objects, claim):
-                name = volume["metadata"]["name"]
-                matched_K = unmatched_K & self._in_reach(reach_of(volume), rows) & ~taken.get(name, np.False_)
-                taken[name] = matched_K | taken.get(name, np.False_)
-                unmatched_K &= ~matched_K
+        for claim, size_K in zip(state.waiting, self._matched_sizes(state, rows)):
+            unmatched_K = (codes_K == 0) & (size_K == UNMATCHED)
             codes_K[unmatched_K & ~self._in_reach(capacity_reach(self.objects, claim), rows)] = NO_SPACE
             codes_K[unmatched_K & ~self._in_reach(provisioning_reach(class_of(self.objects, claim)), rows)] = NO_VOLUME
         return codes_K
@@ -199,7 +200,7 @@ class VolumeBinding(StoragePlugin):
     def filter_row(self, state: Claims, row: int) -> int:
         if self.table.nodes[row] is None:
             return NO_VOLUME
-        return self._bound_code(state, row) | self.bindings(state, row).code
+        return self._bound_code(state, row) | self._bindings_among(partial(volumes_for, self.objects), state, row).code
 
     def _bound_code(self, state: Claims, row: int) -> int:
         labels = self.table.labels[row]
@@ -213,6 +214,9 @@ class VolumeBinding(StoragePlugin):
 
     def bindings(self, state: Claims, row: int) -> Bindings:
         """Match or provision the unbound claims on one node."""
+        return self._bindings_among(partial(self._free.candidates, row), state, row)
+
+    def _bindings_among(self, candidates: Callable[[Object], Iterable[Object]], state: Claims, row: int) -> Bindings:
         labels, name = self.table.labels[row], self.table.names[row] or ""
         matched: list[tuple[Object, Object]] = []
         claims_with_node = [(claim, _selected_node(claim)) for claim in state.waiting]
@@ -223,7 +227,7 @@ class VolumeBinding(StoragePlugin):
         for claim, selected in claims_with_node:
             if selected:
                 continue
-            unused = (volume for volume in volumes_for(self.objects, claim) if volume["metadata"]["name"] not in matched_volumes)
+            unused = (volume for volume in candidates(claim) if volume["metadata"]["name"] not in matched_volumes)
             volume = next((volume for volume in unused if node_matches(volume, labels)), None)
             if volume is None:
                 provisioned.append(claim)
@@ -256,16 +260,20 @@ class VolumeBinding(StoragePlugin):
         if not isinstance(prepared, Prepared):
             return SKIP
         state: Claims = prepared.state
-        has_sizes = any(volumes_for(self.objects, claim) or sufficient_capacities(self.objects, claim) for claim in state.waiting)
-        return state if has_sizes else SKIP
+        has_volumes = any(map(self._free.may_match, state.waiting)) and (self._matched_sizes(state, None) != UNMATCHED).any()
+        return state if has_volumes or any(sufficient_capacities(self.objects, claim) for claim in state.waiting) else SKIP
 
-    def group_scores(self, pod: PodInfo, domains: DomainCache, weight: int) -> Sequence[Step] | None:
-        """Return no step for the compiled scheduler if scoring is skipped, and otherwise None, so that it calls ``score``."""
-        return () if self.pre_score(pod, self.table.index(None)) is SKIP else None
+    def group_scores(self, pod: PodInfo, domains: DomainCache, weight: int) -> Sequence[Step]:
+        """Return the scores of all nodes as a step for the compiled scheduler, unless scoring is skipped."""
+        state = self.pre_score(pod, self.table.index(None))
+        if isinstance(state, Skip):
+            return ()
+        raw_N = grown(self.score(state, None).astype(np.float64), self.table.capacity)
+        return (Score(raw_N, weight, by_maximum=False),)
 
     def score(self, state: Claims, rows: RowsOrAll) -> Ints:
-        in_reach = partial(self._in_reach, rows=rows)
-        return volume_scores(self.objects, state.waiting, self._shape_scores, in_reach, len(self.table.index(rows)))
+        size_CK = self._matched_sizes(state, rows)
+        return volume_scores(self.objects, state.waiting, size_CK, self._shape_scores, partial(self._in_reach, rows=rows))
 
     def score_row(self, state: Claims, row: int) -> int:
         return int(self.score(state, np.array([row]))[0])

@@ -40,6 +40,7 @@ class Victim(NamedTuple):
 
     pods: "tuple[PodInfo, ...]"
     violation_count: int
+    is_group: bool = False  # a whole PodGroup, which may have Pods on several nodes
 
 
 NO_VICTIMS = Rejection("UnschedulableAndUnresolvable", ("No preemption victims found for incoming pod",))

@@ -82,11 +82,7 @@ class DryRuns:
         self._victim_selector = VictimSelector(evictable.availability, demands[0] if demands else Demand((), ()))
         # With required affinity more than resources matters, because a victim may be the Pod that satisfies the affinity.
         has_required_affinity = any(term.kind == REQUIRED_AFFINITY for term in pod.facts.terms(pod.namespace))
-        is_compiled = len(demands) == len(state.filter_kernels) == 1 and not has_required_affinity
-        # The rows that need ``try_on_table`` because of the Pods nominated to them. None means that every row needs it.
-        self._rows_needing_node_check = interfering_rows(state, pod, self._nominator) if is_compiled else None
-        if groups is not None and self._rows_needing_node_check is not None:
-            self._rows_needing_node_check += groups.rows()
+        self._may_use_selector = len(demands) == len(state.filter_kernels) == 1 and not has_required_affinity
 
     def search(self, wanted: int) -> Preemption | None:
         """Try rows until ``wanted`` candidates are found and one violates no PodDisruptionBudget. Return None if there is no candidate."""
@@ -127,12 +123,13 @@ class DryRuns:
     def _is_decided_by_resources(self, rows: Ints) -> Bools:
         """Return the rows where only resource fit matters: all other filters pass, and still would with fewer Pods."""
         state, pod = self._state, self._pod
-        if self._rows_needing_node_check is None:
+        interfering = interfering_rows(state, pod, self._nominator, rows.tolist()) if self._may_use_selector else None
+        if interfering is None:
             return np.zeros(len(rows), bool)
         # Exclude the Pod's nominated node: there, its own nomination is subtracted from the available resources.
         passed = rows != state.table.find(self._nominator.node_of(pod.uid))
-        if self._rows_needing_node_check:
-            passed &= ~np.isin(rows, self._rows_needing_node_check)
+        if interfering:
+            passed &= ~np.isin(rows, interfering)
         for plugin, plugin_state in state.filters:
             if plugin.filter_scope is Scope.NODE:  # its result depends only on the Node object, and is cached
                 passed &= state.framework.row_results.codes(plugin, pod, plugin_state).values_N[rows] == 0

@@ -6,9 +6,18 @@ Upstream: pkg/scheduler/framework/preemption/{types,util}.go.
 """
 
 from collections.abc import Callable, Iterable, Iterator
+from typing import NamedTuple
 
 from kubesim.scheduler.preemption.candidates import DisruptionBudgets, Victim
 from kubesim.scheduler.state import Gangs, Objects, PodInfo
+
+
+class Unit(NamedTuple):
+    """Pods that are evicted or spared together."""
+
+    pods: tuple[PodInfo, ...]
+    importance: tuple[int, bool, int, int]
+    is_group: bool
 
 
 class GroupVictims:
@@ -16,29 +25,33 @@ class GroupVictims:
 
     def __init__(self, gangs: Gangs, objects: Objects, placed_pod: Callable[[str], PodInfo | None]) -> None:
         self._gangs, self._objects, self._placed_pod = gangs, objects, placed_pod
+        self._units: dict[str, Unit] = {}  # the groups that this search has met, by their key
 
-    def rows(self) -> list[int]:
-        """Return the rows that have a Pod of some group."""
-        return [info.row for gang in self._gangs.by_name.values() for info in self._placed(gang.members)]
+    def begin_search(self) -> int:
+        """Forget the groups' Pods, which may have changed. Return a number that grows when a PodGroup changes."""
+        self._units.clear()
+        return self._objects.version("podgroups")
 
     def order(self, pods: Iterable[PodInfo], priority: int) -> list[Victim]:
         """Return the victims that include one of ``pods`` below ``priority``, in the order in which preemption tries to spare them."""
-        units: dict[str, tuple[PodInfo, ...]] = {}  # by the key of the group, or the uid of a single Pod
-        for info in pods:
-            if info.facts.priority >= priority:
-                continue
-            key = f"{info.namespace}/{info.facts.group}"
-            if not self._is_disrupted_together(key):
-                units[info.uid] = (info,)
-            elif key not in units:
-                units[key] = tuple(self._placed(self._gangs.of(info).members))
+        units = dict(self._unit_of(info) for info in pods if info.facts.priority < priority)
         budgets = DisruptionBudgets(self._objects)
         allowed: dict[str, int] = {}  # the disruptions that each budget still allows
         victims = []
-        for unit in sorted(units.values(), key=_importance):
-            violation_count = sum(budgets.violates(info, allowed) for info in unit)
-            victims.append(Victim(unit, violation_count))
+        for unit in sorted(units.values(), key=lambda unit: unit.importance):
+            violation_count = sum(budgets.violates(info, allowed) for info in unit.pods) if budgets.exist() else 0
+            victims.append(Victim(unit.pods, violation_count, unit.is_group))
         return sorted(victims, key=lambda victim: not victim.violation_count)
+
+    def _unit_of(self, info: PodInfo) -> tuple[str, Unit]:
+        """Return the key of a Pod's group or else its uid, and the Pods that would be evicted with it."""
+        key = f"{info.namespace}/{info.facts.group}"
+        if not self._is_disrupted_together(key):
+            return info.uid, Unit((info,), _importance((info,)), is_group=False)
+        if key not in self._units:
+            members = tuple(self._placed(self._gangs.of(info).members))
+            self._units[key] = Unit(members, _importance(members), is_group=True)
+        return key, self._units[key]
 
     def _is_disrupted_together(self, key: str) -> bool:
         group = self._objects.get("podgroups", key)

@@ -75,11 +75,22 @@ class NodeCheck:
         return None
 
 
-def interfering_rows(state: SignatureState, pod: PodInfo, nominator: Nominator) -> list[int] | None:
-    """Return the rows with a nominated Pod that may affect this Pod's filters other than through its resource requests.
+def fit_position(state: SignatureState) -> int:
+    """Return the index of NodeResourcesFit if no earlier filter reads Pods, and otherwise -1.
+
+    Up to that filter, only the requests of other Pods can change a node's verdict.
+    """
+    for index, (plugin, _) in enumerate(state.filters):
+        if plugin.filter_scope is not Scope.NODE:
+            return index if [each for each, _, _ in state.filter_kernels] == [plugin] else -1
+    return -1
+
+
+def interfering_rows(state: SignatureState, pod: PodInfo, nominator: Nominator, rows: list[int]) -> list[int] | None:
+    """Return those of ``rows`` with a nominated Pod that may affect this Pod's filters other than through its resource requests.
 
     Such rows need a ``NodeCheck``. Return None, meaning that any row may be affected, if a filter reads other Pods in a way that this
-    function does not model. O(nominated Pods).
+    function does not model.
     """
     if state.reads_only_resource_totals:
         return []
@@ -92,9 +103,10 @@ def interfering_rows(state: SignatureState, pod: PodInfo, nominator: Nominator) 
         return None
     selectors = [selector_of(constraint.requirements) for constraint in spread]
     selectors += [selector_of(term.requirements) for term in pod.facts.terms(pod.namespace) if term.kind != PREFERRED_TERM]
+    port_numbers = {number for _, _, number in pod.facts.host_ports}
 
     def may_affect_pod(other: PodInfo) -> bool:
-        if (pod.facts.host_ports and other.facts.host_ports) or (pod.facts.volume_count and other.facts.volume_count):
+        if any(number in port_numbers for _, _, number in other.facts.host_ports) or (pod.facts.volume_count and other.facts.volume_count):
             return True
         terms = other.facts.terms(other.namespace)
         has_anti_affinity = any(
@@ -102,4 +114,5 @@ def interfering_rows(state: SignatureState, pod: PodInfo, nominator: Nominator) 
         )
         return has_anti_affinity or any(selector.matches(other.labels) for selector in selectors)
 
-    return [state.table.find(name) for name in nominator.nodes() if any(map(may_affect_pod, nominator.on(name)))]
+    names = state.table.names
+    return [row for row in rows if any(map(may_affect_pod, nominator.on(names[row] or "")))] if nominator else []

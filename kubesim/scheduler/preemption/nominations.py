@@ -19,8 +19,8 @@ import numpy as np
 from kubesim._core.scheduler.nominator import Nominator
 from kubesim._core.scheduler.placement import Rows
 from kubesim.api.memo import evict_if_full
-from kubesim.scheduler.framework.diagnosis import EXCLUDED, Diagnosis
-from kubesim.scheduler.preemption.node_check import NodeCheck, interfering_rows
+from kubesim.scheduler.framework.diagnosis import FITS, Diagnosis
+from kubesim.scheduler.preemption.node_check import NodeCheck, fit_position, interfering_rows
 from kubesim.scheduler.runtime.cycle import SignatureState
 from kubesim.scheduler.state import Floats, Ints, NodeTable, PodInfo
 
@@ -50,10 +50,11 @@ class Nominations:
             if not len(rows):
                 return
             state = state_of_pod()
-            rejected_rows = list(self._run_node_checks(state, pod, self._needing_node_check(state, pod, rows)))
-            totals_N[rejected_rows] = -np.inf
             for _, _, kernel in state.filter_kernels:
                 totals_N[rows[kernel.codes(rows, usage.rows) != 0]] = -np.inf
+            rows = rows[totals_N[rows] > -np.inf]
+            rejected_rows = list(self._run_node_checks(state, pod, self._needing_node_check(state, pod, rows)))
+            totals_N[rejected_rows] = -np.inf
 
     def diagnosis(self, state: SignatureState, pod: PodInfo) -> Diagnosis:
         """The state's diagnosis with the nominated Pods added."""
@@ -63,14 +64,15 @@ class Nominations:
             by_resources = state.diagnose(usage.rows)
             if state.reads_only_resource_totals:
                 return by_resources
-            rows = self._needing_node_check(state, pod, np.flatnonzero(usage.count_N))
-            eligible_rows = rows[by_resources.filter_N[rows] != EXCLUDED]  # without the nodes that PreFilter excluded
-            return by_resources.changed(self._run_node_checks(state, pod, eligible_rows))
+            rows = np.flatnonzero(usage.count_N)
+            filter_K = by_resources.filter_N[rows]
+            undecided_rows = rows[(filter_K == FITS) | (filter_K > fit_position(state))]
+            return by_resources.changed(self._run_node_checks(state, pod, self._needing_node_check(state, pod, undecided_rows)))
 
     def _needing_node_check(self, state: SignatureState, pod: PodInfo, rows: Ints) -> Ints:
         """Return those of ``rows`` that need a ``NodeCheck``, because more than the nominated Pods' requests matters."""
-        interfering = interfering_rows(state, pod, self.nominator)
-        return rows if interfering is None else rows[np.isin(rows, interfering)]
+        interfering = interfering_rows(state, pod, self.nominator, rows.tolist())
+        return rows if interfering is None else np.array(interfering, np.int64)
 
     def fits(self, state: SignatureState, pod: PodInfo, node_name: str) -> bool:
         """Return whether the Pod fits on one node, counting the Pods that are nominated to it."""

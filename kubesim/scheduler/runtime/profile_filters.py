@@ -16,7 +16,7 @@ from kubesim.scheduler.plugins.node_resources_fit import NodeResourcesFit
 from kubesim.scheduler.runtime.framework import Framework
 from kubesim.scheduler.state import Bools, Ints, PodInfo
 
-FIT, PREEMPTION = "NodeResourcesFit", "DefaultPreemption"
+FIT, PORTS, PREEMPTION = "NodeResourcesFit", "NodePorts", "DefaultPreemption"
 GPU_DEVICES = "GpuDevices"  # kubesim's plugin that assigns individual GPUs to Pods
 SPREAD, POD_AFFINITY = "PodTopologySpread", "InterPodAffinity"
 NODE_ONLY_FILTERS = ("NodeUnschedulable", "NodeName", "TaintToleration", "NodeAffinity")
@@ -28,6 +28,7 @@ class ProfileFilters:
     Attributes:
         fit: NodeResourcesFit, if it is enabled.
         static: The built-in filters that read only the Node object.
+        checks_ports: Whether NodePorts is enabled.
         gpu_devices: GpuDevices, if it is enabled.
         devices: DynamicResources, if it is enabled.
         verdicts: The profile's cache of the filter results that depend only on a Pod's tolerations and node selectors.
@@ -42,13 +43,14 @@ class ProfileFilters:
         built_in = {plugin.name: plugin for plugin in usable if _is_built_in(plugin)}
         self.fit = next((plugin for plugin in built_in.values() if isinstance(plugin, NodeResourcesFit)), None)
         self.static = [built_in[name] for name in NODE_ONLY_FILTERS if name in built_in]
+        self.checks_ports = PORTS in built_in
         self.gpu_devices = framework.gpu_devices
         self.devices = next((plugin for plugin in built_in.values() if isinstance(plugin, DynamicResources)), None)
         self.verdicts = framework.verdicts
         self.topology = {name: built_in[name] for name in (SPREAD, POD_AFFINITY) if name in built_in}
         self.preempts = any(plugin.name == PREEMPTION for plugin in framework.post_filter)
         self.has_custom_post_filter = not all(map(_is_built_in, framework.post_filter))
-        self._modelled_names = built_in.keys() & {FIT, SPREAD, POD_AFFINITY, GPU_DEVICES, DynamicResources.name, *NODE_ONLY_FILTERS}
+        self._modelled_names = built_in.keys() & {FIT, PORTS, SPREAD, POD_AFFINITY, GPU_DEVICES, DynamicResources.name, *NODE_ONLY_FILTERS}
         self._node_local = {plugin.name: plugin for plugin in usable if plugin.filter_scope is not Scope.CLUSTER and not plugin.may_fail}
 
     def unmodelled_plugins(self, pod: PodInfo, rejected_by: Iterable[str]) -> tuple[Plugin, ...] | None:

@@ -27,12 +27,14 @@ class Gang:
 class Gangs:
     """The gangs of a cluster. A Pod's group name is ``pod.facts.group`` (from its parsed spec), or "" if it has none.
 
-    The scheduler sets the callback ``activate``, which moves the Pods with the given uids to its active queue.
+    The scheduler sets two callbacks that move Pods to its active queue: ``activate`` for the given uids, and ``activate_unplaced``
+    for the members of a gang that have no node.
     """
 
     def __init__(self) -> None:
         self.by_name: dict[GroupName, Gang] = {}
         self.activate: Callable[[Iterable[str]], object] = lambda uids: None
+        self.activate_unplaced: Callable[[Gang], object] = lambda gang: None
 
     def of(self, pod: PodInfo) -> Gang:
         """Return the gang of a Pod that has a group, creating it if needed."""

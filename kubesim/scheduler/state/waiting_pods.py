@@ -6,7 +6,7 @@ or a library user, sets the callback ``on_decided`` to be notified of either out
 Upstream: pkg/scheduler/framework/runtime/waiting_pods_map.go.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -51,6 +51,11 @@ class WaitingPods:
     def get(self, uid: str) -> WaitingPod | None:
         """The Pod if it waits, or None."""
         return self._pods.get(uid)
+
+    def among(self, uids: Collection[str]) -> list[str]:
+        """Return those of ``uids`` that wait. O(the smaller of both sets)."""
+        fewer, more = sorted((uids, self._pods), key=len)
+        return [uid for uid in fewer if uid in more]
 
     def add(self, pod: WaitingPod) -> None:
         """Register a waiting Pod."""

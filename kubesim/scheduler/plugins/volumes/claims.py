@@ -14,15 +14,19 @@ from kubesim.api.meta import annotations_of, is_terminating, labels_of, owner_re
 from kubesim.scheduler.framework.contract import UNSIGNABLE, Plugin, Scope
 from kubesim.scheduler.state import (
     STORAGE,
+    Bools,
+    NodeTable,
     Objects,
     PodInfo,
     Requirement,
+    RowsOrAll,
     Term,
     compile_labels,
     compile_term,
     compile_terms,
     key_of,
     requirements_match,
+    requirements_match_rows,
 )
 from kubesim.types import Labels, Object, ReadOnlyObject
 
@@ -141,6 +145,14 @@ def reaches(reach: Reach, labels: Labels) -> bool:
     return any(requirements_match(term, labels, "") for term in reach)
 
 
+def in_reach(reach: Reach, table: NodeTable, rows: RowsOrAll) -> Bools:
+    """Return ``reaches`` for each of ``rows``."""
+    reached_K = table.zeros(rows, bool)
+    for term in reach:
+        reached_K |= requirements_match_rows(term, table, rows)
+    return reached_K
+
+
 def reach_of(volume: Object) -> Reach:
     """Return the nodes that can use a volume. As upstream, its node affinity sees an empty node name."""
     terms = compile_terms((volume["spec"].get("nodeAffinity") or {}).get("required"))
@@ -172,19 +184,31 @@ def _volume_index_key(volume: Object) -> tuple[str, str, str]:
     return class_name_of(volume), reference.get("namespace") or "", reference.get("name") or ""
 
 
+def is_free(volume: Object) -> bool:
+    """Return whether a volume's ``claimRef`` names no claim."""
+    reference = volume["spec"].get("claimRef") or {}
+    return not (reference.get("namespace") or reference.get("name"))
+
+
+def pre_bound_volume(objects: Objects, claim: Object) -> Object | None:
+    """Return the volume whose ``claimRef`` names a claim, if the claim can bind it."""
+    metadata = claim["metadata"]
+    key = (class_name_of(claim), metadata.get("namespace") or "default", metadata["name"])
+    for volume in objects.grouped("persistentvolumes", _volume_index_key).get(key, {}).values():
+        if is_pre_bound_to(volume, claim) and _meets_basic_requirements(volume, claim):
+            return volume
+    return None
+
+
 def volumes_for(objects: Objects, claim: Object) -> list[Object]:
     """Return the volumes that a claim can bind, ignoring topology: the one pre-bound to it, or else the matching free ones.
 
     They are sorted by size, then in the order in which they were added. O(free volumes of its class).
     """
-    by_key = objects.grouped("persistentvolumes", _volume_index_key)
-    class_name = class_name_of(claim)
-    metadata = claim["metadata"]
-    for volume in by_key.get((class_name, metadata.get("namespace") or "default", metadata["name"]), {}).values():
-        if is_pre_bound_to(volume, claim) and _meets_basic_requirements(volume, claim):
-            return [volume]
-    free = by_key.get((class_name, "", ""), {}).values()
-    matching = [volume for volume in free if _meets_basic_requirements(volume, claim) and _matches_free_volume_rules(volume, claim)]
+    if pre_bound := pre_bound_volume(objects, claim):
+        return [pre_bound]
+    free = objects.grouped("persistentvolumes", _volume_index_key).get((class_name_of(claim), "", ""), {})
+    matching = [volume for volume in free.values() if can_bind_free_volume(volume, claim)]
     return sorted(matching, key=lambda volume: (size_bytes(volume), objects.rank("persistentvolumes", volume)))
 
 
@@ -207,10 +231,10 @@ def _mode(spec: ReadOnlyObject) -> str:
     return spec.get("volumeMode") or "Filesystem"
 
 
-def _matches_free_volume_rules(volume: Object, claim: Object) -> bool:
-    """Return whether a free volume meets the claim's conditions other than size and topology."""
+def can_bind_free_volume(volume: Object, claim: Object) -> bool:
+    """Return whether a free volume meets the claim's conditions other than its class and topology."""
     spec = claim["spec"]
-    if phase_of(volume) != "Available":
+    if phase_of(volume) != "Available" or not _meets_basic_requirements(volume, claim):
         return False
     selector = spec.get("selector")
     if selector is not None and not selectors.from_object(selector).matches(labels_of(volume)):

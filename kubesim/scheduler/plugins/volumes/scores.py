@@ -19,24 +19,22 @@ REQUESTED, CAPACITY = 0, 1
 
 
 def volume_scores(
-    objects: Objects, waiting: Sequence[Object], shape_scores: Sequence[int], in_reach: Callable[[claims.Reach], Bools], count: int
+    objects: Objects, waiting: Sequence[Object], size_CK: Ints, shape_scores: Sequence[int], in_reach: Callable[[claims.Reach], Bools]
 ) -> Ints:
-    """Return the mean score of the storage classes on each of ``count`` nodes. ``waiting`` are the unbound claims, smallest first."""
+    """Return the mean score of the storage classes on each node.
+
+    ``waiting`` are the unbound claims, smallest first. ``size_CK`` has the size of the volume that each is matched to, or is negative.
+    """
+    count = size_CK.shape[1]
     # By class, the bytes that are REQUESTED and their CAPACITY on each node.
     static: dict[str, Ints] = defaultdict(lambda: np.zeros((2, count), np.int64))
     dynamic: dict[str, Ints] = defaultdict(lambda: np.zeros((2, count), np.int64))
-    taken: dict[str, Bools] = defaultdict(lambda: np.zeros(count, bool))  # by volume: where an earlier claim was matched to it
     has_static_K = np.zeros(count, bool)
-    for claim in waiting:
+    for claim, size_K in zip(waiting, size_CK):
         class_name, requested = claims.class_name_of(claim), claims.requested_bytes(claim)
-        unmatched_K = np.ones(count, bool)
-        for volume in claims.volumes_for(objects, claim):
-            taken_K = taken[volume["metadata"]["name"]]
-            matched_K = unmatched_K & in_reach(claims.reach_of(volume)) & ~taken_K
-            taken_K |= matched_K
-            unmatched_K &= ~matched_K
-            static[class_name][REQUESTED, matched_K] += requested
-            static[class_name][CAPACITY, matched_K] += claims.size_bytes(volume)
+        unmatched_K = size_K < 0
+        static[class_name][REQUESTED] += requested * ~unmatched_K
+        static[class_name][CAPACITY] += np.maximum(size_K, 0)
         has_static_K |= ~unmatched_K
         for capacity in claims.sufficient_capacities(objects, claim) or ():
             matched_K = unmatched_K & in_reach(claims.reach_of_capacities([capacity]))
