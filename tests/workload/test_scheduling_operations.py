@@ -96,6 +96,7 @@ CASES = {
     "finalizers": ([NODE, WAITING + "kept", "deletePods, namespace: a", MEASURED + "half"], 2, 2),
     "gates are removed": ([NODE, START, WAITING + "gated", UPDATE + "named", "barrier", "stopCollectingMetrics"], 2, 0),
     "tolerations are added": ([NODE + ", nodeTemplatePath: closed", WAITING + "named", START, UPDATE + "tolerant"], 1, 1),
+    "earlier Pods starve": ([NODE + ", nodeTemplatePath: open", WAITING + "other", START, WAITING + "half"], 2, 0),
     "a node is updated": ([NODE + ", nodeTemplatePath: closed", START, WAITING + "half", "updateAny, templatePath: open"], 2, 0),
     "resize": ([NODE + ", nodeTemplatePath: open", WAITING + "wide", UPDATE + "narrow, subresources: [resize]", MEASURED + "half"], 1, 3),
     "pod sets in labelled namespaces": (
@@ -160,3 +161,14 @@ def test_a_case_may_configure_the_scheduler(outcome):
 def test_a_refused_operation_is_named(outcome, operation, message):
     with pytest.raises(ValueError, match=message):
         outcome([operation])
+
+
+def test_only_the_workload_that_lacks_a_parameter_is_refused(tmp_path):
+    operations = "[{opcode: createNodes, count: 1}, {opcode: createPods, countParam: $pods, collectMetrics: true}]"
+    workloads = "[{name: Whole, params: {pods: 3}}, {name: Unused}]"
+    (tmp_path / "perf.yaml").write_text(f"- {{name: Shop, workloadTemplate: {operations}, workloads: {workloads}}}")
+    (case,) = read_cases(tmp_path / "perf.yaml")
+    whole, unused = case.workloads
+    assert run(case, whole, itertools.count().__next__).scheduled_count == 3
+    with pytest.raises(ValueError, match='"Unused" lacks it'):
+        run(case, unused, itertools.count().__next__)

@@ -29,6 +29,7 @@ class Workload:
         threshold: The file's throughput threshold. It was measured on another machine, so it is not enforced.
         upstream: Reference figures from upstream, which are reported but not enforced.
         expect: How many measured Pods must be "scheduled" and "unschedulable". By default, all must be scheduled.
+        problems: The parameters that it lacks although other workloads of its case have them. As upstream, only running it fails.
     """
 
     name: str
@@ -38,6 +39,7 @@ class Workload:
     expect: Mapping[str, int] = field(default_factory=dict)
     labels: tuple[str, ...] = ()
     feature_gates: Mapping[str, bool] = field(default_factory=dict)
+    problems: list[Problem] = field(default_factory=list)
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,6 +183,8 @@ class _Reader(Checker):
                 self.value(f"{where}.params.{name}", workload.params[name], field_type)
             elif not has_default:
                 self.invalid(at, parameter, f'expected a parameter of every workload; "{workload.name}" lacks it')
+                if any(name in other.params for other in workloads.values()):
+                    workload.problems.append(self.problems.pop())
 
     def _read_templates(self, at: str, entry: Object) -> None:
         """Load the object templates that an operation refers to, and store them in ``entry``."""

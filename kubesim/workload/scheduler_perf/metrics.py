@@ -56,6 +56,7 @@ class Collector:
         self._outcome = outcome
         self._clock_ns = clock_ns
         self.measured: dict[str, int] = {}
+        self.earlier_uids: set[str] = set()  # Pods that were pending at a ``start``, and may be mere background for later ones
         self._is_selected: PodPredicate | None = None  # None while no metrics are being collected
         self._is_in_cycle = False  # whether a timed call is in progress
         engine = testbed.scheduler.engine
@@ -113,8 +114,10 @@ class Collector:
             self.stop()
         testbed = self._testbed
         outcome = self._outcome
+        has_later_pods = not self.earlier_uids.issuperset(self.measured)
+        pending = testbed.pending.keys() - (self.earlier_uids if has_later_pods else ())
         # The node of each measured Pod, or "" if it is pending.
-        nodes = {uid: testbed.bound_to.get(uid, "") for uid in self.measured if uid in testbed.bound_to or uid in testbed.pending}
+        nodes = {uid: testbed.bound_to.get(uid, "") for uid in self.measured if uid in testbed.bound_to or uid in pending}
         outcome.node_count = testbed.scheduler.engine.node_count
         outcome.pod_count = len(nodes)
         outcome.scheduled_count = sum(map(bool, nodes.values()))

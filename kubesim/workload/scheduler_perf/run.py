@@ -18,7 +18,7 @@ from kubesim.api.documents import value_at
 from kubesim.api.errors import ApiError
 from kubesim.api.files import load_document
 from kubesim.api.meta import with_metadata
-from kubesim.api.problems import refusal
+from kubesim.api.problems import ManifestError, refusal
 from kubesim.api.selectors import from_labels
 from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.scheduler import ConfigurationError, SchedulerConfig, read_configuration, with_release
@@ -55,8 +55,10 @@ def run(
             own settings ``batch_max`` and ``backlog``.
 
     Raises:
-        ValueError: An operation failed; the message names it.
+        ValueError: The workload lacks a parameter, or an operation failed; the message names it.
     """
+    if workload.problems:
+        raise ManifestError(workload.problems)
     testbed = Testbed(_scheduler_config(case, workload, config or SchedulerConfig()), seed)
     return _Run(testbed, Outcome(f"{case.name}/{workload.name}"), workload, clock_ns, scale).run(case)
 
@@ -310,6 +312,8 @@ class _Run:
 
     def _start_collecting(self, operation: Object) -> None:
         self._collector.start(_selector(operation["namespaces"], operation))
+        if not self._workload.expect:  # an operation that awaits one of these still reports it if it stays pending
+            self._collector.earlier_uids |= self._testbed.pending.keys() - self._collector.measured.keys()
         for pod in self._testbed.pending.values():
             self._collector.track(pod)
 
