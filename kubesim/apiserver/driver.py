@@ -3,12 +3,16 @@
 A handler is a generator. It yields *effects*, and is resumed with the response to each. An effect is an etcd request such as ``("get",
 key)``, or ``("ask", HTTP request)`` to call a webhook.
 
+The effect ``("batch", key, function, item)`` serves writes that would conflict with one another. One batch runs at a time for each key, and
+the items that arrive meanwhile form the next. ``function(items)`` is a handler that returns, for each item, whether it has written
+something or an ApiError. The error ends that item's request.
+
 An etcd in the same process responds synchronously. With a remote etcd cluster (a *quorum*), reads go to the server's local replica of the
 data, and the handler is suspended for writes and webhook calls. The caller then gets the exception ``Suspended``, and passes a callback to
 its ``then`` method to receive the response later.
 """
 
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Hashable
 from functools import partial
 from typing import Any, Protocol
 
@@ -49,6 +53,7 @@ class Driver:
         self.store = etcd.store
         self.outbound_client = outbound_client
         self.quorum: Quorum | None = None
+        self._next_batches: dict[Hashable, list[tuple[Any, Done]]] = {}  # a key is present while one of its batches runs
 
     def handle(self, request: Request) -> Handler:
         """Return the handler of a request."""
@@ -70,6 +75,11 @@ class Driver:
                     reply = self.store.get(effect[1])
                 elif operation == "put_if" and is_local:  # a put that succeeds only if the key is still at a given revision
                     reply = self.etcd.put_if(*effect[1:])
+                elif operation == "batch" and is_local:  # nothing waits for a local etcd, so each item is alone
+                    _, _, function, item = effect
+                    (reply,) = self.run_handler(function([item]), None)
+                    if isinstance(reply, ApiError):
+                        raise reply
                 elif operation != "ask" and (is_local or operation in READS):
                     reply = self.etcd.execute(effect)
                 else:  # a webhook call, or a write to a remote etcd
@@ -81,6 +91,25 @@ class Driver:
 
     def _wait(self, handler: Handler, effect: tuple[Any, ...], task: "Task | None", done: Done) -> None:
         (task or Task(self, done)).wait(handler, effect)
+
+    def join_batch(self, key: Hashable, function: Callable[[list[Any]], Handler], item: Any, done: Done) -> None:
+        """Perform the effect "batch" on a remote etcd. ``done`` gets the item's outcome."""
+        is_running = key in self._next_batches
+        self._next_batches.setdefault(key, []).append((item, done))
+        if not is_running:
+            self._run_next_batch(key, function)
+
+    def _run_next_batch(self, key: Hashable, function: Callable[[list[Any]], Handler]) -> None:
+        batch = self._next_batches.pop(key)
+
+        def finish(outcomes: list[Any] | Exception) -> None:
+            for position, (_, done) in enumerate(batch):
+                done(outcomes if isinstance(outcomes, Exception) else outcomes[position])
+            self._run_next_batch(key, function)
+
+        if batch:
+            self._next_batches[key] = []
+            Task(self, finish).run(function([item for item, _ in batch]))
 
 
 class Task:
@@ -117,10 +146,17 @@ class Task:
         else:
             self._start(error=None)
 
+    def run(self, handler: Handler) -> None:
+        """Start a handler that belongs to no request."""
+        self._resume(handler, None)
+
     def wait(self, handler: Handler, effect: tuple[Any, ...]) -> None:
         """Send what a handler has yielded, and resume it with the response."""
         if effect[0] == "ask":
             send_async(self.driver.outbound_client, effect[1], partial(self.call_when_running, self._resume, handler))
+        elif effect[0] == "batch":
+            _, key, function, item = effect
+            self.driver.join_batch(key, function, item, partial(self._on_batch_outcome, handler))
         else:
             self.quorum.submit(effect, partial(self.call_when_running, self._on_etcd_response, handler))
 
@@ -137,6 +173,14 @@ class Task:
         if reply:  # a conditional write that lost a conflict replies 0; once a write has succeeded, the handler must not run again
             self.may_retry = False
         self._resume(handler, reply, error)
+
+    def _on_batch_outcome(self, handler: Handler, outcome: Any) -> None:
+        if not isinstance(outcome, Exception):
+            self._on_etcd_response(handler, outcome, None)
+            return
+        if not isinstance(outcome, ApiError) or outcome.code != 403:  # anything but a refusal may have written something
+            self.may_retry = False
+        self._resume(handler, None, outcome)
 
     def _resume(self, handler: Handler, reply: Any, error: Exception | None = None) -> None:
         if self.quorum is not None and self.epoch != self.quorum.epoch:

@@ -1,7 +1,8 @@
 """The ResourceQuota admission plugin: an object's usage, and charging it to the quotas of its namespace.
 
 Charging is the last step of admission. It raises ``status.used`` of each matching quota by compare-and-put, so concurrent creates cannot
-exceed a quota. If the create then fails, the charge stays until the quota controller recalculates.
+exceed a quota. If the create then fails, the charge stays until the quota controller recalculates. As upstream, an apiserver charges the
+concurrent requests of a namespace in order, with one write for each quota.
 
 The generators here yield etcd requests, such as ``("get", key)``, and the apiserver resumes them with each response.
 
@@ -11,6 +12,8 @@ limitedResources; device classes.
 
 from collections import Counter
 from collections.abc import Generator, Iterable, Mapping
+from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 from kubesim.api import quantity, resources
@@ -191,28 +194,65 @@ def is_charged_update(resource: Resource, subresource: str, obj: Object, old: Ob
     return subresource == "resize" or (not subresource and has_deadline != had_deadline)
 
 
+@dataclass(slots=True)
+class Charge:
+    """One write whose usage is being added to the quotas."""
+
+    resource: Resource
+    obj: Object
+    old: Object | None
+    charged_keys: set[bytes] = field(default_factory=set)  # the quotas that have it already
+    error: ApiError | None = None
+
+
 def charge(storage: Storage, resource: Resource, request: Request, obj: Object, old: Object | None = None) -> Generator[Any, Any, None]:
     """Add the usage of ``obj``, minus that of ``old``, to the quotas of its namespace. Raises ApiError 403."""
-    quotas = storage.registry.by_name[RESOURCE]
-    for _ in range(CHARGE_TRIES_MAX):
-        page = yield Range(*quotas.range(request.namespace))
-        charges = []
+    page = yield Range(*storage.registry.by_name[RESOURCE].range(request.namespace))
+    if request.options.get("dryRun"):
         for record in page.kvs:
-            used = _new_usage(resource, obj, old, record.value, storage.kernel.now_ns)
-            if used is not None:
-                charges.append((record, used))
-        if not charges or request.options.get("dryRun"):
-            return
-        for record, used in charges:
-            quota = record.value
-            status = {**quota["status"], "used": {**(quota["status"].get("used") or {}), **used}}
-            updated = {**quota, "metadata": {**quota["metadata"], "resourceVersion": ""}, "status": status}
-            write = Request("update", RESOURCE, request.namespace, quota["metadata"]["name"], updated, "status", user="system:apiserver")
-            if not (yield from storage.put(write, quotas, record.key, updated, record.mod_revision)):
+            _new_usage(resource, obj, old, record.value, storage.kernel.now_ns)
+    elif page.kvs:
+        yield ("batch", (RESOURCE, request.namespace), partial(_charge_all, storage, request.namespace), Charge(resource, obj, old))
+
+
+def _charge_all(storage: Storage, namespace: str, charges: list[Charge]) -> Generator[Any, Any, list[ApiError | bool]]:
+    """Charge some writes in order. Return, for each, its error or whether a quota has counted it."""
+    resource = storage.registry.by_name[RESOURCE]
+    for _ in range(CHARGE_TRIES_MAX):
+        page = yield Range(*resource.range(namespace))
+        quotas = {record.key: record.value for record in page.kvs}
+        keys_by_charge = [_add_charge(each, quotas, storage.kernel.now_ns) for each in charges]
+        for record in page.kvs:
+            updated = quotas[record.key]
+            if updated is record.value:
+                continue
+            write = Request("update", RESOURCE, namespace, updated["metadata"]["name"], updated, "status", user="system:apiserver")
+            if not (yield from storage.put(write, resource, record.key, updated, record.mod_revision)):
                 break  # the quota has changed since it was read, so start again
+            for each, keys in zip(charges, keys_by_charge):
+                each.charged_keys |= keys & {record.key}
         else:
-            return
-    raise ApiError(409, "Conflict", f"the quotas of namespace {request.namespace} keep changing")
+            return [each.error or bool(each.charged_keys) for each in charges]
+    raise ApiError(409, "Conflict", f"the quotas of namespace {namespace} keep changing")
+
+
+def _add_charge(charge: Charge, quotas: dict[bytes, Object], now_ns: int) -> set[bytes]:
+    """Replace the ``quotas`` that a write still has to change, and return their keys. If one refuses, only set ``charge.error``."""
+    uncharged_keys = [key for key in quotas if key not in charge.charged_keys]
+    try:
+        usages = {key: _new_usage(charge.resource, charge.obj, charge.old, quotas[key], now_ns) for key in uncharged_keys}
+    except ApiError as error:
+        charge.error = error.with_traceback(None)
+        return set()
+    charge.error = None
+    changed = {key: _with_usage(quotas[key], used) for key, used in usages.items() if used is not None}
+    quotas.update(changed)
+    return set(changed)
+
+
+def _with_usage(quota: Object, used: Usage) -> Object:
+    status = {**quota["status"], "used": {**(quota["status"].get("used") or {}), **used}}
+    return {**quota, "metadata": {**quota["metadata"], "resourceVersion": ""}, "status": status}
 
 
 def _usage_delta(resource: Resource, obj: Object, old: Object | None, now_ns: int) -> Usage:
