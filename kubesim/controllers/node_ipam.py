@@ -6,7 +6,7 @@ Upstream: pkg/controller/nodeipam/ipam/range_allocator.go.
 """
 
 from collections.abc import Iterable, Mapping
-from itertools import cycle, islice
+from itertools import chain, cycle, islice
 
 from kubesim.api.names import network_of
 from kubesim.apiserver.requests import patch
@@ -26,6 +26,7 @@ from kubesim.controllers.contract import (
 from kubesim.types import Object
 
 CLUSTER_CIDR, NODE_PREFIX = "10.128.0.0/9", 24  # disjoint from the CIDRs of simulated kubelets
+OVERFLOW_CIDR = "244.0.0.0/6"  # follows the default range, which has only 32,768 subnets
 
 
 @reads_fields("spec.podCIDR")  # the informer skips updates that leave this field unchanged
@@ -51,9 +52,10 @@ class NodeIpamController(ControllerBase):
     indexes: Mapping[str, Indexes] = {"nodes": {"range": cidr_of}}  # the index "range" finds nodes by Pod CIDR
 
     def __init__(self, cluster_cidr: str = CLUSTER_CIDR, node_prefix: int = NODE_PREFIX) -> None:
-        cluster = network_of(cluster_cidr)
-        self._cidr_count = 2 ** (node_prefix - cluster.prefixlen)
-        self._cidrs = cycle(map(str, cluster.subnets(new_prefix=node_prefix)))  # generated lazily
+        ranges = [network_of(each) for each in ((cluster_cidr, OVERFLOW_CIDR) if cluster_cidr == CLUSTER_CIDR else (cluster_cidr,))]
+        self._cidr_count = sum(2 ** (node_prefix - each.prefixlen) for each in ranges)
+        subnets = chain(*[each.subnets(new_prefix=node_prefix) for each in ranges])
+        self._cidrs = cycle(map(str, subnets))  # generated lazily
         self._cidr_by_node: dict[str, str] = {}  # node -> CIDR, including allocations not yet in the cache
         self._allocated: set[str] = set()  # the values of ``_cidr_by_node``; never iterated, so the order does not matter
 

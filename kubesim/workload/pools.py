@@ -52,7 +52,7 @@ class Pool:
     taints: Sequence[Object] | None = None
     zones: Sequence[str] = ()
     min: int = 0
-    max: int = NODES_MAX
+    max: int = 32_768
     count: int = 0
     provision_time_ns: int = 2 * MINUTE
     capacity_type: str = ON_DEMAND

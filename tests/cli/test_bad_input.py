@@ -130,7 +130,7 @@ OPTIONS = [
     (["run", "--pods", "-1"], "--pods is -1; expected 0 or more"),
     (["run", "--pods", "1", "--nodes", "-3"], "--nodes is -3; expected 0 or more"),
     (["run", "--pods", "1", "--nodes", "3", "--nodes-file", "x"], "--nodes and --nodes-file are both given; expected one of them"),
-    (["run", "--pods", "1", "--nodes", "1000000"], "the number of nodes is 1000000; expected a number from 0 to 32768"),
+    (["run", "--pods", "1", "--nodes", "1000000"], "the number of nodes is 1000000; expected a number from 0 to 262144"),
     (
         ["run", "--pods", "1", "--nodes-file", "no.yaml"],
         "no.yaml: cannot be read: No such file or directory",

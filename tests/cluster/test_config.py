@@ -33,7 +33,7 @@ def test_nodes_may_be_a_number_a_template_objects_or_a_file(tmp_path: Path) -> N
 
 
 BAD = [
-    ({"nodes": -1}, "the number of nodes is -1; expected a number from 0 to 32768"),
+    ({"nodes": -1}, "the number of nodes is -1; expected a number from 0 to 262144"),
     ({"nodes": True}, "nodes is True; expected a number, a template, a list of Nodes or a file of these"),
     ({"nodes": 1.5}, "nodes is 1.5; expected a number"),
     ({"nodes": [node("a"), node("a")]}, 'nodes: two nodes are called "a"; expected different names'),

@@ -47,7 +47,7 @@ def soft_threshold(grace):
         (lambda code: ExecResult(exit_code=code), 0, -1, "from 0 to 255"),
         (parse_code, "255", "256", "not an exit code"),
         (_parse_crash_loop, "1000000 1s", "1000001 1s", "not a count"),
-        (pod_cidr, 32_767, 32_768, "no more /24 ranges"),
+        (pod_cidr, 262_143, 262_144, "no more /24 ranges"),
         (CniPlugin, "10.0.0.0/30", "10.0.0.0/31", "at least four addresses"),
         (CniPlugin, "0.0.0.0/1", "0.0.0.0/0", "at least four addresses"),
         (CniPlugin, "10.0.255.0/24", "10.0.256.0/24", "an IPv4 range"),

@@ -8,19 +8,23 @@ Upstream: containernetworking/plugins (host-local, bridge), cluster CIDR 10.244.
 
 from kubesim.api.names import is_plain_ipv4
 
-NODE_COUNT_MAX = 256 + 127 * 256  # the /24 ranges in 10.244.0.0/16, and in the 127 other /16 ranges of 10.128.0.0/9
+NODE_COUNT_MAX = 262_144
+PRIVATE_RANGE_COUNT = 256 + 127 * 256  # the /24 ranges in 10.244.0.0/16, and in the 127 other /16 ranges of 10.128.0.0/9
 FIRST_HOST, LAST_HOST = 2, 254  # the last octets of the first and the last Pod address in a /24
 
 
 def pod_cidr(node_index: int) -> str:
     """The Pod range of the n-th node: 10.244.n.0/24 for the first 256, then 10.128.0.0/9 in order without 10.244.
 
-    Raises ValueError beyond 32,768 nodes.
+    Nodes after the first 32,768 continue in the reserved range 240.0.0.0/6. Raises ValueError from ``NODE_COUNT_MAX`` on.
     """
     if node_index < 256:
         return f"10.244.{node_index}.0/24"
     if node_index >= NODE_COUNT_MAX:
         raise ValueError(f"node_index: {node_index}: expected less than {NODE_COUNT_MAX}: there are no more /24 ranges for Pods")
+    if node_index >= PRIVATE_RANGE_COUNT:
+        first, second, third = (node_index - PRIVATE_RANGE_COUNT).to_bytes(3)
+        return f"{240 + first}.{second}.{third}.0/24"
     second_octet, third_octet = divmod(node_index - 256, 256)
     second_octet += 128
     return f"10.{second_octet if second_octet < 244 else second_octet + 1}.{third_octet}.0/24"
