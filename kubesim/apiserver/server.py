@@ -85,6 +85,7 @@ class ApiServer(Driver):
         commit_recorder = CommitRecorder(kernel, kernel.trace, self.compactor, self._policy_changed, self.audit)
         storage = self.storage = Storage(kernel, name, self.registry, self.store, commit_recorder, debug)
         self.peek, self.peek_all = storage.peek, storage.peek_all  # read stored objects directly, without a request
+        self.indexes = storage.indexes
         self.now_text = storage.now_text  # returns the current time as an API timestamp
         self.uid_stream = storage.uid_stream  # the random stream from which uids are drawn
         self.watch_cache = WatchCache(kernel, self.store, self.registry, self._policy_changed, watch_history_events_max)

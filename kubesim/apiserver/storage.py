@@ -18,6 +18,7 @@ from kubesim.apiserver.frozen import freeze
 from kubesim.apiserver.metadata import all_as_read, as_read, equal_except_version, has_type_change, stored_objects
 from kubesim.apiserver.registry import Registry, Resource
 from kubesim.apiserver.requests import Request
+from kubesim.apiserver.store_index import StoreIndexes
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import format_time
 from kubesim.types import Object
@@ -45,6 +46,7 @@ class Storage:
         self.name = name
         self.registry = registry
         self.store = store
+        self.indexes = StoreIndexes(lambda: store)
         self.log = log
         self.debug = debug
         self.uid_stream = kernel.rng(f"{name}/uid")  # the seeded random numbers for the uids of new objects

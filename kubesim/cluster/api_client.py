@@ -19,6 +19,7 @@ from kubesim.apiserver.outbound import OutboundClient
 from kubesim.apiserver.registry import Registry
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer, Audit
+from kubesim.apiserver.store_index import StoreIndexes
 from kubesim.hosting.process import in_process, wait_until
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MINUTE
@@ -33,7 +34,7 @@ REQUEST_TIMEOUT_NS = 5 * MINUTE
 class HAClient:
     """Offers the interface of ``ApiServer`` over the simulated network, so each request takes virtual time.
 
-    ``peek`` and ``peek_all`` send no request: they read the store of the most up-to-date etcd member directly.
+    ``peek``, ``peek_all`` and ``indexes`` send no request: they read the store of the most up-to-date etcd member directly.
 
     Args:
         kernel: The simulation's event loop.
@@ -65,6 +66,7 @@ class HAClient:
         self._built_in = Registry(kinds_of(release))
         self._registry = registry
         self._store = store
+        self.indexes = StoreIndexes(store)
 
     @property
     def registry(self) -> Registry:

@@ -10,9 +10,10 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import Protocol
 
-from kubesim.api import selectors
 from kubesim.api.errors import ApiError
-from kubesim.api.meta import controller_of, is_terminating, key_of, labels_of, name_of, namespace_of, uid_of
+from kubesim.api.meta import controller_of, is_terminating, key_of, name_of, namespace_of, uid_of
+from kubesim.apiserver.metadata import stored_objects
+from kubesim.apiserver.store_index import ByNode
 from kubesim.cluster.control_plane import ControlPlane
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import SECOND
@@ -76,7 +77,7 @@ def empty_nodes(
     emptied at the same time, as by one kubectl for each. ``bound`` has their Pods, if the caller knows them.
     """
     pods: dict[str, list[Object]] = {name: [] for name in names}
-    for pod in cluster.parts.apiserver.peek_all("pods") if bound is None else bound:
+    for pod in _pods_on(cluster, pods) if bound is None else bound:
         if pod["spec"].get("nodeName") in pods and not is_daemon_or_mirror(pod):
             pods[pod["spec"]["nodeName"]].append(pod)
     outcome = Drained(seconds=dict.fromkeys(names, 0.0))
@@ -93,8 +94,13 @@ def empty_nodes(
 
 def budgets_of(cluster: DrainableCluster, pod: Object) -> list[Object]:
     """Return the PodDisruptionBudgets that select a Pod."""
-    budgets = cluster.parts.apiserver.peek_all(BUDGETS, namespace_of(pod))
-    return [each for each in budgets if selectors.from_object(each["spec"].get("selector")).matches(labels_of(pod))]
+    apiserver = cluster.parts.apiserver
+    return stored_objects(apiserver.indexes.records_selecting(apiserver.registry.by_name[BUDGETS], pod))
+
+
+def _pods_on(cluster: DrainableCluster, names: Iterable[str]) -> list[Object]:
+    apiserver = cluster.parts.apiserver
+    return [pod for name in names for pod in apiserver.indexes.candidates(apiserver.registry.by_name["pods"], ByNode, [name])]
 
 
 def _evict_all(cluster: DrainableCluster, pods: list[Object], timeout_ns: int, extends_timeout: bool, outcome: Drained) -> list[Object]:

@@ -107,11 +107,13 @@ class DemandMixin:
 
     @recorded  # ``Cluster.fork`` repeats this call on the copy
     def _set_demand(self, key: Key, sources: Mapping[str, StepSeries | Function], capacities: Mapping[str, float], container: str) -> None:
-        group = self._replicas.group(key)  # the workload's replicas; ``group.ready`` counts those that serve
-        pods = self._replicas.serving(group) if group.ready else []  # the check avoids a scan of all Pods
+        group, usage = self._replicas.group(key), self.parts.usage
+        members = self._replicas.members(group)
+        serving = [each.pod for each in members if each.serves]
         for metric, source in sources.items():
-            self.parts.usage.demand(group, metric).set(source, self.start_ns, pods, container, capacities.get(metric))
-        self.parts.usage.changed(pod=None)  # tell the HorizontalPodAutoscaler controller that the usage of any Pod may have changed
+            demand = usage.demand(group, metric)
+            demand.set(source, self.start_ns, serving, container, capacities.get(metric))
+            usage.on_demand_set(demand, [each.pod for each in members])
 
     def _demand_warnings(self) -> list[Problem]:
         return [*self._unused_metric_warnings(), *self._failing_autoscaler_warnings()]

@@ -4,26 +4,26 @@
 *converged* when it has no more work to do.
 """
 
-import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 from functools import partial
-from itertools import count
 from typing import Any, Self
 
 from kubesim.api.errors import not_found
-from kubesim.api.meta import name_of, with_labels, with_metadata
-from kubesim.api.node_labels import HOSTNAME, finalizer_removal_patch
+from kubesim.api.meta import name_of
+from kubesim.api.node_labels import finalizer_removal_patch
 from kubesim.api.plain import copy
 from kubesim.api.problems import Problem
 from kubesim.api.selectors import SelectorSource, as_text
 from kubesim.apiserver.requests import patch
 from kubesim.apiserver.selection import compile_selection
+from kubesim.apiserver.store_index import ByInvolvedName
 from kubesim.cluster.callbacks import Callbacks, Change, Handle
 from kubesim.cluster.config import Duration, Nodes, duration_ns, make_nodes, time_ns
 from kubesim.cluster.draining import Drained, empty_nodes
 from kubesim.cluster.journal import recorded
 from kubesim.cluster.names import resource_of
+from kubesim.cluster.node_names import NumberedNames, renumbered
 from kubesim.cluster.objects import ObjectsMixin
 from kubesim.cluster.selecting import select_nodes
 from kubesim.kernel.time import format_time
@@ -46,20 +46,20 @@ class OperationsMixin(ObjectsMixin):
         Raises:
             ValueError: A node is invalid, or its name is taken.
         """
-        taken = set(map(name_of, self.parts.apiserver.peek_all("nodes")))
-        added: list[Object] = []
+        apiserver = self.parts.apiserver
+        added: dict[str, Object] = {}
         entries = nodes if isinstance(nodes, Sequence) and not isinstance(nodes, str) else [nodes]
         for entry in entries:
             new_nodes = make_nodes(entry, lambda text: self.warnings.append(Problem("nodes", text)))
             is_numbered = isinstance(entry, int) or (isinstance(entry, Mapping) and "count" in entry and "name" not in entry)
             if is_numbered and new_nodes:
-                new_nodes = _renumbered(new_nodes, taken)
+                stored_names = apiserver.indexes.of(apiserver.registry.by_name["nodes"], NumberedNames)
+                new_nodes = renumbered(new_nodes, stored_names, added)
             for node in new_nodes:
-                if name_of(node) in taken:
+                if name_of(node) in added or apiserver.peek("nodes", "", name_of(node)):
                     raise ValueError(f"there is a node called {name_of(node)!r} already; expected a new name")
-                taken.add(name_of(node))
-                added.append(node)
-        return [name_of(node) for node in self.apply(added)]
+                added[name_of(node)] = node
+        return [name_of(node) for node in self.apply(list(added.values()))]
 
     @recorded
     def remove_node(self, name: str) -> None:
@@ -165,9 +165,13 @@ class OperationsMixin(ObjectsMixin):
         apiserver = self.parts.apiserver
         canonical_kind = resource_of(apiserver, kind).kind.kind if kind else ""  # "Pod" for "pods", for example
         wanted = {"kind": canonical_kind, "name": name}  # the fields of ``involvedObject``; "" matches any value
+        if name:
+            candidates = apiserver.indexes.candidates(apiserver.registry.by_name["events"], ByInvolvedName, [name], namespace)
+        else:
+            candidates = apiserver.peek_all("events", namespace)
         found = [
             event
-            for event in apiserver.peek_all("events", namespace)
+            for event in candidates
             if reason in ("", event.get("reason")) and all(value in ("", event["involvedObject"].get(key)) for key, value in wanted.items())
         ]
         return copy(sorted(found, key=lambda event: (event["metadata"]["creationTimestamp"], int(event["metadata"]["resourceVersion"]))))
@@ -186,15 +190,3 @@ class OperationsMixin(ObjectsMixin):
         if container and container not in names:
             raise ValueError(f"Pod {namespace}/{name} has no container {container!r}; expected one of {', '.join(names)}")
         return [line.text for line in self.parts.kubelets.logs(namespace, name, container or names[0])]
-
-
-def _renumbered(nodes: list[Object], taken: Iterable[str]) -> list[Object]:
-    """Rename a group of numbered nodes so that their numbers continue after the highest in ``taken`` with the same prefix."""
-    digit_count = len(str(len(nodes)))  # the numbers in the new names are padded to this width
-    prefix = name_of(nodes[0])[:-digit_count]
-    used_numbers = [found[1] for name in taken if (found := re.fullmatch(f"{re.escape(prefix)}([0-9]+)", name))]
-    if not used_numbers:
-        return nodes
-    highest = max(used_numbers, key=int)
-    names = (f"{prefix}{number:0{len(highest)}}" for number in count(int(highest) + 1))
-    return [with_labels(with_metadata(node, name=name), {HOSTNAME: name}) for node, name in zip(nodes, names)]

@@ -9,6 +9,7 @@ from kubesim.api.meta import labels_of, name_of
 from kubesim.apiserver.lazy_leases import LAZILY_RENEWED, renewed
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.selection import compile_selection
+from kubesim.apiserver.store_index import ByLabel
 from kubesim.cluster.api_client import ApiClient
 from kubesim.types import Object
 
@@ -30,7 +31,8 @@ def select_nodes(apiserver: ApiClient, names: Sequence[str], selector: selectors
         matches = selectors.parse(selector).matches
     except ValueError as error:
         raise ValueError(f"{selector!r} is not a label selector: {error}") from None
-    found = [name_of(node) for node in apiserver.peek_all("nodes") if matches(labels_of(node))]
+    candidates = _candidates(apiserver, apiserver.registry.by_name["nodes"], "", selector)
+    found = [name_of(node) for node in candidates if matches(labels_of(node))]
     if not found:
         raise ValueError(f"the selector {selector!r} matches no node")
     return found
@@ -47,8 +49,17 @@ def stored_object(apiserver: ApiClient, resource: Resource, namespace: str, name
 def stored_objects(apiserver: ApiClient, resource: Resource, namespace: str, label_selector: str) -> list[Object]:
     """The matching objects. Raises ApiError 400 for a bad selector."""
     matches = compile_selection(resource, namespace="", label_selector=label_selector, field_selector="")  # None if everything matches
-    found = filter(matches, _converted(resource, apiserver.peek_all(resource.name, namespace)))
+    found = filter(matches, _converted(resource, _candidates(apiserver, resource, namespace, label_selector)))
     return [_renewed(obj, apiserver.kernel.now_ns) for obj in found] if resource.name in LAZILY_RENEWED else list(found)
+
+
+def _candidates(apiserver: ApiClient, resource: Resource, namespace: str, label_selector: str) -> list[Object]:
+    """Return the objects that a valid selector may match, from the index if it requires a label's value."""
+    pairs = selectors.parse(label_selector).pairs if label_selector else ()
+    may_convert_labels = resource.codec is not None and len(resource.codec.versions) > 1
+    if not pairs or may_convert_labels or resource.name in LAZILY_RENEWED:
+        return apiserver.peek_all(resource.name, namespace)
+    return apiserver.indexes.candidates(resource, ByLabel, pairs, namespace)
 
 
 def _converted(resource: Resource, objects: list[Object]) -> list[Object]:

@@ -30,6 +30,10 @@ class KubeletUsage(Usage):
     def __init__(self, kubelets: Kubelets) -> None:
         super().__init__()
         self.demands: dict[tuple[Key, str], Demand] = {}  # by workload and metric
+        self._workloads: set[Key] = set()  # those that have a demand
+        self._totals: dict[tuple[str, str], dict[tuple[str, str], Callable[[], int]]] = {}  # by the arguments of ``totals``
+        self._read_totals: set[tuple[str, str]] = set()  # the arguments with which it has been called
+        self._varying: dict[str, dict[Demand, None]] = {}  # by namespace; a time series stays listed for a while after its end
         self._kubelets = kubelets
         kubelets.behaviour_listeners.append(self.changed)
         kubelets.reachability_listeners.append(self._on_reachability)
@@ -53,6 +57,9 @@ class KubeletUsage(Usage):
         """
         if (group.key, metric) not in self.demands:
             demand = self.demands[group.key, metric] = Demand(self._kubelets.kernel, group, metric)
+            namespace, kind, name = group.key
+            self._workloads.add(group.key)
+            self._totals.setdefault((namespace, metric), {})[kind, name] = demand.total
             group.listeners += (lambda pod, serves: self.changed(pod),)  # a Pod can start or stop serving without a write to it
             if metric == MEMORY:
                 # The Wakeup merges all changes of one instant into one call.
@@ -60,6 +67,17 @@ class KubeletUsage(Usage):
                 redistribute = Wakeup(self._kubelets.kernel, partial(self._distribute_memory, demand, previous_pods))
                 demand.on_change.append(redistribute.set)
         return self.demands[group.key, metric]
+
+    def on_demand_set(self, demand: Demand, pods: list[Object]) -> None:
+        """Notify the HPAs that may read a demand which was just set: through one of its workload's ``pods``, or as a total."""
+        namespace = demand.group.key[0]
+        if demand.varies:
+            self._varying.setdefault(namespace, {})[demand] = None
+        if (namespace, demand.metric) in self._read_totals:
+            self.changed(pod=None)
+            return
+        for pod in pods:
+            self.changed(pod)
 
     def _distribute_memory(self, demand: Demand, previous_pods: dict[str, Object]) -> None:
         """Pass each serving Pod's memory share to its kubelet. Reset the share of ``previous_pods`` that no longer serve."""
@@ -118,16 +136,19 @@ class KubeletUsage(Usage):
 
     def totals(self, namespace: str, metric: str) -> Mapping[tuple[str, str], Callable[[], int]]:
         """Return, by the kind and name of each workload with a demand for a metric, a function that reads it in milli-units."""
-        return {(key[1], key[2]): demand.total for (key, name), demand in self.demands.items() if (key[0], name) == (namespace, metric)}
+        self._read_totals.add((namespace, metric))
+        return self._totals.get((namespace, metric), {})
 
     def has_demand(self, pod: Object) -> bool:
         """Whether a Pod's workload has a demand for any metric."""
-        workload = workload_of(pod)
-        return any(key == workload for key, _ in self.demands)
+        return workload_of(pod) in self._workloads
 
     def varies(self, namespace: str) -> bool:
         """Return whether a demand in the namespace changes over time."""
-        return any(demand.varies for (workload, _), demand in self.demands.items() if workload[0] == namespace)
+        varying = self._varying.get(namespace)
+        while varying and not next(reversed(varying)).varies:
+            varying.popitem()
+        return bool(varying)
 
 
 def _with_share(sample: Sample, demand: Demand, container: Object, worker: PodWorker | None) -> Sample:

@@ -160,6 +160,9 @@ class ControllerBase:
     back_off_ns = (RETRY_NS_MIN, RETRY_NS_MAX)
     activated_by: tuple[str, ...] = ()  # if not empty, the controller gets no events until one of these resources has an object
 
+    def use_queue(self, enqueue: Callable[[str], object]) -> None:
+        """Take the function that adds a key to this controller's work queue, for a key that waits for another and for no event."""
+
     def configure(self, release: Release) -> None:
         """Adapt to the version of Kubernetes. The manager calls this once, before it reads the watches."""
 

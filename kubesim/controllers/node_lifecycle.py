@@ -5,12 +5,13 @@ deadline, aligned to the same 5 s ticks. To save work, a simulated kubelet can m
 of writing each renewal; such a node has no deadline.
 
 NoExecute taints are rate-limited per zone: one node per 10 s, fewer when most of the zone is not ready, and none when every zone is down.
-In that last case the existing ones are removed too. The controller also syncs the beta OS and architecture labels.
+In that last case the existing ones are removed too. A zone's nodes wait in line, and only the first has a timer.
+The controller also syncs the beta OS and architecture labels.
 
 Upstream: pkg/controller/nodelifecycle/node_lifecycle_controller.go.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from kubesim.api.conditions import conditions_of
@@ -35,13 +36,13 @@ from kubesim.controllers.contract import (
     View,
     enqueue_own_key,
 )
+from kubesim.controllers.node_zones import MONITOR_PERIOD_NS, Zones
 from kubesim.controllers.ownership import cached_pods
 from kubesim.controllers.pods_by_node import PodsByNode
 from kubesim.kernel.time import SECOND, format_time, parse_time
 from kubesim.types import Object, OrderedSet
 
 LEASES, LEASE_NAMESPACE = "leases.coordination.k8s.io", "kube-node-lease"
-MONITOR_PERIOD_NS = 5 * SECOND
 GRACE_NS = 50 * SECOND
 STARTUP_GRACE_NS = 60 * SECOND
 HEALTH_CONDITIONS = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
@@ -56,14 +57,8 @@ CONDITION_TAINTS = {
     ("PIDPressure", "True"): "node.kubernetes.io/pid-pressure",
 }
 UNSCHEDULABLE = "node.kubernetes.io/unschedulable"
-EXCLUDED_FROM_ZONE = "node.kubernetes.io/exclude-disruption"  # a label: the node does not count towards the health of its zone
 MANAGED_NO_SCHEDULE = frozenset((*CONDITION_TAINTS.values(), UNSCHEDULABLE))
 MANAGED_NO_EXECUTE = frozenset((NOT_READY, UNREACHABLE))
-
-EVICTION_INTERVAL_NS = 10 * SECOND  # --node-eviction-rate=0.1
-SLOW_EVICTION_INTERVAL_NS = 100 * SECOND  # --secondary-node-eviction-rate=0.01
-LARGE_ZONE_NODES = 50
-UNHEALTHY_NODES_MIN, UNHEALTHY_PERCENT = 3, 55
 
 
 def lease_to_node(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
@@ -138,9 +133,13 @@ class NodeLifecycleController(ControllerBase):
         self._ready: dict[str, str] = {}  # node -> last observed status of Ready
         self._unmarked: set[str] = set()  # nodes that are not Ready, with a Pod that could not be marked unready
         self._last_seen: dict[str, Object] = {}  # node -> last observed object
-        self._halted: OrderedSet = {}  # nodes in zones where evictions have stopped; any node event enqueues them again
+        self._halted: OrderedSet = {}  # the first nodes in line in zones where evictions have stopped; any node event enqueues them
         self._tainted: OrderedSet = {}  # nodes with a NoExecute taint, which they lose when the last ready node fails
         self.watches: Mapping[str, Mapper] = {"nodes": self._node_to_keys, LEASES: lease_to_node}
+
+    def use_queue(self, enqueue: Callable[[str], object]) -> None:
+        """Have a node reconciled when it becomes the first in its zone's line."""
+        self._zones.on_turn = enqueue
 
     @reads_fields("metadata.labels", "spec", "status.conditions")  # the informer skips updates that change none of these fields
     def _node_to_keys(self, view: View, old: Object | None, new: Object | None) -> Iterable[str]:
@@ -224,14 +223,19 @@ class NodeLifecycleController(ControllerBase):
         if spec.get("unschedulable"):
             desired[UNSCHEDULABLE, "NoSchedule"] = None
         if not desired:  # a healthy node
+            self._zones.leave_line(key)
             kept = _unmanaged_taints(current) if current else current
             return (None if len(kept) == len(current) else kept), None
         no_execute = CONDITION_TAINTS.get(("Ready", health.status))
         wait_ns = None
-        if no_execute is not None:
-            has_no_execute = any(taint["effect"] == "NoExecute" and taint["key"] in MANAGED_NO_EXECUTE for taint in current)
-            wait_ns = None if has_no_execute and not self._zones.has_lost_all() else self._zones.wait_ns(key, now_ns)
-            if wait_ns is None:
+        has_no_execute = any(taint["effect"] == "NoExecute" and taint["key"] in MANAGED_NO_EXECUTE for taint in current)
+        must_wait = no_execute is not None and (not has_no_execute or self._zones.has_lost_all())
+        if must_wait and self._zones.join_line(key):
+            wait_ns = self._zones.wait_ns(key, now_ns)
+            must_wait = wait_ns is not None
+        if not must_wait:
+            self._zones.leave_line(key)
+            if no_execute is not None:
                 desired[no_execute, "NoExecute"] = self._tainted[key] = None
         kept = [taint for taint in current if (taint["key"], taint["effect"]) in desired or not _is_managed_taint(taint)]
         present = {(taint["key"], taint["effect"]) for taint in kept}
@@ -288,70 +292,6 @@ def _taint_request(node: Object, taints: list[Object]) -> Request:
     metadata = node["metadata"]
     body = {"metadata": {"resourceVersion": metadata["resourceVersion"]}, "spec": {"taints": taints or None}}
     return patch("nodes", "", metadata["name"], body)
-
-
-class Zones:
-    """Per-zone counts of ready nodes, and the rate limit on NoExecute taints."""
-
-    def __init__(self) -> None:
-        self.ready_count = 0
-        self._had_ready_node = False
-        self._nodes: dict[str, tuple[str, bool | None]] = {}  # node -> (zone, whether it is ready, or None if it does not count)
-        self._counts: dict[str, list[int]] = {}  # zone -> [number of nodes not ready, number ready], so a bool can be the index
-        self._allowed_ns: dict[str, int] = {}  # zone -> the earliest time for its next NoExecute taint
-
-    def update_node(self, name: str, node: Object, ready: bool) -> None:
-        """Add a node to the counts, or update its zone and readiness."""
-        labels = labels_of(node)
-        zone = f"{labels.get('topology.kubernetes.io/region', '')}:{labels.get('topology.kubernetes.io/zone', '')}"
-        entry = (zone, None if EXCLUDED_FROM_ZONE in labels else ready)
-        if self._nodes.get(name) != entry:
-            self.forget(name)
-            self._nodes[name] = entry
-            self._count(*entry, change=1)
-
-    def forget(self, name: str) -> None:
-        """Remove a node from the counts."""
-        entry = self._nodes.pop(name, None)
-        if entry is not None:
-            self._count(*entry, change=-1)
-
-    def _count(self, zone: str, ready: bool | None, change: int) -> None:
-        counts = self._counts.setdefault(zone, [0, 0])
-        if ready is not None:
-            counts[ready] += change
-        if ready:
-            self.ready_count += change
-            self._had_ready_node = True
-
-    def has_lost_all(self) -> bool:
-        """Whether no node is ready any more. A controller that has just started, and seen none so far, cannot tell."""
-        return self._had_ready_node and not self.ready_count
-
-    def wait_ns(self, name: str, now_ns: int) -> int | None:
-        """Return the delay before the node may get a NoExecute taint. If it may now, count that against the zone's rate and return None."""
-        zone = self._nodes[name][0]
-        interval_ns = self._interval_ns(zone)
-        if interval_ns is None:
-            return MONITOR_PERIOD_NS
-        allowed_ns = self._allowed_ns.get(zone, 0)
-        if now_ns < allowed_ns:
-            return allowed_ns - now_ns
-        self._allowed_ns[zone] = now_ns + interval_ns
-        return None
-
-    def is_halted(self, name: str) -> bool:
-        """Whether evictions have stopped in this node's zone."""
-        return self._interval_ns(self._nodes[name][0]) is None
-
-    def _interval_ns(self, zone: str) -> int | None:
-        """Return the minimum interval between NoExecute taints in a zone, or None if evictions are stopped."""
-        not_ready, ready = self._counts[zone]
-        if ready == 0:
-            return EVICTION_INTERVAL_NS if self.ready_count else None
-        if not_ready >= UNHEALTHY_NODES_MIN and not_ready * 100 >= UNHEALTHY_PERCENT * (not_ready + ready):
-            return SLOW_EVICTION_INTERVAL_NS if not_ready + ready > LARGE_ZONE_NODES else None
-        return EVICTION_INTERVAL_NS
 
 
 CONTROLLER = NodeLifecycleController

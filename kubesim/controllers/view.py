@@ -5,13 +5,13 @@ informer events, and can be rebuilt from the caches at any time.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping
-from functools import partial
 
 from kubesim._core.apiserver.delivery import CacheReader
-from kubesim.api.meta import labels_of, namespace_of
+from kubesim.api.meta import namespace_of
 from kubesim.api.release import DEFAULT_RELEASE, Release
 from kubesim.api.selectors import Selector
 from kubesim.client.informer import FIRST_SIGNAL, Informer, SetUp, reads_fields
+from kubesim.client.selecting import selected
 from kubesim.types import Object
 
 # Bit flags with which a derived view marks an informer event as relevant to controllers. Each is named after the view that sets it. An
@@ -29,13 +29,6 @@ OWNED_PODS = {
 @reads_fields()
 def _namespace_of(obj: Object) -> tuple[str]:
     return (namespace_of(obj),)
-
-
-@reads_fields("metadata.labels")
-def _label_index_values(obj: Object) -> list[str]:
-    """Index function: the object's namespace, and "<namespace> <key>=<value>" for each label."""
-    namespace = namespace_of(obj)
-    return [namespace, *[f"{namespace} {key}={value}" for key, value in labels_of(obj).items()]]
 
 
 class _LazyInformers(dict[str, Informer]):
@@ -88,8 +81,4 @@ class Caches(CacheReader):
 
     def selected(self, resource: str, namespace: str, selector: Selector) -> Mapping[str, Object]:
         """Return a namespace's objects that match the selector, by key. O(objects that have the selector's rarest required label)."""
-        informer = self._informers[resource]
-        informer.add_index("labels", _label_index_values)
-        index_values = [f"{namespace} {key}={value}" for key, value in selector.pairs]
-        rarest = min(index_values, key=partial(informer.indexed_count, "labels"), default=namespace)
-        return {key: obj for key, obj in informer.indexed("labels", rarest).items() if selector.matches(labels_of(obj))}
+        return selected(self._informers[resource], namespace, selector)

@@ -20,7 +20,7 @@ from kubesim.client.events import EventRecorder
 from kubesim.client.expectations import Expectations
 from kubesim.client.informer import ADDED, DELETED, Informer, triggered_by
 from kubesim.client.workqueue import WorkQueue
-from kubesim.controllers.contract import Attempt, Controller, Mapper, RecordEvent, Requeue
+from kubesim.controllers.contract import Attempt, Controller, ControllerBase, Mapper, RecordEvent, Requeue
 from kubesim.controllers.discovery import Discovery
 from kubesim.kernel import Kernel, Wakeup
 from kubesim.types import Object
@@ -110,6 +110,8 @@ class Worker:
         caches, controller = self.manager.caches, self.controller
         for build in controller.derived_views:
             caches.derived(build)
+        if isinstance(controller, ControllerBase):
+            controller.use_queue(self.queue.add)
         self.watch(controller.watches, self.queue.add)
         if controller.batched_watches:
             self.watch(controller.batched_watches, self.enqueue_batched)

@@ -22,7 +22,7 @@ from kubesim.types import Object
 __all__ = ["SERVICE", "WORKLOADS", "WORKLOAD_KINDS", "Group", "Key", "Replicas", "Row", "workload_of"]
 
 Key = tuple[str, str, str]  # namespace, kind, name
-PodsByValue = dict[object, dict[str, TrackedPod]]  # an index: a node name or a label -> Pod uid -> Pod
+PodsByValue = dict[object, dict[str, TrackedPod]]  # an index: a node name, a label or a workload -> Pod uid -> Pod
 
 
 class Row(NamedTuple):
@@ -106,9 +106,12 @@ class Replicas(ServingPods[Group]):
         """Whether a Pod serves."""
         return uid in self.tracked_pods and self.tracked_pods[uid].serves
 
-    def serving(self, group: Group) -> list[Object]:
-        """The Pods of a group that serve. O(Pods)."""
-        return [tracked.pod for tracked in self.tracked_pods.values() if tracked.serves and group in tracked.groups]
+    def members(self, workload: Group) -> list[TrackedPod]:
+        """The Pods of a workload that have a node and have not ended."""
+        if not workload.replicas:
+            return []
+        _, _, by_workload = self.ensure_indexes()
+        return list(by_workload[workload.key].values())
 
     def on_other_write(self, time_ns: int, resource: str, obj: Object, is_removed: bool) -> None:
         """Count a write of a Service or an EndpointSlice."""
@@ -129,7 +132,7 @@ class Replicas(ServingPods[Group]):
                 self.unreachable.discard(node)
             else:
                 self.unreachable.add(node)
-            by_node, _ = self.ensure_indexes()
+            by_node, _, _ = self.ensure_indexes()
             for tracked in by_node.get(node, {}).values():
                 self.update_serving(tracked, time_ns)
 
@@ -158,16 +161,16 @@ class Replicas(ServingPods[Group]):
     def _matching(self, namespace: str, selector: selectors.Selector) -> list[TrackedPod]:
         if not self.tracked_pods:
             return []
-        _, by_label = self.ensure_indexes()
+        _, by_label, _ = self.ensure_indexes()
         # Only the Pods with the selector's rarest required label can match.
         candidates = min((by_label.get(pair, {}) for pair in selector.pairs), key=len, default=self.tracked_pods)
         in_namespace = (tracked for tracked in candidates.values() if tracked.pod["metadata"]["namespace"] == namespace)
         return [tracked for tracked in in_namespace if selector.matches(labels_of(tracked.pod))]
 
     def ensure_indexes(self) -> tuple[PodsByValue, ...]:
-        """Return the Pod indexes (by node name, by label pair). They are built on first use, since most runs never need them."""
+        """Return the Pod indexes (by node, label pair and workload). They are built on first use, since most runs never need them."""
         if not self.indexes:
-            self.indexes = {}, {}
+            self.indexes = {}, {}, {}
             for tracked in self.tracked_pods.values():
                 self.index(tracked)
         return self.indexes
@@ -186,6 +189,7 @@ class Replicas(ServingPods[Group]):
 
     def _index_entries(self, tracked: TrackedPod) -> Iterator[tuple[PodsByValue, object]]:
         """Yield each (index, key) under which a Pod is listed."""
-        by_node, by_label = self.indexes
+        by_node, by_label, by_workload = self.indexes
+        yield by_workload, workload_of(tracked.pod)
         yield by_node, tracked.pod["spec"]["nodeName"]
         yield from ((by_label, pair) for pair in labels_of(tracked.pod).items())

@@ -64,10 +64,11 @@ def test_json_has_the_figures(capsys: pytest.CaptureFixture[str]) -> None:
 @pytest.mark.parametrize("control_planes", ["1", "3"])
 def test_json_says_why_attempts_were_not_compiled(tmp_path, capsys, control_planes):
     app = deployment("proxy", 2, "nginx", {"cpu": "100m"})
-    app["spec"]["template"]["spec"]["containers"][0]["ports"] = [{"containerPort": 80, "hostPort": 80}]
+    app["kind"] = "DaemonSet"
+    del app["spec"]["replicas"]
     (tmp_path / "app.json").write_text(json.dumps(app))
     result = run_json(capsys, str(tmp_path / "app.json"), "--nodes", "2", "--control-planes", control_planes)
-    assert result["scheduler_routes"]["python"] == {"host ports": 2}
+    assert result["scheduler_routes"]["python"] == {"names its node": 2}
 
 
 def test_the_summary_for_people(capsys: pytest.CaptureFixture[str]) -> None:

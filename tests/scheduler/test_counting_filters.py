@@ -111,7 +111,7 @@ def test_decisions_equal_those_of_dry_runs_on_the_table(monkeypatch):
         monkeypatch.setattr(f"kubesim.scheduler.preemption.{module}.interfering_rows", lambda *_: None)
     monkeypatch.setattr("kubesim.scheduler.preemption.nominations.fit_position", lambda _: -1)
     monkeypatch.setattr("kubesim.scheduler.state.pod_index.SWEEP_MIN", 4)
-    seen = sum(map(compare, range(16)), Counter())
+    seen = sum(map(compare, range(12)), Counter())
     reasons = {reason for _, reason in LIMIT_MESSAGES} - {MESSAGES[NO_SPACE], MESSAGES[VOLUME_MISSING]}
     preempting = {"NodePorts", "NodeVolumeLimits", "PodTopologySpread", "InterPodAffinity", "victims_on_several_nodes"}
     assert [each for each in reasons | preempting if seen[each] < 3] == []

@@ -149,7 +149,7 @@ def test_more_signatures_than_are_kept() -> None:
         assert engine.schedule(pod(f"p{index}", f"{index + 1}m")).node_name == "n1"
     assert not engine._states, "a Pod that fits needs no state"
     for index in range(STATES_MAX + 50):
-        assert "Insufficient cpu" in engine.schedule(pod(f"q{index}", str(1000 + index), ports=[80])).message
+        assert "Insufficient cpu" in engine.decide(engine.parse(pod(f"q{index}", str(1000 + index)))).message
     assert len(engine._states) == STATES_MAX
     assert engine.schedule(pod("again", "1m")).node_name == "n1"
     engine.table.check()

@@ -12,10 +12,9 @@ Upstream: pkg/registry/core/pod/storage/eviction.go.
 from collections.abc import Generator
 from typing import Any
 
-from kubesim.api import selectors
 from kubesim.api.conditions import is_true, set_condition
 from kubesim.api.errors import ApiError, bad_request, conflict, not_found
-from kubesim.api.meta import generation_of, labels_of, phase_of
+from kubesim.api.meta import generation_of, phase_of
 from kubesim.apiserver.admission.contract import CREATE
 from kubesim.apiserver.deletion import check_preconditions
 from kubesim.apiserver.dynamic.operation import Operation
@@ -26,7 +25,6 @@ from kubesim.apiserver.requests import Request
 from kubesim.apiserver.subresources.binding import SUCCESS
 from kubesim.apiserver.verbs.delete import WrittenRecord, delete
 from kubesim.apiserver.verbs.update import MODIFIED, TRIES_MAX
-from kubesim.etcd.requests import Range
 from kubesim.types import Object
 
 BUDGETS = "poddisruptionbudgets.policy"
@@ -121,10 +119,8 @@ def _use_disruption(api: Pipeline, pod: Object, request: Request, dry_run: bool)
     budgets = api.storage.registry.by_name.get(BUDGETS)
     if budgets is None:
         return ""
-    labels = labels_of(pod)
     for _ in range(TRIES_MAX):
-        page = yield Range(*budgets.range(request.namespace))
-        matching = [each for each in page.kvs if selectors.from_object(each.value.get("spec", {}).get("selector")).matches(labels)]
+        matching = api.storage.indexes.records_selecting(budgets, pod)
         if not matching:
             return ""
         if len(matching) > 1:

@@ -82,16 +82,15 @@ class _Planner:
             yield ready_times[position][1]
 
     def missing_ordinals(self) -> Iterator[int]:
-        """Yield the desired ordinals that have no Pod, lowest first. Finding the first takes O(log n)."""
+        """Yield the desired ordinals that have no Pod, lowest first. Finding each gap takes O(log n)."""
         ordinals = self.pod_index.ordinals
-        first, stop = bisect_left(ordinals, self.start), bisect_left(ordinals, self.end)
-        shift = self.start - first  # before the first gap, ordinals[i] == i + shift
-        # Binary search for the first index at which that no longer holds.
-        gap = bisect_left(range(stop), True, lo=first, key=lambda index: ordinals[index] != index + shift)
-        expected = gap + shift
-        for index in range(gap, stop):
-            yield from range(expected, ordinals[index])
-            expected = ordinals[index] + 1
+        position, stop = bisect_left(ordinals, self.start), bisect_left(ordinals, self.end)
+        expected = self.start
+        while position < stop:
+            yield from range(expected, ordinals[position])
+            # ``ordinals[i] - i`` is the same for all consecutive ordinals, and higher after a gap.
+            position = bisect_right(range(stop), ordinals[position] - position, lo=position, key=lambda index: ordinals[index] - index)
+            expected = ordinals[position - 1] + 1
         yield from range(expected, self.end)
 
     def wait_for_availability(self, pod: Object) -> bool:

@@ -7,6 +7,7 @@ from kubesim.api.errors import bad_request
 from kubesim.api.plain import Interner, copy
 from kubesim.api.selectors import SelectorSource
 from kubesim.apiserver.requests import Request
+from kubesim.client.selecting import selected
 from kubesim.cluster.names import resource_of
 from kubesim.cluster.options import DeleteOptions
 from kubesim.hosting.cluster.connection import Connection
@@ -41,10 +42,9 @@ class Client:
     def list(self, kind: str, namespace: str = "", label_selector: SelectorSource = "", *, selector: SelectorSource = "") -> list[Object]:
         """The cached objects of a kind in the order of their names, from all namespaces if ``namespace`` is empty."""
         resource, namespace = self._resolve(kind, namespace)
-        matches = selectors.parse(selectors.as_text(selector, label_selector)).matches
-        objects = self._connection.informer(resource).objects
-        keys = [key for key, obj in objects.items() if namespace in ("", meta.namespace_of(obj)) and matches(meta.labels_of(obj))]
-        return [copy(objects[key]) for key in sorted(keys)]
+        parsed = selectors.parse(selectors.as_text(selector, label_selector))
+        objects = selected(self._connection.informer(resource), namespace, parsed)
+        return [copy(objects[key]) for key in sorted(objects)]
 
     def create(self, obj: Object) -> Object:
         """Create an object and return it as stored."""

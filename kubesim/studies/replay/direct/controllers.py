@@ -42,7 +42,9 @@ class DirectControllers:
         self._store = store
         self._kubelets = kubelets
         view = cast("contract.View", self)
-        lifecycle = _Worker(api.kernel, NodeLifecycleController(), view, self._send)
+        controller = NodeLifecycleController()
+        lifecycle = _Worker(api.kernel, controller, view, self._send)
+        controller.use_queue(lifecycle.queue.add)
         self._eviction = _Worker(api.kernel, TaintEvictionController(), view, self._send)
         self._collector = _Worker(api.kernel, PodGarbageCollector(), view, self._send)
         for name in api.nodes.seen:  # the controller counts the healthy nodes of each zone
