@@ -113,8 +113,8 @@ class NodeTemplates:
         zone_labels = {**self._zone_labels.get(zone, {}), ZONE: zone} if zone else {}
         if not members:
             return NodeTemplate({"metadata": {"labels": zone_labels}})
-        size = _size_of(like) if like else Counter(map(_size_of, members)).most_common(1)[0][0]
-        same_size = [node for node in members if _size_of(node) == size]
+        size = machine_size(like) if like else Counter(map(machine_size, members)).most_common(1)[0][0]
+        same_size = [node for node in members if machine_size(node) == size]
         samples = [node for node in same_size if is_true(node, "Ready")] or same_size
         machine_keys = sorted({key for node in samples for key in self._machine_labels.of(node)} - {HOSTNAME})
         labels = {key: value for key, value in self._common_labels(samples, zone).items() if key not in (HOSTNAME, *machine_keys)}
@@ -193,7 +193,7 @@ def _median(values: Sequence[Any], key: Callable[[Any], Any]) -> Any:
     return sorted(values, key=key)[(len(values) - 1) // 2]
 
 
-def _size_of(node: Object) -> tuple[Any, ...]:
+def machine_size(node: Object) -> tuple[Any, ...]:
     """A key for a Node's machine size that tolerates small differences in memory."""
     labels, amounts = labels_of(node), value_at(node, "status.capacity") or value_at(node, "status.allocatable") or {}
     gigabytes = round(quantity.value(amounts.get("memory", "0")) / 2**30)

@@ -55,6 +55,11 @@ class FilterQueries:
         except CycleError:  # a filter failed on some node, which rules out only that one
             return self.diagnosis(pod).filter_N == FITS
 
+    def fits(self, pod: PodInfo, node_name: str) -> bool:
+        """Return whether a node exists and passes all filters, with the nominated Pods counted."""
+        row = self._table.find(node_name)
+        return row >= 0 and bool(self.feasible_N(pod)[row])
+
     def diagnosis(self, pod: PodInfo) -> Diagnosis:
         """Return the first rejection on each node, without the nominated Pods."""
         return self._states.of(self._framework(pod), pod).diagnosis()
