@@ -2,10 +2,12 @@
 
 It has 20 Pods a node in three zones, each with a token volume of its own name, as in a real cluster. Most belong to Deployments with
 probes and Services. A fifth of these spread over the zones, a fifth avoid their own Pods' nodes, and a fifth have a budget.
+Besides, there is a single replica for each node, a Pod with a volume for every third node, and one Pod that fits nowhere.
 """
 
 import math
 import os
+import resource
 import sys
 import tempfile
 from pathlib import Path
@@ -17,7 +19,7 @@ from kubesim import Cluster, whatif
 from kubesim.api.node_labels import HOSTNAME, INSTANCE_TYPE, ZONE
 from kubesim.drive.session import infrequent_gc
 from kubesim.snapshot import saved
-from tests.snapshot.objects import budget, deployment
+from tests.snapshot.objects import budget, deployment, stateful_set
 
 REPLICAS = (2, 3, 5, 10, 25)  # 45 Pods, for two and a half nodes
 CPUS = ("100m", "200m", "400m")
@@ -45,11 +47,23 @@ def constrained(objects):
     yield from objects
 
 
+def irregular(nodes):
+    """Single replicas, and StatefulSets of one and of three Pods with volumes."""
+    singles = [deployment(f"single-{index}", 1) for index in range(nodes)]
+    databases = [stateful_set(f"db-{index}", 1) for index in range(nodes // 6)]
+    quorums = [stateful_set(f"quorum-{index}", 3) for index in range(nodes // 18)]
+    return [*singles, *databases, *quorums]
+
+
+def movable_count(nodes):
+    return 18 * nodes + sum(each["spec"]["replicas"] for each in irregular(nodes))
+
+
 def filled(nodes):
     node = {"metadata": {"labels": {INSTANCE_TYPE: "all"}}, "status": {"capacity": {"cpu": "8", "memory": "32Gi"}}}
     group = {"count": nodes, "template": {"apiVersion": "v1", "kind": "Node", **node}}
     cluster = Cluster(group, zones=3, record=False, timeline_entries_max=0)
-    cluster.apply(list(constrained(workloads(nodes, REPLICAS))))
+    cluster.apply(list(constrained(workloads(nodes, REPLICAS))), irregular(nodes), deployment("oversized", 1, cpu="16"))
     return cluster.run_until_converged()
 
 
@@ -57,7 +71,7 @@ def write_dump(nodes, path):
     """Return the CPU seconds that it took to fill the cluster."""
     with infrequent_gc():
         cluster, seconds = timed(filled, nodes)
-        assert sum(pod["status"]["phase"] == "Running" for pod in cluster.objects("pods")) == 20 * nodes
+        assert sum(pod["status"]["phase"] == "Running" for pod in cluster.objects("pods")) == 2 * nodes + movable_count(nodes)
         saved.write_list(path, dumped(cluster), {"type": saved.DUMP, "kinds": [], "warnings": []})
         return seconds
 
@@ -74,19 +88,21 @@ def zone(path, nodes):
 
 def drains(path, nodes):
     answer, seconds = timed(whatif.drain, loaded(path), each="node")
-    assert sum(len(each.moved) + sum(each.pending.values()) for each in answer.scenarios) == 18 * nodes
+    assert sum(len(each.moved) + sum(each.pending.values()) for each in answer.scenarios) == movable_count(nodes)
     return seconds
 
 
 def preflight(path, nodes):
     answer, seconds = timed(whatif.preflight, loaded(path))
-    assert len(answer.nodes) == nodes and answer.rollouts > nodes
+    assert len(answer.nodes) == nodes and answer.rollouts == 2 + 2 * nodes + len(irregular(nodes))
+    singles = {each["metadata"]["name"] for each in irregular(nodes) if each["spec"]["replicas"] == 1}
+    assert singles <= {each.subject.rpartition("/")[2] for each in answer.findings}
     return seconds
 
 
 def outages(path, nodes):
     answer, seconds = timed(whatif.outage, loaded(path), each="node")
-    assert sum(len(each.moved) + sum(each.pending.values()) for each in answer.scenarios) == 18 * nodes
+    assert sum(len(each.moved) + sum(each.pending.values()) for each in answer.scenarios) == 19 * nodes  # no StatefulSet's Pod moves
     return seconds
 
 
@@ -104,7 +120,7 @@ def remove(path, nodes):
 
 def add(path, nodes):
     answer, seconds = timed(whatif.plan, loaded(path), deployment("new", 8 * nodes, cpu="1"), pools=POOLS)
-    assert answer.add and not answer.harmful
+    assert answer.add and list(answer.unplaceable) == ["default/Deployment/oversized"]
     return seconds
 
 
@@ -112,8 +128,11 @@ QUESTIONS = {each.__name__: each for each in (zone, drains, preflight, outages, 
 
 
 def measure(name, path, nodes):
+    """Return the CPU seconds, and the peak memory of the largest process in bytes."""
     with infrequent_gc():
-        return QUESTIONS[name](path, nodes)
+        seconds = QUESTIONS[name](path, nodes)
+    peak = max(resource.getrusage(who).ru_maxrss for who in (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN))
+    return seconds, peak * (1 if sys.platform == "darwin" else 1024)
 
 
 @click.command()
@@ -122,7 +141,7 @@ def measure(name, path, nodes):
 @click.option("--only", multiple=True, type=click.Choice(list(QUESTIONS)), help="Measure only this; repeatable.")
 def main(sizes, plans, only):
     """Print a row for each question and number of nodes, by default 500. The exit status is 1 if a target is missed."""
-    print(" nodes  question     CPU s  against filling")
+    print(" nodes  question     CPU s  against filling  peak GB")
     first, is_met = None, True
     for nodes in sizes or (500,):
         with tempfile.TemporaryDirectory() as folder:
@@ -130,8 +149,9 @@ def main(sizes, plans, only):
             filling = in_new_process(write_dump, nodes, path)
             cpu_seconds = {}
             for name in only or [each for each in QUESTIONS if plans or each not in ("remove", "add")]:
-                seconds = cpu_seconds[name] = in_new_process(measure, name, path, nodes)
-                print(f"{nodes:6,}  {name:10} {seconds:7.2f} {seconds / filling:16.2f}", flush=True)
+                seconds, peak_bytes = in_new_process(measure, name, path, nodes)
+                cpu_seconds[name] = seconds
+                print(f"{nodes:6,}  {name:10} {seconds:7.2f} {seconds / filling:16.2f} {peak_bytes / 1e9:8.2f}", flush=True)
                 if name == "zone":
                     first = first or seconds / nodes
                     is_met &= seconds / nodes / first <= GROWTH_MAX

@@ -49,13 +49,14 @@ def preflight(manifests: tuple[str, ...], accept: tuple[str, ...], accept_file: 
     """Check a cluster or manifests before an upgrade.
 
     Plays a rolling upgrade of the nodes, and then a rollout of each workload. Lists what blocks and what goes down, the worst first, each
-    with the object and field to change. Exits with 1 if there is a problem that is not accepted.
+    with the object and field to change. A workload that no dump shows is judged by the worst placement that it allows. Exits with 1 if
+    there is a problem that is not accepted.
 
     \b
     Examples:
       kubesim preflight --from examples/whatif/cluster.json
       kubesim preflight --from examples/whatif/cluster.json --target-version 1.37
-      kubesim preflight examples/whatif/search.yaml
+      kubesim preflight examples/whatif/search.yaml --accept 'single:*'
     """
     from kubesim import whatif
     from kubesim.api.files import read_text

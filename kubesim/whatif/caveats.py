@@ -77,6 +77,7 @@ def add_warnings(
     warnings += [*_pod_warnings(cluster, snapshot, pods), *specific, *general]
     answer.kubernetes_version = cluster.config.release.version
     answer.warnings = list(dict.fromkeys(warnings))
+    answer.assumptions = [text for text in answer.assumptions if text not in answer.warnings]
     if answer.assumptions:
         others = format_count(len(answer.assumptions), "other assumption")
         answer.warnings.append(f"{others} about the dump named no object of this answer; --json and --report have them")

@@ -95,6 +95,11 @@ class TrackedWorkload:
         is_daemon = any(owner["kind"] == "DaemonSet" for owner in self.owners.values())
         return not is_daemon and all(map(is_replaceable, self.initial.values()))
 
+    @property
+    def is_whole(self) -> bool:
+        """Whether it has all the Pods that it should have, each of them ready, and no others."""
+        return not self.leaving and len(self.ready) == self.wanted()
+
     def wanted(self) -> int:
         """Return how many ready Pods the workload should have now."""
         by_kind: defaultdict[str, int] = defaultdict(int)  # a Deployment and its ReplicaSets ask for the same Pods
@@ -154,7 +159,8 @@ class Comparison:
         self._names: dict[str, str] = {}  # the workload of each controller and of each Pod without one, by uid
         self._pods_by_node: defaultdict[str, dict[str, Object]] = defaultdict(dict)
         self._changed: set[str] = set()  # the workloads whose Pods or specs have changed since the start
-        self.last_to_leave: dict[str, Object] = {}  # by node, the Pod that has disappeared from it most recently
+        self.left_ns: dict[str, int] = {}  # by uid, when a Pod has disappeared
+        self.pending: dict[str, Object] = {}  # by uid, the alive Pods without a node
         self.workloads: defaultdict[str, TrackedWorkload] = defaultdict(lambda: TrackedWorkload(history=[(cluster.kernel.now_ns, 0)]))
         for resource in OWNERS:
             for owner in cluster.objects(resource):
@@ -228,7 +234,8 @@ class Comparison:
         if pod["status"].get("phase") == "Succeeded" and not is_terminating(pod):  # a completed Pod is not a loss
             workload.initial.pop(uid, None)
         if not exists:
-            self.last_to_leave[node] = pod
+            self.left_ns[uid] = self._cluster.kernel.now_ns
+        _store_or_remove(self.pending, pod, is_alive and not node)
         _store_or_remove(self._pods_by_node[node], pod, exists and bool(node))
         _store_or_remove(workload.alive, pod, is_alive)
         _store_or_remove(workload.leaving, pod, exists and not is_alive and not is_terminal(pod))

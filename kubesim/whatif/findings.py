@@ -42,7 +42,9 @@ HARMS = {  # by kind, the worst first
     "lost": Harm("Pod", "lost for good", False),
     "interrupted": Harm("Service", "interrupted", False),
     "down": Harm("workload", "down for a while", False),
+    "colocated": Harm("workload", "down if its replicas share a node", False),
     "slow": Harm("node", "slower than the timeout", False),
+    "single": Harm("single replica", "away for one start", False),
     "brief": Harm("single replica", "away for under a minute", False),
     "unchecked": Harm("condition", "unchecked", False),
 }

@@ -4,7 +4,7 @@
 cluster, and each change can be undone. A *trial* is a block of tentative changes to the engine, which are undone unless they are kept.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
 from kubesim.api.meta import name_of, namespace_of, uid_of, with_field, with_metadata, without_field
@@ -20,10 +20,14 @@ UnplacedPods = list[tuple[Object, str]]  # Pods that fit nowhere, with the sched
 
 
 class Forecast:
-    """A copy of a cluster's scheduling engine. It ignores preemption, admission, quotas and PodDisruptionBudgets."""
+    """A copy of a cluster's scheduling engine. It ignores preemption, admission, quotas and PodDisruptionBudgets.
 
-    def __init__(self, cluster: Cluster) -> None:
-        self._engine = cluster.parts.scheduler.engine.planning_copy()
+    Without ``copies_engine`` it uses the cluster's own engine, so every change must be inside a ``trial``.
+    """
+
+    def __init__(self, cluster: Cluster, copies_engine: bool = True) -> None:
+        engine = cluster.parts.scheduler.engine
+        self._engine = engine.planning_copy() if copies_engine else engine
 
     @contextmanager
     def _change(self) -> Iterator[Trial]:
@@ -106,6 +110,21 @@ class Forecast:
                 if stop_at_first_failure:
                     break
         return unplaced
+
+    def fits(self, pod: Object, node: str) -> bool:
+        """Return whether a Pod that is on no node passes the filters of this one."""
+        return self._engine.filters.fits(self._engine.parse(_alone_and_pending(pod)), node)
+
+    def move(self, moves: Sequence[tuple[Object, str]]) -> bool:
+        """Take Pods off their nodes, and put each on the node beside it. Stop and return False at the first that does not fit."""
+        with self._change() as trial:
+            for pod, _ in moves:
+                self._engine.remove_pod(pod)
+            for pod, node in moves:
+                if not self.fits(pod, node):
+                    return False
+                trial.add_pod(pod, node)
+        return True
 
     def drain(self, name: str) -> UnplacedPods:
         """Cordon a node and move its Pods. If one fits nowhere, return it and change nothing."""

@@ -27,12 +27,16 @@ WEBHOOKS = ("mutatingwebhookconfigurations.admissionregistration.k8s.io", "valid
 
 
 def run_on_copy(
-    cluster: Cluster, experiment: Callable[[Progress], Result], progress: Progress | bool | None, autoscales: bool = False
+    cluster: Cluster,
+    experiment: Callable[[Progress], Result],
+    progress: Progress | bool | None,
+    autoscales: bool = False,
+    settles: bool = True,
 ) -> Result:
     """Run ``experiment`` on a copy of the cluster, and return its result.
 
     On the copy, the user's callbacks are removed, CronJobs are suspended, and work in progress gets a minute to finish. A node autoscaler
-    removes no healthy node, and adds nodes only with ``autoscales``.
+    removes no healthy node, and adds nodes only with ``autoscales``. Without ``settles``, the experiment must grant that minute itself.
     """
 
     def prepare_and_run(cluster: Cluster) -> Result:
@@ -47,7 +51,8 @@ def run_on_copy(
             with suppress(ApiError):  # a CronJob from a dump may be invalid in the simulated version
                 cluster.patch("CronJob", name_of(cron_job), {"spec": {"suspend": True}}, namespace_of(cron_job))
         _stop_endpoint_controllers(cluster)
-        run_until_idle(cluster, SETTLE_TIMEOUT)
+        if settles:
+            run_until_idle(cluster, SETTLE_TIMEOUT)
         return experiment(report)  # ``report`` sends a line of progress to the parent process
 
     with progress_display("simulating", progress) as show:

@@ -10,7 +10,7 @@ from itertools import count, islice
 
 from kubesim.api.meta import labels_of, name_of, namespace_of, with_field
 from kubesim.api.node_labels import INSTANCE_TYPE, is_control_plane, zone_of
-from kubesim.api.node_template import NodeTemplate, NodeTemplates
+from kubesim.api.node_template import NodeTemplate, NodeTemplates, machine_size
 from kubesim.apiserver.requests import create
 from kubesim.cluster.cluster import Cluster
 from kubesim.types import Object
@@ -36,7 +36,11 @@ def replacement_templates(cluster: Cluster, names: Sequence[str], changes_zone: 
         position = zones.index(zone_of(node)) + int(changes_zone)
         return templates.of(members, zones[position % len(zones)], like=node)
 
-    return {name: template_for(nodes[name]) for name in names}
+    # A template costs O(pool size), so equal nodes share one.
+    types = {name: (_pool_of(nodes[name]), zone_of(nodes[name]), machine_size(nodes[name])) for name in names}
+    examples = {node_type: nodes[name] for name, node_type in types.items()}
+    by_type = {node_type: template_for(node) for node_type, node in examples.items()}
+    return {name: by_type[types[name]] for name in names}
 
 
 def _pool_of(node: Object) -> tuple[str, bool]:

@@ -48,9 +48,11 @@ class Outsiders:
         self._snapshot = cluster.config.snapshot or Snapshot("")
         self._trusted = {trust} if isinstance(trust, str) else set(trust)
         self._failed_evictions: dict[str, Admitter] = {}  # the webhook that failed each Pod's eviction, by the Pod's key
-        self._with_new_pods: set[str] = set()  # the names of the admitters that matched a Pod of a workload that the dump lacks
+        self.with_new_pods: set[str] = set()  # the names of the admitters that matched a Pod of a workload that the dump lacks
         sources = [*self._snapshot.external_admission, *from_manifests]
         webhooks = list(webhooks_of(sources))
+        self._webhooks = webhooks
+        self._webhook_services = {each.service for each in webhooks}
         self.exist = bool(sources or self._snapshot.replaced_owners)
         self.unchecked: dict[str, str] = {}
         self.configurations = {each.hook.get("name", ""): f"{each.source['kind']}/{each.object_name}" for each in webhooks}
@@ -65,8 +67,17 @@ class Outsiders:
     @property
     def warnings(self) -> list[str]:
         """A warning about the admitters that have not seen the Pods of the manifests, if there are any."""
-        names = list_briefly(sorted(self._with_new_pods))
+        names = list_briefly(sorted(self.with_new_pods))
         return [f"the Pods of new workloads are taken to be admitted by {names}"] if names else []
+
+    def down_webhooks(self) -> set[str]:
+        """Return the names of the webhooks that fail requests now, because their Service has no ready Pod."""
+        return {each.name for each in self._webhooks if each.hook.get("failurePolicy") != "Ignore" and self._is_down(each)}
+
+    def serves_webhook(self, pods: Iterable[Object]) -> bool:
+        """Whether the Service of a webhook selects any of these Pods."""
+        groups = (key for pod in pods for key in self._cluster._replicas.selecting(pod))
+        return bool(self._webhook_services) and not self._webhook_services.isdisjoint(groups)
 
     def blocking(self, pod: str) -> Admitter | None:
         """Return the webhook that has failed the eviction of a Pod and is still down."""
@@ -158,7 +169,7 @@ class Outsiders:
         workload = workload_key(pod)  # (namespace, kind, name)
         last_created = self._snapshot.derived(_last_creations).get(workload)  # ``derived`` calls the function once, and caches it
         if last_created is None:
-            self._with_new_pods.add(admitter.name)
+            self.with_new_pods.add(admitter.name)
         elif last_created <= (admitter.source["metadata"].get("creationTimestamp") or ""):
             effect = f"it is no older than the Pods of {'/'.join(workload)}, and may refuse or change their replacements"
             self._add_condition(admitter, f"{effect}; {_how_to_trust(admitter)}")

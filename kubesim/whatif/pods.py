@@ -7,14 +7,20 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 
 from kubesim.api.conditions import get_condition
+from kubesim.api.documents import value_at
 from kubesim.api.meta import controller_of, is_terminating, name_of, namespace_of, uid_of
 from kubesim.api.resizes import effective_pod_spec
 from kubesim.api.resources import node_amounts, pod_requests
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.draining import is_daemon_or_mirror
+from kubesim.controllers.attach_detach import SINGLE_NODE_MODES
+from kubesim.controllers.volume import CLAIMS, claims_of_pod
+from kubesim.kernel.time import SECOND, parse_time
+from kubesim.kubelet.pod_machine import PULL_ERRORS
 from kubesim.scheduler.state import DEFAULT_SCHEDULER_NAME, is_terminal
 from kubesim.types import Object
 
+CORDON = "node.kubernetes.io/unschedulable"
 PLACEMENT_FIELDS = ("nodeSelector", "affinity", "topologySpreadConstraints")
 OWNERS_MAX = 8  # how many owner references to follow at most, because they can form a cycle
 
@@ -43,6 +49,28 @@ def has_rule_about(pod: Object, label: str) -> bool:
     """Whether a node label occurs anywhere in a Pod's node selector, affinity or spread constraints."""
     rules = [pod["spec"].get(name) for name in PLACEMENT_FIELDS]
     return label in repr(rules)
+
+
+def tolerates_cordon(pod: Object) -> bool:
+    """Whether a Pod may be scheduled to a cordoned node. A toleration without a key tolerates every taint."""
+    return any(each.get("key", "") in ("", CORDON) for each in pod["spec"].get("tolerations", ()))
+
+
+def single_node_claims(cluster: Cluster, pod: Object) -> list[str]:
+    """Return the keys of the claims that a Pod names and only one node can use at a time. Its ephemeral volumes are not among them."""
+    keys = []
+    for key in claims_of_pod(pod):
+        claim = cluster.apiserver.peek(CLAIMS, *key.split("/", 1))
+        if claim and owner_uid(claim) != uid_of(pod) and SINGLE_NODE_MODES.issuperset(value_at(claim, "spec.accessModes") or ()):
+            keys.append(key)
+    return keys
+
+
+def seconds_pending(pod: Object) -> int:
+    """Return how long a Pod has waited for the node that it has, by the whole seconds of its timestamps."""
+    created = pod["metadata"]["creationTimestamp"]
+    scheduled = (get_condition(pod, "PodScheduled") or {}).get("lastTransitionTime") or created
+    return (parse_time(scheduled) - parse_time(created)) // SECOND
 
 
 def has_scheduler(cluster: Cluster, pod: Object) -> bool:
@@ -100,6 +128,9 @@ def why_not_ready(pod: Object, warnings: dict[str, Object]) -> str:
     """Return why a new Pod has no node, or does not start there. ``warnings`` is the result of ``last_warnings``."""
     if not node_of(pod):
         return without_preemption(why_pending(pod))
+    for status in (*pod["status"].get("initContainerStatuses", ()), *pod["status"].get("containerStatuses", ())):
+        if value_at(status, "state.waiting.reason") in PULL_ERRORS:  # the last Event would not name the image
+            return f"a new Pod does not become ready: ImagePullBackOff for the image {status.get('image')}"
     event = warnings.get(uid_of(pod))
     return "a new Pod does not become ready" + (f": {event.get('message')}" if event else "")
 

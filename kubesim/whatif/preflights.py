@@ -5,9 +5,8 @@ On a copy of the cluster, it applies the user's manifests, replaces the nodes on
 are new. Findings that need the same change are merged into one.
 """
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
-from fnmatch import fnmatchcase
 from functools import partial
 from typing import NamedTuple
 
@@ -19,25 +18,24 @@ from kubesim.cluster.config import Duration, duration_ns
 from kubesim.cluster.selecting import select_nodes
 from kubesim.report import Section
 from kubesim.report.units import format_count
-from kubesim.snapshot.model import list_briefly
+from kubesim.snapshot.model import Snapshot, list_briefly
 from kubesim.types import Object
 from kubesim.whatif import remedies
+from kubesim.whatif.advice import SINGLE_REPLICA_KINDS, UPGRADE, Advice, advise, is_accepted_by, merged
 from kubesim.whatif.answer import Answer
-from kubesim.whatif.caveats import DisruptionCaveats
-from kubesim.whatif.comparison import Comparison
-from kubesim.whatif.demand import scale_to_minimums, schedulable_demand
-from kubesim.whatif.findings import Finding, severity, shortfalls
-from kubesim.whatif.isolation import Progress, run_on_copy, run_until_idle
+from kubesim.whatif.caveats import DisruptionCaveats, list_warnings
+from kubesim.whatif.findings import Finding
+from kubesim.whatif.images import FailingImages
+from kubesim.whatif.installation import Installation
+from kubesim.whatif.isolation import Progress, run_on_copy
 from kubesim.whatif.outsiders import Outsiders
-from kubesim.whatif.rehearsal import APPLY, Advice, Rehearsal, advise
-from kubesim.whatif.roomy import roomy_nodes, storage_classes
-from kubesim.whatif.shapes import CLASSES, SELDOM_GIVEN, add_prerequisites, read_manifest
+from kubesim.whatif.rehearsal import Rehearsal
+from kubesim.whatif.shapes import read_manifest
+from kubesim.whatif.steering import fix_latencies
 from kubesim.whatif.target_version import refused_objects, restarted, split_removed
-from kubesim.whatif.upgrades import STALL_TIMEOUT_NS
 from kubesim.workload.manifests import Manifest
-from kubesim.workload.sources import is_installed
 
-NO_DUMP = "there is no dump, so the nodes are made up: large, in three zones, and with the labels that the Pods select"
+SINGLE_REPLICAS = "Single replicas that are away for one start; --accept 'single:*' covers them"
 
 
 @dataclass(kw_only=True)
@@ -45,46 +43,56 @@ class Preflight(Answer):
     """What an upgrade and the rollouts after it would break.
 
     Attributes:
-        findings: Each with the object and field to change, the worst first. Those that are not harmful come last.
+        findings: Each with the object and field to change, the worst first. Single replicas follow the other problems, and accepted
+            findings come last.
         nodes: The nodes that were upgraded.
         rollouts: How many workloads were rolled out.
+        not_played: The objects that were left out, and the workloads whose rollout was not played, each with the reason.
         target_version: The version of the upgraded cluster, if one was given.
     """
 
     findings: list[Advice] = field(default_factory=list)  # type: ignore[assignment]
     nodes: list[str]
     rollouts: int
+    not_played: dict[str, str] = field(default_factory=dict)
     target_version: str = ""
 
     def __str__(self) -> str:
-        problems, minor, accepted = self._by_verdict()
+        problems, singles, accepted = self._by_verdict()
         target = f" to {self.target_version}" if self.target_version else ""
         played = f"Upgrading {format_count(len(self.nodes), 'node')}{target} and rolling out {format_count(self.rollouts, 'workload')}"
-        counts = [format_count(len(problems), "problem") if problems else "no problem"]
-        if minor:
-            counts.append(f"{format_count(len(minor), 'single replica')} away for under a minute")
+        harmful = [each for each in self.findings if each.harmful]
+        failing_singles = len(harmful) - len(problems)
+        counts = [format_count(len(harmful), "problem") if harmful else "no problem"]
+        if failing_singles:
+            counts[0] += f" ({format_count(failing_singles, 'single replica')})"
+        if brief := len(singles) - failing_singles:
+            counts.append(f"{format_count(brief, 'single replica')} away for under a minute")
         if accepted:
             counts.append(f"{len(accepted):,} accepted")
-        worst = f" The worst: {_what_happens(problems[0]).rstrip('.')}." if problems else ""
+        if self.not_played:
+            counts.append(f"{len(self.not_played):,} not played")
+        worst = f" The worst: {_what_happens(harmful[0]).rstrip('.')}." if harmful else ""
         return f"{played}: {', '.join(counts)}.{worst}{self._unchecked_sentence()}"
 
     def _by_verdict(self) -> tuple[list[Advice], list[Advice], list[Advice]]:
-        """Return the harmful findings, the minor ones (a single replica that is briefly away), and those that the user has accepted."""
-        problems = [each for each in self.findings if each.harmful]
+        """Return the problems that are listed one by one, the single replicas, and the findings that the user has accepted."""
         accepted = [each for each in self.findings if each.accepted]
-        minor = [each for each in self.findings if not each.harmful and not each.accepted]
-        return problems, minor, accepted
+        singles = [each for each in self.findings if each.kind in SINGLE_REPLICA_KINDS and not each.accepted]
+        problems = [each for each in self.findings if each.kind not in SINGLE_REPLICA_KINDS and not each.accepted]
+        return problems, singles, accepted
 
     def sections(self) -> Sequence[Section]:
-        """Return a table for each problem, and those of the minor and the accepted findings."""
-        problems, minor, accepted = self._by_verdict()
+        """Return a table for each problem, and those of the single replicas, the accepted findings and what was not played."""
+        problems, singles, accepted = self._by_verdict()
         sections = []
         for number, each in enumerate(problems, 1):
             rows = [("What", _what_happens(each)), ("Change", f"{each.object}, {each.field}: {each.hint}")]
             sections.append(Section(f"{number}. {each.id}", ("Step", each.step), rows))
-        away = [(each.subject, each.step, each.message) for each in minor]
-        sections.append(Section("Single replicas; a second one with a budget avoids this", ("Workload", "Step", "What"), away))
+        away = [(each.subject, "yes" if each.harmful else "no", f"{each.message}; {each.hint}") for each in singles]
+        sections.append(Section(SINGLE_REPLICAS, ("Workload", "Fails", "What"), away))
         sections.append(Section("Accepted", ("Finding", "What"), [(each.id, _what_happens(each)) for each in accepted]))
+        sections.append(Section("Not played", ("Object", "Why"), list(self.not_played.items())))
         return sections
 
 
@@ -110,6 +118,8 @@ def preflight(
 ) -> Preflight:
     """Play a rolling upgrade of the nodes on a copy of the cluster, and then a rollout of each workload.
 
+    A workload that the cluster runs is judged where it runs, and a new one by the worst placement that it allows.
+
     Args:
         cluster: The cluster to examine, which is not modified; or the first manifest. Without a cluster or nodes, large ones are made up.
         sources: Manifests to apply first, as for ``Cluster.apply``.
@@ -117,7 +127,7 @@ def preflight(
         rolling: The number of surge nodes, or 0 for an upgrade in place.
         selector: Upgrade only the nodes with these labels.
         timeout: A node that takes more virtual time than this is reported as slow.
-        accept: The ids of known findings, which are then not harmful. ``*`` matches any text.
+        accept: The ids of known findings, which are then not harmful. ``*`` matches any text; ``single:*`` covers the single replicas.
         trust: As for ``drain``.
         strict: Count a single replica that is briefly away, and any condition, as harmful too.
         recursive: Also read the subfolders of a folder of manifests.
@@ -128,7 +138,7 @@ def preflight(
     """
     if not isinstance(cluster, Cluster):
         sources = (cluster, *sources)
-        cluster = Cluster(0, record=False)  # it has no nodes, so ``_apply`` makes some up
+        cluster = Cluster(0, record=False)  # it has no nodes, so ``Installation`` makes some up
     if rolling < 0:
         raise ValueError(f"rolling is {rolling}; expected a number of extra nodes, or 0 for an upgrade in place")
     target = _target_release(cluster, target_version)
@@ -140,20 +150,26 @@ def preflight(
     timeout_ns = duration_ns("timeout", timeout)
 
     def experiment(show: Progress) -> Preflight:
-        apply_findings, apply_warnings = _apply(cluster, manifest) if manifest.items else ([], [])
-        names = select_nodes(cluster.apiserver, [], selector) if selector else sorted(map(name_of, cluster.objects("nodes")))
+        images = FailingImages(cluster.config.snapshot or Snapshot(""))
+        _prepare_kubelets(cluster, images)
+        installation = Installation(cluster, manifest)
+        installation.add_nodes()
+        apply_findings = installation.apply(_selected_nodes(cluster, selector))
+        names = _selected_nodes(cluster, selector)  # a node autoscaler may have added some
         caveats = DisruptionCaveats(cluster, names)
-        steps = _Steps(names, rolling, timeout_ns, trust, webhooks)
+        steps = _Steps(names, rolling, timeout_ns, trust, webhooks, installation.packed, images)
         answer = _play_on_both(cluster, target, steps, show) if target else steps.play(cluster, show)
-        answer.warnings += apply_warnings
-        answer.findings = _merged([*removed_api_findings, *apply_findings, *answer.findings])
+        answer.warnings += [*installation.warnings, *images.warnings]
+        answer.unchecked |= images.unchecked
+        answer.not_played |= installation.not_played
+        answer.findings = merged([*removed_api_findings, *apply_findings, *answer.findings])
         _judge(answer, [accept] if isinstance(accept, str) else accept, strict)
         has_pending_pods = any("nodes are available" in each.message for each in answer.findings)  # the scheduler's wording
         caveats.add_to(answer, has_pending_pods)
         answer.kubernetes_version = answer.target_version or answer.kubernetes_version
         return answer
 
-    return run_on_copy(cluster, experiment, progress, autoscales=True)
+    return run_on_copy(cluster, experiment, progress, autoscales=True, settles=False)
 
 
 class _Steps(NamedTuple):
@@ -164,18 +180,29 @@ class _Steps(NamedTuple):
     timeout_ns: int
     trust: Collection[str]
     webhooks: list[Object]
+    packed: Collection[str]
+    images: FailingImages
 
     def play(self, cluster: Cluster, show: Progress) -> Preflight:
         """Upgrade the nodes, and roll out the workloads. This changes the cluster."""
         outsiders = Outsiders(cluster, self.trust, self.webhooks)  # notes the webhooks, policies and operators that could change the result
-        rehearsal = Rehearsal(cluster, outsiders, show)
-        rehearsal.upgrade(self.nodes, self.surge, self.timeout_ns)
+        _prepare_kubelets(cluster, self.images)  # a cluster that was restarted has new ones
+        rehearsal = Rehearsal(cluster, outsiders, self.nodes, self.packed, self.timeout_ns, show)
+        rehearsal.upgrade(self.surge)
         rehearsal.roll_out()
         answer = Preflight(findings=rehearsal.findings, nodes=self.nodes, rollouts=rehearsal.rollout_count, unchecked=outsiders.unchecked)
-        answer.warnings = outsiders.warnings
-        if rehearsal.skipped:
-            answer.warnings.append(f"not rolled out, being paused, OnDelete or short of Pods: {list_briefly(rehearsal.skipped)}")
+        answer.warnings = outsiders.warnings + list_warnings({"not rolled out": rehearsal.not_rolled_out})
+        answer.not_played = {name: f"not rolled out: {why}" for name, why in rehearsal.not_rolled_out.items()}
         return answer
+
+
+def _prepare_kubelets(cluster: Cluster, images: FailingImages) -> None:
+    fix_latencies(cluster)
+    images.install(cluster)
+
+
+def _selected_nodes(cluster: Cluster, selector: SelectorSource) -> list[str]:
+    return select_nodes(cluster.apiserver, [], selector) if selector else sorted(map(name_of, cluster.objects("nodes")))
 
 
 def _target_release(cluster: Cluster, version: str | None) -> Release | None:
@@ -192,31 +219,6 @@ def _split_webhooks(manifest: Manifest) -> tuple[Manifest, list[Object]]:
     webhooks = [item.object for item in manifest.items if item.object["kind"].endswith("WebhookConfiguration")]
     items = tuple(item for item in manifest.items if item.object not in webhooks)
     return replace(manifest, items=items), webhooks
-
-
-def _apply(cluster: Cluster, manifest: Manifest) -> tuple[list[Advice], list[str]]:
-    """Apply the manifests, with what they lack to run. Return the workloads that do not get ready, and the warnings."""
-    hooks = [name_of(item.object) for item in manifest.items if not is_installed(item)]
-    manifest = replace(manifest, items=tuple(filter(is_installed, manifest.items)))
-    demand = schedulable_demand(cluster, manifest, will_be_applied=True)
-    warnings = demand.warnings
-    if hooks:
-        warnings.append(f"Helm hooks that an installation does not run are left out: {list_briefly(hooks)}")
-    if not any(cluster.objects("nodes")):
-        nodes = roomy_nodes(manifest)
-        cluster.apply(nodes, storage_classes(manifest))
-        warnings += [NO_DUMP] if nodes else []
-    comparison = Comparison(cluster)
-    add_prerequisites(cluster, demand.manifest, (*SELDOM_GIVEN, *CLASSES))
-    cluster.apply(demand.manifest)
-    scale_to_minimums(cluster)
-    run_until_idle(cluster, STALL_TIMEOUT_NS)
-    readiness = comparison.result()
-    findings = []
-    for finding in shortfalls(readiness):
-        remedy = remedies.for_missing_pods(finding.subject, readiness[finding.subject], {}, in_rollout=finding.kind == "rollout")
-        findings.append(advise(finding, remedy, APPLY))
-    return findings, warnings
 
 
 def _play_on_both(cluster: Cluster, release: Release, steps: _Steps, show: Progress) -> Preflight:
@@ -239,28 +241,18 @@ def _play_on_both(cluster: Cluster, release: Release, steps: _Steps, show: Progr
     return answer
 
 
-def _merged(findings: Iterable[Advice]) -> list[Advice]:
-    """Return one finding for each change to make, the worst first. The subjects of the merged ones are added to its ``others``."""
-    by_change: dict[tuple[str, str], Advice] = {}
-    for finding in sorted(findings, key=severity):
-        first = by_change.setdefault((finding.object, finding.field), finding)
-        if finding.subject not in (first.subject, *first.others):
-            first.others.append(finding.subject)
-    return list(by_change.values())
-
-
 def _judge(answer: Preflight, patterns: Collection[str], strict: bool) -> None:
     """Decide which findings are harmful, and put those first. ``patterns`` match the ids of the findings that the user accepts."""
     if strict:
         for name, effect in answer.unchecked.items():
             remedy = remedies.Remedy(name, "--trust", "vouch for it")
-            answer.findings.append(advise(Finding("unchecked", name, effect), remedy, "upgrade"))
+            answer.findings.append(advise(Finding("unchecked", name, effect), remedy, UPGRADE))
     for pattern in patterns:
-        matches = [each for each in answer.findings if fnmatchcase(each.id, pattern)]
+        matches = [each for each in answer.findings if is_accepted_by(each, pattern)]
         if not matches:
             answer.warnings.insert(0, f"no finding matches the accepted {pattern}")
         for finding in matches:
             finding.accepted = True
     for finding in answer.findings:
         finding.harmful = not finding.accepted and (strict or finding.kind != "brief")
-    answer.findings.sort(key=lambda finding: not finding.harmful)
+    answer.findings.sort(key=lambda finding: (finding.accepted, finding.kind in SINGLE_REPLICA_KINDS))

@@ -1,166 +1,191 @@
 """Play the two *steps* of ``whatif.preflight`` on a simulated cluster: a rolling upgrade of the nodes, and then a rollout of each workload.
 
-A ``Comparison`` counts each workload's ready Pods during a step. Whatever goes wrong becomes a ``Finding``, and ``remedies.py`` names the
-field that would avoid it. The two together are an ``Advice``.
-
-A *batch* is the nodes that are drained together. ``Outsiders`` are the webhooks and controllers of the real cluster that are not simulated,
-but could affect the result. A *budget* is a PodDisruptionBudget.
+``Steering`` places the Pods, a ``Comparison`` counts the ready ones, and an ``Adviser`` notes what goes wrong. In a large cluster, a
+``Screen`` says which nodes and rollouts are in doubt, and only those are played. A *batch* is the nodes that are drained together.
 """
 
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
 
 from kubesim.api.documents import value_at
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import name_of, namespace_of
+from kubesim.api.node_template import NodeTemplate
 from kubesim.cluster.cluster import Cluster
-from kubesim.cluster.draining import budgets_of
+from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
-from kubesim.whatif import remedies
-from kubesim.whatif.comparison import Comparison, Readiness
+from kubesim.whatif import upgrades
+from kubesim.whatif.advice import ROLLOUT, UPGRADE, Advice
+from kubesim.whatif.adviser import Adviser
+from kubesim.whatif.comparison import Comparison
 from kubesim.whatif.demand import workload_key
-from kubesim.whatif.findings import Finding, downtime, severity, shortfalls
+from kubesim.whatif.images import untried_images
 from kubesim.whatif.isolation import Progress, run_until_idle
+from kubesim.whatif.new_nodes import replacement_templates
 from kubesim.whatif.outsiders import Outsiders
-from kubesim.whatif.pods import kind_of, node_of
-from kubesim.whatif.remedies import Remedy
-from kubesim.whatif.upgrades import STALL_TIMEOUT_NS, Batch, Upgrade, upgrade_batches
+from kubesim.whatif.pods import is_movable, kind_of, node_of
+from kubesim.whatif.sampling import Sampler
+from kubesim.whatif.screen import Screen
+from kubesim.whatif.steering import Steering
+from kubesim.whatif.upgrades import NODE_TIME_NS, STALL_TIMEOUT_NS
 
-APPLY = "apply"  # the step of the findings that arise before the rehearsal, when the manifests are applied
-UPGRADE = "upgrade"
-ROLLOUT = "rollout"
-BRIEF_SECONDS = 60  # a single replica that is away for less than this is only a minor finding
-QUORUM_SIZE_MIN = 3  # a smaller workload is not taken for a quorum
 RESTARTED = "kubesim.dev/restarted"  # the annotation whose change starts a rollout
 ROLLED_OUT = ("deployments.apps", "statefulsets.apps", "daemonsets.apps")
-
-
-@dataclass(kw_only=True)
-class Advice(Finding):
-    """A finding of ``preflight``, with what to change.
-
-    Attributes:
-        id: ``kind:object``, by which it can be accepted.
-        object: The object to change: ``namespace/Kind/name``, or ``Kind/name`` outside the namespaces.
-        field: Its field.
-        hint: How to change that.
-        others: Further workloads that the same change would help.
-        accepted: Whether the user has accepted it.
-        is_new: Whether it occurs with the target version only.
-    """
-
-    others: list[str] = field(default_factory=list)
-    id: str
-    object: str
-    field: str
-    hint: str
-    accepted: bool = False
-    is_new: bool = False
-
-
-def advise(finding: Finding, remedy: Remedy, step: str) -> Advice:
-    """Return a finding with its remedy."""
-    return Advice(**vars(finding) | {"step": step}, id=f"{finding.kind}:{remedy.object}", **remedy._asdict())
+SCREENED_PODS_MIN = 200  # a smaller cluster is played in full, which takes about a second
+QUICK_BATCH_NS = NODE_TIME_NS + 30 * SECOND  # a batch with the joining of its fresh nodes, and a drain that waits for nothing
 
 
 class Rehearsal:
-    """Plays the steps on a cluster, and keeps the worst finding of each workload in each step.
+    """Plays the steps on a cluster. ``nodes`` are those to upgrade, and ``packed`` the workloads that were given their worst placement.
 
     Attributes:
-        rollout_count: How many rollouts were played.
-        skipped: The workloads that have no rollout: those that are paused, update on deletion, lack Pods already, or cannot be patched.
+        rollout_count: How many rollouts were checked.
+        not_rolled_out: The workloads whose rollout was not checked, each with the reason.
     """
 
-    def __init__(self, cluster: Cluster, outsiders: Outsiders, show: Progress) -> None:
+    def __init__(
+        self, cluster: Cluster, outsiders: Outsiders, nodes: list[str], packed: Collection[str], timeout_ns: int, show: Progress
+    ) -> None:
         self._cluster = cluster
         self._outsiders = outsiders
+        self._nodes = nodes
+        self._timeout_ns = timeout_ns
         self._show = show
         self._comparison = Comparison(cluster)
-        self._worst: dict[tuple[str, str], Advice] = {}  # by step and workload
+        self._adviser = Adviser(cluster, self._comparison, outsiders, packed)
+        self._steering = Steering(cluster, self._comparison, nodes)
+        self._screen: Screen | None = None
         self.rollout_count = 0
-        self.skipped: list[str] = []
+        self.not_rolled_out: dict[str, str] = {}
+        outsiders.unchecked |= untried_images(self._comparison)
 
     @property
     def findings(self) -> list[Advice]:
         """The findings so far."""
-        return list(self._worst.values())
+        return self._adviser.findings
 
-    def _add(self, step: str, finding: Finding, remedy: Remedy) -> None:
-        """Keep a finding, unless its workload already has one in this step that is at least as bad."""
-        known = self._worst.get((step, finding.subject))
-        if known is None or severity(finding) < severity(known):
-            self._worst[step, finding.subject] = advise(finding, remedy, step)
+    # The upgrade
 
-    def upgrade(self, names: list[str], surge: int, timeout_ns: int) -> None:
-        """Upgrade the nodes. A blocked Pod is noted and then deleted, as providers do after a while, so that the later nodes are tried."""
-        # Each batch is yielded after its drain. Its nodes are removed or uncordoned only when this loop asks for the next one.
-        for batch in upgrade_batches(self._cluster, self._comparison, names, Upgrade(surge), self._show):
-            self._note_obstacles(batch)
-            self._note_slow_nodes(batch, timeout_ns)
-            for key in batch.drained.blocked:
-                with suppress(ApiError):
-                    self._cluster.delete("Pod", name_of(batch.pods[key]), namespace_of(batch.pods[key]))
-        run_until_idle(self._cluster, STALL_TIMEOUT_NS)
-        self._note_unavailable(UPGRADE, self._comparison.result())
-
-    def _note_obstacles(self, batch: Batch) -> None:
-        """Add a finding for each Pod that kept a node from being emptied: it was not evicted, stayed terminating, or came back."""
-        workload_of = self._comparison.name_of
-        for key, budgets in batch.drained.blocked.items():
-            self._note_blocked(key, batch.pods[key], budgets)
-        for key in batch.drained.terminating:
-            pod = batch.pods[key]
-            message = f"{key} stays terminating, so the drain of {node_of(pod)} never ends"
-            self._add(UPGRADE, Finding("terminating", workload_of(pod), message), remedies.for_terminating(pod))
-        for pod in batch.returned:
-            finding = Finding("returned", workload_of(pod), f"a new Pod comes back to {node_of(pod)} while that is drained")
-            self._add(UPGRADE, finding, remedies.for_returned(finding.subject, pod))
-
-    def _note_blocked(self, key: str, pod: Object, budgets: list[str]) -> None:
-        """Add the finding for a Pod that was not evicted. Its cause: a webhook that is down, a missing replacement, or a strict budget."""
-        workload = self._comparison.name_of(pod)
-        readiness = self._comparison.result(workload)[workload]
-        webhook = self._outsiders.blocking(key)
-        blockers = webhook.name if webhook else f"the budget {' with '.join(budgets)}"
-        message = f"{blockers} blocks the drain of {node_of(pod)}"
-        if webhook:
-            remedy = remedies.for_failing_webhook(self._outsiders.configurations[webhook.hook["name"]])
-        elif readiness.missing:  # the budget rightly waits for a replacement
-            message += f", since {readiness.reason}"
-            remedy = remedies.for_missing_pods(workload, readiness, self._outsiders.configurations)
+    def upgrade(self, surge: int) -> None:
+        """Upgrade the nodes with this many surge nodes, or in place."""
+        size = surge or 1
+        batches = [self._nodes[start : start + size] for start in range(0, len(self._nodes), size)]
+        self._screen = self._new_screen(batches)
+        if surge:
+            self._replace_all(batches)
         else:
-            self._outsiders.note_blocked(pod, budgets)
-            remedy = remedies.for_refused_eviction(workload, pod, budgets_of(self._cluster, pod))
-        self._add(UPGRADE, Finding("blocked", workload, message), remedy)
+            self._upgrade_in_place()
+        run_until_idle(self._cluster, STALL_TIMEOUT_NS)
+        self._adviser.note_unavailable(UPGRADE, self._comparison.result())
 
-    def _note_slow_nodes(self, batch: Batch, timeout_ns: int) -> None:
-        """Add a finding for each node whose drain took too long. The last Pod to leave the node gets the blame."""
-        for node, seconds in batch.slow_nodes(timeout_ns).items():
-            pod = self._comparison.last_to_leave[node]
-            finding = Finding("slow", self._comparison.name_of(pod), f"the drain of {node} takes {downtime(seconds)}", seconds)
-            is_slow_to_stop = pod["spec"]["terminationGracePeriodSeconds"] * SECOND >= timeout_ns
-            self._add(UPGRADE, finding, remedies.for_slow_drain(finding.subject, budgets_of(self._cluster, pod), is_slow_to_stop))
+    def _new_screen(self, batches: list[list[str]]) -> Screen | None:
+        """Return None if the cluster is small, or if the user's controllers run in it, which may react to anything."""
+        pod_count = sum(len(workload.alive) for workload in self._comparison.workloads.values())
+        if pod_count < SCREENED_PODS_MIN or self._cluster.supervisor.controllers:
+            return None
+        self._show("evicting a sample of each workload")
+        sampler = Sampler(self._cluster, self._comparison, self._outsiders, self._adviser, self._steering)
+        cleared = sampler.clear_workloads(batches, self._timeout_ns)
+        return Screen(self._cluster, self._comparison, self._outsiders, cleared)
+
+    def _replace_all(self, batches: list[list[str]]) -> None:
+        templates = replacement_templates(self._cluster, self._nodes)
+        for number, batch in enumerate(batches):
+            self._show(f"upgrading node {number * len(batches[0]) + 1:,} of {len(self._nodes):,}")
+            batch_templates = {name: templates[name] for name in batch}
+            if self._screen and self._screen.skips_batch(batch_templates):
+                self._skip(batch)
+            else:
+                self._replace(batch_templates)
+        while self._screen and (revoked := self._screen.revoke_skip()):
+            self._replace(revoked)
+
+    def _skip(self, batch: list[str]) -> None:
+        """Let the old nodes stand for their replacements. Pods that are still starting get the time that the batch would take."""
+        self._steering.note_upgraded({name: name for name in batch})
+        if not self._cluster.converged:
+            self._cluster.run_for(Nanoseconds(QUICK_BATCH_NS))
+
+    def _replace(self, templates: Mapping[str, NodeTemplate]) -> None:
+        batch = list(templates)
+        successors = dict(zip(batch, upgrades.add_replacements(self._cluster, templates.values())))
+        self._steering.note_upgraded(successors)
+        if self._screen:
+            self._screen.note_fresh_nodes(templates, successors)
+        self._drain(batch, successors)
+        upgrades.remove_replaced(self._cluster, self._comparison, batch)
+        self._cluster.run_for(Nanoseconds(NODE_TIME_NS))
+
+    def _upgrade_in_place(self) -> None:
+        """Play every node, since each drain changes the room for the next. Its Pods go to the node that was emptied before it."""
+        for number, name in enumerate(self._nodes):
+            self._show(f"upgrading node {number + 1:,} of {len(self._nodes):,}")
+            with upgrades.in_place(self._cluster, name):
+                self._drain([name], {name: self._nodes[number - 1]} if number else {})
+                self._steering.note_upgraded({name: name})
+
+    def _drain(self, nodes: Sequence[str], targets: Mapping[str, str]) -> None:
+        """Drain nodes, each to its target. A blocked Pod is noted and then deleted, as providers do after a while."""
+        pods = filter(is_movable, self._comparison.bound_to(targets))
+        self._steering.expect((pod, targets[node_of(pod)]) for pod in pods)
+        started_ns = self._cluster.kernel.now_ns
+        batch = upgrades.drain_batch(self._cluster, self._comparison, nodes, together=True)
+        self._adviser.note_obstacles(batch)
+        self._adviser.note_slow_pods(batch, started_ns, self._timeout_ns)
+        for key in batch.drained.blocked:
+            self._delete(batch.pods[key])
+
+    def _delete(self, pod: Object) -> None:
+        with suppress(ApiError):
+            self._cluster.delete("Pod", name_of(pod), namespace_of(pod))
+
+    # The rollouts
 
     def roll_out(self) -> None:
-        """Restart each workload in turn, as ``kubectl rollout restart`` does. A rollout that is stuck is undone before the next."""
-        workloads = [obj for resource in ROLLED_OUT for obj in self._cluster.objects(resource) if obj["spec"].get("replicas") != 0]
+        """Restart each workload in turn, as ``kubectl rollout restart`` does."""
+        objects = {workload_key(obj): obj for resource in ROLLED_OUT for obj in self._cluster.objects(resource)}
         self._comparison.start_over()
-        for number, obj in enumerate(workloads, 1):
-            name = workload_key(obj)
-            self._show(f"rollout {number:,} of {len(workloads):,}: {name}")
-            is_manual = obj["spec"].get("paused") or value_at(obj, "spec.updateStrategy.type") == "OnDelete"
-            lacks_pods = self._comparison.workloads[name].initially_absent  # how many of its wanted Pods have no node
-            if is_manual or lacks_pods or not self._restart(obj, annotation="true"):
-                self.skipped.append(name)
-                continue
-            self.rollout_count += 1
-            readiness = self._comparison.result()
-            self._note_unavailable(ROLLOUT, readiness)
-            if readiness[name].missing:
-                self._restart(obj, annotation=None)  # undo the stuck rollout
-            self._comparison.start_over(changed_only=True)  # so that the next rollout is not blamed for the effects of this one
+        for name, workload in self._comparison.workloads.items():
+            if name not in objects and workload.alive and workload.is_service and kind_of(name) != "Node":
+                self.not_rolled_out[name] = "no simulated controller rolls it out"
+        for number, (name, obj) in enumerate(objects.items(), 1):
+            self._show(f"rollout {number:,} of {len(objects):,}: {name}")
+            if obstacle := self._obstacle_to_rollout(name, obj):
+                self.not_rolled_out[name] = obstacle
+            elif self._screen and self._screen.skips_rollout(name, obj):
+                self.rollout_count += 1
+            else:
+                self._roll_out(name, obj)
+
+    def _obstacle_to_rollout(self, name: str, obj: Object) -> str:
+        replicas = obj["spec"].get("replicas", 1)
+        if replicas == 0:
+            return "it has no replicas"
+        if obj["spec"].get("paused"):
+            return "it is paused"
+        if value_at(obj, "spec.updateStrategy.type") == "OnDelete":
+            return "its update strategy is OnDelete"
+        if (value_at(obj, "spec.updateStrategy.rollingUpdate.partition") or 0) >= replicas:
+            return "its partition holds back every Pod"
+        return "it is short of Pods" if self._comparison.workloads[name].initially_absent else ""
+
+    def _roll_out(self, name: str, obj: Object) -> None:
+        """Play one rollout, and leave the cluster as it was, so that the next is not blamed for its effects."""
+        places = [(pod, node_of(pod)) for pod in self._comparison.workloads[name].alive.values()]
+        self._steering.expect(places)
+        if not self._restart(obj, annotation="true"):
+            self.not_rolled_out[name] = "the request to restart it fails"
+            return
+        self.rollout_count += 1
+        readiness = self._comparison.result()
+        self._adviser.note_unavailable(ROLLOUT, readiness)
+        if readiness[name].missing:
+            self._restart(obj, annotation=None)  # undo the stuck rollout
+        elif not self._outsiders.serves_webhook(pod for pod, _ in places):  # deleting a webhook's Pod could stop all other rollouts
+            self._restore_placement(name, Counter(node for _, node in places))
+        self._comparison.start_over(changed_only=True)
 
     def _restart(self, workload: Object, annotation: str | None) -> bool:
         """Set or remove the annotation of the template, and wait. Return False if the request fails, as it does if a webhook is down."""
@@ -172,35 +197,16 @@ class Rehearsal:
         run_until_idle(self._cluster, STALL_TIMEOUT_NS)
         return True
 
-    def _note_unavailable(self, step: str, readiness: dict[str, Readiness]) -> None:
-        """Add the workloads that lack Pods at the end of a step, and those that were down during it."""
-        in_rollout = step == ROLLOUT
-        for finding in shortfalls(readiness):
-            name = finding.subject
-            if in_rollout and readiness[name].after >= readiness[name].before:
-                # The old Pods still serve, so nothing is lost but the rollout.
-                finding.kind = "rollout"
-            remedy = remedies.for_missing_pods(name, readiness[name], self._outsiders.configurations, in_rollout)
-            self._add(step, finding, remedy)
-        for name, each in readiness.items():
-            workload = self._comparison.workloads[name]
-            if each.missing or not workload.is_service:
-                continue
-            for finding in _interruptions(name, each):
-                # Any one of the workload's Pods serves to find its budgets.
-                budgets = budgets_of(self._cluster, next(iter(workload.initial.values())))
-                self._add(step, finding, remedies.for_interruption(name, each, budgets, in_rollout))
-
-
-def _interruptions(name: str, readiness: Readiness) -> Iterator[Finding]:
-    """Yield a finding if a workload was down for a while before it recovered.
-
-    A workload of three or more Pods that are not interchangeable, such as a StatefulSet, is assumed to need a majority of them.
-    """
-    is_quorum = kind_of(name) not in ("Deployment", "ReplicaSet") and readiness.before >= QUORUM_SIZE_MIN
-    if is_quorum and readiness.minority_seconds:
-        message = f"without a majority for {downtime(readiness.minority_seconds)}, down to {readiness.least} of {readiness.before} Pods"
-        yield Finding("quorum", name, message, readiness.minority_seconds)
-    elif readiness.down_seconds:
-        is_brief = readiness.before == 1 and readiness.down_seconds < BRIEF_SECONDS
-        yield Finding("brief" if is_brief else "down", name, f"no ready Pod for {downtime(readiness.down_seconds)}", readiness.down_seconds)
+    def _restore_placement(self, name: str, vacancies: Counter[str]) -> None:
+        """Move the Pods of a workload back to where it ran. ``vacancies`` has the number of Pods that it had on each node."""
+        strays = []
+        for pod in self._comparison.workloads[name].alive.values():
+            if vacancies[node_of(pod)]:
+                vacancies[node_of(pod)] -= 1
+            else:
+                strays.append(pod)
+        self._steering.expect(zip(strays, vacancies.elements()))
+        for pod in strays:
+            self._delete(pod)
+        if strays:
+            run_until_idle(self._cluster, STALL_TIMEOUT_NS)

@@ -15,10 +15,10 @@ from kubesim.api.conditions import is_true
 from kubesim.api.meta import name_of
 from kubesim.types import Object
 from kubesim.whatif.comparison import NO_CONTROLLER, Readiness
-from kubesim.whatif.demand import workload_key
-from kubesim.whatif.pods import kind_of, node_of
+from kubesim.whatif.demand import SCALABLE_KINDS, workload_key
+from kubesim.whatif.pods import CORDON, kind_of, node_of, tolerates_cordon
 
-CORDON = "node.kubernetes.io/unschedulable"
+INTERCHANGEABLE = ("Deployment", "ReplicaSet", "ReplicationController", "Rollout")  # the kinds whose Pods have no identity
 
 
 class Remedy(NamedTuple):
@@ -27,6 +27,18 @@ class Remedy(NamedTuple):
     object: str
     field: str
     hint: str
+
+
+class Traits(NamedTuple):
+    """What rules out the usual remedies for a workload.
+
+    Attributes:
+        shares_volume: All its Pods name one volume that only a single node can use.
+        runs_alone: It has one Pod, with an identity or the strategy Recreate. A second may split or corrupt its data.
+    """
+
+    shares_volume: bool
+    runs_alone: bool
 
 
 def _in_template(field: str, hint: str) -> Remedy:
@@ -47,6 +59,8 @@ CAUSES = {
     r"non-existent (?:config|secret) key: (\S+)": _in_template("volumes", "remove the item {name}, or restore that key"),
     r"exceeded quota: ([^,]+)": Remedy("{namespace}/ResourceQuota/{name}", "spec.hard", "raise it, so that one more Pod fits"),
     r"failed quota|usage per|limit to request|equal to \w+ limit": _in_template("containers[].resources", "meet the namespace's limits"),
+    r"ImagePullBackOff for the image (\S+)": _in_template("containers[].image", "correct {name} or its pull secret, or roll back"),
+    r"restarting failed container (\S+)": _in_template("containers[]", "see why {name} crashes, or roll back"),
     r"violates PodSecurity": _in_template("containers[].securityContext", "meet the level that the namespace enforces"),
     r"Multi-Attach|ReadWriteOncePod": _in_template("volumes", "give each Pod a volume of its own, or use ReadWriteMany"),
     r"persistentvolumeclaim|PersistentVolumeClaims": _in_template("volumes", "name a claim that exists and can be bound"),
@@ -73,8 +87,14 @@ def for_missing_pods(workload: str, readiness: Readiness, webhooks: Mapping[str,
     called = re.search(r'failed calling webhook "(.+?)"', readiness.reason)
     if called:
         return for_failing_webhook(webhooks.get(called[1], called[1]))
-    if in_rollout and kind in SURGE_REMEDIES and (readiness.pending or "Multi-Attach" in readiness.reason):
-        return Remedy(workload, *SURGE_REMEDIES[kind])
+    is_single = readiness.before == 1 and readiness.wanted <= 2  # with the extra Pod of its rollout
+    # With several replicas on one volume, the other old Pods would still hold it.
+    awaits_volume = "Multi-Attach" in readiness.reason and is_single
+    if in_rollout and kind in SURGE_REMEDIES and (readiness.pending or awaits_volume):
+        field, hint = SURGE_REMEDIES[kind]
+        if awaits_volume and kind == "Deployment":
+            hint = "remove it and set the type Recreate, so that the old Pod releases the volume first"
+        return Remedy(workload, field, f"{hint}; it is then away for one start" if is_single else hint)
     if kind == "DaemonSet" and "Insufficient" in readiness.reason:
         return Remedy(workload, "spec.template.spec.priorityClassName", "set system-node-critical, so that other Pods make room")
     remedy, name = _known_cause(readiness.reason)
@@ -93,10 +113,10 @@ def _known_cause(reason: str) -> tuple[Remedy, str]:
 
 def for_failing_webhook(configuration: str) -> Remedy:
     """Return the remedy for a webhook that fails requests while it has no ready Pod."""
-    return Remedy(configuration, "webhooks[].failurePolicy", "set Ignore, or keep the webhook up with two replicas and a budget")
+    return Remedy(configuration, "webhooks[].failurePolicy", "keep it up with two replicas and a budget, or set Ignore if it is optional")
 
 
-def for_refused_eviction(workload: str, pod: Object, budgets: list[Object]) -> Remedy:
+def for_refused_eviction(workload: str, pod: Object, budgets: list[Object], traits: Traits) -> Remedy:
     """Return the remedy for a Pod that its budgets do not let go."""
     if not budgets:
         return Remedy(workload, "metadata", "try kubectl drain on its node, and see what refuses")
@@ -109,7 +129,8 @@ def for_refused_eviction(workload: str, pod: Object, budgets: list[Object]) -> R
         return Remedy(name, _limit_field(budget), "use a whole number as minAvailable, since no controller says how many Pods to expect")
     if status.get("desiredHealthy", 0) >= status["expectedPods"]:
         minimum = budget["spec"].get("minAvailable")  # with a percentage or maxUnavailable, a further replica may not help
-        alternative = f", or run {minimum + 1} replicas" if isinstance(minimum, int) else ""
+        can_scale = isinstance(minimum, int) and not traits.shares_volume and not traits.runs_alone
+        alternative = f", or run {minimum + 1} replicas" if can_scale else ""
         return Remedy(name, _limit_field(budget), f"allow one Pod to be unavailable{alternative}")
     if not is_true(pod, "Ready"):
         return Remedy(name, "spec.unhealthyPodEvictionPolicy", "set AlwaysAllow, so that Pods that are not ready can go")
@@ -129,26 +150,35 @@ def for_terminating(pod: Object) -> Remedy:
 
 def for_returned(workload: str, pod: Object) -> Remedy:
     """Return the remedy for a Pod that came back to a cordoned node."""
-    if any(each.get("key") in (None, CORDON) for each in pod["spec"].get("tolerations", ())):  # one without a key tolerates every taint
+    if tolerates_cordon(pod):
         return Remedy(workload, "spec.template.spec.tolerations", f"do not tolerate {CORDON}")
     return Remedy(workload, "spec.template.spec.nodeName", "remove it, and let the scheduler choose")
 
 
 def for_slow_drain(workload: str, budgets: list[Object], is_slow_to_stop: bool) -> Remedy:
-    """Return the remedy for the Pod that left a slow node last."""
+    """Return the remedy for a Pod that left its node after the timeout."""
     if is_slow_to_stop or not budgets:
         return Remedy(workload, "spec.template.spec.terminationGracePeriodSeconds", "lower it, or raise the timeout of the upgrade")
-    return Remedy(workload_key(budgets[0]), _limit_field(budgets[0]), "let more Pods go at once, or raise the timeout of the upgrade")
+    hint = "let more Pods go at once if the rest can serve; or spread them over more nodes, or raise the timeout of the upgrade"
+    return Remedy(workload_key(budgets[0]), _limit_field(budgets[0]), hint)
 
 
-def for_interruption(workload: str, readiness: Readiness, budgets: list[Object], in_rollout: bool) -> Remedy:
+def for_interruption(workload: str, readiness: Readiness, budgets: list[Object], traits: Traits, in_rollout: bool) -> Remedy:
     """Return the remedy for a workload that is down, or without its majority, for a while."""
+    if traits.shares_volume:
+        return Remedy(workload, "spec.template.spec.volumes", "accept this, or keep its data where several nodes reach it")
+    if traits.runs_alone:
+        return Remedy(workload, "spec.template", "accept this, or set up the application's own replication")
     if readiness.before == 1:
-        return Remedy(workload, "spec.replicas", "run two, with a PodDisruptionBudget")
+        return Remedy(workload, "spec.replicas", "run two with a budget, if the application allows it")
     if in_rollout:
         field = "spec.strategy" if kind_of(workload) == "Deployment" else "spec.updateStrategy"
-        return Remedy(workload, field, "use RollingUpdate with maxUnavailable: 1")
+        return Remedy(workload, field, "use RollingUpdate with maxUnavailable: 1, if two versions may run at once")
     if budgets:
         return Remedy(workload_key(budgets[0]), _limit_field(budgets[0]), "allow only one Pod to be unavailable")
-    namespace, _, name = workload.split("/", 2)
-    return Remedy(f"{namespace}/PodDisruptionBudget/{name}", "spec.maxUnavailable", "create this budget for its Pods, with 1")
+    namespace, kind, name = workload.split("/", 2)
+    budget = f"{namespace}/PodDisruptionBudget/{name}"
+    if kind in SCALABLE_KINDS:
+        return Remedy(budget, "spec.maxUnavailable", "create this budget for its Pods, with 1")
+    # With maxUnavailable, a budget refuses every eviction unless the Pods' controller has a scale subresource.
+    return Remedy(budget, "spec.minAvailable", f"create this budget for its Pods, with {readiness.before - 1}")

@@ -7,39 +7,90 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from kubesim.api.documents import value_at
+from kubesim.api.errors import ApiError
 from kubesim.api.kinds.parts.pod_spec import default_pod_spec
 from kubesim.api.meta import name_of
 from kubesim.api.node_labels import HOSTNAME, ZONE
 from kubesim.api.resources import pod_requests
+from kubesim.api.selectors import NodeSelector
 from kubesim.types import Object
 from kubesim.whatif.demand import replica_count
 from kubesim.whatif.shapes import pod_specs
 from kubesim.workload.manifests import Manifest
+from kubesim.workload.node_pool import POOL_LABEL
 
 ZONES = 3
-NODES_MAX = 30
+ZONE_NODES_MIN = 2  # so that the Pod of a zonal volume has another node to land on
+ZONE_NODES_MAX = 10
 AMOUNT = "1P"  # a node's capacity of every resource but CPU and Pods: 10 to the power of 15
+PODS_MAX = "250"  # a node has 254 addresses for Pods
+REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
+Rules = list[Object]  # the matchExpressions that a Pod's node must meet
 
 
 def roomy_nodes(manifest: Manifest) -> list[Object]:
-    """Return nodes in three zones, more than any workload has replicas, with the labels and resources that the Pods ask for."""
+    """Return nodes with the labels and resources that the Pods ask for, in as many pools as their selectors need.
+
+    Each pool spans three zones, and has more nodes than any workload has replicas.
+    """
     if any(item.object["kind"] == "Node" for item in manifest.items):
         return []
-    labels = {"pool": "preflight"}
-    amounts = {"memory": AMOUNT, "ephemeral-storage": AMOUNT}
+    needs = _Needs()
     for _, spec in pod_specs(manifest):
-        with suppress(LookupError, TypeError, AttributeError, ValueError):  # ``apply`` will reject a malformed spec
-            labels |= dict(_required_labels(spec))
-            amounts |= dict.fromkeys(pod_requests(default_pod_spec(spec)), AMOUNT)
-    amounts |= {"cpu": "10k", "pods": "1k"}
-    labels = {key: value for key, value in labels.items() if key not in (HOSTNAME, ZONE)}
+        with suppress(LookupError, TypeError, AttributeError, ValueError, ApiError):  # ``apply`` will reject a malformed spec
+            needs.add(spec)
+    zones = sorted(needs.zones) + [f"zone-{number + 1}" for number in range(len(needs.zones), ZONES)]
     replicas_max = max(replica_count(item.object) for item in manifest.items)
-    count = min((replicas_max // ZONES + 1) * ZONES, NODES_MAX)  # the next multiple of the zones above the replicas
+    zones_per_workload = 1 if needs.zones else ZONES
+    zone_size = min(max(replicas_max // zones_per_workload + 1, ZONE_NODES_MIN), ZONE_NODES_MAX)
+    zone_labels = [dict.fromkeys(needs.zone_keys, zone) for zone in zones] * zone_size
+    all_labels = [in_zone | pool for pool in needs.pools() for in_zone in zone_labels]
+    status = {"capacity": needs.amounts | {"cpu": "10k", "pods": PODS_MAX}}
+    digits = len(str(len(all_labels)))  # nodes are upgraded in the order of their names
     nodes = []
-    for index in range(count):
-        metadata = {"name": f"node-{index + 1}", "labels": labels | {ZONE: f"zone-{index % ZONES + 1}"}}
-        nodes.append({"apiVersion": "v1", "kind": "Node", "status": {"capacity": amounts}, "metadata": metadata})
+    for number, labels in enumerate(all_labels, 1):
+        metadata = {"name": f"node-{number:0{digits}}", "labels": labels}
+        nodes.append({"apiVersion": "v1", "kind": "Node", "status": status, "metadata": metadata})
     return nodes
+
+
+class _Needs:
+    """What some Pod specs ask of nodes.
+
+    Attributes:
+        amounts: A capacity for each resource that they request.
+        zones: The zones that they select by name.
+        zone_keys: The labels that differ by zone: the standard one, and any other over which the Pods must spread.
+    """
+
+    def __init__(self) -> None:
+        self.amounts = {"memory": AMOUNT, "ephemeral-storage": AMOUNT}
+        self.zones: set[str] = set()
+        self.zone_keys = [ZONE]
+        self._rules: list[Rules] = []
+
+    def add(self, spec: Object) -> None:
+        """Add the needs of one Pod spec."""
+        self.amounts |= dict.fromkeys(pod_requests(default_pod_spec(spec)), AMOUNT)
+        self.zone_keys += [key for key in _topology_keys(spec) if key != HOSTNAME]
+        rules = _node_rules(spec)
+        self.zones |= {str(zone) for rule in rules if (rule["key"], rule["operator"]) == (ZONE, "In") for zone in rule["values"]}
+        pool_rules = [rule for rule in rules if rule["key"] not in (HOSTNAME, ZONE)]
+        if pool_rules not in self._rules and _labels_for(pool_rules) is not None:
+            self._rules.append(pool_rules)
+
+    def pools(self) -> list[dict[str, str]]:
+        """Return the labels of each pool. A pool is made for a Pod that no earlier one serves, and serves all others that it can."""
+        pools: list[dict[str, str]] = []
+        for rules in self._rules or [[]]:
+            if any(_meets(pool, rules) for pool in pools):
+                continue
+            served = list(rules)
+            for others in self._rules:
+                if _labels_for(served + others) is not None:
+                    served += others
+            pools.append({"pool": "preflight", POOL_LABEL: f"preflight-{len(pools) + 1}"} | (_labels_for(served) or {}))
+        return pools
 
 
 def storage_classes(manifest: Manifest) -> list[Object]:
@@ -54,10 +105,41 @@ def storage_classes(manifest: Manifest) -> list[Object]:
     return [fields | {"metadata": {"name": name}, "volumeBindingMode": "WaitForFirstConsumer"} for name in sorted(names)]
 
 
-def _required_labels(spec: Object) -> Iterator[tuple[str, str]]:
-    """Yield labels with which a node meets a Pod's node selector, and the first term of its required node affinity."""
-    yield from (spec.get("nodeSelector") or {}).items()
-    terms = value_at(spec, "affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms") or [{}]
-    for rule in terms[0].get("matchExpressions", ()):
-        if rule["operator"] in ("In", "Exists"):
-            yield rule["key"], rule.get("values", [""])[0]
+def _node_rules(spec: Object) -> Rules:
+    """Return a Pod's node selector, and the first term of its required node affinity."""
+    selected = [{"key": key, "operator": "In", "values": [value]} for key, value in (spec.get("nodeSelector") or {}).items()]
+    terms = value_at(spec, f"affinity.nodeAffinity.{REQUIRED}.nodeSelectorTerms") or [{}]
+    return [*selected, *terms[0].get("matchExpressions", ())]
+
+
+def _topology_keys(spec: Object) -> Iterator[str]:
+    """Yield the labels without which no node meets a Pod's spread constraints, or keeps it with or from other Pods."""
+    for path in ("topologySpreadConstraints", f"affinity.podAffinity.{REQUIRED}", f"affinity.podAntiAffinity.{REQUIRED}"):
+        yield from (str(term["topologyKey"]) for term in value_at(spec, path) or ())
+
+
+def _labels_for(rules: Rules) -> dict[str, str] | None:
+    """Return labels that meet all rules, or None if they contradict each other."""
+    labels = {}
+    for rule in rules:
+        key = rule["key"]
+        about_key = [each for each in rules if each["key"] == key]
+        for value in _values_for(rule):
+            if key not in labels and _meets({key: value}, about_key):
+                labels[key] = value
+    return labels if _meets(labels, rules) else None
+
+
+def _values_for(rule: Object) -> list[str]:
+    """Return values that meet a rule, or none if the label may be absent."""
+    operator = rule["operator"]
+    if operator in ("Gt", "Lt"):
+        bound = int(rule["values"][0])
+        return [str(bound + 1 if operator == "Gt" else max(bound - 1, 0))]
+    if operator == "In":
+        return list(rule["values"])
+    return [""] if operator == "Exists" else []
+
+
+def _meets(labels: dict[str, str], rules: Rules) -> bool:
+    return not rules or NodeSelector([{"matchExpressions": rules}]).matches(labels, name="")

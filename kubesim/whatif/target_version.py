@@ -19,9 +19,9 @@ from kubesim.cluster.copies import capture
 from kubesim.cluster.versions import Versions
 from kubesim.scheduler import SchedulerConfig, with_release
 from kubesim.types import Object
+from kubesim.whatif.advice import APPLY, Advice, advise
 from kubesim.whatif.demand import workload_key
 from kubesim.whatif.findings import Finding
-from kubesim.whatif.rehearsal import APPLY, Advice, advise
 from kubesim.whatif.remedies import Remedy
 from kubesim.workload.exported import SERVER_FIELDS, without
 from kubesim.workload.manifests import Manifest

@@ -4,12 +4,15 @@ An upgrade takes the nodes in *batches*. For each batch it adds as many fresh *s
 surge nodes, it drains one node at a time, waits while that node would be upgraded in place, and uncordons it.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import NamedTuple
 
 from kubesim.api.meta import key_of, labels_of, uid_of
+from kubesim.api.node_template import NodeTemplate
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.draining import Drained, empty_nodes
+from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import HOUR, MINUTE, SECOND, parse_time
 from kubesim.snapshot.model import Snapshot
 from kubesim.types import Object
@@ -19,7 +22,7 @@ from kubesim.whatif.new_nodes import join, replacement_templates
 from kubesim.whatif.pods import is_movable, node_of
 
 STALL_TIMEOUT_NS = 2 * HOUR  # how long to wait without progress in a cluster that never becomes idle
-IN_PLACE_TIME = "3m"  # how long a node stays cordoned after its drain, while it is upgraded in place
+NODE_TIME_NS = 3 * MINUTE  # how long it takes to upgrade a drained node in place, or to delete it and boot another
 RETRY_TIME = "10s"  # the scheduler's longest back-off, after which waiting Pods have tried a node that became usable
 OVERDUE_NS = MINUTE  # a dumped Pod that is this far past its grace period is stuck
 
@@ -105,25 +108,40 @@ def upgrade_batches(cluster: Cluster, comparison: Comparison, names: list[str], 
         show(f"upgrading node {start + 1} of {len(names)}")
         old_names = names[start : start + size]
         if not upgrade.surge:
-            yield from _upgrade_in_place(cluster, comparison, old_names[0])
+            with in_place(cluster, old_names[0]):
+                yield drain_batch(cluster, comparison, old_names)
             continue
         dropped_labels: set[str] = set()
         for name in old_names:
             replacement = templates[name].named(name)
             dropped_labels |= labels_of(cluster.get("Node", name)).keys() - labels_of(replacement).keys()
-        replacements = join(cluster, [(templates[name], "replacement-", 1) for name in old_names])
-        cluster.run_for(RETRY_TIME)
+        replacements = add_replacements(cluster, [templates[name] for name in old_names])
         batch = drain_batch(cluster, comparison, old_names, together=True)
         yield batch._replace(replacements=replacements, dropped_labels=sorted(dropped_labels))
-        for name in old_names:
-            cluster.remove_node(name)
-        comparison.mark_nodes_down(old_names)  # any Pods that were left on them still exist in the API for a while
+        remove_replaced(cluster, comparison, old_names)
 
 
-def _upgrade_in_place(cluster: Cluster, comparison: Comparison, name: str) -> Iterator[Batch]:
-    """Drain a node and yield that batch. Afterwards wait for the upgrade and uncordon the node, unless it was cordoned before."""
+def add_replacements(cluster: Cluster, templates: Iterable[NodeTemplate]) -> list[str]:
+    """Add a fresh node for each template, let the pending Pods try them, and return their names."""
+    names = join(cluster, [(template, "replacement-", 1) for template in templates])
+    cluster.run_for(RETRY_TIME)
+    return names
+
+
+def remove_replaced(cluster: Cluster, comparison: Comparison, names: Sequence[str]) -> None:
+    """Delete drained nodes. Their finalizers go too, since the controllers that would remove them are not simulated."""
+    for name in names:
+        if cluster.get("Node", name)["metadata"].get("finalizers"):
+            cluster.patch("Node", name, {"metadata": {"finalizers": None}})
+        cluster.remove_node(name)
+    comparison.mark_nodes_down(names)  # any Pods that were left on them still exist in the API for a while
+
+
+@contextmanager
+def in_place(cluster: Cluster, name: str) -> Iterator[None]:
+    """Surround the drain of a node. Afterwards wait for its upgrade and uncordon it, unless it was cordoned before."""
     was_cordoned = cluster.get("Node", name)["spec"].get("unschedulable")
-    yield drain_batch(cluster, comparison, [name])
+    yield
     if not was_cordoned:
-        cluster.run_for(IN_PLACE_TIME).uncordon(name)
+        cluster.run_for(Nanoseconds(NODE_TIME_NS)).uncordon(name)
         cluster.run_for(RETRY_TIME)

@@ -6,6 +6,7 @@ import pytest
 
 from kubesim import Cluster, whatif
 from kubesim.whatif import demand, remedies, spare
+from kubesim.whatif.adviser import _interruption
 from kubesim.whatif.comparison import Readiness
 from kubesim.whatif.drains import _compare_zones
 from kubesim.whatif.expansion import _later_stateful_pods
@@ -13,7 +14,6 @@ from kubesim.whatif.forecast import Forecast
 from kubesim.whatif.isolation import SimulationRunner
 from kubesim.whatif.planning import NO_EXCHANGE, Plan
 from kubesim.whatif.quorum import stops_control_plane
-from kubesim.whatif.rehearsal import _interruptions
 from kubesim.whatif.shapes import read_manifest
 from kubesim.whatif.shrinking import NodeRemovalSearch
 from kubesim.workload.pools import Pool
@@ -208,9 +208,9 @@ def test_etcd_needs_more_than_half_of_its_members(members, lost, stops):
     assert stops_control_plane(cluster, list("abcd"[:lost])) == stops
 
 
-@pytest.mark.parametrize(("before", "seconds", "kind"), [(1, 59.9, "brief"), (1, 60, "down"), (2, 1, "down")])
+@pytest.mark.parametrize(("before", "seconds", "kind"), [(1, 59.9, "brief"), (1, 60, "single"), (2, 1, "down")])
 def test_only_a_single_replica_may_be_away_for_under_a_minute(before, seconds, kind):
-    assert [each.kind for each in _interruptions(WEB, readiness(before, down_seconds=seconds))] == [kind]
+    assert _interruption(WEB, readiness(before, down_seconds=seconds)).kind == kind
 
 
 @pytest.mark.parametrize(("usual", "elsewhere", "is_worse"), [(10, 80, False), (10, 81, True), (10, None, True), (None, None, False)])
@@ -225,21 +225,32 @@ def with_status(expected, desired):
 
 
 BUDGET = "default/PodDisruptionBudget/web"
+USUAL = remedies.Traits(shares_volume=False, runs_alone=False)
 READY = dumps.pod("p", "a", dumps.spec())
 
 
 @pytest.mark.parametrize(
     ("remedy", "target", "field", "hint"),
     [
-        (lambda: remedies.for_refused_eviction(WEB, READY, []), WEB, "metadata", "try kubectl drain"),
-        (lambda: remedies.for_refused_eviction(WEB, READY, [with_status(0, 0)]), BUDGET, "spec.maxUnavailable", "use a whole number"),
-        (lambda: remedies.for_refused_eviction(WEB, READY, [with_status(2, 2)]), BUDGET, "spec.maxUnavailable", "allow one Pod"),
-        (lambda: remedies.for_refused_eviction(WEB, READY, [with_status(2, 1)]), BUDGET, "spec.maxUnavailable", "get its other Pods"),
+        (lambda: remedies.for_refused_eviction(WEB, READY, [], USUAL), WEB, "metadata", "try kubectl drain"),
+        (
+            lambda: remedies.for_refused_eviction(WEB, READY, [with_status(0, 0)], USUAL),
+            BUDGET,
+            "spec.maxUnavailable",
+            "use a whole number",
+        ),
+        (lambda: remedies.for_refused_eviction(WEB, READY, [with_status(2, 2)], USUAL), BUDGET, "spec.maxUnavailable", "allow one Pod"),
+        (
+            lambda: remedies.for_refused_eviction(WEB, READY, [with_status(2, 1)], USUAL),
+            BUDGET,
+            "spec.maxUnavailable",
+            "get its other Pods",
+        ),
         (lambda: remedies.for_terminating(READY), "Node/a", "status.conditions", "repair or delete"),
         (lambda: remedies.for_returned(WEB, READY), WEB, "spec.template.spec.nodeName", "remove it"),
         (lambda: remedies.for_returned(WEB, pod("p", tolerations=[{}])), WEB, "spec.template.spec.tolerations", "do not tolerate"),
         (lambda: remedies.for_slow_drain(WEB, [with_status(2, 1)], False), BUDGET, "spec.maxUnavailable", "let more Pods go"),
-        (lambda: remedies.for_interruption(WEB, readiness(2), [with_status(2, 0)], False), BUDGET, "spec.maxUnavailable", "allow"),
+        (lambda: remedies.for_interruption(WEB, readiness(2), [with_status(2, 0)], USUAL, False), BUDGET, "spec.maxUnavailable", "allow"),
         (lambda: remedies.for_missing_pods(WEB, readiness(1, reason="odd"), {}), WEB, "spec.template", "delete one"),
         (
             lambda: remedies.for_missing_pods("a/DaemonSet/b", readiness(1, reason="1 Insufficient cpu"), {}),

@@ -125,9 +125,9 @@ def test_a_fault_is_the_only_problem_and_its_hint_removes_it(name, field, faulty
 def test_a_lost_quorum_ranks_above_a_slow_single_replica_and_that_above_a_brief_one():
     slow = probed(readinessProbe={"tcpSocket": {"port": 80}, "initialDelaySeconds": 200})
     raft = manifest("raft", 3, slow, "StatefulSet", serviceName="raft", podManagementPolicy="Parallel")
-    answer = whatif.preflight(dumped(), raft, manifest("jvm", 1, slow))
-    assert [(each.kind, each.harmful) for each in answer.findings] == [("quorum", True), ("down", True), ("brief", False)]
-    assert 200 <= answer.findings[1].seconds < 400 and whatif.preflight(dumped(), strict=True).harmful
+    answer = whatif.preflight(dumped(), raft, budget("raft", maxUnavailable=2), manifest("jvm", 1, slow))
+    assert [(each.kind, each.harmful) for each in answer.findings] == [("quorum", True), ("single", True), ("brief", False)]
+    assert 200 <= answer.findings[1].seconds < 215 and whatif.preflight(dumped(), strict=True).harmful
 
 
 def test_a_volume_that_attaches_to_one_node_stops_a_rollout():
@@ -171,9 +171,9 @@ def test_more_replicas_are_advised_only_where_they_lift_the_budget(rule, advice)
 def test_the_test_pods_of_a_rendered_chart_are_named_and_not_lost():
     check = obj("v1", "Pod", "check", "shop", spec=spec())
     hook = check | {"metadata": {"name": "check", "annotations": {"helm.sh/hook": "test-success"}}}
-    answer = whatif.preflight(manifest("web", 2, spec()), hook)
+    answer = whatif.preflight(manifest("web", 2, spec()), budget("web", maxUnavailable=1), hook)
     assert not answer.harmful and warns(answer, "left out: check")
-    assert whatif.preflight(manifest("web", 2, spec()), check).harmful
+    assert whatif.preflight(manifest("web", 2, spec()), budget("web", maxUnavailable=1), check).harmful
 
 
 def test_a_manifest_that_never_runs_does_not_pass():
@@ -202,8 +202,8 @@ def test_custom_resources_of_a_refused_definition_are_part_of_its_finding(target
     manifests = [obj("example.com/v1", "Widget", "w", "shop"), definition]
     (finding,) = whatif.preflight(manifests, target_version=target).findings
     assert (finding.id, finding.others) == ("refused:CustomResourceDefinition/widgets.example.com", ["shop/Widget/w"])
-    with pytest.raises(ValueError, match="Gadget"):
-        whatif.preflight([*manifests, obj("example.com/v1", "Gadget", "g", "shop")])
+    answer = whatif.preflight([*manifests, obj("example.com/v1", "Gadget", "g", "shop")])
+    assert list(answer.not_played) == ["shop/Gadget/g"] and warns(answer, "Gadget")
 
 
 def test_a_target_version_names_what_it_refuses():

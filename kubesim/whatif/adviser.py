@@ -1,0 +1,163 @@
+"""Turn what goes wrong in the steps of ``whatif.preflight`` into findings, each with its remedy from ``remedies.py``."""
+
+from collections import Counter
+from collections.abc import Collection, Iterable
+
+from kubesim._core.api.selector_index import SelectorIndex
+from kubesim.api import selectors
+from kubesim.api.documents import value_at
+from kubesim.api.meta import key_of, labels_of, namespace_of, uid_of
+from kubesim.cluster.cluster import Cluster
+from kubesim.cluster.draining import BUDGETS
+from kubesim.kernel.time import SECOND
+from kubesim.types import Object
+from kubesim.whatif import remedies
+from kubesim.whatif.advice import ROLLOUT, UPGRADE, Advice, advise
+from kubesim.whatif.comparison import Comparison, Readiness
+from kubesim.whatif.findings import Finding, downtime, severity, shortfalls
+from kubesim.whatif.outsiders import Outsiders
+from kubesim.whatif.pods import kind_of, node_of, seconds_pending, single_node_claims
+from kubesim.whatif.remedies import Remedy, Traits
+from kubesim.whatif.upgrades import Batch
+
+BRIEF_SECONDS = 60  # a single replica that is away for less than this is only a minor finding
+QUORUM_SIZE_MIN = 3  # a smaller workload is not taken for a quorum
+
+
+class Adviser:
+    """Keeps the worst finding of each workload in each step. ``packed`` are the workloads that were given their worst placement."""
+
+    def __init__(self, cluster: Cluster, comparison: Comparison, outsiders: Outsiders, packed: Collection[str]) -> None:
+        self._cluster = cluster
+        self._comparison = comparison
+        self._outsiders = outsiders
+        self._packed = packed
+        self._worst: dict[tuple[str, str], Advice] = {}  # by step and workload
+        self._budgets: SelectorIndex[str] = SelectorIndex()
+        for budget in cluster.objects(BUDGETS):
+            self._budgets.set(key_of(budget), selectors.from_object(budget["spec"].get("selector")), [namespace_of(budget)])
+
+    @property
+    def findings(self) -> list[Advice]:
+        """The findings so far."""
+        return list(self._worst.values())
+
+    def add(self, advice: Advice) -> None:
+        """Keep a finding, unless its workload already has one in this step that is at least as bad."""
+        known = self._worst.get((advice.step, advice.subject))
+        if known is None or severity(advice) < severity(known):
+            self._worst[advice.step, advice.subject] = advice
+
+    def budgets_of(self, pods: Iterable[Object]) -> list[Object]:
+        """Return the budgets that select any of the Pods."""
+        keys = {key for pod in pods for key in self._budgets.selecting(namespace_of(pod), labels_of(pod))}
+        budgets = (self._cluster.apiserver.peek(BUDGETS, *key.split("/")) for key in sorted(keys))
+        return list(filter(None, budgets))
+
+    def note_obstacles(self, batch: Batch) -> None:
+        """Add a finding for each Pod that kept a node from being emptied: it was not evicted, stayed terminating, or came back."""
+        workload_of = self._comparison.name_of
+        for key, budgets in batch.drained.blocked.items():
+            self._note_blocked(key, batch.pods[key], budgets)
+        for key in batch.drained.terminating:
+            pod = batch.pods[key]
+            message = f"{key} stays terminating, so the drain of {node_of(pod)} never ends"
+            self._note(Finding("terminating", workload_of(pod), message), remedies.for_terminating(pod))
+        for pod in batch.returned:
+            finding = Finding("returned", workload_of(pod), f"a new Pod comes back to {node_of(pod)} while that is drained")
+            self._note(finding, remedies.for_returned(finding.subject, pod))
+
+    def _note(self, finding: Finding, remedy: Remedy) -> None:
+        self.add(advise(finding, remedy, UPGRADE))
+
+    def _note_blocked(self, key: str, pod: Object, budgets: list[str]) -> None:
+        """Add the finding for a Pod that stays. The cause is a webhook that is down, a missing replacement, or a strict budget."""
+        workload = self._comparison.name_of(pod)
+        readiness = self._comparison.result(workload)[workload]
+        webhook = self._outsiders.blocking(key)
+        blockers = webhook.name if webhook else f"the budget {' with '.join(budgets)}"
+        message = f"{blockers} blocks the drain of {node_of(pod)}"
+        if webhook:
+            remedy = remedies.for_failing_webhook(self._outsiders.configurations[webhook.hook["name"]])
+        elif readiness.missing:  # the budget rightly waits for a replacement
+            message += f", since {readiness.reason}"
+            remedy = remedies.for_missing_pods(workload, readiness, self._outsiders.configurations)
+        else:
+            self._outsiders.note_blocked(pod, budgets)
+            remedy = remedies.for_refused_eviction(workload, pod, self.budgets_of([pod]), self._traits(workload))
+        self._note(Finding("blocked", workload, message), remedy)
+
+    def note_slow_pods(self, batch: Batch, started_ns: int, timeout_ns: int) -> None:
+        """Add a finding for each evicted Pod that left its node later than the timeout after the drain had started."""
+        for key in batch.drained.evicted:
+            pod = batch.pods[key]
+            took_ns = self._comparison.left_ns.get(uid_of(pod), started_ns) - started_ns
+            if took_ns <= timeout_ns:
+                continue
+            seconds = round(took_ns / SECOND, 3)
+            finding = Finding("slow", self._comparison.name_of(pod), f"the drain of {node_of(pod)} takes {downtime(seconds)}", seconds)
+            finding.message += self._if_colocated(finding.subject)
+            is_slow_to_stop = pod["spec"]["terminationGracePeriodSeconds"] * SECOND >= timeout_ns
+            self._note(finding, remedies.for_slow_drain(finding.subject, self.budgets_of([pod]), is_slow_to_stop))
+
+    def note_unavailable(self, step: str, readiness: dict[str, Readiness]) -> None:
+        """Add the workloads that lack Pods at the end of a step, and those that were down during it."""
+        in_rollout = step == ROLLOUT
+        for finding in shortfalls(readiness):
+            name = finding.subject
+            if in_rollout and readiness[name].after >= readiness[name].before:
+                # The old Pods still serve, so nothing is lost but the rollout.
+                finding.kind = "rollout"
+            remedy = remedies.for_missing_pods(name, readiness[name], self._outsiders.configurations, in_rollout)
+            self.add(advise(finding, remedy, step))
+        for name, each in readiness.items():
+            if not each.missing and self._comparison.workloads[name].is_service:
+                self._note_interruption(step, name, each)
+
+    def _note_interruption(self, step: str, name: str, readiness: Readiness) -> None:
+        workload = self._comparison.workloads[name]
+        finding = _interruption(name, readiness, workload.new())
+        if finding is None:
+            return
+        budgets = self.budgets_of(workload.initial.values())
+        if step == UPGRADE and (condition := self._if_colocated(name)):
+            finding.message += condition
+            finding.kind = finding.kind if budgets else "colocated"
+        remedy = remedies.for_interruption(name, readiness, budgets, self._traits(name), in_rollout=step == ROLLOUT)
+        self.add(advise(finding, remedy, step))
+
+    def _if_colocated(self, name: str) -> str:
+        """Return the end of a message for a workload whose replicas were packed onto a node, or else the empty string."""
+        counts = Counter(map(node_of, self._comparison.workloads[name].initial.values()))
+        most = max(counts.values(), default=0)
+        return f" if {most:,} replicas share a node, which no required rule prevents" if name in self._packed and most > 1 else ""
+
+    def _traits(self, name: str) -> Traits:
+        workload = self._comparison.workloads[name]
+        is_interchangeable = kind_of(name) in remedies.INTERCHANGEABLE
+        has_volume = any(single_node_claims(self._cluster, pod) for pod in workload.initial.values())
+        is_recreated = any(value_at(owner, "spec.strategy.type") == "Recreate" for owner in workload.owners.values())
+        runs_alone = len(workload.initial) == 1 and (is_recreated or not is_interchangeable)
+        return Traits(shares_volume=is_interchangeable and has_volume, runs_alone=runs_alone)
+
+
+def _interruption(name: str, readiness: Readiness, replacements: Iterable[Object] = ()) -> Finding | None:
+    """Return a finding if a workload was down for a while before it recovered.
+
+    A workload of three or more Pods that are not interchangeable, such as a StatefulSet, is assumed to need a majority of them.
+    """
+    is_quorum = kind_of(name) not in remedies.INTERCHANGEABLE and readiness.before >= QUORUM_SIZE_MIN
+    if is_quorum and readiness.minority_seconds:
+        message = f"without a majority for {downtime(readiness.minority_seconds)}, down to {readiness.least} of {readiness.before} Pods"
+        return Finding("quorum", name, message, readiness.minority_seconds)
+    if readiness.down_seconds:
+        kind = _kind_for_single_replica(readiness, replacements) if readiness.before == 1 else "down"
+        return Finding(kind, name, f"no ready Pod for {downtime(readiness.down_seconds)}", readiness.down_seconds)
+    return None
+
+
+def _kind_for_single_replica(readiness: Readiness, replacements: Iterable[Object]) -> str:
+    if readiness.down_seconds < BRIEF_SECONDS:
+        return "brief"
+    has_waited_for_node = any(seconds_pending(pod) >= BRIEF_SECONDS for pod in replacements)
+    return "down" if has_waited_for_node else "single"

@@ -1,0 +1,139 @@
+"""Apply the user's manifests for ``whatif.preflight``, with what they lack to run. What cannot be played is left out, and named."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from kubesim.api.documents import value_at
+from kubesim.api.meta import annotations_of, name_of, namespace_of, phase_of, uid_of
+from kubesim.cluster.bundled_crds import BUNDLED_CRDS, DEFINITIONS
+from kubesim.cluster.cluster import Cluster
+from kubesim.snapshot.model import list_briefly
+from kubesim.types import Object
+from kubesim.whatif import remedies
+from kubesim.whatif.advice import APPLY, Advice, advise
+from kubesim.whatif.caveats import list_warnings
+from kubesim.whatif.comparison import Comparison
+from kubesim.whatif.demand import scale_to_minimums, schedulable_demand, workload_key
+from kubesim.whatif.findings import shortfalls
+from kubesim.whatif.isolation import SETTLE_TIMEOUT, run_until_idle
+from kubesim.whatif.pods import node_of
+from kubesim.whatif.roomy import roomy_nodes, storage_classes
+from kubesim.whatif.shapes import CLASSES, SELDOM_GIVEN, add_prerequisites
+from kubesim.whatif.steering import Steering
+from kubesim.whatif.upgrades import STALL_TIMEOUT_NS
+from kubesim.workload.manifests import Item, Manifest
+from kubesim.workload.sources import is_installed
+
+NO_DUMP = "there is no dump, so the nodes are made up: large, in three zones, and with the labels that the Pods select"
+
+
+class Installation:
+    """The manifests, reduced to what can be played.
+
+    Attributes:
+        not_played: The objects that were left out, each with the reason.
+        packed: The workloads that have no Pod on a node yet, and so get the worst placement that they allow.
+    """
+
+    def __init__(self, cluster: Cluster, manifest: Manifest) -> None:
+        self._cluster = cluster
+        self._manifest = manifest
+        self.not_played: dict[str, str] = {}
+        self.packed: set[str] = set()
+        hooks = self._leave_out(list(filter(_is_passing_hook, manifest.items)), "a Helm hook that does not stay after an installation")
+        demand = schedulable_demand(cluster, self._manifest, will_be_applied=True)
+        self._manifest = demand.manifest
+        self.not_played |= {workload_key(job): "a CronJob" for job in _of_kind("CronJob", manifest)} | demand.uncounted
+        undefined = self._leave_out(self._without_definition(), "its CustomResourceDefinition is not given")
+        self.warnings = demand.warnings
+        self.warnings += list_warnings({"Helm hooks that do not stay after an installation are left out": list(map(name_of, hooks))})
+        for kind in sorted({obj["kind"] for obj in undefined}):
+            names = [name_of(obj) for obj in undefined if obj["kind"] == kind]
+            self.warnings.append(f"the kind {kind} has no CustomResourceDefinition here, so these are left out: {list_briefly(names)}")
+
+    def _leave_out(self, items: list[Item], reason: str) -> list[Object]:
+        kept = tuple(item for item in self._manifest.items if item not in items)
+        self._manifest = replace(self._manifest, items=kept)
+        self.not_played |= {workload_key(item.object): reason for item in items}
+        return [item.object for item in items]
+
+    def _without_definition(self) -> list[Item]:
+        """Return the custom resources that nothing defines. An unknown kind of a built-in group is a mistake, which ``apply`` names."""
+        built_in_groups = {each.kind.group for each in self._cluster.apiserver.registry.built_in.values()}
+        given = _of_kind("CustomResourceDefinition", self._manifest)
+        definitions = [*BUNDLED_CRDS, *self._cluster.objects(DEFINITIONS), *given]
+        defined = [(value_at(each, "spec.group"), value_at(each, "spec.names.kind")) for each in definitions]
+        undefined = []
+        for item in self._manifest.items:
+            group, _, _ = item.object["apiVersion"].rpartition("/")
+            is_custom = "." in group and group not in built_in_groups
+            if is_custom and (group, item.object["kind"]) not in defined:
+                undefined.append(item)
+        return undefined
+
+    def add_nodes(self) -> None:
+        """Add the Nodes of the manifests. If the cluster then has none, make some up."""
+        if not self._manifest.items:
+            return
+        if not any(self._cluster.objects("nodes")):
+            nodes = roomy_nodes(self._manifest)
+            self._cluster.apply(nodes, storage_classes(self._manifest))
+            self.warnings += [NO_DUMP] if nodes else []
+        given = tuple(item for item in self._manifest.items if item.object["kind"] == "Node")
+        self._cluster.apply(replace(self._manifest, items=given))
+
+    def apply(self, order: Sequence[str]) -> list[Advice]:
+        """Let work in progress finish, and apply the manifests. Return the workloads that do not get ready.
+
+        ``order`` has the nodes that will be upgraded.
+        """
+        comparison = Comparison(self._cluster)
+        self._undo_chance_placements(comparison)
+        given = {workload_key(item.object) for item in self._manifest.items}
+        placed = {name for name, workload in comparison.workloads.items() if any(map(node_of, workload.alive.values()))}
+        self.packed = given.union(comparison.workloads) - placed
+        Steering(self._cluster, comparison, order, self.packed)
+        run_until_idle(self._cluster, SETTLE_TIMEOUT)
+        if not self._manifest.items:
+            return []
+        comparison.start_over()
+        self._apply_and_wait()
+        readiness = comparison.result()
+        findings = []
+        for finding in shortfalls(readiness):
+            remedy = remedies.for_missing_pods(finding.subject, readiness[finding.subject], {}, in_rollout=finding.kind == "rollout")
+            findings.append(advise(finding, remedy, APPLY))
+        return findings
+
+    def _undo_chance_placements(self, comparison: Comparison) -> None:
+        """Delete the Pods of each workload that was dumped without any. They were placed while the dump was loaded, and do not run yet."""
+        snapshot = self._cluster.config.snapshot
+        if snapshot is None:
+            return
+        dumped = set(map(uid_of, snapshot.all("pods")))
+        for workload in comparison.workloads.values():
+            pods = list(workload.alive.values())
+            if dumped.isdisjoint(workload.alive) and workload.is_service and all(phase_of(pod) == "Pending" for pod in pods):
+                for pod in filter(node_of, pods):
+                    self._cluster.delete("Pod", name_of(pod), namespace_of(pod), gracePeriodSeconds=0)
+
+    def _apply_and_wait(self) -> None:
+        cluster = self._cluster
+        add_prerequisites(cluster, self._manifest, (*SELDOM_GIVEN, *CLASSES))
+        known_warnings = set(cluster.warnings)
+        cluster.apply(self._manifest)
+        scale_to_minimums(cluster)
+        run_until_idle(cluster, STALL_TIMEOUT_NS)
+        # No dump shows that the scripts of these Pods succeed.
+        self.warnings += [str(each) for each in cluster.warnings if each.code == "script-not-followed" and each not in known_warnings]
+
+
+def _of_kind(kind: str, manifest: Manifest) -> list[Object]:
+    return [item.object for item in manifest.items if item.object["kind"] == kind]
+
+
+def _is_passing_hook(item: Item) -> bool:
+    """Whether an object is a Helm hook that an installation does not run, or whose end it waits for."""
+    annotations = annotations_of(item.object)
+    is_hook = isinstance(annotations, dict) and "helm.sh/hook" in annotations
+    return not is_installed(item) or (is_hook and item.object["kind"] in ("Job", "Pod"))
