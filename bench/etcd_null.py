@@ -43,6 +43,10 @@ class NullFront:
         self.connections: dict[ClientConnection, None] = {}
         self._dirty: list[ClientConnection] = []
 
+    def open_stream(self, common_name: str, stream: Stream) -> Nothing:
+        """Begin a call that does nothing."""
+        return Nothing(stream)
+
     def wake(self) -> None:
         """Nobody sleeps."""
 
@@ -57,13 +61,6 @@ class NullFront:
         dirty, self._dirty = self._dirty, []
         for connection in dirty:
             connection.flush()
-
-
-class NullConnection(ClientConnection):
-    """A connection whose calls do nothing."""
-
-    def _open_stream(self, stream: Stream) -> Any:
-        return Nothing(stream)
 
 
 class NullServer:
@@ -93,6 +90,6 @@ class NullServer:
 async def _serve(port: int, ready: int) -> None:
     loop = asyncio.get_running_loop()
     front: Any = NullFront(loop)
-    server = await loop.create_server(lambda: NullConnection(front), "127.0.0.1", port, backlog=1024)
+    server = await loop.create_server(lambda: ClientConnection(front), "127.0.0.1", port, backlog=1024)
     os.write(ready, b".")
     await server.serve_forever()

@@ -4,23 +4,22 @@
 Upstream: etcd ``api/v3rpc/rpctypes/error.go``.
 """
 
+# ruff: noqa: PLC0414
+from kubesim._core.etcd.errors import INVALID_ARGUMENT as INVALID_ARGUMENT
+from kubesim._core.etcd.errors import NOT_FOUND as NOT_FOUND
+from kubesim._core.etcd.errors import DuplicateKey as DuplicateKey
+from kubesim._core.etcd.errors import EtcdError as EtcdError
+from kubesim._core.etcd.errors import InvalidSortOption as InvalidSortOption
+from kubesim._core.etcd.errors import KeyNotFound as KeyNotFound
+from kubesim._core.etcd.errors import KeyNotProvided as KeyNotProvided
+from kubesim._core.etcd.errors import LeaseNotFound as LeaseNotFound
+from kubesim._core.etcd.errors import LeaseProvided as LeaseProvided
+from kubesim._core.etcd.errors import TooManyOperations as TooManyOperations
+from kubesim._core.etcd.errors import ValueProvided as ValueProvided
 from kubesim._core.store.revision_store import Compacted, FutureRevision
-from kubesim.errors import PicklableError
 
-INVALID_ARGUMENT = 3
-NOT_FOUND = 5
 FAILED_PRECONDITION = 9
 OUT_OF_RANGE = 11
-
-
-class EtcdError(PicklableError):
-    """A request that etcd refuses. ``code`` is the gRPC status code, ``message`` etcd's own text."""
-
-    code = INVALID_ARGUMENT
-    message = ""
-
-    def __init__(self) -> None:
-        super().__init__(self.message)
 
 
 class Refused(EtcdError):
@@ -32,59 +31,10 @@ class Refused(EtcdError):
         super().__init__()
 
 
-class KeyNotProvided(EtcdError):
-    """The key of a request is empty."""
-
-    message = "etcdserver: key is not provided"
-
-
-class KeyNotFound(EtcdError):
-    """A put with ``ignore_value`` or ``ignore_lease`` names a missing key, or an operation of a transaction is empty."""
-
-    message = "etcdserver: key not found"
-
-
-class ValueProvided(EtcdError):
-    """A put has both a value and ``ignore_value``."""
-
-    message = "etcdserver: value is provided"
-
-
-class LeaseProvided(EtcdError):
-    """A put has both a lease and ``ignore_lease``."""
-
-    message = "etcdserver: lease is provided"
-
-
-class InvalidSortOption(EtcdError):
-    """A range request has an unknown sort order or target."""
-
-    message = "etcdserver: invalid sort option"
-
-
-class TooManyOperations(EtcdError):
-    """A transaction has more compares or operations than the limit allows."""
-
-    message = "etcdserver: too many operations in txn request"
-
-
-class DuplicateKey(EtcdError):
-    """A branch of a transaction puts the same key twice, or both puts and deletes it."""
-
-    message = "etcdserver: duplicate key given in txn request"
-
-
 class WatchRangeEmpty(EtcdError):
     """A watch's range ends before it begins. etcd sends the message as the reason of a cancellation."""
 
     message = "mvcc: watcher range is empty"
-
-
-class LeaseNotFound(EtcdError):
-    """A put or a revoke names a lease that does not exist, or has expired."""
-
-    code = NOT_FOUND
-    message = "etcdserver: requested lease not found"
 
 
 class LeaseExists(EtcdError):

@@ -43,7 +43,7 @@ class LocalEtcd:
 
     @property
     def state(self) -> State:
-        """The store and its leases, against which ``kv.py`` and ``txn.py`` execute requests."""
+        """The store and its leases, against which requests are executed."""
         return self._state
 
     @property

@@ -10,19 +10,15 @@ Upstream: etcd ``server/etcdserver/apply`` (uber_applier.go and its layers: corr
 from collections.abc import Callable
 
 from kubesim._core.etcd.backend import quota_cost, stored_bytes
-from kubesim.etcd import kv
+from kubesim._core.etcd.kv_messages import KINDS as KV_KINDS
+from kubesim._core.etcd.kv_messages import execute_message
 from kubesim.etcd.alarms import CORRUPT, NOSPACE, CorruptCluster, NoSpace
 from kubesim.etcd.auth import rules
 from kubesim.etcd.auth.store import WRITE, AuthStore, Caller, Permission
 from kubesim.etcd.state import State
-from kubesim.etcd.txn import execute_txn
-from kubesim.etcd.wire import records
 from kubesim.etcd.wire.codec import Fields
 
 REFUSED_WHEN_CORRUPT = frozenset(("range", "put", "delete_range", "txn", "compaction", "lease_grant", "lease_revoke"))
-# The module ``records`` parses a message into a named tuple (a "record"), and converts results back into messages.
-# A put or txn message may cache its record under this key, which the wire encoding omits.
-PARSED_REQUEST_KEY = "_record"
 
 Handler = Callable[[State, int, Fields, Caller], Fields]
 
@@ -32,23 +28,39 @@ def apply(state: State, now_ns: int, request: Fields) -> Fields:
 
     A request that fails changes nothing, with one exception: as in etcd, a request that exceeds the quota takes effect and then fails.
     """
-    header = request.get("header", {})
-    caller = Caller(header.get("username", ""), header.get("auth_revision", 0))
     kind = kind_of(request)
-    message = request[kind]
+    message, store, backend = request[kind], state.store, state.backend
+    if state.auth.enabled or state.alarms.active:
+        _admit(state, kind, request)
+    revision_before = store.revision
+    is_within_quota = backend.fits_quota(quota_cost(kind, message))
+    response = execute_message(state, kind, message) if kind in KV_KINDS else _run_handler(state, now_ns, kind, request)
+    backend.grow(stored_bytes(store.changes(revision_before)))
+    if not is_within_quota:
+        raise NoSpace
+    return response
+
+
+def _caller_of(request: Fields) -> Caller:
+    header = request.get("header", {})
+    return Caller(header.get("username", ""), header.get("auth_revision", 0))
+
+
+def _admit(state: State, kind: str, request: Fields) -> None:
+    """Check the alarms, and the permissions that no handler checks."""
+    caller = _caller_of(request)
     if kind in rules.ADMIN_ONLY:
         state.auth.check_admin(caller)
     if state.alarms.active:
-        _check_alarms(state, kind, message)
-    handler = HANDLERS[kind]
-    revision_before = state.store.revision
-    is_within_quota = state.backend.fits_quota(quota_cost(kind, message))
+        _check_alarms(state, kind, request[kind])
+    rules.check_kv(state.auth, state.leases, caller, kind, request[kind])
+
+
+def _run_handler(state: State, now_ns: int, kind: str, request: Fields) -> Fields:
+    message = request[kind]
     if kind == "authenticate":
-        message = {**message, "_id": header.get("ID", 0)}  # the request's ID becomes part of the token
-    response = handler(state, now_ns, message, caller)
-    state.backend.grow(stored_bytes(state.store.changes(revision_before)))
-    if not is_within_quota:
-        raise NoSpace
+        message = {**message, "_id": request.get("header", {}).get("ID", 0)}  # the request's ID becomes part of the token
+    response = HANDLERS[kind](state, now_ns, message, _caller_of(request))
     for user in state.auth.logouts:  # the users whose tokens this request has invalidated
         state.tokens.log_out(user)
     state.auth.logouts.clear()
@@ -58,7 +70,7 @@ def apply(state: State, now_ns: int, request: Fields) -> Fields:
 def kind_of(request: Fields) -> str:
     """Return the name of the operation in an InternalRaftRequest."""
     for name in request:
-        if name in HANDLERS:
+        if name in KV_KINDS or name in HANDLERS:
             return name
     raise ValueError(f"no request among {', '.join(request)}")
 
@@ -70,29 +82,11 @@ def _check_alarms(state: State, kind: str, message: Fields) -> None:
         raise NoSpace
 
 
-# -- keys and leases
+# -- compactions and leases
 
 
 def _header(state: State) -> Fields:
     return {"revision": state.store.revision}
-
-
-def _put(state: State, now_ns: int, message: Fields, caller: Caller) -> Fields:
-    if state.auth.enabled:
-        rules.check_put(state.auth, state.leases, caller, message)
-    parsed_request = message.get(PARSED_REQUEST_KEY) or records.put_record(message)
-    return records.put_message(kv.execute_put(state, parsed_request), message)
-
-
-def _delete_range(state: State, now_ns: int, message: Fields, caller: Caller) -> Fields:
-    rules.check_delete(state.auth, caller, message)
-    return records.delete_message(kv.execute_delete(state, records.delete_record(message)), message)
-
-
-def _txn(state: State, now_ns: int, message: Fields, caller: Caller) -> Fields:
-    rules.check_txn(state.auth, state.leases, caller, message)
-    parsed_request = message.get(PARSED_REQUEST_KEY) or records.txn_record(message)
-    return records.txn_message(execute_txn(state, parsed_request), message)
 
 
 def _compact(state: State, now_ns: int, message: Fields, caller: Caller) -> Fields:
@@ -194,9 +188,6 @@ def _revoke_permission(auth: AuthStore, message: Fields) -> None:
 
 
 HANDLERS: dict[str, Handler] = {
-    "put": _put,
-    "delete_range": _delete_range,
-    "txn": _txn,
     "compaction": _compact,
     "lease_grant": _grant,
     "lease_revoke": _revoke,

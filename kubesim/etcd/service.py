@@ -14,21 +14,20 @@ Upstream: etcd ``server/etcdserver/v3_server.go``, ``server.go``.
 """
 
 from collections.abc import Callable
-from functools import partial
 from typing import Any
 
+from kubesim._core.etcd.validation import is_read_only, validate
 from kubesim._core.store.revision_store import Compacted, FutureRevision
 from kubesim.etcd.errors import EtcdError
-from kubesim.etcd.kv import RangeRequest
 from kubesim.etcd.leasing import LeaseManager
 from kubesim.etcd.local import LEASE_ID_MAX
-from kubesim.etcd.log_data import Proposal, ProposalNumber
+from kubesim.etcd.log_data import Proposal
 from kubesim.etcd.member import Member
 from kubesim.etcd.member_requests import MemberAdd, MemberPromote, MemberRemove, MemberUpdate, MoveLeader, NewMember, Publish
 from kubesim.etcd.membership import MemberInfo, member_id_of
-from kubesim.etcd.raft import NONE, ConfChange
-from kubesim.etcd.requests import AnyRequest, Done, Grant, PutEach, Request, Txn, named
-from kubesim.etcd.txn import TxnRequest, check_txn
+from kubesim.etcd.proposals import Proposals
+from kubesim.etcd.raft import NONE
+from kubesim.etcd.requests import AnyRequest, Api, Done, Grant, PutEach, Request, Txn, named
 from kubesim.etcd.unavailable import (
     BadTransferee,
     ConnectionLost,
@@ -36,10 +35,7 @@ from kubesim.etcd.unavailable import (
     NotLeader,
     NotLearner,
     NotSupportedForLearner,
-    ProposalDropped,
-    RequestTimeout,
     RequestTooLarge,
-    TimeoutLeaderFailure,
     TooManyRequests,
     TransferTimeout,
 )
@@ -52,6 +48,7 @@ PUBLISH_RETRY_NS = 200 * MILLISECOND  # how soon ``Service.publish`` tries again
 LEARNER_READY_PERCENT = 90  # the share of the leader's log that a learner needs before it can be promoted
 ENTRY_BYTES = 64  # the overhead of an entry, beyond its keys and values
 OBJECT_BYTES = 256  # the assumed size of a value that is a Python object
+API_BYTES = ENTRY_BYTES + len(Api.kind) + OBJECT_BYTES  # ``size_of`` an ``Api`` request, beyond its encoded message
 
 
 def size_of(request: AnyRequest) -> int:
@@ -70,14 +67,6 @@ def size_of(request: AnyRequest) -> int:
     return size_bytes
 
 
-def is_read_only(txn: TxnRequest) -> bool:
-    """Whether no branch of a transaction, at any depth, writes. Then it need not go through the log."""
-    return all(
-        isinstance(operation, RangeRequest) or (isinstance(operation, TxnRequest) and is_read_only(operation))
-        for operation in txn.success + txn.failure
-    )
-
-
 class Service:
     """Serves the requests of one member through ``submit``. ``token`` is the cluster token, from which new member IDs are derived."""
 
@@ -89,11 +78,7 @@ class Service:
         self.connected_for_ns: Callable[[str], int | None] | None = None
         self._token = token
         self._last_lease_id = 0
-        self._proposal_count = 0
-        self._pending: dict[ProposalNumber, tuple[Done, int]] = {}  # the values are (callback, handle of the timeout)
-        self._unsent: list[tuple[ProposalNumber, Any, int]] = []  # (number, data, size) of the proposals that wait for a leader
-        self._leader_since_ns = 0
-        member.on_leader.append(self._leader_changed)
+        self._proposals = Proposals(member)
         member.on_stop.append(self._on_stop)
 
     def submit(self, request: AnyRequest, done: Done, serializable: bool = False) -> None:
@@ -148,7 +133,7 @@ class Service:
 
     def _transact(self, request: Txn, done: Done, serializable: bool) -> None:
         try:
-            check_txn(request.txn)
+            validate(request.txn)
         except EtcdError as error:
             done(None, error)
             return
@@ -159,18 +144,37 @@ class Service:
 
     # -- writes
 
-    def _write(self, request: Request, done: Done) -> None:
+    def submit_writes(self, requests: list[Api], callbacks: list[Done]) -> None:
+        """Like ``submit`` for each write of the API, whose size is already checked. They share a Raft step and a timeout."""
+        refusal = self._write_refusal()
+        if refusal is None:
+            self._proposals.propose(requests, [API_BYTES + len(request.encoded) for request in requests], callbacks)
+            return
+        for done in callbacks:
+            done(None, refusal())
+
+    def fail_proposals(self, error: Exception) -> None:
+        """Fail the writes in progress. They may still be applied."""
+        for done in self._proposals.drop():
+            done(None, error)
+
+    def _write_refusal(self) -> type[EtcdError] | None:
         member = self.member
+        if not member.is_running:
+            return ConnectionLost
+        if member.node.raft.learner:
+            return NotSupportedForLearner
+        return TooManyRequests if member.node.raft.log.committed > member.applied_index + APPLY_BEHIND_MAX else None
+
+    def _write(self, request: Request, done: Done) -> None:
         size_bytes = size_of(request)
-        if size_bytes > member.settings.request_bytes_max:
-            done(None, RequestTooLarge())
-        elif member.node.raft.log.committed > member.applied_index + APPLY_BEHIND_MAX:
-            done(None, TooManyRequests())
-        else:
-            if type(request) is Grant and not request.lease:
-                request = request.with_id(self.free_lease_id())
-            number = self._register(done)
-            self._propose(number, Proposal(number, request), size_bytes)
+        refusal = RequestTooLarge if size_bytes > self.member.settings.request_bytes_max else self._write_refusal()
+        if refusal is not None:
+            done(None, refusal())
+            return
+        if type(request) is Grant and not request.lease:
+            request = request.with_id(self.free_lease_id())
+        self._proposals.propose([request], [size_bytes], [done])
 
     def free_lease_id(self) -> int:
         """Return an unused lease ID. As in etcd, IDs ascend and consist of 2 bytes of the member's ID, 5 of time and 1 of a counter."""
@@ -183,60 +187,12 @@ class Service:
             if lease_id and lease_id not in self.member.state.leases:
                 return lease_id
 
-    def _register(self, done: Done) -> ProposalNumber:
-        """Register a proposal's callback and start its timeout. Returns the number by which its log entry will be recognised."""
-        member = self.member
-        self._proposal_count += 1
-        number = (member.member_id, member.epoch, self._proposal_count)  # the epoch counts the member's starts
-        handle = member.after_background(member.settings.request_timeout_ns, self._timed_out, number, member.clock.now_ns)
-        self._pending[number] = (done, handle)
-        member.on_apply[number] = partial(self._complete, number)
-        return number
-
-    def _propose(self, number: ProposalNumber, data: Any, size_bytes: int) -> None:
-        member = self.member
-        if member.node.raft.lead == NONE:
-            self._unsent.append((number, data, size_bytes))
-            return
-        is_accepted = member.propose_change(data) if isinstance(data, ConfChange) else member.propose(data, size_bytes)
-        if not is_accepted:
-            self._complete(number, None, ProposalDropped())
-
-    def _complete(self, number: ProposalNumber, response: Any, error: Exception | None) -> None:
-        found = self._pending.pop(number, None)
-        if found is None:
-            return  # already completed: a paused member may have queued both the result and the timeout
-        done, handle = found
-        self.member.cancel(handle)
-        self.member.on_apply.pop(number, None)
-        done(response, error)
-
-    def _timed_out(self, number: ProposalNumber, start_ns: int) -> None:
-        """Fail a proposal. As in etcd, the error blames the old leader if a new one appeared within two election timeouts of the start."""
-        old_leader_lost_ns = self._leader_since_ns - 2 * self.member.settings.election_ns
-        began_during_election = old_leader_lost_ns < start_ns < self._leader_since_ns
-        self._complete(number, None, TimeoutLeaderFailure() if began_during_election else RequestTimeout())
-
-    def _leader_changed(self) -> None:
-        if self.member.node.raft.lead == NONE:
-            return
-        self._leader_since_ns = self.member.clock.now_ns
-        if self._unsent:
-            self.member.after(0, self._propose_unsent)  # deferred, to avoid proposing from inside the current Raft step
-
-    def _propose_unsent(self) -> None:
-        unsent, self._unsent = self._unsent, []
-        for number, data, size_bytes in unsent:
-            if number in self._pending:
-                self._propose(number, data, size_bytes)
-
     def _on_stop(self, power_lost: bool) -> None:
         """Drop the requests in progress. Their clients get ConnectionLost, unless the host has lost power and so cannot notify them."""
-        waiting, self._pending = self._pending, {}
-        self._unsent = []
+        waiting = self._proposals.drop()
         reads = self.member.reads.drop()
         if not power_lost:
-            for done, _ in waiting.values():
+            for done in waiting:
                 done(None, ConnectionLost())
             for read_done in reads:
                 read_done(ConnectionLost())
@@ -252,8 +208,7 @@ class Service:
         except EtcdError as error:
             done(None, error)
             return
-        number = self._register(done)
-        self._propose(number, ConfChange((change,), context=Proposal(number, logged)), size_bytes=0)
+        self._proposals.propose_change(change, logged, done)
 
     def _new_member(self, request: MemberAdd) -> MemberInfo:
         member_id = member_id_of(request.host, self._token, self.member.clock.wall_ns)

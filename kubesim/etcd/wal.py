@@ -16,13 +16,13 @@ files with zeros, whereas here a file ends with its last record.
 """
 
 import struct
-from collections.abc import Iterable
 from typing import NamedTuple
 from zlib import crc32
 
+from kubesim._core.etcd.entries import encode as encode  # noqa: PLC0414
+
 MAGIC = b"KSIMWAL\x01"
 SECTOR_BYTES = 512
-RECORD_BYTES_MAX = 1 << 30
 
 # The types of records, each with the layout of its payload.
 HARD_STATE = 1  # term, vote, commit: three u64
@@ -66,20 +66,6 @@ class Segment(NamedTuple):
 def begin(number: int, crc: int = 0) -> bytes:
     """Return the header of a segment. ``crc`` is the last checksum of the previous one."""
     return _SEGMENT.pack(MAGIC, number, crc)
-
-
-def encode(records: Iterable[Record], crc: int) -> tuple[bytes, int]:
-    """Encode records that follow the checksum ``crc``; return their bytes and the last checksum. Raises ValueError above 1 GiB."""
-    parts = []
-    for record in records:
-        length = len(record.payload)
-        if length > RECORD_BYTES_MAX:
-            raise ValueError(f"a record has {length} bytes; expected at most {RECORD_BYTES_MAX}")
-        check = _header_check(length, record.type)
-        crc = _crc(record.type, record.payload, crc)
-        parts.append(_RECORD.pack(length, record.type | check << 8, crc))
-        parts.append(record.payload)
-    return b"".join(parts), crc
 
 
 def decode(data: bytes, is_last: bool = True) -> Segment:
@@ -160,11 +146,6 @@ def parse_hard_state(payload: bytes) -> tuple[int, int, int]:
     """Return (term, vote, commit)."""
     term, vote, commit = _HARD_STATE.unpack(payload)
     return term, vote, commit
-
-
-def entry_payload(term: int, index: int, kind: int, data: bytes) -> bytes:
-    """Encode an entry."""
-    return _ENTRY.pack(term, index, kind) + data
 
 
 def parse_entry(payload: bytes) -> tuple[int, int, int, bytes]:

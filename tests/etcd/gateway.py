@@ -11,6 +11,8 @@ from typing import Any
 
 import orjson
 
+from kubesim._core.etcd.executor import execute_kv
+from kubesim._core.etcd.validation import validate
 from kubesim._core.store.records import KeyValue
 from kubesim._core.store.revision_store import Compacted, FutureRevision
 from kubesim.etcd import kv, txn
@@ -79,23 +81,23 @@ class Gateway:
 
     def range(self, body: Line, expected: Line) -> Line:
         request = range_request(body)
-        kv.check_range(request)
-        return range_answer(kv.execute_range(self.etcd.state, request), body)
+        validate(request)
+        return range_answer(execute_kv(self.etcd.state, request), body)
 
     def put(self, body: Line, expected: Line) -> Line:
         request = put_request(body)
-        kv.check_put(request)
-        return put_answer(kv.execute_put(self.etcd.state, request), body)
+        validate(request)
+        return put_answer(execute_kv(self.etcd.state, request), body)
 
     def delete_range(self, body: Line, expected: Line) -> Line:
         request = delete_request(body)
-        kv.check_delete(request)
-        return delete_answer(kv.execute_delete(self.etcd.state, request), body)
+        validate(request)
+        return delete_answer(execute_kv(self.etcd.state, request), body)
 
     def txn(self, body: Line, expected: Line) -> Line:
         request = txn_request(body)
-        txn.check_txn(request, self.operations_max)
-        return txn_answer(txn.execute_txn(self.etcd.state, request), body)
+        validate(request, self.operations_max)
+        return txn_answer(execute_kv(self.etcd.state, request), body)
 
     def compact(self, body: Line, expected: Line) -> Line:
         self.etcd.execute(("compact", int(body.get("revision", 0))))

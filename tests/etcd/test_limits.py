@@ -5,15 +5,17 @@ from types import SimpleNamespace
 
 import pytest
 
+from kubesim._core.etcd import plain_codec
 from kubesim._core.etcd.backend import Backend
+from kubesim._core.etcd.kv_messages import request_of
 from kubesim.etcd.api.watch_stream import RESPONSE, encode, split_into_batches, split_into_fragments
 from kubesim.etcd.auth.intervals import RangeUnion
 from kubesim.etcd.auth.passwords import Passwords
 from kubesim.etcd.auth.tokens import Tokens
 from kubesim.etcd.lease import Leases
 from kubesim.etcd.wire import plain
+from kubesim.etcd.wire.codec import DEPTH_MAX, DecodeError
 from kubesim.etcd.wire.json_text import JsonError, from_json_object, parse_json_stream, to_json_object
-from kubesim.etcd.wire.records import DEPTH_MAX, txn_record
 from kubesim.etcd.wire.varint import varint
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import SECOND
@@ -117,15 +119,15 @@ def test_transactions_nest_up_to_the_limit():
     message = {}
     for _ in range(DEPTH_MAX):
         message = {"success": [{"request_txn": message}]}
-    txn_record(message)
-    with pytest.raises(plain.DecodeError, match="nested too deeply"):
-        txn_record({"success": [{"request_txn": message}]})
+    request_of("txn", message)
+    with pytest.raises(DecodeError, match="nested too deeply"):
+        request_of("txn", {"success": [{"request_txn": message}]})
 
 
 def test_stored_values_nest_up_to_the_limit():
     value = 2**63
-    for _ in range(plain.DEPTH_MAX):
+    for _ in range(plain_codec.DEPTH_MAX):
         value = [value]
     assert plain.unpack(plain.pack(value)) == value
-    with pytest.raises(plain.DecodeError, match="nested too deeply"):
+    with pytest.raises(DecodeError, match="nested too deeply"):
         plain.unpack(plain.pack([value]))

@@ -17,6 +17,7 @@ from kubesim.etcd.wire.codec import DecodeError, decode, encode, encode_key_valu
 from kubesim.etcd.wire.schema import MESSAGES, Message
 from kubesim.etcd.wire.varint import varint
 from tests.etcd import plain_codec
+from tests.etcd.reference import plain as reference
 
 
 def slow_varint(number: int) -> bytes:
@@ -144,10 +145,8 @@ def test_no_bytes_break_the_decoder(data: bytes) -> None:
 
 
 @given(st.integers(0, (1 << 64) - 1), st.integers(0, 1 << 33), st.integers(0, 1 << 40), st.binary(max_size=300))
-def test_a_proposal_that_is_packed_in_one_go_is_the_same(member_id: int, epoch: int, count: int, value: bytes) -> None:
+def test_a_proposal_is_packed_as_by_the_reference(member_id: int, epoch: int, count: int, value: bytes) -> None:
     request = {"header": {"ID": 1}, "put": {"key": b"k", **({"value": value} if value else {})}}
     proposal = Proposal((member_id, epoch, count), Api(request, encode(MESSAGES["InternalRaftRequest"], request)))
-    out: list[bytes] = []
-    plain._pack(out, proposal)
-    assert plain.pack(proposal) == b"".join(out)
+    assert plain.pack(proposal) == reference.pack(proposal)
     assert plain.unpack(plain.pack(proposal)) == proposal

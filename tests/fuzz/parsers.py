@@ -5,7 +5,6 @@
 
 import argparse
 import random
-import re
 import sys
 import time
 import traceback
@@ -18,29 +17,11 @@ from kubesim.api.kinds.parts import cron
 from kubesim.api.zones import zone
 from kubesim.controllers.cronjob.schedule import next_time
 from kubesim.etcd.wire.schema import MESSAGES
-from kubesim.server.http import hpack
 from kubesim.testing import builders
 from tests.api import test_cel, test_go_template, test_jq
+from tests.fuzz import compiled
+from tests.fuzz.mutation import mutate
 
-TOKEN = re.compile(r"\w+|\s+|.", re.DOTALL)
-EDGES = [
-    "0",
-    "-1",
-    "1e999",
-    "9223372036854775807",
-    "9" * 5000,
-    "\\",
-    "\\u",
-    "\\ud800",
-    "\\U99999999",
-    "\\x",
-    "\0",
-    "²",
-    "٣",
-    "é",
-    "\n",
-    '""',
-]
 VALUES = ["0", "-1", "9223372036854775807", "1e308", "1.5", '""', '"a"', '"%999999999999d"', '"1e999999"', '"("', "true"]
 CEL_VALUES = [
     *VALUES,
@@ -59,21 +40,6 @@ CEL_VALUES = [
 DEPLOYMENT = protobuf.message("k8s.io.api.apps.v1.Deployment")
 SCHEMA = protobuf.message("k8s.io.apiextensions_apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps")
 TXN = MESSAGES["TxnRequest"].layout
-
-
-def mutate(rng, samples):
-    """One of the samples with a few spans deleted, repeated, or replaced by spans of others."""
-    is_text = isinstance(samples[0], str)
-    split = TOKEN.findall if is_text else list
-    parts = split(rng.choice(samples))
-    for _ in range(rng.randint(1, 3)):
-        start = rng.randint(0, len(parts))
-        span = slice(start, start + rng.randint(0, 4))
-        other = split(rng.choice(samples))
-        edge = rng.choice(EDGES) if is_text else rng.randrange(256)
-        repeats = 1500 if rng.random() < 0.03 and sum(len(str(part)) for part in parts[span]) < 50 else 2
-        parts[span] = rng.choice([[], parts[span] * repeats, other[rng.randrange(len(other)) :][: rng.randint(1, 6)], [edge]])
-    return "".join(parts) if is_text else bytes(parts)
 
 
 def draw_cel(rng):
@@ -102,7 +68,6 @@ def codec(layout, value):
     return lambda rng: mutate(rng, [layout.encode(value)]), run, protobuf.BadProtobuf
 
 
-HEADER_BLOCKS = [hpack.encode([(":path", "/a"), ("token", "b" * 200)]), bytes.fromhex("828684418cf1e3c2e5f23a6ba0ab90f4ffbe3fe11f")]
 SCHEDULES = ["*/5 1-3,7 ? jan-mar MON", "0 0 29 2 *", "@every 1h.5m", "@daily", "1,15, 0/2 */2 * 0-6/3"]
 METADATA = {"creationTimestamp": "2026-01-01T00:00:00Z", "managedFields": [{"fieldsV1": {"f:a": {}}}]}
 # name -> (draw an input, run it, the errors that it may raise)
@@ -114,7 +79,7 @@ TARGETS = {
     "protobuf-deployment": codec(DEPLOYMENT, builders.deployment("web") | {"metadata": METADATA}),
     "protobuf-schema": codec(SCHEMA, {"maximum": 1.5, "enum": [1], "properties": {"a": {"items": {}, "additionalProperties": False}}}),
     "protobuf-etcd": codec(TXN, {"compare": [{"key": b"a", "version": 1}], "success": [{"request_txn": {"failure": [{}]}}]}),
-    "hpack": (lambda rng: mutate(rng, HEADER_BLOCKS), lambda data: hpack.Decoder().decode(data), hpack.HpackError),
+    **compiled.TARGETS,
 }
 
 
@@ -138,10 +103,12 @@ def fuzz(name, seed, count):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seconds", type=float, default=60)
-    deadline, rounds, failures = time.monotonic() + parser.parse_args().seconds, 0, set()
+    parser.add_argument("--compiled", action="store_true", help="only the compiled parsers that have a reference")
+    arguments = parser.parse_args()
+    deadline, rounds, failures = time.monotonic() + arguments.seconds, 0, set()
     while time.monotonic() < deadline:
         seed, rounds = random.randrange(2**32), rounds + 1
-        for name in TARGETS:
+        for name in compiled.TARGETS if arguments.compiled else TARGETS:
             for place, given in fuzz(name, seed, 5000)[1].items():
                 if (name, place) not in failures:
                     print(f"{name}, seed {seed}: {place}: {given!r:.140}")

@@ -49,13 +49,6 @@ class DecodeError(ValueError):
 
 # -- writing
 
-cdef struct Writer:
-    unsigned char* data
-    Py_ssize_t size
-    Py_ssize_t capacity
-    bint is_owned          # ``data`` came from malloc; until then it is the caller's stack buffer
-
-
 cdef int reserve(Writer* writer, Py_ssize_t more) except -1:
     cdef Py_ssize_t capacity = writer.capacity
     cdef unsigned char* data
@@ -187,6 +180,8 @@ cdef int put_field(Writer* writer, Field field, object item) except -1:
         put_sized(writer, str(item).encode("utf-8", "surrogateescape"))
     elif field.kind == DOUBLE:
         put_raw(writer, pack("<d", item))
+    elif field.kind == MESSAGE and type(item) is SharedMessage:
+        put_sized(writer, (<SharedMessage> item).encoded_as(field.message))
     elif field.kind == MESSAGE:
         start = writer.size
         if type(item) is KeyValue:
@@ -211,12 +206,6 @@ cdef int put_packed(Writer* writer, Field field, object items) except -1:
 
 
 # -- reading
-
-cdef struct Reader:
-    const unsigned char* data
-    Py_ssize_t at
-    Py_ssize_t size
-
 
 cdef uint64_t read_varint(Reader* reader) except? 0xFFFFFFFFFFFFFFFF:
     cdef uint64_t number = 0
@@ -267,7 +256,7 @@ cdef int store_field(dict value, Field field, object item) except -1:
     return 0
 
 
-cdef dict read_message(Reader* reader, Layout layout, Py_ssize_t message_end, int depth):
+cdef dict read_message(Reader* reader, Layout layout, Py_ssize_t message_end, int levels_left):
     cdef dict value = {}, nested
     cdef Field field
     cdef uint64_t tag, size
@@ -275,7 +264,7 @@ cdef dict read_message(Reader* reader, Layout layout, Py_ssize_t message_end, in
     cdef const char* utf8_handler = "surrogateescape"
     if layout.is_proto2:
         utf8_handler = "replace"  # Kubernetes objects must also be valid JSON
-    if depth > DEPTH_MAX:
+    if levels_left < 0:
         raise DecodeError("the message is nested too deeply")
     while reader.at < message_end:
         tag = read_varint(reader)
@@ -305,7 +294,7 @@ cdef dict read_message(Reader* reader, Layout layout, Py_ssize_t message_end, in
             store_field(value, field, PyUnicode_DecodeUTF8(<const char*> reader.data + reader.at, field_end - reader.at, utf8_handler))
             reader.at = field_end
         elif field.kind == MESSAGE:
-            nested = read_message(reader, field.message, field_end, depth + (not field.is_map))  # a map entry does not count as a level
+            nested = read_message(reader, field.message, field_end, levels_left - (not field.is_map))  # a map entry is no level
             if not field.is_repeated and field.from_wire is None and not field.is_inline and field.name in value:
                 nested = {**<dict> value[field.name], **nested}  # protobuf merges repeated occurrences of a message field
             store_field(value, field, nested)
@@ -338,6 +327,17 @@ cdef int skip_field(Reader* reader, uint64_t tag) except -1:
 
 
 # -- message types
+
+cdef class SharedMessage(dict):
+    """A nested message that is encoded only once, however many messages contain it. It must not change."""
+
+    cdef bytes encoded
+
+    cdef bytes encoded_as(self, Layout layout):
+        if self.encoded is None:
+            self.encoded = layout.encode(self)
+        return self.encoded
+
 
 cdef class Field:
     """One field of a message."""
@@ -412,11 +412,11 @@ cdef class Layout:
             if writer.is_owned:
                 free(writer.data)
 
-    def decode(self, bytes data not None):
+    def decode(self, bytes data not None, int depth_max=DEPTH_MAX):
         """Return the fields of a message. Raises DecodeError. O(bytes)."""
         cdef Reader reader
         reader.data, reader.at, reader.size = <const unsigned char*> PyBytes_AS_STRING(data), 0, PyBytes_GET_SIZE(data)
-        return read_message(&reader, self, reader.size, 0)
+        return read_message(&reader, self, reader.size, depth_max)
 
 
 def encode_key_value(KeyValue record not None):

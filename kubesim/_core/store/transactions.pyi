@@ -1,6 +1,8 @@
-"""Type stubs for conditions and a ``Store``'s transactions on single keys. The .pyx file of the same name has the documentation."""
+"""Type stubs for the conditions and transactions that users write. The .pyx file of the same name has the documentation."""
 
-from typing import Generic, NoReturn, TypeVar
+from typing import Any, NoReturn, TypeVar
+
+from kubesim._core.etcd.kv_types import TxnRequest, TxnResponse
 
 _Result = TypeVar("_Result")
 TARGETS: tuple[str, ...]
@@ -19,8 +21,5 @@ class Condition:
     def __bool__(self) -> NoReturn: ...
     def as_compare(self) -> tuple[bytes, str, str, bytes | int, bytes | None]: ...
 
-class SingleKeyTransactions(Generic[_Result]):
-    def __init__(
-        self, state: object, items_max: int, put_class: type, get_class: type, delete_class: type, result_class: type[_Result]
-    ) -> None: ...
-    def execute(self, compare: object, success: object, failure: object) -> _Result | None: ...
+def prepare(operation_class: type, compare: object, success: object, failure: object) -> tuple[TxnRequest, Any, Any]: ...
+def result_of(result_class: type[_Result], response: TxnResponse, success: object, failure: object) -> _Result: ...

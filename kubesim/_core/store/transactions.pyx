@@ -1,16 +1,13 @@
-"""The conditions of a transaction, and the execution of a ``Store``'s transactions on single keys.
-
-``etcd/txn.py`` executes every transaction and is the reference. Its validation, requests and responses cost ten times as much as the write.
-"""
+"""The conditions of a transaction as users write them, and its translation to a request and back."""
 
 cimport cython
-from cpython.object cimport Py_EQ, Py_GE, Py_GT, Py_LE, Py_LT, Py_NE, PyObject_GenericSetAttr, PyObject_RichCompareBool
+from cpython.object cimport Py_EQ, Py_GE, Py_GT, Py_LE, Py_LT, Py_NE, PyObject_GenericSetAttr
 
-from kubesim._core.store.records cimport KeyValue, value_of
-from kubesim._core.store.revision_store cimport RevisionStore
+from kubesim._core.etcd.named_tuples cimport build, fields
 
 from numbers import Integral
 
+from kubesim._core.etcd.kv_types import Compare, TxnRequest
 from kubesim._core.store.plain_calls import to_bytes
 
 cdef enum:  # the targets of a comparison, in the order of TARGETS
@@ -72,24 +69,9 @@ cdef class Condition:
     def __bool__(self):
         raise TypeError("a condition has no truth value; pass several to txn as a list, without `and`, `or` or chained comparisons")
 
-    def as_compare(self):
+    cpdef tuple as_compare(self):
         """Return the fields of etcd's ``Compare``."""
         return self.field.key, TARGETS[self.field.target], RELATIONS[self.relation], self.operand, self.field.range_end
-
-    cdef bint holds(self, RevisionStore store) except -1:
-        cdef KeyValue record = live_record(store, self.field.key)
-        cdef int target = self.field.target
-        if record is None:  # a missing key has no value, and its version, revisions and lease are 0
-            return target != VALUE and PyObject_RichCompareBool(0, self.operand, self.relation)
-        if target == VALUE:
-            return PyObject_RichCompareBool(value_of(record), self.operand, self.relation)
-        if target == VERSION:
-            number = record.version
-        elif target == CREATE:
-            number = record.create_revision
-        else:
-            number = record.mod_revision if target == MOD else record.lease
-        return PyObject_RichCompareBool(number, self.operand, self.relation)
 
 
 cdef Condition new_condition(Field field, int relation, object operand):
@@ -100,86 +82,37 @@ cdef Condition new_condition(Field field, int relation, object operand):
     return condition
 
 
-cdef inline KeyValue live_record(RevisionStore store, bytes key):
-    cdef KeyValue record = store.newest_record(key)
-    return None if record is None or record.version == 0 else record
+cdef tuple checked_items(str argument, given, kind, str expected):
+    """Return one item, or an iterable of items, as a tuple. Raises TypeError, naming ``argument``, unless each is a ``kind``."""
+    if type(given) is not tuple and isinstance(given, kind):
+        return (given,)
+    cdef tuple items = tuple(given) if type(given) is tuple or hasattr(given, "__iter__") else (given,)
+    for item in items:
+        if not isinstance(item, kind):
+            raise TypeError(f"{argument} has {item!r}; expected {expected}")
+    return items
 
 
-cdef inline tuple as_tuple(object given):
-    """Return a list or a tuple as a tuple, and anything else as its only item, so that an iterator is not consumed."""
-    if type(given) is tuple:
-        return <tuple> given
-    return tuple(given) if type(given) is list else (given,)
+def prepare(operation_class, compare, success, failure):
+    """Return the ``TxnRequest`` for a user's arguments, and the operations of its two branches. Raises TypeError."""
+    conditions = checked_items("compare", compare, Condition, 'a condition such as Key("a").version == 0')
+    success = checked_items("success", success, operation_class, "Put, Get, Range, Delete or Txn")
+    failure = checked_items("failure", failure, operation_class, "Put, Get, Range, Delete or Txn")
+    compares = tuple([build(Compare, (<Condition?> condition).as_compare()) for condition in conditions])
+    return build(TxnRequest, (compares, requests_of(success), requests_of(failure))), success, failure
 
 
-@cython.final
-cdef class SingleKeyTransactions:
-    """Executes the transactions whose conditions and operations each name one key, and that etcd would not refuse.
+cdef tuple requests_of(tuple operations):
+    return tuple([operation.request for operation in operations]) if operations else ()
 
-    The classes of the operations and of the result are arguments, since they are defined above this layer.
-    """
 
-    cdef RevisionStore store
-    cdef object state
-    cdef Py_ssize_t items_max
-    cdef object put_class, get_class, delete_class, result_class
-
-    def __init__(self, state, Py_ssize_t items_max, put_class, get_class, delete_class, result_class):
-        self.store = state.store
-        self.state = state
-        self.items_max = items_max
-        self.put_class, self.get_class, self.delete_class, self.result_class = put_class, get_class, delete_class, result_class
-
-    def execute(self, compare, success, failure):
-        """Return the result; or None, with nothing changed, for any other transaction."""
-        cdef tuple conditions = as_tuple(compare), on_success = as_tuple(success), on_failure = as_tuple(failure)
-        if not (self.can_evaluate(conditions) and self.can_apply(on_success) and self.can_apply(on_failure)):
-            return None
-        cdef bint succeeded = True
-        for condition in conditions:
-            succeeded = succeeded and (<Condition> condition).holds(self.store)
-        cdef list results = []
-        self.store.begin()
-        for operation in on_success if succeeded else on_failure:
-            results.append(self.apply(operation))
-        revision = self.store.commit()
-        result = new_object(self.result_class)  # a frozen dataclass, whose constructor is slow
-        PyObject_GenericSetAttr(result, "succeeded", succeeded)
-        PyObject_GenericSetAttr(result, "revision", revision)
-        PyObject_GenericSetAttr(result, "results", results)
-        return result
-
-    cdef bint can_evaluate(self, tuple conditions) except -1:
-        for condition in conditions:
-            if type(condition) is not Condition or (<Condition> condition).field.range_end is not None:
-                return False
-        return len(conditions) <= self.items_max
-
-    cdef bint can_apply(self, tuple operations) except -1:
-        cdef set written = set() if len(operations) > 1 else None
-        for operation in operations:
-            if not self.is_simple(operation):
-                return False
-            if written is not None and type(operation) is not self.get_class:
-                if operation.request.key in written:
-                    return False
-                written.add(operation.request.key)
-        return len(operations) <= self.items_max
-
-    cdef bint is_simple(self, object operation) except -1:
-        if type(operation) is self.put_class:
-            lease = operation.request.lease
-            return not lease or lease in self.state.leases
-        if type(operation) is self.get_class:
-            return not operation.request.revision
-        return type(operation) is self.delete_class and operation.request.range_end is None
-
-    cdef object apply(self, object operation):
-        request = operation.request
-        if type(operation) is self.get_class:
-            return live_record(self.store, request.key)
-        if type(operation) is self.delete_class:
-            return 1 if self.store.delete(request.key) else 0
-        if request.lease:
-            return self.state.put(request.key, request.value, request.lease)
-        return self.store.put(request.key, request.value)
+def result_of(result_class, response, success, failure):
+    """Turn a ``TxnResponse`` into a ``result_class``, with the result of each operation of the branch that ran."""
+    revision, succeeded, responses = fields(response)
+    operations = success if succeeded else failure
+    results = [operations[i].result(each) for i, each in enumerate(responses)]
+    result = new_object(result_class)  # a frozen dataclass, whose constructor is slow
+    PyObject_GenericSetAttr(result, "succeeded", succeeded)
+    PyObject_GenericSetAttr(result, "revision", revision)
+    PyObject_GenericSetAttr(result, "results", results)
+    return result

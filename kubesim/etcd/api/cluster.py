@@ -33,7 +33,7 @@ def member_messages(members: Iterable[MemberInfo]) -> list[Fields]:
 
 def _response(context: Context, **fields: object) -> Fields:
     """Return a response with a header, the given fields, and the current list of members."""
-    return {"header": context.base_header(), **fields, "members": member_messages(context.member.members.by_id.values())}
+    return {"header": context.header_at(0), **fields, "members": member_messages(context.member.members.by_id.values())}
 
 
 async def add(context: Context, call: Call, message: Fields) -> Fields:
@@ -83,4 +83,4 @@ async def promote(context: Context, call: Call, message: Fields) -> Fields:
     member_id = message.get("ID", 0)
     members = await context.forwarder.send_to_leader(MemberPromote(member_id))
     await context.forwarder.catch_up(member_id)
-    return {"header": context.base_header(), "members": member_messages(members)}
+    return {"header": context.header_at(0), "members": member_messages(members)}

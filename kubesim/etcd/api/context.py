@@ -10,9 +10,13 @@ from functools import partial
 from typing import Any
 
 from kubesim._core.etcd.backend import QUOTA_BYTES
-from kubesim.etcd.api.calls import Future
+from kubesim._core.etcd.calls import CallQueue
+from kubesim._core.etcd.watch_responses import WatchResponses
+from kubesim.etcd.alarms import NOSPACE, NoSpace
+from kubesim.etcd.api.calls import Future, start
 from kubesim.etcd.api.forward import Forwarder
 from kubesim.etcd.api.transport import Exchange, Sink
+from kubesim.etcd.auth import rules
 from kubesim.etcd.auth.errors import InvalidToken, UserEmpty
 from kubesim.etcd.auth.passwords import COST, Passwords
 from kubesim.etcd.auth.store import Caller
@@ -27,7 +31,7 @@ from kubesim.etcd.state import State
 from kubesim.etcd.txn import OPERATIONS_MAX
 from kubesim.etcd.unavailable import LeaderChanged, NoLeader, NotSupportedForLearner, RequestTooLarge
 from kubesim.etcd.watch import WatchHub
-from kubesim.etcd.wire.codec import Fields, encode
+from kubesim.etcd.wire.codec import Fields
 from kubesim.etcd.wire.schema import MESSAGES, Method
 from kubesim.kernel.time import SECOND
 
@@ -63,21 +67,27 @@ class Call:
     common_name: str = ""
 
 
-class Context:
+Opener = Callable[[Call, Sink], Exchange]  # begins a call of one method
+
+
+class Context(CallQueue):
     """One member and the state of its API. There is one context per member, which all calls share.
 
     ``service`` executes the member's requests.
     """
 
+    member: Member
+    settings: ApiSettings
+    too_large_error = RequestTooLarge
+
     def __init__(self, member: Member, service: Service, settings: ApiSettings, cluster_id: int) -> None:
-        self.member = member
+        super().__init__(member, settings, cluster_id, Api, INTERNAL_RAFT_REQUEST.layout.encode)
         self.service = service
-        self.settings = settings
-        self.cluster_id = cluster_id
         self.random = member.kernel.rng(f"etcd/{member.name}/api")
         self.passwords = Passwords(settings.password_cost, self.random)
         self.forwarder = Forwarder(member, service)
         self.hub: WatchHub  # the watches on the member's current store
+        self.watch_responses: WatchResponses
         self.on_state: dict[Callable[[], object], None] = {}  # called after a start or a snapshot has replaced the state
         # A real server sets ``work.schedule`` and ``run_in_thread`` before the member starts, to keep long work from blocking its loop.
         self.work = SlicedWork()  # the watches that catch up
@@ -86,8 +96,7 @@ class Context:
         self.leader_changes = 0
         self.disk_error: EtcdError | None = None  # set while the log cannot be written
         self._last_leader_id = NONE
-        self._request_number = 0
-        self._pending_proposals: dict[int, Future] = {}
+        member.before_batch.append(self.flush)
         member.on_state.append(self._configure_new_state)
         member.on_leader.append(self._count_leader_change)
 
@@ -98,6 +107,7 @@ class Context:
         state.tokens.ttl_ns = self.settings.token_ttl_ns
         state.work.schedule = self.work.schedule
         self.hub = WatchHub(self.member.kernel, state.store)
+        self.watch_responses = WatchResponses(state.store, self.header_at)
         for listener in list(self.on_state):
             listener()
 
@@ -111,8 +121,7 @@ class Context:
         """Fail all writes with an error, including those in flight, until this is called with None."""
         self.disk_error = error
         if error is not None:
-            for future in list(self._pending_proposals.values()):
-                future.resolve(None, error)
+            self.service.fail_proposals(error)
 
     @property
     def state(self) -> State:
@@ -145,6 +154,10 @@ class Context:
         if self.state.auth.enabled:
             self.state.auth.check_admin(self.caller(call))
 
+    def check_permissions(self, call: Call, kind: str, message: Fields) -> None:
+        """Check a request of the KV service. Raises InvalidToken, UserEmpty, PermissionDenied."""
+        rules.check_kv(self.state.auth, self.state.leases, self.caller(call), kind, message)
+
     def check_member(self, call: Call, serves_learner: bool) -> None:
         """Raise NotSupportedForLearner if a learner may not serve the call, and NoLeader if it requires a leader and there is none."""
         raft = self.member.node.raft
@@ -160,18 +173,6 @@ class Context:
         """The version of the storage, as etcd would report it."""
         return "3.5.0" if self.member.clock.now_ns < self.old_storage_version_until_ns else f"{CLUSTER_VERSION}.0"
 
-    def base_header(self) -> Fields:
-        """Return a response header with the cluster ID, the member ID and the term, but no revision."""
-        member = self.member
-        return {"cluster_id": self.cluster_id, "member_id": member.member_id, "raft_term": member.node.raft.term}
-
-    def with_header(self, response: Fields) -> Fields:
-        """Complete a response's header in place, and return the response. The revision defaults to the store's current one."""
-        header = response.get("header")
-        revision = header.get("revision") if header else 0
-        response["header"] = {**self.base_header(), "revision": revision or self.state.store.revision}
-        return response
-
     # -- the log
 
     async def propose(self, call: Call, kind: str, message: Fields, as_user: bool = True) -> Any:
@@ -179,29 +180,30 @@ class Context:
 
         With ``as_user`` false the request has no user, as for a login or an internal one.
         """
-        self._request_number += 1
-        # The ID consists of 16 bits of the member's ID, 16 bits of its epoch (the count of its starts), and 32 bits of a counter.
-        request_id = (self.member.member_id & 0xFFFF) << 48 | (self.member.epoch & 0xFFFF) << 32 | self._request_number & 0xFFFFFFFF
-        header: Fields = {"ID": request_id | 1 << 63}  # with the top bit set, every ID has the same encoded length
-        caller = self.caller(call) if as_user and self.state.auth.enabled else None
-        if caller is not None and caller.revision:  # an anonymous caller has the auth revision 0
-            header["username"], header["auth_revision"] = caller
-        request = {"header": header, kind: message}
-        encoded = encode(INTERNAL_RAFT_REQUEST, request)
-        if len(encoded) > self.settings.request_bytes_max:
-            raise RequestTooLarge
-        if self.disk_error is not None:
-            raise self.disk_error
-        future = self._pending_proposals[request_id] = Future()
-        try:
-            self.service.submit(Api(request, encoded), future.resolve)
-            return await future
-        finally:
-            del self._pending_proposals[request_id]
+        future = Future()
+        self.queue_write(call if as_user else None, kind, message, future.resolve)
+        return await future
 
-    def tap(self, call: Call, method: Method, sink: Sink, open_call: Callable[[Sink], Exchange]) -> Exchange:
-        """Begin a call with ``open_call(sink)``. A subclass overrides this to stand between the call and its transport."""
-        return open_call(sink)
+    def submit_writes(self, requests: list[Api], callbacks: list[Done]) -> None:
+        """Propose the writes of a batch."""
+        if self.disk_error is None:
+            self.service.submit_writes(requests, callbacks)
+            return
+        for done in callbacks:
+            done(None, self.disk_error)
+
+    def refuse_for_space(self, done: Done) -> None:
+        """Fail a request with NoSpace, after activating this member's NOSPACE alarm if it is not active yet."""
+        member_id = self.member.member_id
+        if (NOSPACE, member_id) in self.state.alarms.active:
+            done(None, NoSpace())
+            return
+        alarm = {"action": "ACTIVATE", "alarm": NOSPACE, "memberID": member_id}
+        self.queue_write(None, "alarm", alarm, lambda _, error: done(None, error or NoSpace()))
+
+    def tap(self, method: Method, opener: Opener) -> Opener:
+        """Return what begins the calls of a method. A subclass overrides this to stand between each call and its transport."""
+        return opener
 
     def caller_urls(self) -> dict[str, str]:
         """Return a map from the members' published client URLs to those that the current caller must use. A subclass overrides this.
@@ -229,6 +231,10 @@ class Context:
                     raise
             else:
                 return
+
+    def after_read_barrier(self, done: Done) -> None:
+        """Call ``done(None, error)`` after a ``read_barrier``."""
+        start(self.read_barrier(), done)
 
     async def call_service(self, request: Request) -> Any:
         """Submit a request to the member's ``Service`` and return the result."""

@@ -1,6 +1,6 @@
 """The interface between etcd's API and its transports: gRPC, the JSON gateway and WebSockets.
 
-For each call, the transport supplies a ``Sink`` and gets an ``Exchange`` from ``open_exchange``. It passes the client's messages to the
+For each call, the transport supplies a ``Sink`` and gets an ``Exchange`` from ``opener_of``. It passes the client's messages to the
 exchange, which sends the responses to the sink. The transports therefore differ only in their framing.
 
 ``context`` is the etcd member that serves the call, ``call`` has the gRPC metadata, and a ``Fields`` is a decoded protobuf message.
@@ -9,9 +9,11 @@ exchange, which sends the responses to the sink. The transports therefore differ
 from functools import partial
 from typing import Any
 
+from kubesim._core.etcd.calls import KvCall
 from kubesim.etcd.api import concurrency
 from kubesim.etcd.api.calls import Task, start
-from kubesim.etcd.api.context import Call, Context
+from kubesim.etcd.api.context import Call, Context, Opener
+from kubesim.etcd.api.kv import KIND_BY_PATH
 from kubesim.etcd.api.lease_stream import LeaseStream
 from kubesim.etcd.api.server import KEEP_ALIVE, OBSERVE, SNAPSHOT, WATCH, unary
 from kubesim.etcd.api.snapshot_stream import SnapshotStream
@@ -64,12 +66,14 @@ class ObserveExchange(UnaryExchange):
         self._task = start(coroutine, lambda _, error: self._sink.end(error))
 
 
-def open_exchange(context: Context, call: Call, method: Method, sink: Sink) -> Exchange:
-    """Begin a call. Raises LearnerRefuses, NoLeader, or an authentication error."""
-    return context.tap(call, method, sink, partial(_open_call, context, call, method))
+def opener_of(context: Context, method: Method) -> Opener:
+    """Return the function that begins a call of a method. That raises NotSupportedForLearner, NoLeader, or an authentication error."""
+    if method.path in KIND_BY_PATH:
+        return context.tap(method, partial(KvCall, context, KIND_BY_PATH[method.path]))
+    return context.tap(method, partial(_open_call, context, method))
 
 
-def _open_call(context: Context, call: Call, method: Method, sink: Sink) -> Exchange:
+def _open_call(context: Context, method: Method, call: Call, sink: Sink) -> Exchange:
     if not method.has_response_stream:
         return UnaryExchange(context, call, method, sink)
     context.check_member(call, serves_learner=method.path == SNAPSHOT)

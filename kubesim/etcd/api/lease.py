@@ -6,8 +6,9 @@ through Raft. ``context.call_service`` passes a request to the member and return
 Upstream: etcd ``server/etcdserver/api/v3rpc/lease.go``, ``v3_server.go``.
 """
 
+from kubesim._core.etcd.backend import quota_cost
+from kubesim.etcd.api.calls import Future
 from kubesim.etcd.api.context import Call, Context
-from kubesim.etcd.api.kv import fits_quota, raise_no_space
 from kubesim.etcd.auth import rules
 from kubesim.etcd.auth.errors import OldAuthRevision
 from kubesim.etcd.auth.store import READ
@@ -17,8 +18,10 @@ from kubesim.etcd.wire.codec import Fields
 
 async def grant(context: Context, call: Call, message: Fields) -> Fields:
     """Grant a lease. For an ID of 0 the server chooses one."""
-    if not fits_quota(context, "lease_grant", message):
-        await raise_no_space(context, call)
+    if not context.state.backend.fits_quota(quota_cost("lease_grant", message)):
+        refusal = Future()
+        context.refuse_for_space(refusal.resolve)
+        await refusal
     context.require_user(call)
     if not message.get("ID"):
         message = {**message, "ID": context.service.free_lease_id()}

@@ -11,10 +11,6 @@ from kubesim.etcd.wire.schema import METHODS, Method
 Unary = Callable[[Context, Call, Fields], Coroutine[Any, Any, Fields]]
 
 UNARY: dict[str, Unary] = {
-    "/etcdserverpb.KV/Range": kv.range_,
-    "/etcdserverpb.KV/Put": kv.put,
-    "/etcdserverpb.KV/DeleteRange": kv.delete_range,
-    "/etcdserverpb.KV/Txn": kv.txn,
     "/etcdserverpb.KV/Compact": kv.compact,
     "/etcdserverpb.Lease/LeaseGrant": lease.grant,
     "/etcdserverpb.Lease/LeaseRevoke": lease.revoke,
@@ -71,9 +67,7 @@ async def unary(context: Context, call: Call, method: Method, message: Fields) -
 
     Raises EtcdError, Compacted, FutureRevision or DecodeError.
     """
-    raft = context.member.node.raft
-    # A learner serves only local reads, and a client may require that the member has a leader.
-    if raft.learner or call.needs_leader:
-        is_local_read = method.name == "Status" or (method.path == "/etcdserverpb.KV/Range" and message.get("serializable", False))
-        context.check_member(call, serves_learner=is_local_read)
+    if method.path in kv.KIND_BY_PATH:
+        return await kv.request(kv.KIND_BY_PATH[method.path], context, call, message)
+    context.check_member(call, serves_learner=method.name == "Status")
     return await UNARY[method.path](context, call, message)

@@ -31,6 +31,19 @@ ADMIN_ONLY = frozenset(
 )
 
 
+def check_kv(auth: AuthStore, leases: Leases, caller: Caller, kind: str, message: Fields) -> None:
+    """Check a request if it is a range, a put, a delete or a transaction."""
+    match kind:
+        case "range":
+            check_range(auth, caller, message)
+        case "put":
+            check_put(auth, leases, caller, message)
+        case "delete_range":
+            check_delete(auth, caller, message)
+        case "txn":
+            check_txn(auth, leases, caller, message)
+
+
 def check_range(auth: AuthStore, caller: Caller, message: Fields) -> None:
     """Check a read of a range."""
     auth.check(caller, READ, message.get("key", b""), message.get("range_end"))

@@ -6,17 +6,18 @@ versions.
 
 from typing import Any, Self
 
+from kubesim._core.etcd.executor import execute_kv
+from kubesim._core.etcd.validation import validate
 from kubesim._core.kernel.event_queue import TIME_NS_MAX
 from kubesim._core.store.plain_calls import CompiledStoreMethods
 from kubesim._core.store.records import KeyValue
 from kubesim._core.store.revision_store import Compacted
-from kubesim._core.store.transactions import SingleKeyTransactions
+from kubesim._core.store.transactions import prepare, result_of
 from kubesim.etcd.library.keyspace import Keyspace
-from kubesim.etcd.library.transactions import Conditions, Delete, Get, Operations, Put, TxnResult
+from kubesim.etcd.library.transactions import Conditions, Operation, Operations, TxnResult
 from kubesim.etcd.library.watch import Feed
 from kubesim.etcd.local import LocalEtcd
 from kubesim.etcd.requests import Request
-from kubesim.etcd.txn import OPERATIONS_MAX
 from kubesim.etcd.watch import Watcher
 from kubesim.kernel.durations import Duration, duration_ns
 from kubesim.kernel.loop import Kernel
@@ -35,12 +36,12 @@ class Store(CompiledStoreMethods, Keyspace):
         (b'2', b'1')
     """
 
-    __slots__ = ("_etcd", "_kernel", "_single_key")
+    __slots__ = ("_etcd", "_kernel", "_state")
 
     def __init__(self) -> None:
         self._kernel = Kernel()
         self._etcd = LocalEtcd(self._kernel)
-        self._single_key = SingleKeyTransactions(self._etcd.state, OPERATIONS_MAX, Put, Get, Delete, TxnResult)
+        self._state = self._etcd.state
         super().__init__(self._etcd.state)
 
     def __repr__(self) -> str:
@@ -48,8 +49,9 @@ class Store(CompiledStoreMethods, Keyspace):
 
     def txn(self, compare: Conditions = (), success: Operations = (), failure: Operations = ()) -> TxnResult:
         """Run ``success`` if all conditions hold, and ``failure`` otherwise, atomically and in one revision; see ``Keyspace.txn``."""
-        result = self._single_key.execute(compare, success, failure)
-        return super().txn(compare, success, failure) if result is None else result
+        request, success, failure = prepare(Operation, compare, success, failure)
+        validate(request)
+        return result_of(TxnResult, execute_kv(self._state, request), success, failure)
 
     def run_for(self, duration: Duration) -> Self:
         """Advance the clock, such as by ``"30s"``, and return the store. Leases expire at their deadlines."""

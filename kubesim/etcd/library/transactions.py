@@ -1,15 +1,15 @@
 """The conditions and operations of a transaction, as users write them, and their translation to etcd's requests."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass
 from numbers import Integral
 from typing import Any
 
 from kubesim._core.store.plain_calls import KeyValues, key_or_range, key_range, key_values, to_bytes, to_key
 from kubesim._core.store.records import KeyValue
-from kubesim._core.store.transactions import Condition, Field
+from kubesim._core.store.transactions import Condition, Field, prepare, result_of
 from kubesim.etcd.kv import DeleteRequest, DeleteResponse, PutRequest, PutResponse, RangeRequest, RangeResponse
-from kubesim.etcd.txn import Compare, TxnRequest, TxnResponse
+from kubesim.etcd.txn import TxnResponse
 
 Text = str | bytes
 
@@ -148,31 +148,11 @@ class Txn(Operation):
     __slots__ = ("_failure", "_success")
 
     def __init__(self, compare: Conditions = (), success: Operations = (), failure: Operations = ()) -> None:
-        conditions = _checked_items("compare", compare, Condition, 'a condition such as Key("a").version == 0')
-        self._success = _checked_items("success", success, Operation, "Put, Get, Range, Delete or Txn")
-        self._failure = _checked_items("failure", failure, Operation, "Put, Get, Range, Delete or Txn")
-        self.request = TxnRequest(
-            tuple([Compare(*each.as_compare()) for each in conditions]),
-            tuple([each.request for each in self._success]),
-            tuple([each.request for each in self._failure]),
-        )
+        self.request, self._success, self._failure = prepare(Operation, compare, success, failure)
 
     def result(self, response: TxnResponse) -> TxnResult:
         """The branch that ran, and its results."""
-        operations = self._success if response.succeeded else self._failure
-        results = [operation.result(each) for operation, each in zip(operations, response.responses, strict=True)]
-        return TxnResult(response.succeeded, response.revision, results)
-
-
-def _checked_items(argument: str, given: Any, kind: type, expected: str) -> Sequence[Any]:
-    """Return one item, or an iterable of items, as a tuple. Raises TypeError, naming ``argument``, unless each is a ``kind``."""
-    if isinstance(given, kind):
-        return (given,)
-    items = tuple(given) if hasattr(given, "__iter__") else (given,)
-    for item in items:
-        if not isinstance(item, kind):
-            raise TypeError(f"{argument} has {item!r}; expected {expected}")
-    return items
+        return result_of(TxnResult, response, self._success, self._failure)
 
 
 def whole_number(argument: str, value: Any) -> int:

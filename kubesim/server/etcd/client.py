@@ -12,13 +12,13 @@ from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 from urllib.parse import unquote, urlsplit
 
+from kubesim._core.server.grpc_messages import Messages, with_length_prefix
 from kubesim.etcd.api.server import BY_PATH, WATCH
 from kubesim.etcd.errors import EtcdError, Refused
 from kubesim.etcd.unavailable import ConnectionLost, ConnectionRefused, DeadlineExceeded
 from kubesim.etcd.wire.codec import Fields, decode, encode
 from kubesim.etcd.wire.schema import Method
 from kubesim.server.http import hpack
-from kubesim.server.http.grpc_messages import Messages, with_length_prefix
 from kubesim.server.http.http2_client import ClientConnection, ClientStream
 
 TIMEOUT_SECONDS = 10.0
@@ -99,7 +99,8 @@ class _Call:
 
     def data(self, data: bytes) -> None:
         """Decode the response messages that these bytes complete."""
-        for _, message in self._messages.take(data):
+        self._messages.add(data)
+        for message in iter(self._messages.take, None):
             self._on_message(decode(self._method.response, message))
 
     def end_of_request(self) -> None:

@@ -3,8 +3,9 @@
 import sys
 import traceback
 
+from kubesim._core.server.grpc_messages import TooLarge
 from kubesim._core.store.revision_store import Compacted, FutureRevision
-from kubesim.etcd.errors import EtcdError, Refused, status_of
+from kubesim.etcd.errors import EtcdError, status_of
 from kubesim.etcd.wire.codec import DecodeError
 from kubesim.etcd.wire.json_text import JsonError
 
@@ -30,15 +31,12 @@ HTTP_STATUS = {  # by gRPC status code
 }
 
 
-def too_large(size: int, size_max: int) -> Refused:
-    """Return the error for a message that is above gRPC's limit."""
-    return Refused(RESOURCE_EXHAUSTED, f"grpc: received message larger than max ({size} vs. {size_max})")
-
-
 def code_and_message(error: Exception) -> tuple[int, str]:
     """Return the gRPC code and message for a client. An unexpected exception is also printed, and becomes INTERNAL."""
     if isinstance(error, (EtcdError, Compacted, FutureRevision)):
         return status_of(error)
+    if isinstance(error, TooLarge):
+        return RESOURCE_EXHAUSTED, str(error)
     if isinstance(error, JsonError):
         return INVALID_ARGUMENT, str(error)
     if isinstance(error, DecodeError):

@@ -24,7 +24,6 @@ if TYPE_CHECKING:  # --help should not import the member
 CLIENT_URL = "http://localhost:2379"
 PEER_URL = "http://localhost:2380"
 ELECTION_MS_MAX = 50_000
-SIZE_ESTIMATE_SLACK_BYTES = 4096  # the member's estimate of a request's size may exceed its encoding by so much
 SNAPSHOT_TIMEOUT_NS = 60 * SECOND  # a snapshot of a million keys takes 10 s on an idle machine
 PERIODIC, REVISION = "periodic", "revision"
 
@@ -189,7 +188,6 @@ class Flags:
             heartbeat_ns=self.heartbeat_interval * MILLISECOND,
             election_ticks=max(self.election_timeout // self.heartbeat_interval, 1),
             snapshot_count=self.snapshot_count,
-            request_bytes_max=self.max_request_bytes + SIZE_ESTIMATE_SLACK_BYTES,
             snapshot_timeout_ns=SNAPSHOT_TIMEOUT_NS,
         )
 

@@ -12,13 +12,14 @@ from collections.abc import Callable
 
 import orjson
 
+from kubesim._core.server.grpc_messages import TooLarge
 from kubesim.etcd.api.context import Call, Context
-from kubesim.etcd.api.exchange import LeaderMonitor, open_exchange
+from kubesim.etcd.api.exchange import LeaderMonitor, opener_of
 from kubesim.etcd.api.transport import Exchange
 from kubesim.etcd.wire.codec import Fields, encode
 from kubesim.etcd.wire.json_text import JsonError, from_json, parse_json_stream, to_json
 from kubesim.etcd.wire.schema import Method
-from kubesim.server.etcd.errors import HTTP_STATUS, code_and_message, too_large
+from kubesim.server.etcd.errors import HTTP_STATUS, code_and_message
 
 NOT_FOUND = b'{"code":5,"message":"Not Found","details":[]}'
 NOT_ALLOWED = b'{"code":12,"message":"Method Not Allowed","details":[]}'
@@ -60,8 +61,8 @@ class UnaryCall:
             message = from_json(self._method.request, body)
             size, size_max = len(encode(self._method.request, message)), self._context.settings.message_bytes_max
             if size > size_max:
-                raise too_large(size, size_max)
-            self._exchange = open_exchange(self._context, call_metadata(self._headers), self._method, self)
+                raise TooLarge(size, size_max)
+            self._exchange = opener_of(self._context, self._method)(call_metadata(self._headers), self)
             self._exchange.receive(message)
             self._exchange.half_close()
         except Exception as error:
@@ -123,7 +124,7 @@ class StreamingCall:
         """Start the call."""
         try:
             call = call_metadata(self._headers)
-            self._exchange = open_exchange(self._context, call, self._method, self)
+            self._exchange = opener_of(self._context, self._method)(call, self)
             if call.needs_leader:
                 self._monitor.add(self)  # it ends the stream if this member stays without a leader
         except Exception as error:
@@ -138,7 +139,7 @@ class StreamingCall:
                 consumed = end
                 size, size_max = len(encode(self._method.request, message)), self._context.settings.message_bytes_max
                 if size > size_max:
-                    raise too_large(size, size_max)
+                    raise TooLarge(size, size_max)
                 if self._exchange is not None:
                     self._exchange.receive(message)
         except Exception as error:

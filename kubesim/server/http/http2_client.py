@@ -32,17 +32,12 @@ class ClientStream(Stream):
     """A client stream. ``headers`` holds the response headers, and the trailers once they arrive."""
 
     __slots__ = ("unsent_headers", "was_refused")
-    _connection: "ClientConnection"
+    connection: "ClientConnection"
 
     def __init__(self, connection: "ClientConnection", number: int, block: bytes) -> None:
         super().__init__(connection, number, Headers(), window=0)  # without a window, data stays queued until the stream starts
         self.unsent_headers: bytes | None = block
         self.was_refused = False  # the server has not processed it, so any request may be sent again
-
-    def send(self, data: bytes) -> None:
-        """Send a part of the request's body."""
-        if data:
-            super().send(data)
 
     def flush(self) -> None:
         """Send what the windows allow, once the stream has started."""
@@ -59,8 +54,8 @@ class ClientStream(Stream):
     def close(self) -> None:
         """Remove the stream, and start a waiting one in its place."""
         super().close()
-        self._connection.unstarted.pop(self.number, None)
-        self._connection.start_streams()
+        self.connection.unstarted.pop(self.number, None)
+        self.connection.start_streams()
 
     def refuse(self) -> None:
         """End a stream that the server has not processed."""
@@ -70,11 +65,12 @@ class ClientStream(Stream):
     def finish(self) -> None:
         """End the request body."""
         if not self.is_closed:
-            self._queue.append((b"", True))  # (bytes, is_trailers); ``flush`` calls ``_finish`` when it reaches trailers
+            self.queued_trailers = b""
             self.flush()
 
-    def _finish(self, block: bytes) -> None:
-        self._connection.write(frame(DATA, END_STREAM, self.number, block))
+    def send_end(self, block: bytes) -> None:
+        """End the request, and leave the stream open for the response."""
+        self.connection.write(frame(DATA, END_STREAM, self.number, block))
 
 
 class ClientConnection(Connection):
@@ -111,17 +107,17 @@ class ClientConnection(Connection):
         """Start waiting streams up to the server's concurrency limit, which is taken as 1 until its SETTINGS arrive."""
         limit = 1 if self.peer_streams_max is None else self.peer_streams_max
         while self.unstarted and len(self.streams) < limit and not (self.is_over or self._is_draining):
-            number = self._last_number = next(iter(self.unstarted))
+            number = self.last_number = next(iter(self.unstarted))
             stream = self.streams[number] = self.unstarted.pop(number)
             self.write(header_frames(number, stream.unsent_headers or b""))
             stream.unsent_headers = None
-            stream.window = self._stream_window
+            stream.window = self.stream_window
             stream.flush()
 
     def lost(self) -> None:
         """Handle the loss of the connection. Streams that had not started are marked as refused."""
         super().lost()
-        self._refuse_after(self._last_number)
+        self._refuse_after(self.last_number)
 
     def _refuse_after(self, number: int) -> None:
         for stream in [*self.streams.values(), *self.unstarted.values()]:
@@ -132,12 +128,13 @@ class ClientConnection(Connection):
         """Send a PING. Any bytes received afterwards show that the server is alive."""
         self.write(frame(PING, flags=0, stream=0, payload=bytes(8)))
 
-    def _on_frame(self, kind: int, flags: int, number: int, payload: bytes) -> None:
+    def on_frame(self, kind: int, flags: int, number: int, payload: bytes) -> None:
+        """Handle one frame, including those with which a server refuses streams."""
         if kind == GOAWAY:  # the payload has the last stream id that the server processes, and an error code (RFC 9113, 6.8)
             self._is_draining = True
             if len(payload) >= 8:
                 last_processed = int.from_bytes(payload[:4]) & WINDOW_MAX  # the mask (2**31 - 1) clears the reserved bit
-                self._refuse_after(min(last_processed, self._last_number))
+                self._refuse_after(min(last_processed, self.last_number))
             if payload[4:8] != bytes(4):  # any code but NO_ERROR
                 self.lost()
         elif (
@@ -147,19 +144,18 @@ class ClientConnection(Connection):
         ):
             stream.refuse()
         else:
-            super()._on_frame(kind, flags, number, payload)
+            super().on_frame(kind, flags, number, payload)
             if kind == SETTINGS:
                 self.start_streams()
 
-    def _end_headers(self) -> None:
-        number, flags, headers = self._decode_header_block()
+    def on_header_block(self, number: int, headers: Headers, ends_stream: bool) -> None:
+        """Handle the headers or the trailers of a response."""
         stream = self.streams.get(number)
         if stream is None:
             return  # we have closed it
         stream.headers.update(headers)
-        if flags & END_STREAM and not stream.is_remote_closed:
-            stream.is_remote_closed = True
-            stream.handler.end_of_request()  # named for the server side; here it marks the end of the response
+        if ends_stream and not stream.is_remote_closed:
+            stream.end_input()
 
 
 def _refuse_server_stream(stream: Stream) -> None:

@@ -14,6 +14,13 @@ COUNT = 2_000
 NUMBERS = range(1, COUNT + 1)
 
 
+def unchecked(w):
+    """Leave out the checks of each step, which read the whole log and all leases."""
+    for machine in w.cluster.machines.values():
+        machine.member.observer = None
+    return w
+
+
 def context_of(api, host):
     api.contexts[host]._configure_new_state()
     return api.contexts[host]
@@ -21,7 +28,7 @@ def context_of(api, host):
 
 @pytest.mark.slow
 def test_queued_renewals_outlive_the_leader(world):
-    w = world(3)
+    w = unchecked(world(3))
     api = Api(w)
     for number in NUMBERS:
         api.call(w.leader, "/etcdserverpb.Lease/LeaseGrant", ID=number, TTL=600)
@@ -41,7 +48,7 @@ def test_queued_renewals_outlive_the_leader(world):
 
 @pytest.mark.slow
 def test_calls_and_watches_that_wait_for_an_election_are_all_served(world):
-    w = world(3)
+    w = unchecked(world(3))
     api, (host, other), messages = Api(w), w.followers, []
     stream = WatchStream(context_of(api, host), Call(), messages.append)
     w.cluster.kill(w.leader)

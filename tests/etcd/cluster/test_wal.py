@@ -6,6 +6,7 @@ from hypothesis import strategies as st
 
 from kubesim.etcd import wal
 from kubesim.etcd.wal import Corrupt, Record
+from tests.etcd.reference.wal import entry_payload
 
 RECORDS = st.lists(st.builds(Record, st.integers(1, 4), st.binary(max_size=700)), min_size=1, max_size=6)
 
@@ -112,5 +113,5 @@ def test_what_is_no_log_is_refused(data: bytes) -> None:
 
 def test_payloads() -> None:
     assert wal.parse_hard_state(wal.hard_state_payload(3, 1 << 63, 9)) == (3, 1 << 63, 9)
-    assert wal.parse_entry(wal.entry_payload(3, 4, 1, b"data")) == (3, 4, 1, b"data")
+    assert wal.parse_entry(entry_payload(3, 4, 1, b"data")) == (3, 4, 1, b"data")
     assert wal.parse_snapshot(wal.snapshot_payload(8, 2)) == (8, 2)

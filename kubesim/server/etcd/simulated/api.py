@@ -6,9 +6,10 @@ member.
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 from typing import Any, cast
 
-from kubesim.etcd.api.context import ApiSettings, Call, Context
+from kubesim.etcd.api.context import ApiSettings, Call, Context, Opener
 from kubesim.etcd.api.transport import Exchange, Sink
 from kubesim.etcd.machine import Machine
 from kubesim.etcd.requests import Api, KeepAlive, Request
@@ -44,8 +45,11 @@ class RecordedContext(Context):
             self.service = cast(Service, _RecordedService(machine.service, self, history))
         self._configure_new_state()  # inherited: applies the API settings to the member's store, and sets up its watches
 
-    def tap(self, call: Call, method: Method, sink: Sink, open_call: Callable[[Sink], Exchange]) -> Exchange:
-        """Let faults hit the call, and record its watches."""
+    def tap(self, method: Method, opener: Opener) -> Opener:
+        """Let faults hit the calls, and record their watches."""
+        return partial(self._open_tapped, method, opener)
+
+    def _open_tapped(self, method: Method, opener: Opener, call: Call, sink: Sink) -> Exchange:
         client = self.client
 
         def as_client(action: Action) -> None:
@@ -53,7 +57,7 @@ class RecordedContext(Context):
             action()
             self.client = caller
 
-        return TappedExchange(self._traffic, self.history, self.member, client, as_client, call, method, sink, open_call)
+        return TappedExchange(self._traffic, self.history, self.member, client, as_client, call, method, sink, partial(opener, call))
 
     def caller_urls(self) -> dict[str, str]:
         """Map each member's published URL to the URL that the calling host uses for that member.
@@ -88,17 +92,22 @@ class _RecordedService:
         return getattr(self._service, name)
 
     def submit(self, request: Request, done: Done) -> None:
-        """Submit a request. The history gets a copy of the response, because the API later fills in the original's header."""
-        if not isinstance(request, Api | KeepAlive):
-            self._service.submit(request, done)
-            return
+        """Submit a request."""
+        self._service.submit(request, self._recorded(request, done) if isinstance(request, KeepAlive) else done)
+
+    def submit_writes(self, requests: list[Api], callbacks: list[Done]) -> None:
+        """Submit a batch of writes."""
+        self._service.submit_writes(requests, list(map(self._recorded, requests, callbacks)))
+
+    def _recorded(self, request: Request, done: Done) -> Done:
+        """The history gets a copy of the response, because the API later fills in the original's header."""
         record_response = self._history.record(self._context.client, request, _ignore)
 
         def record_and_respond(response: Any, error: Exception | None) -> None:
             record_response(dict(response) if isinstance(response, dict) else response, error)
             done(response, error)
 
-        self._service.submit(request, record_and_respond)
+        return record_and_respond
 
 
 class MemberApi:

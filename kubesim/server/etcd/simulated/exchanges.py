@@ -3,12 +3,12 @@
 from collections.abc import Callable
 from functools import partial
 
+from kubesim._core.etcd.kv_messages import request_of
 from kubesim.etcd.api.context import Call
 from kubesim.etcd.api.server import WATCH
 from kubesim.etcd.api.transport import Exchange, Sink
 from kubesim.etcd.member import Member
 from kubesim.etcd.unavailable import ConnectionLost
-from kubesim.etcd.wire import records
 from kubesim.etcd.wire.codec import Fields
 from kubesim.etcd.wire.schema import Method
 from kubesim.quorum.checks.history import History
@@ -87,7 +87,7 @@ class TappedExchange(Exchange):
         request = self._request
         key = request.get("key") or request.get("name") or request.get("leader", {}).get("name", b"")
         if verb == "txn":
-            verb, key = describe_txn(records.txn_record(request))
+            verb, key = describe_txn(request_of("txn", request))
         self._traffic.pass_on(Message(self._host, self._member.name, verb, key, self._channel, partial(self._run_in_member, action)))
 
     def resume(self) -> None:

@@ -1,12 +1,15 @@
-"""A Store's compiled transactions against the general ones."""
+"""A Store's transactions against those of a keyspace whose executor is the reference."""
 
 import operator
 import pickle
 import random
 
+import pytest
+
 import kubesim
-from kubesim.etcd import Delete, Get, Key, Keyspace, Put, Range, Txn
+from kubesim.etcd import Delete, Get, Key, Keyspace, Put, Range, Txn, requests
 from kubesim.quorum.checks.reference import comparable_response
+from tests.etcd.reference import executor as reference
 
 RELATIONS = (operator.eq, operator.ne, operator.lt, operator.gt, operator.le, operator.ge)
 
@@ -35,8 +38,9 @@ def outcome(txn, *arguments):
 
 
 def test_both_ways_give_the_same_results_and_changes(monkeypatch):
-    draw, general_txn, fallbacks = random.Random(1), Keyspace.txn, []
-    monkeypatch.setattr(Keyspace, "txn", lambda *arguments: fallbacks.append(1) or general_txn(*arguments))
+    draw, general_txn = random.Random(1), Keyspace.txn
+    monkeypatch.setattr(requests, "validate", reference.check_txn)
+    monkeypatch.setattr(requests, "execute_kv", reference.execute_txn)
     compiled, general = kubesim.Store(), kubesim.Store()
     [lease] = {compiled.lease(60), general.lease(60)}
     for _ in range(2_000):
@@ -44,10 +48,9 @@ def test_both_ways_give_the_same_results_and_changes(monkeypatch):
         assert outcome(compiled.txn, *parts) == outcome(general_txn, general, *parts), parts
     changes = [comparable_response(store.watch(prefix="", revision=1).poll()) for store in (compiled, general)]
     assert changes[0] == changes[1] and compiled.time_to_live(lease) == general.time_to_live(lease)
-    assert 300 < len(fallbacks) < 1_000
 
 
-def test_an_iterator_and_a_long_branch_take_the_general_way():
+def test_an_iterator_is_accepted_and_a_long_branch_refused():
     store = kubesim.Store()
     assert store.txn(iter([Key("a").version == 0]), (Put(key, "") for key in "ab")).results == [2, 2]
     for parts in (((), [Get("a")] * 129), ([Key("a").version > 0] * 129,)):
@@ -56,3 +59,12 @@ def test_an_iterator_and_a_long_branch_take_the_general_way():
 
 def test_a_condition_can_be_sent_to_a_worker():
     assert not kubesim.Store().txn(pickle.loads(pickle.dumps(Key("a").version >= 1)))
+
+
+def test_a_subclass_that_forgets_its_base_gets_an_error():
+    class Logged(kubesim.Store):
+        def __init__(self):
+            pass
+
+    with pytest.raises(RuntimeError, match=r"Logged.__init__ must call super"):
+        Logged().put("a", "1")

@@ -1,14 +1,20 @@
-"""Convert between the protobuf messages of etcd's KV service and the named tuples ("records") that ``kv.py`` and ``txn.py`` work with.
-
-A decoded message is a dict (``Fields``). The ``*_record`` functions convert a request message to a record. The ``*_message`` functions
-build the response message from a result.
-"""
+"""The conversions between messages and named tuples in plain Python: the reference of ``_core/etcd/kv_messages.pyx``."""
 
 from typing import Any
 
+from kubesim._core.etcd.kv_types import (
+    Compare,
+    DeleteRequest,
+    DeleteResponse,
+    Operation,
+    PutRequest,
+    PutResponse,
+    RangeRequest,
+    RangeResponse,
+    TxnRequest,
+    TxnResponse,
+)
 from kubesim._core.store.records import KeyValue
-from kubesim.etcd.kv import DeleteRequest, DeleteResponse, PutRequest, PutResponse, RangeRequest, RangeResponse
-from kubesim.etcd.txn import Compare, Operation, TxnRequest, TxnResponse
 from kubesim.etcd.wire.codec import DEPTH_MAX, DecodeError, Fields
 
 # For each target of a Compare message other than VALUE, the field that has the value to compare with.

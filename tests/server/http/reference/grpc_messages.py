@@ -1,23 +1,12 @@
-"""gRPC message framing. On the wire, each message is preceded by a compression flag (1 byte) and its length (4 bytes, big-endian)."""
+"""gRPC's message framing in plain Python: the reference of ``_core/server/grpc_messages.pyx``."""
 
 from collections.abc import Iterator
 from struct import Struct
 
+from kubesim._core.server.grpc_messages import TooLarge
+
 PREFIX_BYTES = 5
 _PREFIX = Struct(">BI")
-
-
-class TooLarge(Exception):
-    """A length prefix exceeds the message size limit."""
-
-    def __init__(self, size: int) -> None:
-        super().__init__(f"a message of {size} bytes")
-        self.size = size
-
-
-def with_length_prefix(data: bytes) -> bytes:
-    """Prepend the prefix of an uncompressed message."""
-    return _PREFIX.pack(0, len(data)) + data
 
 
 class Messages:
@@ -45,7 +34,7 @@ class Messages:
         while end - offset >= PREFIX_BYTES:
             is_compressed, size = _PREFIX.unpack_from(data, offset)
             if size > self.bytes_max:
-                raise TooLarge(size)
+                raise TooLarge(size, self.bytes_max)
             message_end = offset + PREFIX_BYTES + size
             if message_end > end:
                 self._needed_size = message_end - offset

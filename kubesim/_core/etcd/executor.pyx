@@ -1,0 +1,166 @@
+"""Executes etcd's ranges, puts, deletes and transactions, for ``Store``, ``Quorum`` and the server alike.
+
+A transaction runs one of two branches as a single revision. All compares, including nested ones, see the state before it. So the branches
+are chosen first, then their operations are checked against that state, and only then is anything written.
+
+``state`` is a ``kubesim.etcd.state.State``. Its store is used through its Python methods, so that a check can pass a view of the past.
+The reference is tests/etcd/reference/executor.py.
+
+Upstream: etcd ``server/etcdserver/txn``. Differs: ties in a sorted range keep key order, whereas etcd's sort is unstable above twelve keys.
+"""
+
+from cpython.object cimport Py_EQ, Py_GT, Py_LT, Py_NE, PyObject_RichCompareBool
+from cpython.pyport cimport PY_SSIZE_T_MAX
+
+from kubesim._core.etcd.named_tuples cimport build, fields
+
+from operator import attrgetter
+
+from kubesim._core.etcd.errors import KeyNotFound, LeaseNotFound
+from kubesim._core.etcd.kv_types import DeleteResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse
+from kubesim._core.store.revision_store import Compacted, FutureRevision
+
+cdef dict RELATIONS = {"EQUAL": Py_EQ, "NOT_EQUAL": Py_NE, "GREATER": Py_GT, "LESS": Py_LT}
+# The attribute of a record for each target of a compare or a sort.
+cdef dict ATTRIBUTES = {
+    "KEY": "key", "VERSION": "version", "CREATE": "create_revision", "MOD": "mod_revision", "VALUE": "value", "LEASE": "lease",
+}
+
+
+def execute_kv(state, request):
+    """Execute a valid request, and return its response. An error changes nothing.
+
+    Raises Compacted, FutureRevision, KeyNotFound, LeaseNotFound.
+    """
+    store = state.store
+    if type(request) is TxnRequest:
+        return transact(state, store, request)
+    if type(request) is PutRequest:  # in a transaction, etcd checks these in the opposite order
+        require_lease(state, request)
+        require_key(store, request)
+    return run(state, store, request)
+
+
+cdef run(state, store, request):
+    if type(request) is PutRequest:
+        return put(state, store, request)
+    if type(request) is RangeRequest:
+        return read_range(store, request)
+    result = store.delete_range(request.key, request.range_end)
+    return build(DeleteResponse, (result.revision, result.deleted, result.previous))
+
+
+# -- puts
+
+cdef require_key(store, request):
+    key, _, _, ignore_value, ignore_lease = fields(request)
+    if (ignore_value or ignore_lease) and store.get(key) is None:
+        raise KeyNotFound
+
+
+cdef require_lease(state, request):
+    if request.lease and request.lease not in state.leases:
+        raise LeaseNotFound
+
+
+cdef put(state, store, request):
+    key, value, lease, ignore_value, ignore_lease = fields(request)
+    previous = store.get(key)
+    if previous is not None:
+        value = previous.value if ignore_value else value
+        lease = previous.lease if ignore_lease else lease
+    revision = state.put(key, value, lease) if lease else store.put(key, value)
+    return build(PutResponse, (revision, previous))
+
+
+# -- ranges
+
+cdef read_range(store, request):
+    """A sort order or a filter reads the whole range. As in etcd, a sort target without an order sorts only ``limit`` + 1 keys."""
+    key, range_end, revision, limit, order, target, count_only, _, min_mod, max_mod, min_create, max_create = fields(request)
+    cdef bint has_filter = min_mod or max_mod or min_create or max_create
+    cdef bint needs_sort = target != "KEY" or order == "DESCEND"
+    if count_only or not (has_filter or needs_sort):
+        found = store.range(key, range_end, revision, limit, count_only)
+        return build(RangeResponse, (found.kvs, found.count, found.more, found.revision))
+    cdef bint reads_all = has_filter or order != "NONE" or not 0 < limit < PY_SSIZE_T_MAX
+    found = store.range(key, range_end, revision, 0 if reads_all else limit + 1)
+    kvs = found.kvs
+    if has_filter:
+        kvs = [record for record in kvs if is_within(record.mod_revision, min_mod, max_mod)]
+        kvs = [record for record in kvs if is_within(record.create_revision, min_create, max_create)]
+    if needs_sort:
+        kvs = sorted(kvs, key=attrgetter(ATTRIBUTES[target]), reverse=order == "DESCEND")
+    cdef bint has_more = 0 < limit < len(kvs)
+    return build(RangeResponse, (kvs[:limit] if has_more else kvs, found.count, has_more, found.revision))
+
+
+cdef inline bint is_within(revision, lowest, highest) except -1:
+    return lowest <= revision and (not highest or revision <= highest)
+
+
+# -- transactions
+
+cdef transact(state, store, request):
+    cdef list outcomes = []
+    plan(state, store, request, outcomes)
+    outcomes.reverse()
+    succeeded = outcomes.pop()
+    store.begin()
+    responses = run_branch(state, store, request.success if succeeded else request.failure, outcomes)
+    return build(TxnResponse, (store.commit(), succeeded, responses))
+
+
+cdef plan(state, store, request, list outcomes):
+    """Append whether a transaction succeeds, and likewise for those nested in its branch. Check the operations that will run."""
+    compares, success, failure = fields(request)
+    cdef bint succeeded = True
+    for compare in compares:
+        succeeded = succeeded and holds(store, compare)
+    outcomes.append(succeeded)
+    for operation in success if succeeded else failure:
+        if type(operation) is PutRequest:
+            require_key(store, operation)
+            require_lease(state, operation)
+        elif type(operation) is RangeRequest:
+            require_revision(store, operation.revision)
+        elif type(operation) is TxnRequest:
+            plan(state, store, operation, outcomes)
+
+
+cdef require_revision(store, revision):
+    """In a transaction, a negative revision does not mean "now"."""
+    if revision > store.revision:
+        raise FutureRevision(revision, store.revision)
+    if revision and revision < store.compact_revision:
+        raise Compacted(revision, store.compact_revision)
+
+
+cdef list run_branch(state, store, operations, list outcomes):
+    cdef list responses = []
+    for operation in operations:
+        if type(operation) is TxnRequest:
+            succeeded = outcomes.pop()
+            nested = run_branch(state, store, operation.success if succeeded else operation.failure, outcomes)
+            responses.append(build(TxnResponse, (0, succeeded, nested)))
+        else:
+            responses.append(run(state, store, operation))
+    return responses
+
+
+cdef bint holds(store, compare) except -1:
+    """Whether a compare is true for every key of its range. An unknown target compares as equal."""
+    key, target, relation, operand, range_end = fields(compare)
+    cdef list records = store.range(key, range_end).kvs
+    if not records:  # a missing key has no value, and its version, revisions and lease are 0
+        return target != "VALUE" and satisfies(0, relation, operand)
+    attribute = ATTRIBUTES.get(target)
+    for record in records:
+        if not satisfies(operand if attribute is None else getattr(record, attribute), relation, operand):
+            return False
+    return True
+
+
+cdef bint satisfies(actual, relation, operand) except -1:
+    operator = RELATIONS.get(relation)
+    return operator is None or PyObject_RichCompareBool(actual, operand, operator)

@@ -1,0 +1,13 @@
+"""Type stubs for the codec of logs, snapshots and peer messages. The .pyx file of the same name has the documentation."""
+
+from collections.abc import Callable
+from typing import Any
+
+DEPTH_MAX: int
+
+class PlainCodec:
+    def __init__(
+        self, records: dict[int, type], request_class: type, api_class: type, decode_request: Callable[[bytes], object]
+    ) -> None: ...
+    def pack(self, value: object) -> bytes: ...
+    def unpack(self, data: bytes) -> Any: ...

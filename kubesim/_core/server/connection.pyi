@@ -1,0 +1,26 @@
+"""Type stubs for an HTTP/2 connection. The .pyx file of the same name has the documentation."""
+
+from collections.abc import Callable
+
+from kubesim._core.server.hpack import Headers
+from kubesim._core.server.streams import Sender, Stream
+
+class Connection(Sender):
+    is_over: bool
+    peer_streams_max: int | None
+    stream_window: int
+    last_number: int
+    def __init__(
+        self,
+        open_stream: Callable[[Stream], object],
+        write: Callable[[bytes], object],
+        is_full: Callable[[], bool] = ...,
+        header_bytes_max: int = ...,
+    ) -> None: ...
+    def begin(self) -> None: ...
+    def receive(self, data: bytes) -> None: ...
+    def go_away(self, code: int = ..., reason: str = "") -> None: ...
+    def lost(self) -> None: ...
+    def writable(self) -> None: ...
+    def on_frame(self, kind: int, flags: int, number: int, payload: bytes) -> None: ...
+    def on_header_block(self, number: int, headers: Headers, ends_stream: bool) -> None: ...
