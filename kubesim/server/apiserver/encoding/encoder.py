@@ -3,7 +3,7 @@
 kubesim stores objects without their empty fields, but Go serializes some fields even when they are empty. The encoder adds those back.
 
 Stored objects are immutable, so their JSON is cached by UID until the next write. The cached JSON lacks apiVersion and kind, as in a list
-item; they are prepended for a single object.
+item; they are prepended for a single object. The JSON of a spec is kept across the writes that share it.
 """
 
 from collections.abc import Iterable
@@ -13,6 +13,7 @@ import orjson
 
 from kubesim.api.always import complete
 from kubesim.api.kinds.contract import Kind
+from kubesim.api.memo import evict_if_full
 from kubesim.apiserver.decoding import CUSTOM
 from kubesim.apiserver.requests import Request
 from kubesim.server.apiserver.encoding import protobuf, yaml_text
@@ -21,6 +22,7 @@ from kubesim.server.apiserver.encoding.schemas import SCHEMAS
 from kubesim.types import Object
 
 CACHE_ENTRIES_MAX = 200_000
+SPECS_MAX = 4096
 OPTIONS = orjson.OPT_NON_STR_KEYS
 SORTED_OPTIONS = OPTIONS | orjson.OPT_SORT_KEYS  # Go holds custom resources as maps, whose keys it sorts
 
@@ -31,6 +33,7 @@ class Encoder:
     def __init__(self, kinds: Any) -> None:
         self._kinds = kinds
         self._json_by_uid: dict[str, tuple[Object, bytes]] = {}  # UID -> (object, its JSON)
+        self._json_by_spec: dict[tuple[str, int], tuple[Object, orjson.Fragment]] = {}  # (schema, id of a spec) -> (it, its JSON)
         self._last_deleted: tuple[Object, bytes] = {}, b""  # (object, its JSON), cached because many watches may send it
 
     def schema_of(self, obj: Object) -> str:
@@ -59,10 +62,20 @@ class Encoder:
         return text
 
     def _encode_item(self, obj: Object, schema: str) -> bytes:
-        full = complete(obj, schema) if schema else obj
         if schema.startswith(CUSTOM):  # a custom resource keeps its apiVersion and kind, even as a list item
-            return orjson.dumps(full, option=SORTED_OPTIONS)
-        return orjson.dumps({key: value for key, value in full.items() if key not in ("kind", "apiVersion")}, option=OPTIONS)
+            return orjson.dumps(obj, option=SORTED_OPTIONS)
+        item = {key: value for key, value in obj.items() if key not in ("kind", "apiVersion")}
+        if item.get("spec"):
+            item["spec"] = self._spec_json(item["spec"], schema)
+        return orjson.dumps(complete(item, schema), option=OPTIONS)
+
+    def _spec_json(self, spec: Object, schema: str) -> orjson.Fragment:
+        key = (schema, id(spec))
+        if key not in self._json_by_spec:
+            evict_if_full(self._json_by_spec, SPECS_MAX)
+            text = orjson.dumps(complete({"spec": spec}, schema)["spec"], option=OPTIONS)
+            self._json_by_spec[key] = (spec, orjson.Fragment(bytes(memoryview(text))))  # the copy lacks orjson's spare capacity
+        return self._json_by_spec[key][1]
 
     def invalidate(self, now_ns: int, request: Request, obj: Object, revision: int) -> None:
         """Drop the cached JSON of ``obj``. The apiserver calls this hook after every write; the other arguments are unused."""
