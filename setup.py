@@ -38,10 +38,15 @@ if sys.platform == "linux":
 OPTIMIZED = {
     # The filter and score kernels, and the loops over a table's bytes, need vector instructions.
     "-O3": {"scheduler": "resources scan steps", "tables": "columns"},
-    # Each Pod of a replay passes through these.
+    # Each Pod of a replay, or each write of a cluster, passes through these.
     "-O2": {
+        "api": "memo objects revised screens trees",
+        "apiserver": "commit delivery events requests",
         "batch": "allocating dispatcher in_order timeline",
-        "kernel": "event_queue",
+        "client": "correlator workqueue",
+        "controllers": "reconciles",
+        "kernel": "event_queue fingerprint",
+        "observe": "serving tally",
         "replay": "attempts feed infos kubelets progress steps store timers watch watcher",
         "scheduler": "assumptions batches cache changes counts cycle gpus heap outcomes placement pods queue relations residents waiting",
         "tables": "node_states",

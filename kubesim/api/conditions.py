@@ -12,7 +12,7 @@ from kubesim.types import Object
 
 Condition = dict[str, Any]
 TRUE, FALSE, UNKNOWN = "True", "False", "Unknown"
-get_condition, is_true = objects.get_condition, objects.is_true
+conditions_of, get_condition, is_true = objects.conditions_of, objects.get_condition, objects.is_true
 
 
 def status_of(obj: dict[str, Any], type_: str) -> str:
@@ -34,11 +34,6 @@ def set_condition(conditions: Sequence[Condition] | None, condition: Condition, 
             new = {**condition, "lastTransitionTime": time}
             return current if new == old else [*current[:index], new, *current[index + 1 :]]
     return [*current, {**condition, "lastTransitionTime": condition.get("lastTransitionTime", now)}]
-
-
-def conditions_of(obj: Object) -> Sequence[Condition]:
-    """Return ``status.conditions``, empty if there are none; read-only."""
-    return (obj.get("status") or {}).get("conditions") or ()
 
 
 def is_down(node: Object) -> bool:

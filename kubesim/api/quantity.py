@@ -23,6 +23,8 @@ _DECIMAL_SUFFIXES = {exponent: suffix for suffix, exponent in _DECIMAL_EXPONENTS
 _BINARY_SUFFIXES = {0: "", **{exponent: suffix for suffix, exponent in _BINARY_EXPONENTS.items()}}
 # Upstream's scanner as a regex: digits, an optional fraction, suffix letters, a signed exponent.
 _PARTS = re.compile(r"([+-]?)([0-9]*)(?:\.([0-9]*))?([eEinumkKMGTP]*)([+-]?[0-9]*)\Z", re.ASCII)
+_WHOLE = re.compile(r"([1-9][0-9]{0,8})(m|Ki|Mi|Gi|)\Z")  # the usual forms, too small to exceed the maximum
+_WHOLE_UNITS = {"m": NANO // 1000, "": NANO, "Ki": NANO << 10, "Mi": NANO << 20, "Gi": NANO << 30}
 _EXPONENT = re.compile(r"[eE]([+-]?[0-9]+)\Z", re.ASCII)
 
 
@@ -59,6 +61,9 @@ def parse(text: str) -> Quantity:
         >>> parse("1500m").nanos, parse("1Ki").nanos == 1024 * NANO
         (1500000000, True)
     """
+    if usual := _WHOLE.match(text):
+        count, suffix = usual.groups()
+        return Quantity(int(count) * _WHOLE_UNITS[suffix], BINARY if "i" in suffix else DECIMAL)
     match = _PARTS.match(text)
     if match is None or not text:
         raise ValueError(FORMAT_WRONG)

@@ -6,6 +6,8 @@ objects (matchLabels, matchExpressions) are cached by identity, and selector str
     app=web,tier!=db,env in (a,b),zone notin (x),gpu,!spot,size>3
 """
 
+from __future__ import annotations  # avoids evaluating annotations for every closure
+
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import lru_cache

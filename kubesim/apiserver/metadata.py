@@ -32,7 +32,7 @@ def stored_object(record: Any) -> Object:
 
 def stored_objects(records: list[Any]) -> list[Object]:
     """``stored_object`` for each record."""
-    return [stored_object(each) for each in records]
+    return list(map(stored_object, records)) if records else []
 
 
 def as_read(resource: Resource, record: Any) -> Object:

@@ -13,6 +13,8 @@ There is no resync period: the upstream controllers that kubesim models set none
 Upstream: client-go/tools/cache (shared_informer.go, delta_fifo.go, thread_safe_store.go).
 """
 
+from __future__ import annotations  # avoids evaluating annotations for every closure
+
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import lru_cache

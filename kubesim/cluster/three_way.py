@@ -75,11 +75,14 @@ def _patch(before: Any, after: Any, field: schema.Field | None) -> Any:
         return after
     if isinstance(after, dict):
         before = before if isinstance(before, dict) else {}
-        result = {key: _patch(before.get(key), value, _child_field(field, key)) for key, value in after.items()}
+        result = dict(after)
+        for key, value in after.items():
+            if value != before.get(key):
+                result[key] = _patch(before.get(key), value, _child_field(field, key))
         for key, old in before.items():
             if key not in after:
                 result[key] = None
-            elif _is_merged_set(_child_field(field, key)) and isinstance(old, list):
+            elif isinstance(old, list) and _is_merged_set(_child_field(field, key)):
                 removed = [each for each in old if each not in after[key]]
                 if removed:
                     result[f"$deleteFromPrimitiveList/{key}"] = removed

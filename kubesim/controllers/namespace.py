@@ -7,6 +7,8 @@ again after half of that time plus one second. A resource whose deletion fails i
 Upstream: pkg/controller/namespace (namespace_controller.go, deletion/namespaced_resources_deleter.go, deletion/status_condition_utils.go).
 """
 
+from __future__ import annotations  # avoids evaluating annotations for every closure
+
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 

@@ -291,7 +291,7 @@ def _mark_unready_request(pod: Object, now_ns: int) -> Request | None:
 def _taint_request(node: Object, taints: list[Object]) -> Request:
     metadata = node["metadata"]
     body = {"metadata": {"resourceVersion": metadata["resourceVersion"]}, "spec": {"taints": taints or None}}
-    return patch("nodes", "", metadata["name"], body)
+    return patch("nodes", "", metadata["name"], body).trusted()
 
 
 CONTROLLER = NodeLifecycleController

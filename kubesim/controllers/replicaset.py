@@ -108,7 +108,7 @@ class ReplicaSetController(ControllerBase):
             return DONE
         selector = self.selector_of(replica_set)
         owned = view.derived(OwnedPods)
-        group = owned.group(replica_set["metadata"]["uid"])
+        group = owned.groups.get(replica_set["metadata"]["uid"])
         terminating = is_terminating(replica_set)
         may_change_owners = not terminating and (owned.orphans or (group is not None and not group.all_match(selector)))
         if may_change_owners and (ownership_changes := _adopt_and_release(self.resource, replica_set, selector, owned, group, view)):

@@ -10,6 +10,8 @@ cannot reach the apiserver. In both states, Pod events are kept in ``inbox`` and
 Upstream: pkg/kubelet/kubelet.go (HandlePodAdditions and its siblings), kubelet_node_status.go.
 """
 
+from __future__ import annotations  # avoids evaluating annotations for every closure
+
 from collections.abc import Callable, Sequence
 from functools import partial
 
@@ -442,6 +444,8 @@ class NodeAgent:
         config = self.kubelets.config
         lease = lease_of(self.node, config.lease_duration_seconds, self.kernel.now_ns)
         request = Request("create", "leases.coordination.k8s.io", "kube-node-lease", self.name, lease)
+        if config.lease_duration_seconds > 0:
+            request = request.known_valid()
         self.lease = self.link.start_lazy_lease(request, config.lease_renew_ns)
 
     def _end_lease(self) -> None:

@@ -26,6 +26,11 @@ cpdef object get_condition(object obj, str type_):
     return None
 
 
+def conditions_of(obj not None):
+    """``status.conditions``, empty if there are none; read-only."""
+    return dict_get(status_of(obj), "conditions") or ()
+
+
 def is_true(obj not None, str type_ not None):
     """Whether the condition is there and "True"."""
     condition = get_condition(obj, type_)

@@ -10,6 +10,8 @@ previous one's writes in the cache.
 Upstream: pkg/controller/deployment (deployment_controller.go, sync.go, recreate.go).
 """
 
+from __future__ import annotations  # avoids evaluating annotations for every closure
+
 from collections.abc import Iterable, Mapping, Sequence
 
 from kubesim._core.api.revised import equal_except

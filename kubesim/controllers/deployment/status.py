@@ -147,8 +147,9 @@ def rollout_status(rollout: Rollout) -> StatusChange:
 def is_complete(deployment: Object, status: Object) -> bool:
     """Whether all replicas are updated and available, no old replica is left, and the current generation has been observed."""
     desired = replicas_of(deployment)
-    counts = (status.get("updatedReplicas", 0), status.get("replicas", 0), status.get("availableReplicas", 0))
-    return counts == (desired, desired, desired) and status.get("observedGeneration", 0) >= deployment["metadata"].get("generation", 0)
+    if not desired == status.get("availableReplicas", 0) == status.get("updatedReplicas", 0) == status.get("replicas", 0):
+        return False
+    return bool(status.get("observedGeneration", 0) >= deployment["metadata"].get("generation", 0))
 
 
 def _with_progressing(rollout: Rollout, status: Object, conditions: Conditions) -> Conditions:

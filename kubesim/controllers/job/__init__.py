@@ -10,6 +10,8 @@ Pods by their controller. A Pod ``is_tracked`` while it has the tracking finaliz
 Upstream: pkg/controller/job/job_controller.go; the sync itself is in ``sync.py``.
 """
 
+from __future__ import annotations  # avoids evaluating annotations for every closure
+
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 

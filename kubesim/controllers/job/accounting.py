@@ -7,6 +7,8 @@ increment of ``status.succeeded`` or ``status.failed``.
 Upstream: pkg/controller/job/job_controller.go (trackJobStatusAndRemoveFinalizers, enactJobFinished).
 """
 
+from __future__ import annotations  # avoids evaluating annotations for every closure
+
 from collections.abc import Callable, Collection, Iterable, Sequence
 
 from kubesim.api.conditions import conditions_of
@@ -148,6 +150,8 @@ class Accounting:
         """Move the uncounted Pods that no longer have the finalizer into the status counters. ``removed`` uids have just lost it."""
         tracked_uids = self.pod_index.tracked_uids
         for field in ("succeeded", "failed"):
+            if not self.uncounted[field]:
+                continue
             still_uncounted = [uid for uid in self.uncounted[field] if uid in tracked_uids and uid not in removed]
             newly_counted = len(self.uncounted[field]) - len(still_uncounted)
             if newly_counted:

@@ -9,6 +9,8 @@ A Job ends in two stages. It gets an *interim* condition (SuccessCriteriaMet or 
 Upstream: pkg/controller/job/job_controller.go (syncJob, manageJob).
 """
 
+from __future__ import annotations  # avoids evaluating annotations for every closure
+
 from collections.abc import Callable, Sequence
 
 from kubesim.api.conditions import get_condition

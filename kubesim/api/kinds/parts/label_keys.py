@@ -9,6 +9,8 @@ validateMatchLabelKeysAndMismatchLabelKeys.
 from collections.abc import Mapping
 from typing import Any
 
+import orjson
+
 from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import each_item_errors, syntax_errors
@@ -24,23 +26,18 @@ _OPERATORS = (("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn"))  # (fiel
 def merge_label_keys(spec: Object, labels: Mapping[str, str]) -> Object:
     """Merge the Pod's label values into its selectors. Returns the same spec if no term has label keys."""
     affinity, constraints = spec.get("affinity"), spec.get(SPREAD_CONSTRAINTS)
-    if affinity and not affinity.keys().isdisjoint(_AFFINITIES) and _contains_label_keys_cached(affinity):
+    if affinity and not affinity.keys().isdisjoint(_AFFINITIES) and _may_have_label_keys(affinity):
         terms = {name: _merge_into_affinity(affinity[name], labels) for name in _AFFINITIES if affinity.get(name)}
         spec = {**spec, "affinity": {**affinity, **terms}}
-    if constraints and _contains_label_keys_cached(constraints):
+    if constraints and _may_have_label_keys(constraints):
         spec = {**spec, SPREAD_CONSTRAINTS: [_merge_into_selector(constraint, labels) for constraint in constraints]}
     return spec
 
 
-def _contains_label_keys(value: Any) -> bool:
-    """Return whether ``matchLabelKeys`` or ``mismatchLabelKeys`` is set anywhere inside a JSON value."""
-    if isinstance(value, dict):
-        return bool(value.get("matchLabelKeys") or value.get("mismatchLabelKeys")) or any(map(_contains_label_keys, value.values()))
-    return isinstance(value, list) and any(map(_contains_label_keys, value))
-
-
-# The same function, cached by the identity of its argument, which the Pods of one template share.
-_contains_label_keys_cached: IdentityMemo[bool] = IdentityMemo(_contains_label_keys)
+@IdentityMemo  # the Pods of one template share the value
+def _may_have_label_keys(value: Any) -> bool:
+    """False if ``matchLabelKeys`` and ``mismatchLabelKeys`` are nowhere inside a JSON value."""
+    return b"matchLabelKeys" in orjson.dumps(value)
 
 
 def _merge_into_affinity(affinity: Object, labels: Mapping[str, str]) -> Object:
