@@ -110,7 +110,7 @@ def finalizers_for(resource: Resource, obj: Object, options: Mapping[str, Any]) 
     current: list[str] = obj["metadata"].get("finalizers") or []
     if resource.name in NO_PROPAGATION:
         return None
-    finalizers = [name for name in current if name not in (FOREGROUND, ORPHAN)]
+    finalizers = [name for name in current if name not in (FOREGROUND, ORPHAN)] if current else []
     if _should_orphan(resource, current, options):
         finalizers.append(ORPHAN)
     elif _is_foreground(current, options):

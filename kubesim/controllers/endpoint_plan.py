@@ -45,7 +45,7 @@ def plan(family: FamilyEndpoints, orphaned_slices: frozenset[str] = frozenset())
         desired_endpoint = family.desired.get(pod_key)
         if desired_endpoint is not None and not _can_update_in_place(family, pod_key, orphaned_slices):
             added.setdefault(desired_endpoint.ports, []).append(desired_endpoint.value)
-    changed_slices = {key: slice_endpoints for key, slice_endpoints in contents.items() if key not in delete}
+    changed_slices = {key: slice_endpoints for key, slice_endpoints in contents.items() if key not in delete} if delete else contents
     create: list[NewSlice] = []
     for ports, endpoints in added.items():
         create += _distribute_endpoints(family, ports, endpoints, changed_slices, delete)

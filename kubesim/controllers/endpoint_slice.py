@@ -66,7 +66,9 @@ class EndpointSliceController(ControllerBase):
             return DONE
         service = state.service
         trigger_time = self._triggers.take_earliest(key, state, view)
-        groups = [_family_requests(state, family, trigger_time) for family in state.families.values()]
+        groups = []
+        for family in state.families.values():
+            groups.append(_family_requests(state, family, trigger_time))
         if not any(groups) and not state.unsupported_slice_keys:
             return DONE
         for slice_key in state.unsupported_slice_keys:  # slices whose address type is not one of the Service's IP families

@@ -134,7 +134,10 @@ class AddressIndex:
                 self._change_times.pop(key, None)
             else:
                 times[key] = (ready_condition(pod) or {}).get("lastTransitionTime") or pod["metadata"].get("creationTimestamp", "")
-        oldest: str = min([time for key, time in times.items() if time > previous_times.get(key, "")], default="")
+        oldest = ""
+        for key, time in times.items():
+            if time > previous_times.get(key, "") and (not oldest or time < oldest):
+                oldest = time
         self._change_times.update(times)
         return oldest
 

@@ -346,11 +346,13 @@ class ServiceEndpoints:
     def _refresh(self, key: str, pod: Object) -> None:
         """Find out which Services select a Pod, and bring all its endpoints up to date."""
         services = self._selectors.selecting(namespace_of(pod), labels_of(pod))
+        had_fields = key in self._selected_pods and self._selected_pods[key][1] is not None
         self._remove_pod(key, keep=services)
         if services:
             fields = endpoint_fields_of(pod)
             self._selected_pods[key] = (services, fields)
-            self._set_endpoints(key, pod, services, fields)
+            if fields is not None or had_fields:  # a new Pod has no address yet
+                self._set_endpoints(key, pod, services, fields)
 
     def _remove_pod(self, key: str, keep: tuple[str, ...] = ()) -> None:
         """Remove a Pod's desired endpoints from its Services, except from those in ``keep``."""

@@ -10,6 +10,7 @@ DeleteCollection) and pkg/registry/core/namespace/storage.
 from collections.abc import Generator, Mapping
 from typing import Any, NamedTuple
 
+from kubesim._core.api.revised import equal_except
 from kubesim.api.errors import ApiError, conflict, not_found
 from kubesim.apiserver import deletion
 from kubesim.apiserver.admission.contract import DELETE, Attributes
@@ -131,10 +132,7 @@ def _with_finalizers(obj: Object, finalizers: list[str]) -> Object:
 
 def _is_unchanged(obj: Object, old: Object) -> bool:
     """Return whether the metadata, apart from the resourceVersion, and the status are equal. A delete changes nothing else."""
-    new_metadata, old_metadata = obj["metadata"], old["metadata"]
-    if len(new_metadata) != len(old_metadata):
-        return False
-    return {**new_metadata, "resourceVersion": old_metadata["resourceVersion"]} == old_metadata and obj.get("status") == old.get("status")
+    return equal_except(obj["metadata"], old["metadata"], "resourceVersion") and obj.get("status") == old.get("status")
 
 
 def _namespace_needs_finalizing(namespace: Object) -> bool:

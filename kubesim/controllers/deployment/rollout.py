@@ -41,7 +41,10 @@ def status_of(obj: Object, field: str) -> int:
 
 def total_replicas(replica_sets: Iterable[Object]) -> int:
     """Return the sum of ``spec.replicas``."""
-    return sum(map(replicas_of, replica_sets))
+    total = 0
+    for replica_set in replica_sets:
+        total += replicas_of(replica_set)
+    return total
 
 
 def active(replica_sets: Iterable[Object]) -> list[Object]:

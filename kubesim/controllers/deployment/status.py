@@ -167,7 +167,7 @@ def _with_progressing(rollout: Rollout, status: Object, conditions: Conditions) 
         if existing is not None and existing["status"] == "True":
             new["lastTransitionTime"] = existing["lastTransitionTime"]
         return [*without_condition(conditions, PROGRESSING), new]  # replace even an equal condition: lastUpdateTime marks the last progress
-    if _is_timed_out(rollout, find(conditions, PROGRESSING)):
+    if _is_timed_out(rollout, existing):
         return with_condition(conditions, condition(PROGRESSING, "False", TIMED_OUT, f"{subject} has timed out progressing.", now_ns))
     return conditions
 
