@@ -12,7 +12,7 @@ import numpy as np
 
 from kubesim.observe.pod_outcome import PREEMPTED
 from kubesim.observe.pod_outcome import _cause as cause
-from kubesim.workload.traces.trace import Trace, compact
+from kubesim.workload.traces.trace import COMPACT_LENGTH_MIN, Trace, compact
 
 if TYPE_CHECKING:
     from kubesim._core.replay.feed import TraceFeed
@@ -107,7 +107,7 @@ class Times(NamedTuple):
         """Return the totals as they are now, or were a time ago in which no Pod has started or stopped."""
         running_ns_P, cost_ns_P, lost_ns_P = (compact(each.copy()) for each in feed.progress.totals(ago_ns))  # they are rows of one array
         running_ns_J, size_J, done_seconds_J = map(compact, feed.progress.job_totals(ago_ns))
-        if np.array_equal(running_ns_J, running_ns_P):  # each job has one Pod
+        if len(size_J) >= COMPACT_LENGTH_MIN and np.array_equal(running_ns_J, running_ns_P):  # each job has one Pod
             running_ns_J = running_ns_P
         return cls(running_ns_P, cost_ns_P, lost_ns_P, running_ns_J, size_J, done_seconds_J, dict(feed.rejected), list(feed.abandoned))
 

@@ -37,7 +37,7 @@ class DictEncoded(NamedTuple):
 
     def where(self, test: Callable[[Any], object]) -> Any:
         """Return a bool array that is True for each row whose value is present and passes ``test``."""
-        return np.array([*(bool(test(value)) for value in self.values), False]).take(self.codes)
+        return np.array([*map(bool, map(test, self.values)), False]).take(self.codes)
 
 
 Column = list[Any] | np.ndarray | DictEncoded  # NaN is a missing value in an array of floats
@@ -111,9 +111,14 @@ def seconds(times_ns: Any, since_ns: Any = 0) -> Any:
     return result
 
 
+def unit_of(resource: str) -> int:
+    """Return the amount of a resource that the tables show as 1."""
+    return 1000 if resource in (CPU, "gpu") else 1
+
+
 def in_units(resource: str, amounts: Any) -> Any:
     """Convert cpu and gpu from thousandths to cores and devices. Return any other resource unchanged."""
-    if resource not in (CPU, "gpu"):
+    if unit_of(resource) == 1:
         return amounts
     # A broadcast constant has zero strides. Keep it broadcast, to save memory.
     return amounts / 1000 if any(amounts.strides) else np.broadcast_to(amounts[:1] / 1000, len(amounts))

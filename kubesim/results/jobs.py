@@ -10,170 +10,96 @@ attempts, and ``_T`` only the attempts of the trace's Pods.
 ``where(test)`` returns a mask of the rows whose value passes. A column that is given as a function is computed only when it is read.
 """
 
-from collections.abc import Mapping
-from functools import partial
+from collections.abc import Callable, Mapping
+from functools import cached_property, partial
 from typing import Any
 
 import numpy as np
 
+from kubesim._core.tables.outcomes import JOB_STATES, JobOutcomes, PodOutcomes
+from kubesim._core.tables.sums import total
 from kubesim.api.resources import CPU
 from kubesim.observe.pod_outcome import PREEMPTED
 from kubesim.results import accounts
-from kubesim.results.attempts import SUSPENDED, TIMED_OUT, Times
-from kubesim.results.columns import DictEncoded, as_array, in_units, seconds
-from kubesim.results.metrics import statistics, total
+from kubesim.results.attempts import Times
+from kubesim.results.columns import DictEncoded, in_units, seconds
+from kubesim.results.metrics import statistics
 from kubesim.results.pod_columns import PodColumns, as_index, trace_amounts
 from kubesim.results.table import Table
 from kubesim.workload.traces.trace import NEVER, Trace
 
-SLOWDOWN_BOUND_SECONDS = 10  # shorter jobs count as this long, as in Feitelson's bounded slowdown
-STATES = ("Pending", "Running", "Completed", "TimedOut", "Failed", "Deleted", "Rejected")
-# Indexes into STATES. An ended job has the highest state of its Pods.
-PENDING, RUNNING, COMPLETED, TIMED_OUT_STATE, FAILED, DELETED, REJECTED = range(len(STATES))
-LATEST = np.iinfo(np.int64).max  # stands for "has not happened" in a minimum or maximum of times
+JobColumn = Callable[[], Any]  # returns a new array with a value per job
+STATISTIC_NAMES = {
+    "wait": "job_wait_{}_seconds",
+    "total_wait": "job_total_wait_{}_seconds",
+    "completion": "job_completion_{}_seconds",
+    "slowdown": "job_slowdown_{}",
+}
 
 
 class Jobs:
-    """Computes the outcome of each job of a trace."""
+    """The outcome of each job of a trace."""
 
-    def __init__(self, trace: Trace, pods: PodColumns, times: Times, end_ns: int) -> None:
-        self._trace, self._pods, self._times, self._end_ns = trace, pods, times, end_ns
-        # In some traces each Pod is deleted at a given time. In the others it runs until it finishes, and is recreated if interrupted.
-        self._runs_to_completion = trace.deletion_ns_P is None
-        self._attempts = as_index(np.flatnonzero(pods.trace_pod_A >= 0))  # the rows of ``pods`` that belong to the trace
-        self._pod_T = pods.trace_pod_A[self._attempts]
-        self._job_T = self._pod_T if trace.pod_count == trace.job_count else trace.job_P[self._pod_T]
-        arrived_count = int(np.searchsorted(trace.arrival_ns_J, end_ns, "right"))
-        self.count = max(arrived_count, int(self._job_T.max(initial=-1)) + 1)  # the number of jobs
-        self.pod_count = int(trace.size_J[: self.count].sum())
-        self._last_attempt_P = np.full(self.pod_count, -1)  # each Pod's highest row in ``pods``, or -1 if it was never created
-        np.maximum.at(self._last_attempt_P, self._pod_T, np.arange(len(pods.trace_pod_A))[self._attempts])
-        self._is_spare_P: Any = False  # whether an elastic job does without this Pod now. Its first Pod then stands in for it
-        if trace.inelastic is not None:
-            job_P = trace.job_P[: self.pod_count]
-            self._is_spare_P = np.arange(self.pod_count) >= (trace.first_pod_J + times.size_J)[job_P]
-            self._last_attempt_P = np.where(self._is_spare_P, self._last_attempt_P[trace.first_pod_J[job_P]], self._last_attempt_P)
-        self._started_ns_J = self._started_ns()
-        last_end_ns_J = self._last_end_ns()
-        self._has_ended_J = last_end_ns_J != LATEST
-        self._ended_ns_J = np.where(self._has_ended_J, last_end_ns_J, NEVER)
-        del last_end_ns_J
-        self._state_J = self._states(self._has_ended_J)
-        for job, time_ns in times.rejected.items():
-            self._state_J[job] = REJECTED
-            self._ended_ns_J[job] = time_ns
-            self._has_ended_J[job] = True
+    def __init__(self, trace: Trace, pods: PodColumns, pod_outcomes: PodOutcomes, times: Times, end_ns: int) -> None:
+        self.trace, self._pods, self._times, self._end_ns = trace, pods, times, end_ns
+        self.outcomes = JobOutcomes(trace, pod_outcomes, pods.trace_pod_A, times, end_ns)
+        self.count, self.pod_count = self.outcomes.count, self.outcomes.pod_count
+        self._started_ns_J, self._ended_ns_J, state_J = self.outcomes.arrays()
+        self._state = DictEncoded(state_J, JOB_STATES)
 
-    def pod_counts(self, metrics: Mapping[str, Any]) -> dict[str, int]:
-        """Return corrected metrics that count Pods instead of attempts. A Pod that has arrived but is not created yet is unscheduled."""
-        non_trace_count = len(self._pods.created_ns_A) - len(self._pod_T)
-        awaits_creation_P = self._last_attempt_P < 0
-        if self._runs_to_completion:
-            is_interrupted_A = (self._pods.ended_ns_A != NEVER) & ~self._pods.finished_A
-            awaits_creation_P |= self._of_last_attempt(is_interrupted_A, False)
-        if self._times.rejected:
-            awaits_creation_P &= ~np.isin(self._trace.job_P[: self.pod_count], list(self._times.rejected))
-        unscheduled = metrics["pods_unscheduled"] + int(np.count_nonzero(awaits_creation_P > self._is_spare_P))
-        count = self.pod_count - int(np.count_nonzero(self._is_spare_P)) + non_trace_count
-        evictions = metrics["evictions"] + self._deleted_by_others_count()
-        return {"pods": count, "attempts": metrics["pods"], "pods_unscheduled": unscheduled, "evictions": evictions}
+    @cached_property
+    def _attempts(self) -> Any:
+        """The attempts that belong to the trace."""
+        return as_index(np.flatnonzero(self._pods.trace_pod_A >= 0))
 
-    def _deleted_by_others_count(self) -> int:
-        """Return how many attempts were deleted before the trace said so, as by another queue that preempts them."""
-        deleted = np.flatnonzero(self._pods.reason.where("Deleted".__eq__) & (self._pods.trace_pod_A >= 0))
-        if self._runs_to_completion:
-            return len(deleted)
-        due_ns = self._trace.deletion_ns_P[self._pods.trace_pod_A[deleted]]
-        return int(np.count_nonzero((due_ns == NEVER) | (self._pods.ended_ns_A[deleted] < due_ns)))
+    @cached_property
+    def _job_T(self) -> Any:
+        pod_T = self._pods.trace_pod_A[self._attempts]
+        return pod_T if self.trace.pod_count == self.trace.job_count else self.trace.job_P[pod_T]
 
-    def unfinished_count(self) -> int:
-        """Return how many jobs of the whole trace have a duration or a deletion time, and neither ran to that end nor were rejected."""
-        trace = self._trace
-        state_J = self._state_J
-        has_end_J = trace.duration_ns_J != NEVER
-        if not self._runs_to_completion:
-            has_end_J |= trace.deletion_ns_P[trace.first_pod_J] != NEVER
-        is_done_J = np.isin(state_J, (COMPLETED, REJECTED)) | ((state_J == DELETED) & (self._started_ns_J != NEVER))
-        return int(np.count_nonzero(has_end_J) - np.count_nonzero(is_done_J & has_end_J[: self.count]))
+    @cached_property
+    def _amounts(self) -> dict[str, Any]:
+        """The requests of the Pods with which the jobs were submitted."""
+        trace = self.trace.nominal
+        return trace_amounts(trace, slice(trace.first_pod_J[self.count] if self.count < trace.job_count else None))
+
+    def metrics(self) -> dict[str, Any]:
+        """Return the metrics of the jobs."""
+        outcomes = self.outcomes
+        columns: dict[str, JobColumn] = {
+            "wait": outcomes.waits,
+            "total_wait": self._total_waits,
+            "completion": outcomes.completions,
+            "slowdown": outcomes.slowdowns,
+            "suspensions": outcomes.suspensions,
+        }
+        return _metrics(self._state, columns | self._loss_columns()) | {"jobs_unfinished": outcomes.unfinished_count()}
 
     def pod_table_columns(self) -> dict[str, Any]:
         """Return the columns that a replay adds to the Pods table."""
         pod_A = self._pods.trace_pod_A
-        return {"job": partial(_job_of_attempts, self._trace, pod_A), "attempt": partial(_attempt_numbers, pod_A)}
-
-    def _of_last_attempt(self, values_A: Any, default: Any) -> Any:
-        """Return each Pod's value from its last attempt, or ``default`` if it has none."""
-        return np.append(values_A, values_A.dtype.type(default)).take(self._last_attempt_P)  # the index -1 selects ``default``
-
-    def _reduce_by_job(self, operation: Any, values_P: Any) -> Any:
-        """Combine the values of each job's Pods with a numpy ufunc, such as ``np.maximum``."""
-        if self.pod_count == self.count:  # every job has one Pod
-            return values_P
-        return operation.reduceat(values_P, self._trace.first_pod_J[: self.count])  # a job's Pods are consecutive
+        return {"job": partial(_job_of_attempts, self.trace, pod_A), "attempt": partial(_attempt_numbers, pod_A)}
 
     def _count_by_job(self, is_counted_A: Any) -> Any:
         return np.bincount(self._job_T[is_counted_A[self._attempts]], minlength=self.count)
 
-    def _started_ns(self) -> Any:
-        """Return when the first Pod of each job was bound, or ``NEVER``."""
-        started_J = np.full(self.count, LATEST)
-        bound_T = self._pods.bound_ns_A[self._attempts]
-        np.minimum.at(started_J, self._job_T, np.where(bound_T == NEVER, LATEST, bound_T))
-        return np.where(started_J == LATEST, NEVER, started_J)
-
-    def _last_end_ns(self) -> Any:
-        """Return when the last Pod of each job ended for good, or ``LATEST`` if one of them has not."""
-        pods = self._pods
-        is_final_A = pods.finished_A if self._runs_to_completion else pods.ended_ns_A != NEVER
-        ended_P = self._of_last_attempt(np.where(is_final_A, pods.ended_ns_A, LATEST), LATEST)
-        return self._reduce_by_job(np.maximum, ended_P)
-
-    def _states(self, has_ended_J: Any) -> Any:
-        """Return each job's index into ``STATES``. A job that has not ended is Running if any of its Pods is on a node."""
-        pods = self._pods
-        has_timed_out_A = pods.reason.where(TIMED_OUT.__eq__)
-        has_failed_A = pods.finished_A & pods.phase.where("Failed".__eq__)
-        final_states = np.array([TIMED_OUT_STATE, FAILED, COMPLETED], np.int8)
-        final_state_A = np.select([has_timed_out_A, has_failed_A, pods.finished_A], list(final_states), default=np.int8(DELETED))
-        final_state_J = self._reduce_by_job(np.maximum, self._of_last_attempt(final_state_A, PENDING))
-        is_running_A = (pods.bound_ns_A != NEVER) & (pods.ended_ns_A == NEVER)
-        is_running_J = self._reduce_by_job(np.maximum, self._of_last_attempt(is_running_A, False))
-        return np.select([has_ended_J, is_running_J], [final_state_J, RUNNING], default=PENDING).astype(np.int8)
-
     def _pod_seconds(self, time_ns_P: Any, resource: str = "") -> Any:
         """Add up a time of each job's Pods, optionally times their requests of a resource."""
         seconds_P = time_ns_P[: self.pod_count] / 1e9
-        if resource:
-            seconds_P *= in_units(resource, trace_amounts(self._trace, slice(self.pod_count))[resource])
-        return self._reduce_by_job(np.add, seconds_P)
+        if resource and np.count_nonzero(seconds_P):
+            seconds_P *= in_units(resource, trace_amounts(self.trace, slice(self.pod_count))[resource])
+        return seconds_P if self.pod_count == self.count else np.add.reduceat(seconds_P, self.trace.first_pod_J[: self.count])
 
-    def _waits(self) -> Any:
-        return seconds(self._started_ns_J, since_ns=self._trace.arrival_ns_J[: self.count])
+    def _loss_columns(self) -> dict[str, JobColumn]:
+        resources = ("", CPU, "gpu") if "gpu" in self._amounts else ("", CPU)
+        return {f"lost_{name or 'pod'}_seconds": partial(self._pod_seconds, self._times.lost_ns_P, name) for name in resources}
 
-    def _idle_seconds(self) -> Any:
-        """Return for how long each job has not run since its start."""
-        idle_ns_J = np.where(self._has_ended_J, self._ended_ns_J, self._end_ns)
-        idle_ns_J -= self._started_ns_J
-        idle_ns_J -= self._times.running_ns_J[: self.count]
-        idle_J = np.maximum(idle_ns_J, 0, out=idle_ns_J) / 1e9
-        idle_J[self._started_ns_J == NEVER] = np.nan
-        return idle_J
-
-    def _completions(self) -> Any:
-        """Return the seconds from each job's arrival to its end, if it has finished."""
-        completion_J = seconds(self._ended_ns_J, since_ns=self._trace.arrival_ns_J[: self.count])
-        completion_J[(self._state_J < COMPLETED) | (self._state_J > FAILED)] = np.nan
-        return completion_J
-
-    def _slowdowns(self) -> Any:
-        runtime_J = seconds(self._trace.duration_ns_J[: self.count])
-        np.fmin(runtime_J, seconds(self._trace.time_limit_ns_J[: self.count]), out=runtime_J)  # fmin ignores a missing (NaN) value
-        np.maximum(runtime_J, SLOWDOWN_BOUND_SECONDS, out=runtime_J)
-        return np.maximum(self._completions() / runtime_J, 1)
+    def _total_waits(self) -> Any:
+        return self.outcomes.idle_seconds() + self.outcomes.waits()
 
     def _later_waits(self) -> Any:
         """Return for how many seconds each job had no Pod on a node, from its start until its end or that of the run."""
-        has_ended_J = self._has_ended_J
+        has_ended_J = self._ended_ns_J != NEVER
         bound_T = self._pods.bound_ns_A[self._attempts]
         ended_T = self._pods.ended_ns_A[self._attempts]
         may_wait_J = ~has_ended_J | (np.bincount(self._job_T, minlength=self.count) > 1)
@@ -190,28 +116,20 @@ class Jobs:
 
     def _stalls(self) -> Any:
         """Return how much of the seconds in which each job did not run since its start it spent on a node."""
-        return np.maximum((self._idle_seconds() - self._later_waits()).round(9), 0)
-
-    def _suspensions(self) -> Any:
-        """Return how often each job was suspended. Suspending a gang counts once; suspending independent Pods counts once per Pod."""
-        suspended = np.flatnonzero(self._pods.reason.where(SUSPENDED.__eq__)[self._attempts])
-        job_X = self._job_T[suspended]
-        is_counted_X = ~self._trace.gang_J[job_X] | (self._pod_T[suspended] == self._trace.first_pod_J[job_X])
-        return np.bincount(job_X[is_counted_X], minlength=self.count)
+        return np.maximum((self.outcomes.idle_seconds() - self._later_waits()).round(9), 0)
 
     def _requests(self, resource: str, amount_P: Any) -> Any:
         """Return what each job requests with the size that it has in the trace."""
         has_one_pod_each = len(amount_P) == self.count
-        amount_J = amount_P if has_one_pod_each else np.add.reduceat(amount_P, self._trace.nominal.first_pod_J[: self.count])
+        amount_J = amount_P if has_one_pod_each else np.add.reduceat(amount_P, self.trace.nominal.first_pod_J[: self.count])
         return in_units(resource, amount_J)
 
     def table(self) -> Table:
         """Return a row per job."""
-        trace = self._trace
+        trace = self.trace
         times = self._times
         jobs = slice(self.count)
         template_J = trace.template_J[jobs]
-        amounts = trace_amounts(trace.nominal, slice(int(trace.nominal.size_J[jobs].sum())))
         priorities = np.array([template.spec.get("priority", 0) for template in trace.templates], np.int64)
         labels = [" ".join(f"{key}={value}" for key, value in template.labels.items()) for template in trace.templates]
         columns = {
@@ -227,28 +145,25 @@ class Jobs:
             "arrival": partial(seconds, trace.arrival_ns_J[jobs]),
             "started": partial(seconds, self._started_ns_J),
             "ended": partial(seconds, self._ended_ns_J),
-            "state": DictEncoded(self._state_J, STATES),
-            "wait": self._waits,
-            "total_wait": lambda: self._idle_seconds() + self._waits(),
+            "state": self._state,
+            "wait": self.outcomes.waits,
+            "total_wait": self._total_waits,
             "stalled": self._stalls,
             "running": lambda: times.running_ns_J[jobs] / 1e9,
-            "completion": self._completions,
-            "slowdown": self._slowdowns,
-            "attempts": partial(np.bincount, self._job_T, minlength=self.count),
-            "suspensions": self._suspensions,
+            "completion": self.outcomes.completions,
+            "slowdown": self.outcomes.slowdowns,
+            "attempts": lambda: np.bincount(self._job_T, minlength=self.count),
+            "suspensions": self.outcomes.suspensions,
             "preemptions": lambda: self._count_by_job(self._pods.reason.where(PREEMPTED.__eq__)),
             "running_pod_seconds": partial(self._pod_seconds, times.running_ns_P),
             "overhead_pod_seconds": partial(self._pod_seconds, times.cost_ns_P),
-            "lost_pod_seconds": partial(self._pod_seconds, times.lost_ns_P),
+            **self._loss_columns(),
         }
-        for name in (CPU, "gpu"):
-            if name in amounts:
-                columns[f"lost_{name}_seconds"] = partial(self._pod_seconds, times.lost_ns_P, name)
         inputs = Table(columns)
         columns["outcome"] = partial(accounts.outcomes, inputs, self._times)
         columns["done_pod_seconds"] = partial(accounts.work_done, inputs, self._times, self._end_ns)
         columns["left_pod_seconds"] = partial(accounts.work_left, inputs, self._times, self._end_ns)
-        return Table(columns | {name: partial(self._requests, name, amount_P) for name, amount_P in amounts.items()})
+        return Table(columns | {name: partial(self._requests, name, amount_P) for name, amount_P in self._amounts.items()})
 
 
 def _job_names(trace: Trace, count: int) -> DictEncoded:
@@ -269,27 +184,22 @@ def _attempt_numbers(pod_A: Any) -> Any:
     return np.where(pod_A < 0, 1, ordinal_A)
 
 
-def job_metrics(jobs: Table, rows: Any = slice(None)) -> dict[str, Any]:
-    """Return the metrics of the jobs, or of some rows of them."""
-
-    def numbers(name: str) -> Any:
-        return as_array(jobs.peek(name))[rows]
-
-    state = jobs.coded("state")
-    state = DictEncoded(state.codes[rows], state.values)
-    lost = [name for name in jobs.names if name.startswith("lost_")]
-    return {
+def _metrics(state: DictEncoded, columns: Mapping[str, JobColumn]) -> dict[str, Any]:
+    """Return the metrics of some jobs. The tables that earlier releases have saved lack some columns."""
+    counts = dict(zip(state.values, np.bincount(state.codes).tolist()))
+    metrics = {
         "jobs": len(state.codes),
-        "jobs_unscheduled": int(state.where("Pending".__eq__).sum()),
-        "jobs_timed_out": int(state.where("TimedOut".__eq__).sum()),
-        "jobs_rejected": int(state.where("Rejected".__eq__).sum()),
-        "suspensions": int(numbers("suspensions").sum()) if "suspensions" in jobs.names else 0,
-        **statistics("job_wait_{}_seconds", numbers("wait")),
-        **(statistics("job_total_wait_{}_seconds", numbers("total_wait")) if "total_wait" in jobs.names else {}),
-        **statistics("job_completion_{}_seconds", numbers("completion")),
-        **statistics("job_slowdown_{}", numbers("slowdown")),
-        **{f"work_{name}": total(numbers(name)) for name in lost},
+        "jobs_unscheduled": counts.get("Pending", 0),
+        "jobs_timed_out": counts.get("TimedOut", 0),
+        "jobs_rejected": counts.get("Rejected", 0),
+        "suspensions": int(columns["suspensions"]().sum()) if "suspensions" in columns else 0,
     }
+    for name, column in columns.items():
+        if name in STATISTIC_NAMES:
+            metrics |= statistics(STATISTIC_NAMES[name], column())
+        elif name.startswith("lost_"):
+            metrics[f"work_{name}"] = total(column())
+    return metrics
 
 
 def by_owner(jobs: Table) -> Table:
@@ -299,10 +209,14 @@ def by_owner(jobs: Table) -> Table:
     owner = jobs.coded("owner")
     if not owner.where(bool).any():  # every owner's name is empty
         return Table({})
-    needed = ("wait", "completion", "slowdown", *(name for name in jobs.names if name.startswith(("lost_", "suspensions", "total_wait"))))
-    metric_inputs = Table({"state": jobs.coded("state"), **{name: jobs.array(name) for name in needed}})
+    state = jobs.coded("state")
+    needed = [name for name in jobs.names if name in STATISTIC_NAMES or name.startswith(("lost_", "suspensions"))]
+    numbers = {name: jobs.array(name).astype(float, copy=False) for name in needed}
     order = np.argsort(owner.codes, kind="stable")
     owner_boundaries = np.flatnonzero(np.diff(owner.codes[order])) + 1
-    groups = np.split(order, owner_boundaries)  # the row numbers of each owner's jobs
-    rows = [{"owner": owner.values[owner.codes[group[0]]], **job_metrics(metric_inputs, group)} for group in groups]
+    rows = []
+    for group in np.split(order, owner_boundaries):  # the row numbers of each owner's jobs
+        columns = {name: partial(values.take, group) for name, values in numbers.items()}
+        metrics = _metrics(DictEncoded(state.codes[group], state.values), columns)
+        rows.append({"owner": owner.values[owner.codes[group[0]]], **metrics})
     return Table.from_rows(sorted(rows, key=lambda row: (-row["jobs"], row["owner"])))

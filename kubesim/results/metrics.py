@@ -1,29 +1,23 @@
-"""Compute the summary metrics of a simulation, such as wait times and utilisation, and define the label and format of each.
+"""The label and the format of each summary metric, such as wait times and utilisation, and when two of its values count as equal.
 
-The commands ``run``, ``replay`` and ``compare`` report these metrics. They come from two tables, whose columns are numpy arrays:
-
-- ``pods`` has a row per Pod. Its columns ``created``, ``bound`` and ``ended`` are times in seconds, or NaN if that has not happened. The
-  flag ``initial`` marks a Pod that already had a node at the start, ``batch`` one whose restart policy lets it finish, and ``finished`` one
-  that ended by itself.
-
-- ``series`` has a row per instant at which the cluster changed, with the totals of nodes, resources and cost.
+The commands ``run``, ``replay`` and ``compare`` report these metrics. The passes of ``_core/tables`` compute them.
 """
 
 from collections.abc import Callable
-from math import fsum, isclose
+from functools import cache
+from math import isclose
 from typing import Any, NamedTuple
 
 import numpy as np
 
+from kubesim._core.tables.sums import mean_and_percentiles
 from kubesim.report.units import duration, format_availability, number, percent
-from kubesim.results.attempts import SUSPENDED
 from kubesim.results.table import Table
 
 LOWER, HIGHER, NEITHER = -1, 1, 0  # which values of a metric are better
 STATISTICS = {"mean": "mean", "p50": "median", "p90": "p90", "p99": "p99", "max": "largest"}  # the word in a metric's name -> in its label
 SAME_FRACTION = 0.0005  # the relative tolerance within which two values of a metric count as equal
 SAME_SECONDS = 0.0025  # the absolute tolerance for times; it covers the 2 ms by which a batch queue changes a Pod's start-up time
-SUM_LANES = 256  # the number of partial sums that ``total`` keeps
 
 
 class Basis(NamedTuple):
@@ -156,75 +150,12 @@ def share(series: Table, resource: str, part: str) -> Any:
     return np.divide(series.array(f"{resource}_{part}"), allocatable, out=np.zeros(len(allocatable)), where=allocatable > 0)
 
 
-def total(values: Any) -> float:
-    """Sum an array in a fixed order, so that CPUs with different SIMD widths give bit-identical results."""
-    full_rows_length = len(values) - len(values) % SUM_LANES
-    return fsum([*values[:full_rows_length].reshape(-1, SUM_LANES).sum(axis=0).tolist(), *values[full_rows_length:].tolist()])
-
-
 def statistics(name: str, values: Any) -> dict[str, float | None]:
-    """Return the mean and the nearest-rank percentiles, ignoring NaN. ``name`` is a format string for the keys, such as "wait_{}"."""
-    values = values[~np.isnan(values)]
+    """Sort an array in place, and return its mean and percentiles. ``name`` is a format string for the keys, such as "wait_{}"."""
     values.sort()
-    if not len(values):
-        return dict.fromkeys(map(name.format, STATISTICS))
-    ranked = [float(values[(rank * len(values) - 1) // 100]) for rank in (50, 90, 99, 100)]
-    return dict(zip(map(name.format, STATISTICS), [total(values) / len(values), *ranked]))
+    return dict(zip(_statistic_names(name), mean_and_percentiles(values)))
 
 
-def compute_metrics(pods: Table, series: Table) -> dict[str, Any]:
-    """Return the metrics of the Pods and the nodes by name. A metric that is undefined for this simulation is None."""
-    return {
-        **_pod_counts(pods),
-        **statistics("wait_{}_seconds", pods.peek("wait")),
-        "makespan_seconds": _makespan(pods),
-        **_series_metrics(series),
-    }
-
-
-def _pod_counts(pods: Table) -> dict[str, int]:
-    end_time = pods.peek("ended")
-    finished = pods.peek("finished")
-    preempted = pods.peek("preempted")
-    ended_before_start = (end_time == 0) & pods.peek("initial")
-    ended = ~np.isnan(end_time) & ~ended_before_start
-    # ``coded(column).where(test)`` is a boolean array of the rows whose string in that column passes the test.
-    failed = pods.coded("phase").where(lambda phase: phase == "Failed")
-    deleted_or_suspended = pods.coded("reason").where(lambda reason: reason in ("Deleted", SUSPENDED))
-    flags = {
-        "pods_unscheduled": np.isnan(pods.peek("bound")) & np.isnan(end_time),
-        "pods_failed": ended & finished & failed,
-        "preemptions": ended & preempted,
-        "evictions": ended & ~(finished | preempted | deleted_or_suspended),
-    }
-    return {"pods": len(pods), **{name: int(np.count_nonzero(values)) for name, values in flags.items()}}
-
-
-def _makespan(pods: Table) -> float | None:
-    """Return the seconds from the first batch Pod's creation to the last one's end. Return None if one still runs, or none has finished."""
-    batch = pods.peek("batch") & ~pods.peek("initial") & ~np.isnan(pods.peek("bound"))
-    ended = pods.peek("ended")[batch]
-    if not pods.peek("finished")[batch].any() or np.isnan(ended).any():
-        return None
-    return round(float(ended.max() - pods.peek("created")[batch].min()), 9)
-
-
-def _series_metrics(series: Table) -> dict[str, float | None]:
-    time = series.array("time")
-    intervals, span = np.diff(time, append=time[-1]), round(float(time[-1] - time[0]), 9)
-
-    def mean(column: str) -> float:
-        """Return the time-weighted mean of a column."""
-        return total(intervals * series.array(column)) / span if span else series.array(column)[-1].item()
-
-    metrics: dict[str, float | None] = {"duration_seconds": span, "nodes_in_use": mean("nodes_in_use")}
-    metrics["node_hours"] = mean("nodes") * span / 3600
-    for name in resources_of(series):
-        allocatable = mean(f"{name}_allocatable")
-        metrics[f"{name}_utilisation"] = mean(f"{name}_allocated") / allocatable if allocatable else None
-        metrics[f"{name}_peak"] = float(share(series, name, "allocated").max()) if allocatable else None
-        metrics[f"{name}_fragmentation"] = mean(f"{name}_stranded") / allocatable if allocatable else None
-    for name in ("cost", "cost_in_use"):
-        metrics[name] = float(series.array(name)[-1]) if name in series.names else None
-        metrics[f"{name}_per_hour"] = mean(f"{name}_per_hour") if name in series.names else None
-    return metrics
+@cache
+def _statistic_names(name: str) -> tuple[str, ...]:
+    return tuple(map(name.format, STATISTICS))

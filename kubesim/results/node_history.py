@@ -1,152 +1,164 @@
-"""Reconstruct the state of each node over time, as numpy arrays. ``tabulate.py`` reduces them to a run's time series and per-node columns.
+"""The nodes of a run over time: the tables ``nodes`` and ``series``, and the metrics that are means over time.
 
-1. Collect every *change* of a node: a new version of its Node object, or a Pod that is bound, ends or is resized there.
-2. Sort the changes by node and time. All changes of one node at one time are merged into one *state*, which lasts until the next.
-3. Take the running sum of the changes, restarting at each node. For example, for cpu::
-
-    change          a joins   Pod bound   Pod bound   Pod ends  |  b joins   Pod bound
-    time            0         5           5           9         |  0         7
-    cpu added       0         +2          +1          -2        |  0         +4
-    cpu in state    0                     3           1         |  0         4
-
-The suffix of an array's name says what it is indexed by: N nodes, V versions of Node objects, A Pod objects, X changes,
-E states, T distinct times, R resources, and G the GPUs of a node that Pods share. In ``pods.resizes``, ``extra_X`` and
-``_is_bound_resize_X``, X counts only the resizes. Despite its name, a ``NodeState`` is a version, and not a state in the above sense.
+``_core/tables/node_states.pyx`` computes them in one pass, and explains the suffixes of the arrays. Despite its name, a ``NodeState`` is a
+version of a Node object.
 """
 
 from collections.abc import Mapping, Sequence
-from functools import cached_property
+from functools import partial
 from typing import Any
 
 import numpy as np
 
-from kubesim._core.tables.node_states import find_states, merge_times, sort_by_node, sum_by_state, sum_by_time
+from kubesim._core.tables.node_states import ALLOCATABLE, ALLOCATED, IN_USE, PRESENT, PRICE, PRICE_IN_USE, READY, NodeStates
+from kubesim._core.tables.sums import integral, largest_share
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.resources import amounts_of
 from kubesim.observe.pod_outcome import amounts
 from kubesim.observe.recorder import NodeState
+from kubesim.results.columns import in_units, unit_of
 from kubesim.results.pod_columns import PodColumns, matrix
-from kubesim.workload.node_pool import price_of
-from kubesim.workload.traces.trace import NEVER
+from kubesim.results.stranded import pod_shapes
+from kubesim.results.table import Table
+from kubesim.types import Object
+from kubesim.workload.node_pool import pool_of, price_of
 
 PRICE_SCALE = 10**9  # prices are summed as integers, so that a series returns to exactly zero
+ZONE_LABEL = "topology.kubernetes.io/zone"
+Nodes = Mapping[str, Sequence[NodeState]]
+
+
+class NodeVersions:
+    """The versions that each node has had so far. Runs on the same fixed nodes can share them."""
+
+    def __init__(self, nodes: Nodes) -> None:
+        self.states = {name: tuple(states) for name, states in nodes.items()}  # a copy, since the run may go on
+        self.names = tuple(nodes)
+        self.objects = list(map(_last_object, self.states.values()))
+        self.prices = list(map(price_of, self.objects))
+        self._versions = [state for states in self.states.values() for state in states]
+        self._price_V = [round((price_of(each.node) or 0) * PRICE_SCALE) if each.node else 0 for each in self._versions]
+        self.has_prices = any(self._price_V)
+        self.node_V = np.repeat(np.arange(len(nodes)), [len(states) for states in nodes.values()])
+        self.time_ns_V = np.array([state.time_ns for state in self._versions], np.int64)
+        self.last_change_ns = int(self.time_ns_V.max(initial=0))
+        self._offers: dict[tuple[str, ...], Any] = {}
+
+    def until(self, end_ns: int) -> "NodeVersions":
+        """Return each node's first version, and the others up to a time."""
+        kept = {name: [first, *(each for each in others if each.time_ns <= end_ns)] for name, (first, *others) in self.states.items()}
+        return NodeVersions(kept)
+
+    def offer_VO(self, resources: tuple[str, ...]) -> Any:
+        """Return what each version offers, as ``NodeStates`` takes it."""
+        if resources not in self._offers:
+            offer_VO = np.zeros((len(self._versions) + 1, ALLOCATABLE + len(resources)), np.int64)
+            offer_VO[:-1, PRESENT] = [state.node is not None for state in self._versions]
+            offer_VO[:-1, READY] = [state.ready for state in self._versions]
+            offer_VO[:-1, PRICE] = self._price_V
+            offer_VO[:-1, ALLOCATABLE:] = _allocatable(self._versions, resources)
+            self._offers[resources] = offer_VO
+        return self._offers[resources]
 
 
 class NodeHistory:
-    """The states of all nodes over time.
+    """What all nodes offered and their Pods used, from ``begin_ns`` to ``end_ns``."""
 
-    Attributes that end in ``_E`` give a node's state from one change until its next. Changes before ``begin_ns`` are moved to that time.
-    """
+    def __init__(self, nodes: NodeVersions, pods: PodColumns, begin_ns: int, end_ns: int) -> None:
+        self._nodes, self._pods = nodes, pods
+        amount_RA = np.array(list(pods.amounts.values()), np.int64)
+        states = NodeStates(nodes, nodes.offer_VO(tuple(pods.amounts)), pods, amount_RA, pod_shapes(pods, amount_RA), begin_ns, end_ns)
+        self._states = states
+        self._offer_OT = np.broadcast_to(states.offer_OT, (len(states.offer_OT), len(states.time_ns_T)))
 
-    def __init__(self, nodes: Mapping[str, Sequence[NodeState]], pods: PodColumns, begin_ns: int, end_ns: int) -> None:
-        # The properties of each version. The extra last version, at index -1, stands for a node that does not exist yet.
-        versions = [*(state for states in nodes.values() for state in states), NodeState(time_ns=0, node=None, ready=False)]
-        self.present_V = np.array([state.node is not None for state in versions], np.int64)
-        self.ready_V = np.array([state.ready for state in versions], np.int64)
-        self.price_V = np.array([round((price_of(each.node) or 0) * PRICE_SCALE) if each.node else 0 for each in versions], np.int64)
-        self.allocatable_VR = _allocatable(versions, list(pods.amounts))
-        self._node_V = np.repeat(np.arange(len(nodes)), [len(states) for states in nodes.values()])
-        time_ns_V = np.array([state.time_ns for state in versions[:-1]], np.int64)
+    def _amounts(self, resource: int) -> tuple[Any, Any, Any]:
+        """Return how much of a resource is allocatable, allocated and stranded at each time."""
+        usage_UT, column = self._states.usage_UT, ALLOCATED + resource
+        return self._offer_OT[ALLOCATABLE + resource], usage_UT[column], usage_UT[column + len(self._pods.amounts)]
 
-        self._end_ns = end_ns
-        self._merge_into_states(time_ns_V, pods, len(nodes), begin_ns)
-        self._present_E = self.present_V.astype(np.uint8).take(self.version_E)  # Pods outlive a removed node until garbage collection
-        self._sum_allocations(pods)
-        del self._sorted_X, self._is_last_X, self._is_bound_A, self._has_left_A  # only needed for the sums
+    def _prices(self) -> dict[str, Any]:
+        """Return the sum of the hourly prices at each time, by the name of the cost that they add up to."""
+        return {"cost": self._offer_OT[PRICE], "cost_in_use": self._states.usage_UT[PRICE_IN_USE]}
 
-    def _sum_allocations(self, pods: PodColumns) -> None:
-        """Compute what the Pods of a node use in each state: ``allocated_RE``, ``shared_GE`` and ``in_use_E``."""
-        extra_RX = [None] * len(pods.amounts) if pods.resizes is None else pods.resizes.extra_XR.T
-        self.allocated_RE = [self._sum_on_nodes(amount_A, extra_X) for amount_A, extra_X in zip(pods.amounts.values(), extra_RX)]
-        devices = np.flatnonzero(np.bincount(pods.shared_gpu_A + 1)[1:])  # the distinct GPU indexes, without -1 (no shared GPU)
-        self.shared_GE = [self._sum_on_nodes(pods.amounts["gpu"] * (pods.shared_gpu_A == device)) for device in devices]
-        pod_count_E = self.allocated_RE[-1]  # the last resource is the number of Pods
-        non_daemon_count_E = self._sum_on_nodes(~pods.daemon_A) if pods.daemon_A.any() else pod_count_E
-        self.in_use_E = non_daemon_count_E > 0
+    def _cumulative_cost(self, price_T: Any) -> Any:
+        costs = price_T[:-1] / PRICE_SCALE * np.diff(self._states.time_ns_T) / 3600e9
+        return np.append(0.0, costs.cumsum())
 
-    def _collect_changes(self, time_ns_V: Any, pods: PodColumns, node_count: int) -> tuple[Any, Any, Any]:
-        """Return the node and the time of each change, and the further times at which only the number of pending Pods changed.
+    def metrics(self) -> dict[str, float | None]:
+        """Return the means over time, the peaks and the costs."""
+        time_ns_T = self._states.time_ns_T
+        span = round(time_ns_T.item(-1) / 1e9 - time_ns_T.item(0) / 1e9, 9)
 
-        The changes are in this order: versions of nodes, bindings of Pods, ends of Pods, and resizes.
-        """
-        node_A = pods.node.codes  # the index of each Pod's node
-        has_known_node_A = (node_A >= 0) & (node_A < node_count)  # spec.nodeName may name a node that never existed
-        self._is_bound_A = has_known_node_A & (pods.bound_ns_A != NEVER)
-        self._has_left_A = self._is_bound_A & (pods.ended_ns_A != NEVER)
-        nodes = [self._node_V, node_A[self._is_bound_A], node_A[self._has_left_A]]
-        times = [time_ns_V, pods.bound_ns_A[self._is_bound_A], pods.ended_ns_A[self._has_left_A]]
-        self._is_bound_resize_X = np.zeros(0, bool) if pods.resizes is None else self._is_bound_A[pods.resizes.pod_X]
-        if pods.resizes is not None:
-            # A resize is two changes: what the Pod had beyond its next size is added at its binding, and subtracted at the resize.
-            resized_pods = pods.resizes.pod_X[self._is_bound_resize_X]
-            nodes += [node_A[resized_pods]] * 2
-            times += [pods.bound_ns_A[resized_pods], pods.resizes.time_ns_X[self._is_bound_resize_X]]
-        queue_times = [pods.created_ns_A, pods.ended_ns_A[~self._is_bound_A], pods.bound_ns_A[~self._is_bound_A]]
-        return np.concatenate(nodes, dtype=np.int32), np.concatenate(times), np.concatenate(queue_times)
+        def mean(values_T: Any, unit: int = 1) -> Any:
+            if span:
+                return integral(time_ns_T, values_T, unit) / span
+            return values_T.item(-1) if unit == 1 else values_T.item(-1) / unit
 
-    def _merge_into_states(self, time_ns_V: Any, pods: PodColumns, node_count: int, begin_ns: int) -> None:
-        """Sort the changes by node and time, and find the states."""
-        node_X, time_ns_X, queue_times_ns = self._collect_changes(time_ns_V, pods, node_count)
-        by_time = np.argsort(np.maximum(time_ns_X, begin_ns, out=time_ns_X))
-        queue_times_ns = np.maximum(np.append(queue_times_ns, [begin_ns, self._end_ns]), begin_ns)
-        queue_times_ns.sort()
-        self.time_ns_T, time_index_X = merge_times(time_ns_X, by_time, queue_times_ns)
-        del time_ns_X, queue_times_ns
-        change_count_N = np.bincount(node_X)
-        self._sorted_X = sort_by_node(node_X, by_time, change_count_N.cumsum() - change_count_N)
-        del by_time
-        self._is_last_X, node_E, self._time_index_E, version_E = find_states(self._sorted_X, node_X, time_index_X, len(self._node_V))
-        self.version_E = version_E.astype(np.int32)
-        self._first_state_N = np.flatnonzero(_differs_from_previous(node_E))
+        metrics = {"duration_seconds": span, "nodes_in_use": mean(self._states.usage_UT[IN_USE])}
+        metrics["node_hours"] = mean(self._offer_OT[PRESENT]) * span / 3600
+        for resource, name in enumerate(self._pods.resources):
+            allocatable_T, allocated_T, stranded_T = self._amounts(resource)
+            unit = unit_of(name)
+            allocatable = mean(allocatable_T, unit)
+            metrics[f"{name}_utilisation"] = mean(allocated_T, unit) / allocatable if allocatable else None
+            metrics[f"{name}_peak"] = largest_share(allocated_T, allocatable_T, unit) if allocatable else None
+            metrics[f"{name}_fragmentation"] = mean(stranded_T, unit) / allocatable if allocatable else None
+        for name, price_T in self._prices().items():
+            metrics[name] = self._cumulative_cost(price_T).item(-1) if self._nodes.has_prices else None
+            metrics[f"{name}_per_hour"] = mean(price_T, PRICE_SCALE) if self._nodes.has_prices else None
+        return metrics
 
-    @cached_property
-    def seconds_E(self) -> Any:
-        """How long each state lasts. The last state of each node lasts until the end."""
-        time_ns_E = self.time_ns_T[self._time_index_E]
-        length_ns_E = np.empty_like(time_ns_E)
-        np.subtract(time_ns_E[1:], time_ns_E[:-1], out=length_ns_E[:-1])
-        last_states = self._first_state_N - 1  # each precedes another node's first state, or is at index -1
-        length_ns_E[last_states] = self._end_ns - time_ns_E[last_states]
-        del time_ns_E
-        return length_ns_E / 1e9
+    def series_table(self) -> Table:
+        """Return the totals of the cluster, with a row for each time at which something changed."""
+        states = self._states
+        columns = {
+            "time": partial(np.divide, states.time_ns_T, 1e9),
+            "pending_pods": states.pending_T,
+            "bound_pods": states.usage_UT[ALLOCATED + len(self._pods.resources)],
+            "nodes": self._offer_OT[PRESENT],
+            "nodes_ready": self._offer_OT[READY],
+            "nodes_in_use": states.usage_UT[IN_USE],
+        }
+        for resource, name in enumerate(self._pods.resources):
+            for part, amount_T in zip(("allocatable", "allocated", "stranded"), self._amounts(resource)):
+                columns[f"{name}_{part}"] = partial(in_units, name, amount_T)
+        for name, price_T in self._prices().items() if self._nodes.has_prices else ():
+            columns[f"{name}_per_hour"] = partial(np.divide, price_T, PRICE_SCALE)
+            columns[name] = partial(self._cumulative_cost, price_T)
+        return Table(columns)
 
-    def _sum_on_nodes(self, amount_A: Any, extra_X: Any = None) -> Any:
-        """Return the sum of an amount over a node's Pods, in each state. ``extra_X`` is how much more a Pod had before each resize."""
-        amount_A = amount_A.astype(np.int64, copy=False)
-        extra_X = np.zeros(self._is_bound_resize_X.sum(), np.int64) if extra_X is None else extra_X[self._is_bound_resize_X]
-        # What each change adds, in the order of ``_collect_changes``.
-        steps = [np.zeros(len(self._node_V), np.int64), amount_A[self._is_bound_A], -amount_A[self._has_left_A], extra_X, -extra_X]
-        steps_X = np.concatenate(steps)
-        del steps
-        return sum_by_state(steps_X, self._sorted_X, self._is_last_X, self._first_state_N, self._present_E)
-
-    def total(self, values_E: Any) -> Any:
-        """Given an integer for each state, return its sum over all nodes at each time."""
-        return sum_by_time(np.ascontiguousarray(values_E, np.int64), self._first_state_N, self._time_index_E, len(self.time_ns_T))
-
-    def total_of_nodes(self, values_V: Any) -> Any:
-        """Given an integer for each version of a Node object, return its sum over all nodes at each time."""
-        first_N = self._first_state_N
-        has_one_version_each = len(self._node_V) == len(first_N)
-        all_exist_from_start = (self._time_index_E[first_N] == 0).all() and (self.version_E[first_N] >= 0).all()
-        if has_one_version_each and all_exist_from_start:
-            return np.broadcast_to(values_V.sum(), len(self.time_ns_T))  # no node ever changed
-        return self.total(values_V[self.version_E])
-
-    def integral(self, values_E: Any) -> Any:
-        """Return each node's integral of a value over time, in value-seconds."""
-        return np.add.reduceat(values_E * self.seconds_E, self._first_state_N)
-
-    def peak(self, values_E: Any) -> Any:
-        """Return each node's largest value."""
-        return np.maximum.reduceat(values_E, self._first_state_N)
+    def nodes_table(self) -> Table:
+        """Return a row per node."""
+        nodes, states = self._nodes, self._states
+        costs = states.offer_seconds_NO[:, PRICE] / PRICE_SCALE / 3600  # prices are per hour
+        # The number of Pods that each node has had. Adding 1 moves the code -1, for "no node", into a bin that is dropped.
+        pod_counts = np.bincount(self._pods.node.codes + 1, minlength=len(nodes.names) + 1)[1 : len(nodes.names) + 1]
+        columns: dict[str, Any] = {
+            "name": list(nodes.names),
+            "zone": lambda: [(node["metadata"].get("labels") or {}).get(ZONE_LABEL, "") for node in nodes.objects],
+            "pool": lambda: list(map(pool_of, nodes.objects)),
+            "added": [each[0].time_ns / 1e9 for each in nodes.states.values()],
+            "removed": [None if each[-1].node else each[-1].time_ns / 1e9 for each in nodes.states.values()],
+            "pods": pod_counts,
+            "in_use_seconds": states.usage_seconds_NU[:, IN_USE],
+            "price_per_hour": list(nodes.prices),
+            "cost": [None if price is None else cost for price, cost in zip(nodes.prices, costs.tolist())],
+        }
+        for resource, name in enumerate(self._pods.resources):
+            offered, used = ALLOCATABLE + resource, ALLOCATED + resource
+            columns[name] = in_units(name, states.offer_peak_NO[:, offered])
+            columns[f"{name}_mean"] = _fractions(states.usage_seconds_NU[:, used], states.offer_seconds_NO[:, offered])
+            columns[f"{name}_peak"] = _fractions(states.usage_peak_NU[:, used], states.offer_peak_NO[:, offered])
+        return Table(columns)
 
 
-def _differs_from_previous(values: Any) -> Any:
-    """Return whether each value differs from the one before it. The first value counts as different."""
-    is_new = np.ones(len(values), bool)
-    np.not_equal(values[1:], values[:-1], out=is_new[1:])
-    return is_new
+def _fractions(parts: Any, wholes: Any) -> Any:
+    return np.divide(parts, wholes, out=np.full(len(parts), np.nan), where=wholes != 0)
+
+
+def _last_object(states: Sequence[NodeState]) -> Object:
+    """Return the latest Node object of a node. The final state of a removed node has none."""
+    return states[-1].node or next(state.node for state in reversed(states) if state.node)
 
 
 def _allocatable(versions: Sequence[NodeState], resources: Sequence[str]) -> Any:

@@ -14,19 +14,27 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from kubesim._core.observe.pod_history import PodRecord
+from kubesim._core.tables.outcomes import HAS_TIMED_OUT, OTHER_REASON, WAS_DELETED, WAS_PREEMPTED, WAS_SUSPENDED, PodOutcomes
 from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE, share_of
 from kubesim.api.resources import AMOUNT_MAX, CPU, MEMORY, PODS
-from kubesim.observe.pod_outcome import pod_amounts
+from kubesim.observe.pod_outcome import PREEMPTED, pod_amounts
 from kubesim.observe.recorder import outcome
-from kubesim.results.attempts import STATES, Attempts, State, Submitted
+from kubesim.results.attempts import STATES, SUSPENDED, TIMED_OUT, Attempts, State, Submitted
 from kubesim.results.columns import Column, DictEncoded
-from kubesim.workload.traces.trace import NEVER, Trace
+from kubesim.workload.traces.trace import NEVER, Trace, constant
 
 TIMES = ("created_ns", "bound_ns", "ready_ns", "ended_ns")
 
 HELD_WAIT_REASON = "held by a batch queue or a quota"  # the wait reason of a Pod that was created later than it arrived
 AFTER_WAIT_REASON = "comes after other jobs"  # the same, if its job has dependencies
 HELD_NS_MIN = 10**9  # a shorter delay does not get that reason
+
+_REASON_NUMBERS = {PREEMPTED: WAS_PREEMPTED, SUSPENDED: WAS_SUSPENDED, "Deleted": WAS_DELETED, TIMED_OUT: HAS_TIMED_OUT}
+# Lookup tables, indexed by an attempt's ``State``: its Pod phase, its reason, and whether it ended by itself.
+_PHASES, _REASONS, _FINISHED = zip(*(STATES[state] for state in State))
+_HAS_FINISHED = np.array(_FINISHED)
+# An attempt that never became ready is not reported as Running. It gets the phase of an unscheduled Pod instead.
+_PHASE_IF_NEVER_READY = np.array([State.UNSCHEDULED if _PHASES[state] == "Running" else state for state in State], np.int8)
 
 
 class Resizes(NamedTuple):
@@ -63,6 +71,16 @@ class PodColumns(NamedTuple):
     amounts: dict[str, Any]  # cpu, memory, the other requested resources by name, and last ``pods``, which is 1 for each Pod
     trace_pod_A: Any  # the index in the trace, or -1
     resizes: Resizes | None = None
+
+    @property
+    def resources(self) -> list[str]:
+        """The resources that get columns in the tables. That leaves out the last one, which only counts the Pods."""
+        return list(self.amounts)[:-1]
+
+    def outcomes(self) -> PodOutcomes:
+        """Return what computes the metrics of the Pods."""
+        numbers = [_REASON_NUMBERS.get(reason, OTHER_REASON) for reason in (*self.reason.values, "")]
+        return PodOutcomes(self, np.array(numbers, np.uint8).take(self.reason.codes), self.phase.where("Failed".__eq__))
 
 
 def from_records(records: Sequence[PodRecord], node_names: Sequence[str], start_ns: int, replay: Submitted | None) -> PodColumns:
@@ -119,7 +137,7 @@ def _resizes(records: Sequence[PodRecord], resources: Sequence[str], start_ns: i
 
 def as_index(rows: Any) -> Any:
     """Return a slice if the rows are 0, 1, 2 and so on, so that indexing copies nothing. Otherwise return them."""
-    return slice(len(rows)) if np.array_equal(rows, np.arange(len(rows))) else rows
+    return rows if np.count_nonzero(rows != np.arange(len(rows))) else slice(len(rows))
 
 
 def trace_amounts(trace: Trace, pods: Any) -> dict[str, Any]:
@@ -128,9 +146,9 @@ def trace_amounts(trace: Trace, pods: Any) -> dict[str, Any]:
     Whole and shared GPUs are combined as "gpu", in thousandths. Except for cpu and memory, a resource that no Pod requests is left out.
     """
     amounts = {name: trace.requests_PR[pods, index] for index, name in enumerate(trace.resources) if name != SHARE_RESOURCE}
-    shares = np.array([share_of(template.labels) for template in trace.templates], np.int64)
-    if GPU in amounts or shares.any():
-        amounts["gpu"] = amounts.pop(GPU, 0) * WHOLE + shares[trace.template_P[pods]]
+    shares = [share_of(template.labels) for template in trace.templates]
+    if GPU in amounts or any(shares):
+        amounts["gpu"] = amounts.pop(GPU, 0) * WHOLE + np.array(shares, np.int64)[trace.template_P[pods]]
     return {name: amounts[name] for name in (CPU, MEMORY, *sorted(amounts)) if name in (CPU, MEMORY) or amounts[name].any()}
 
 
@@ -141,34 +159,27 @@ def from_attempts(trace: Trace, attempts: Attempts, node_names: Sequence[str]) -
     pods = as_index(pod_A)
     specs = [template.spec for template in trace.templates]
     template_A = trace.template_P[pods]
-    # Three lookup tables, indexed by an attempt's ``State``: its Pod phase, its reason, and whether it ended by itself.
-    phases, reasons, finished = zip(*(STATES[state] for state in State))
-    # An attempt that never became ready is not reported as Running. It gets the phase of an unscheduled Pod instead.
-    has_running_phase_A = np.array([phase == "Running" for phase in phases])[state_A]
-    never_ready_A = has_running_phase_A & (attempts.ready_ns_A == NEVER)
-
-    def constant(value: Any) -> Any:
-        return np.broadcast_to(value, len(pod_A))
-
+    phase_A = np.where(attempts.ready_ns_A == NEVER, _PHASE_IF_NEVER_READY[state_A], state_A.astype(np.int8))
+    count = len(pod_A)
     return PodColumns(
         namespace=DictEncoded(template_A, [template.namespace for template in trace.templates]),
         name=lambda: DictEncoded(pod_A, trace.pod_names()),
-        owner=DictEncoded(constant(0), [""]),
+        owner=DictEncoded(constant(0, count), [""]),
         priority=partial(np.take, np.array([spec.get("priority", 0) for spec in specs], np.int64), template_A),
         created_ns_A=attempts.created_ns_A,
         bound_ns_A=attempts.bound_ns_A,
         ready_ns_A=attempts.ready_ns_A,
         ended_ns_A=attempts.ended_ns_A,
         node=DictEncoded(attempts.node_A, node_names),
-        phase=DictEncoded(np.where(never_ready_A, State.UNSCHEDULED, state_A).astype(np.int8), phases),
-        reason=DictEncoded(state_A, reasons),
+        phase=DictEncoded(phase_A, _PHASES),
+        reason=DictEncoded(state_A, _REASONS),
         wait_reason=DictEncoded(attempts.wait_reason_A, attempts.wait_reasons),
-        finished_A=np.array(finished)[state_A],
+        finished_A=_HAS_FINISHED[state_A],
         batch_A=np.array([spec.get("restartPolicy", "Always") != "Always" for spec in specs], bool)[template_A],
-        initial_A=constant(False),
-        daemon_A=constant(False),
-        shared_gpu_A=constant(-1) if attempts.shared_gpu_A is None else attempts.shared_gpu_A,
-        amounts={**trace_amounts(trace, pods), PODS: constant(1)},
+        initial_A=constant(False, count),
+        daemon_A=constant(False, count),
+        shared_gpu_A=constant(-1, count) if attempts.shared_gpu_A is None else attempts.shared_gpu_A,
+        amounts={**trace_amounts(trace, pods), PODS: constant(1, count)},
         trace_pod_A=pod_A,
     )
 
@@ -179,7 +190,7 @@ def since_arrival(pods: PodColumns, trace: Trace) -> PodColumns:
     The time that a Pod spent in a batch queue before it was created then counts as waiting.
     """
     pod_A = pods.trace_pod_A
-    if not (pods.created_ns_A > trace.arrival_ns_P[pod_A]).any():
+    if not np.count_nonzero(pods.created_ns_A > trace.arrival_ns_P[pod_A]):
         return pods
     due_ns_A = _earliest_creation_ns(pods, trace)
     is_late_A = (pod_A >= 0) & (due_ns_A != NEVER) & (pods.created_ns_A > due_ns_A)

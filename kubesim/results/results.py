@@ -2,7 +2,7 @@
 
 import gzip
 import zlib
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
@@ -29,6 +29,8 @@ TABLES_FILE_VERSION_1 = "tables.json.gz"  # the corresponding file in version 1 
 @dataclass(frozen=True, repr=False)
 class Results:
     """What happened in a run. Times are virtual seconds since its start. In a notebook it displays as its report.
+
+    Each table, and the metrics, are computed when they are first read.
 
     Attributes:
         pods: A row per Pod, deleted ones included.
@@ -64,6 +66,33 @@ class Results:
     scheduler_routes: "Routes | None" = field(default=None, compare=False)
     kubernetes_version: str = "1.36"  # the only one up to 0.6.0, whose folders do not name it
     reading: Reading | None = field(default=None, compare=False)
+
+    @classmethod
+    def _on_demand(cls, builders: Mapping[str, Callable[[], object]], **values: object) -> Self:
+        """Return results with these ``values``. The function in ``builders`` gives any other field when that is first read."""
+        results = cls.__new__(cls)
+        vars(results).update(values, _builders=builders)
+        return results
+
+    def _with(self, **changes: object) -> Self:
+        """Like ``dataclasses.replace``, but build nothing."""
+        results = self.__new__(type(self))
+        vars(results).update(vars(self), **changes)
+        return results
+
+    if not TYPE_CHECKING:  # a type checker would accept any misspelt attribute
+
+        def __getattr__(self, name: str) -> object:
+            if name not in self.__dataclass_fields__:
+                return object.__getattribute__(self, name)  # raises the usual error
+            build = vars(self).get("_builders", {}).get(name, self.__dataclass_fields__[name].default_factory)
+            return vars(self).setdefault(name, build())
+
+    def __dir__(self) -> set[str]:
+        return {*super().__dir__(), *self.__dataclass_fields__}
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {name: getattr(self, name) for name in self.__dataclass_fields__}
 
     @cached_property
     def owners(self) -> Table:

@@ -9,7 +9,6 @@ A run has one of three forms:
 
 import gc
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from kubesim.collector import long_call
@@ -44,7 +43,7 @@ class PendingResults(NamedTuple):
         if self.pod_count >= COLLECTED_PODS_MIN:
             gc.collect()  # the parts of a run refer to one another
         results = self.tabulate()
-        return replace(results, warnings=[*self.warnings, *results.warnings], **self.fields)
+        return results._with(warnings=[*self.warnings, *results.warnings], **self.fields)
 
 
 class Run(NamedTuple):

@@ -1,21 +1,32 @@
-from typing import Any
+import numpy as np
+from numpy.typing import NDArray
 
-def merge_times(time_X: Any, by_time: Any, others: Any) -> tuple[Any, Any]: ...
-def sort_by_node(node_X: Any, by_time: Any, start_N: Any) -> Any: ...
-def find_states(sorted_X: Any, node_X: Any, time_index_X: Any, version_count: int) -> tuple[Any, Any, Any, Any]: ...
-def sum_by_state(steps_X: Any, sorted_X: Any, is_last_X: Any, first_state_N: Any, present_E: Any) -> Any: ...
-def sum_by_time(values_E: Any, first_state_N: Any, time_index_E: Any, time_count: int) -> Any: ...
-def counts_up_to(events: Any, time_T: Any) -> Any: ...
-def mean_stranded(
-    size_VR: Any,
-    pods_VR: Any,
-    size_E: Any,
-    allocated_RE: Any,
-    shared_GE: Any,
-    cpus: Any,
-    memories: Any,
-    request_KR: Any,
-    fitting_KC: Any,
-    gpu: int,
-    whole: int,
-) -> Any: ...
+from kubesim._core.tables.stranded import PodShapes
+
+PRESENT: int
+READY: int
+PRICE: int
+ALLOCATABLE: int
+PRICE_IN_USE: int
+IN_USE: int
+ALLOCATED: int
+
+class NodeStates:
+    time_ns_T: NDArray[np.int64]
+    pending_T: NDArray[np.int64]
+    offer_OT: NDArray[np.int64]
+    usage_UT: NDArray[np.int64]
+    offer_seconds_NO: NDArray[np.float64]
+    usage_seconds_NU: NDArray[np.float64]
+    offer_peak_NO: NDArray[np.int64]
+    usage_peak_NU: NDArray[np.int64]
+    def __init__(
+        self,
+        nodes: object,
+        offer_VO: NDArray[np.int64],
+        pods: object,
+        amount_RA: NDArray[np.int64],
+        shapes: PodShapes,
+        begin_ns: int,
+        end_ns: int,
+    ) -> None: ...

@@ -12,7 +12,7 @@ An *elastic* job may run with more Pods than it was submitted with, as an alloca
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, fields
-from functools import cached_property
+from functools import cached_property, lru_cache
 from typing import Any, NamedTuple, Self
 
 import numpy as np
@@ -33,6 +33,7 @@ RUN_FOR = "kubesim.dev/run-for"  # the annotation that sets how long a simulated
 OWNER_ANNOTATION = "kubesim.dev/owner"  # the user or team that submitted the job
 PODS_MAX = 30_000_000
 SPECS_CACHED = 4096
+COMPACT_LENGTH_MIN = 4096  # in a shorter array, saving memory is not worth the time
 
 
 class TracePod(NamedTuple):
@@ -402,9 +403,15 @@ class Trace:
 
 
 def compact(values: Any) -> Any:
-    """Return an array, or if all its values are equal a read-only one that takes no memory."""
-    is_constant = len(values) and values.min() == values.max()
-    return np.broadcast_to(values[0], len(values)) if is_constant else values
+    """Return an array, or if it is long and all its values are equal a read-only one that takes no memory."""
+    is_constant = len(values) >= COMPACT_LENGTH_MIN and values.min() == values.max()
+    return constant(values[0], len(values)) if is_constant else values
+
+
+@lru_cache(16, typed=True)
+def constant(value: float, count: int) -> Any:
+    """Return a read-only array of equal values that takes no memory."""
+    return np.broadcast_to(value, count)
 
 
 def memory_text(amount_bytes: int) -> str:
@@ -414,7 +421,7 @@ def memory_text(amount_bytes: int) -> str:
 
 def _defaults(job_count: int) -> dict[str, Any]:
     """Return the values of the fields that a new ``Trace`` may omit."""
-    zero_J = np.broadcast_to(np.int64(0), job_count)
+    zero_J = constant(0, job_count)
     absent = dict.fromkeys(("objects", "deletion_ns_P", "others", "read"))
     return {**absent, "is_pod_per_core": False, "left_out": (), "recorded_wait_ns_J": zero_J, "done_ns_J": zero_J, "row_J": zero_J}
 

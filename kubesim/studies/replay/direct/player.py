@@ -30,6 +30,7 @@ from kubesim.kubelet.registration import complete_node, with_node_defaults
 from kubesim.observe.recorder import NodeState
 from kubesim.results import Results
 from kubesim.results.attempts import Attempts, Times
+from kubesim.results.node_history import NodeVersions
 from kubesim.results.tabulate import tabulate_replay, with_scaling
 from kubesim.scheduler import PodInfo
 from kubesim.studies.fault_source import Scenario
@@ -172,9 +173,9 @@ class DirectPlayer(Player):
         fault_log = [entry._replace(time_ns=entry.time_ns - self.origin_ns) for entry in (self.faults.log if self.faults else ())]
         tabulate = partial(tabulate_replay, trace, attempts, times, warnings=[*warnings, *self._node_warnings()], faults=fault_log)
         if self.autoscaler is None:
-            return partial(tabulate, self._node_history, self.now_ns - self.idle_ns)
+            return partial(tabulate, NodeVersions(self._node_history), self.now_ns - self.idle_ns)
         scaling = self.autoscaler.history
-        billed_nodes = scaling.states_for_billing(self._node_history, self.origin_ns)
+        billed_nodes = NodeVersions(scaling.states_for_billing(self._node_history, self.origin_ns))
         end_ns = self.now_ns
         return lambda: with_scaling(tabulate(billed_nodes, end_ns), scaling)
 
