@@ -57,6 +57,10 @@ class Kernel(EventQueue):
         """Return the random stream with this name. Its draws depend only on the seed and the name, not on other streams."""
         return self._streams.stream(name)
 
+    def adopt_rng(self, name: str, stream: Stream) -> None:
+        """Make an existing object the stream with this name, for a component that has served an earlier simulation."""
+        self._streams.adopt(name, stream)
+
     def reseed(self, seed: int) -> None:
         """Reseed all random streams, so that future draws differ. The event order of ``shuffle_ties`` is not affected."""
         self._streams.reseed(seed)

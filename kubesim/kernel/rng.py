@@ -24,6 +24,11 @@ class Streams:
             stream = self._streams[name] = Stream(self.seed, name)
         return stream
 
+    def adopt(self, name: str, stream: Stream) -> None:
+        """Restart a stream of an earlier simulation as the one of this name."""
+        stream.reseed(self.seed, name)
+        self._streams[name] = stream
+
     def reseed(self, seed: int) -> None:
         """Restart every stream from a new seed.
 

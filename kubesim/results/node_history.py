@@ -32,7 +32,7 @@ class NodeVersions:
     """The versions that each node has had so far. Runs on the same fixed nodes can share them."""
 
     def __init__(self, nodes: Nodes) -> None:
-        self.states = {name: tuple(states) for name, states in nodes.items()}  # a copy, since the run may go on
+        self.states = {name: list(states) for name, states in nodes.items()}  # a copy, since the run may go on
         self.names = tuple(nodes)
         self.objects = list(map(_last_object, self.states.values()))
         self.prices = list(map(price_of, self.objects))

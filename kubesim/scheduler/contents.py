@@ -98,6 +98,11 @@ class EngineState:
         """A number that grows with each change of a node that plugins can see."""
         return self.table.node_epoch
 
+    @property
+    def is_in_trial(self) -> bool:
+        """Whether a trial is open."""
+        return bool(self.open_trials)
+
     def row_of(self, node_name: str) -> int:
         """Return the row of a node, or -1 if there is no such node."""
         return self.table.find(node_name)
@@ -173,6 +178,18 @@ class EngineState:
         self.waiting.remove(info.uid)
         self.cache.remove(info.uid)
         self.gangs.remove_member(info)
+
+    def remove_all_pods(self) -> list[PodInfo]:
+        """Forget all Pods, nominations and gangs, outside any trial. Return the Pods that were on nodes, with their node names and GPUs."""
+        placed = list(self.cache.pods.values())
+        for info in placed:
+            gpus = info.gpus
+            self.cache.remove(info.uid)
+            info.gpus = gpus
+        for uid in list(self.nominator):
+            self.nominator.remove(uid)
+        self.gangs.by_name.clear()
+        return placed
 
     def set_object(self, resource: str, obj: Object) -> None:
         """Add or replace another object that plugins read. ``resource`` is its plural name, such as ``"persistentvolumeclaims"``."""

@@ -24,7 +24,7 @@ from kubesim.api.problems import Problem
 from kubesim.api.release import FeatureGates, configure_release
 from kubesim.collector import long_call
 from kubesim.kernel.rng import Stream
-from kubesim.scheduler.config.profile import SEEDED
+from kubesim.scheduler.config.profile import SEEDED, SchedulerConfig
 from kubesim.scheduler.config.settings import SchedulerSource, Transport, configure_scheduler, scheduler_warnings, with_release
 from kubesim.scheduler.contents import EngineState
 from kubesim.scheduler.framework.contract import CycleError, Handle, Plugin, Rejection
@@ -57,14 +57,7 @@ from kubesim.types import Object
 CHECKED_PODS_MAX = 16  # how many of the most recent Pods ``SchedulingEngine.check`` evaluates again
 
 
-class _HidesInternals(type):
-    """Keeps the methods that only kubesim's own components call out of ``dir`` and ``help``. They stay callable, as released."""
-
-    def __dir__(cls) -> Iterable[str]:
-        return set(super().__dir__()) - {"alike", "run_of", "place_run", "decide_run", "decide_first", "feasible_N"}
-
-
-class SchedulingEngine(EngineState, metaclass=_HidesInternals):
+class SchedulingEngine(EngineState):
     """The scheduler without a cluster: add nodes, then schedule Pods. It has no queue, apiserver or clock.
 
     Args:
@@ -120,21 +113,20 @@ class SchedulingEngine(EngineState, metaclass=_HidesInternals):
 
         # The base class stores the nodes, Pods and other objects. Its ``recorder`` saves what is needed to undo a ``trial``, and its
         # ``_sampler`` knows the order in which nodes are searched and where the next search starts.
-        percentages = {  # each profile's percentageOfNodesToScore
-            profile.scheduler_name: self.config.percentage if profile.percentage is None else profile.percentage
-            for profile in self.config.profiles
-        }
-        samples_nodes = any(percentage != ALL for percentage in percentages.values())
-        super().__init__(copies_input, samples_nodes, self.config.release)
-        self.availability = AvailabilityCache(self.table, self.nominator)  # the resources available on each node, by Pod priority
+        super().__init__(copies_input, _samples_nodes(self.config), self.config.release)
         self._stream = (stream or Stream(seed, "scheduler")) if self.config.tie_break == SEEDED else None
         self._random_below: Callable[[int], int] | None = None if self._stream is None else self._stream.below
+        self._create_profiles()
 
-        # Each profile gets a ``Framework``, which holds its plugins, and a ``Placer``, which chooses nodes with them.
+    def _create_profiles(self) -> None:
+        """Give each profile a ``Framework``, which holds its plugins, and a ``Placer``, which chooses nodes with them."""
+        self.availability = AvailabilityCache(self.table, self.nominator)  # the resources available on each node, by Pod priority
         self._create_frameworks()
+        self._plugin_observers = {resource: tuple(each) for resource, each in self.objects.observers.items()}
+        percentages = _percentages(self.config)
         hooks = {name: framework.binding_hooks() for name, framework in self.frameworks.items()}
         self.assumptions = Assumptions(self.cache, self.nominator, hooks)
-        self.table.logs_every_update = bool(plugins)  # a custom plugin may read any field of a node
+        self.table.logs_every_update = bool(self._plugins)  # a custom plugin may read any field of a node
         self._states = SignatureStateCache()  # the cycle state after PreFilter, shared by Pods that look the same to all plugins
         self._nominations = Nominations(self.table, self.nominator)
         self.placers = {
@@ -169,9 +161,6 @@ class SchedulingEngine(EngineState, metaclass=_HidesInternals):
         for profile in self.config.profiles:
             self.frameworks[profile.scheduler_name] = Framework(profile, handle, custom_plugins, extenders)
 
-    def __dir__(self) -> Iterable[str]:
-        return {*dir(type(self)), *vars(self)}
-
     def __repr__(self) -> str:
         return f"<SchedulingEngine: {sum(map(bool, self.table.names)):,} nodes, profiles {', '.join(self.frameworks)}>"
 
@@ -195,6 +184,46 @@ class SchedulingEngine(EngineState, metaclass=_HidesInternals):
         """Return the distinct warnings about what custom plugins have done so far."""
         plugins = [plugin for framework in self.frameworks.values() for plugin in framework.plugins]
         return list(dict.fromkeys(plugin.checks.warning for plugin in plugins if plugin.checks and plugin.checks.warning))
+
+    # ---- serving one replay after another; only with built-in plugins ---------------------------------------------------------
+
+    def restart(self, keeps_profiles: bool) -> bool:
+        """Detach an engine without Pods from its scheduling loop, and reset its counters. Return whether it still has profiles.
+
+        If not, it needs ``set_profiles``. They are also dropped if a Pod took the Python cycle, whose caches would keep that Pod alive.
+        """
+        self._sampler.restart()
+        self._states.clear()
+        self.gangs.activate = self.waiting.on_decided = lambda _: None
+        if not keeps_profiles or any(placer.python_counts for placer in self.placers.values()):
+            self._drop_profiles()
+            return False
+        self.objects.observers = {resource: list(each) for resource, each in self._plugin_observers.items()}
+        for placer in self.placers.values():
+            placer.compiled.placed_count = placer.compiled.rejected_count = placer.compiled.preempting_count = 0
+        return True
+
+    def _drop_profiles(self) -> None:
+        self.frameworks.clear()
+        self.objects.observers.clear()
+        for name in ("availability", "assumptions", "placers", "filters", "_nominations", "_plugin_observers"):
+            vars(self).pop(name, None)
+
+    def can_take_profiles(self, config: SchedulerConfig) -> bool:
+        """Return whether a configuration differs from this engine's in nothing that ``set_profiles`` leaves as it is."""
+        has_same_basis = (config.release, config.tie_break) == (self.config.release, self.config.tie_break)
+        return has_same_basis and _samples_nodes(config) == self._samples_nodes
+
+    def set_profiles(self, config: SchedulerConfig) -> None:
+        """Give an engine without Pods another configuration, and keep its nodes."""
+        self._drop_profiles()
+        self.config = config
+        self._create_profiles()
+
+    @property
+    def tie_stream(self) -> Stream | None:
+        """The random numbers that break ties; None if the first node wins."""
+        return self._stream
 
     # ---- trials and copies ---------------------------------------------------------------------------------------------------
 
@@ -521,6 +550,15 @@ class SchedulingEngine(EngineState, metaclass=_HidesInternals):
             if name in self.frameworks and not self.frameworks[name].extenders:
                 with suppress(CycleError):
                     self.placers[name].check(info)
+
+
+def _percentages(config: SchedulerConfig) -> dict[str, int]:
+    """Return each profile's percentageOfNodesToScore."""
+    return {each.scheduler_name: config.percentage if each.percentage is None else each.percentage for each in config.profiles}
+
+
+def _samples_nodes(config: SchedulerConfig) -> bool:
+    return any(percentage != ALL for percentage in _percentages(config).values())
 
 
 def _is_any_gated(framework: Framework, run: list[PodInfo]) -> bool:

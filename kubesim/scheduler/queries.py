@@ -50,8 +50,9 @@ class FilterQueries:
 
     def feasible_N(self, pod: PodInfo) -> Bools:
         """Return which rows pass all filters, with the nominated Pods counted."""
+        placer = self._placers.get(pod.facts.scheduler_name) or self._placers[self._first.profile.scheduler_name]
         try:
-            return self._placers[self._framework(pod).profile.scheduler_name].feasible(pod)
+            return placer.feasible(pod)
         except CycleError:  # a filter failed on some node, which rules out only that one
             return self.diagnosis(pod).filter_N == FITS
 

@@ -15,7 +15,8 @@ from kubesim.collector import long_call
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.results import Results
 from kubesim.studies.contents import TIMEOUT
-from kubesim.studies.replay.decisions import DecisionLoop, Policy
+from kubesim.studies.replay.decisions import Policy, run_policy
+from kubesim.studies.replay.direct.fixed_nodes import FixedNodes
 from kubesim.studies.replay.direct.player import DirectPlayer
 from kubesim.studies.replay.dispatch import Queues
 from kubesim.studies.replay.player import Player
@@ -97,6 +98,10 @@ class Run(NamedTuple):
         warnings += map(str, self.playback.warnings() if self.playback else ())
         return self._pending_results(warnings)
 
+    def give_up_engine(self) -> FixedNodes | None:
+        """End a run that no exception has interrupted. Return its engine if that can serve another."""
+        return self.player.give_up_engine() if isinstance(self.player, DirectPlayer) else None
+
     def close(self) -> None:
         """Stop the process of an external scheduler, if there is one."""
         if self.cluster is not None and self.cluster.supervisor.replaceable:  # the components that a program may replace
@@ -127,7 +132,7 @@ class Run(NamedTuple):
     def _run(self, progress: Callable[[], object] | None) -> None:
         if self.player is not None:
             if self.policy is not None:
-                DecisionLoop(self.player, self.until_ns).run_policy(self.policy, progress)
+                run_policy(self.player, self.until_ns, self.policy, progress)
             self.player.run(self.until_ns, progress)
         elif self.cluster is not None and self.until_ns is not None:
             self.cluster.run_for(Nanoseconds(self.until_ns), progress)

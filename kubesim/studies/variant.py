@@ -144,13 +144,18 @@ def with_share_resource(node: Object) -> Object:
     return {**node, "status": status}
 
 
+def shares_gpus(trace: Trace) -> bool:
+    """Return whether some Pod requests a fraction of a GPU."""
+    return any(SHARE_LABEL in template.labels for template in trace.templates)
+
+
 def scheduler_arguments(options: Mapping[str, Any], trace: Trace | None, warn: Warn) -> dict[str, Any]:
     """Return the ``scheduler_config`` and ``scheduler_plugins`` arguments of ``Cluster``.
 
     The configuration enables the user's plugins and those that the trace needs, and has a profile for Pods that name no scheduler.
     """
     plugins = tuple(options.get("scheduler_plugins", ()))
-    has_gpu_sharing = trace is not None and any(SHARE_LABEL in template.labels for template in trace.templates)
+    has_gpu_sharing = trace is not None and shares_gpus(trace)
     if has_gpu_sharing and not any(issubclass(plugin, GpuDevices) for plugin in plugins):
         plugins = (GpuDevices, *plugins)
     scheduler = with_plugins(options.get("scheduler_config"), plugins)

@@ -15,6 +15,8 @@ from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+import numpy as np
+
 from kubesim.api.meta import name_of
 from kubesim.cluster.config import DEFAULT_NODES, ClusterConfig, Duration, configure, duration_ns
 from kubesim.cluster.durations import unit_warning
@@ -26,6 +28,7 @@ from kubesim.studies.fault_source import FaultSource
 from kubesim.studies.prepared_run import Run
 from kubesim.studies.replay import dispatch
 from kubesim.studies.replay.batch.capacity import NodeInterference
+from kubesim.studies.replay.direct.fixed_nodes import FixedNodes
 from kubesim.studies.replay.direct.player import DirectPlayer
 from kubesim.studies.replay.dispatch import ReplayConfig
 from kubesim.studies.replay.external.options import ExternalScheduler
@@ -34,6 +37,7 @@ from kubesim.studies.replay.saturation import saturating_trace
 from kubesim.types import Object
 from kubesim.workload.node_pool import price_of
 from kubesim.workload.node_sources import GeneratedNodes, make_nodes
+from kubesim.workload.traces.consistency import checked_copy
 from kubesim.workload.traces.reading import Trace, read_trace
 from kubesim.workload.traces.tables.headers import drop_ignored_column_warnings
 
@@ -56,6 +60,7 @@ class Workload(ClusterContents):
     until_ns: int | None = None  # the length of a run; None runs to the end
     mode: str = AUTO
     has_generated_nodes: bool = False  # whether kubesim has built the trace's nodes from a file, so that they need no further checks
+    is_trace_shared: bool = False  # whether user code has the trace too, and so may change it in place
 
     def __getstate__(self) -> dict[str, Any]:
         """Leave out what a worker process does not need.
@@ -71,12 +76,24 @@ class Workload(ClusterContents):
     @long_call
     def configure(self, options: Mapping[str, Any]) -> ClusterConfig:
         """Return the configuration for running this workload with these ``Cluster`` and replay options. Raises ValueError if invalid."""
+        options = plain_numbers(options)
         replay_options = {name: options[name] for name in dispatch.OPTIONS if name in options}
         if replay_options and self.trace is None:
             raise ValueError(f"{' and '.join(replay_options)} can only be used with a trace, and there is none")
+        config = self.configure_cluster(options)
+        return ReplayConfig.of(config, options) if replay_options else config
+
+    def trace_needs(self) -> tuple[object, ...]:
+        """Return all that a configuration depends on in the trace."""
+        assert self.trace is not None
+        has_gangs = bool(np.count_nonzero(self.trace.gang_J))
+        return self.trace.nodes, self.trace.is_pod_per_core, has_gangs, variant.shares_gpus(self.trace)
+
+    def configure_cluster(self, options: Mapping[str, Any]) -> ClusterConfig:
+        """Like ``configure``, but of the replay options read only ``overcommit``."""
         # Collect the arguments of ``Cluster``. Later lines override earlier ones. The cluster's timeline of writes is off by default.
         arguments = {"timeline_entries_max": 0, **(self.snapshot.arguments if self.snapshot else {}), **self.cluster_arguments()}
-        arguments |= {name: value for name, value in options.items() if name not in replay_options}
+        arguments |= {name: value for name, value in options.items() if name not in dispatch.OPTIONS}
         arguments |= self._node_arguments(options.get("nodes"), options.get("pools") is not None)
         arguments |= variant.scheduler_arguments(options, self.trace, self.warnings.append)
         if self.snapshot:
@@ -91,7 +108,7 @@ class Workload(ClusterContents):
             price_of(node)  # raises ValueError for an invalid price annotation
         if self.trace:  # make containers start at once and GPUs shareable, and overcommit the nodes if asked
             config = variant.for_trace(config, self.trace, options.get("overcommit", 1))
-        return ReplayConfig.of(config, options) if replay_options else config
+        return config
 
     def _node_arguments(self, nodes: Any, has_pools: bool) -> dict[str, Any]:
         """Return the ``Cluster`` arguments that determine the nodes.
@@ -141,13 +158,15 @@ class Workload(ClusterContents):
                 return description
         return next(cluster_requirements(config, self.trace, self.faults), "")
 
-    def start(self, config: ClusterConfig, seed: int, reference_nodes: Sequence[Object] = (), *, need: str = "") -> Run:
+    def start(
+        self, config: ClusterConfig, seed: int, reference_nodes: Sequence[Object] = (), *, need: str = "", spare: FixedNodes | None = None
+    ) -> Run:
         """Prepare a run. Raises ValueError.
 
         A generated workload is sized for ``reference_nodes``, if given, so that it is the same on different nodes. ``need`` names a
-        feature for which the caller requires cluster mode.
+        feature for which the caller requires cluster mode. ``spare`` has the engine of an earlier run.
         """
-        run = self._start_without_queues(config, seed, reference_nodes, need)
+        run = self._start_without_queues(config, plain_number(seed), reference_nodes, need, spare)
         if run.player is None or not isinstance(config, ReplayConfig):
             return run
         warnings = drop_ignored_column_warnings(run.warnings, used=config.attach_progress(run.player))
@@ -157,19 +176,24 @@ class Workload(ClusterContents):
         queue_warnings = queues.warnings if queues else ()
         return run._replace(warnings=[*warnings, *queue_warnings], policy=config.policy, queues=queues)
 
-    def _start_without_queues(self, config: ClusterConfig, seed: int, reference_nodes: Sequence[Object], need: str) -> Run:
+    def _start_without_queues(
+        self, config: ClusterConfig, seed: int, reference_nodes: Sequence[Object], need: str, spare: FixedNodes | None
+    ) -> Run:
         """Choose the mode, and build the player or the cluster."""
         mode, reason = choose_mode(self.mode, need or self.cluster_requirement(config))
         nodes = reference_nodes or config.all_nodes
-        config = replace(config, seed=seed)
+        if seed is not config.seed:
+            config = replace(config, seed=seed)
         trace = self.trace
+        if trace is not None and self.is_trace_shared:  # compiled code trusts the arrays, and the results read them later
+            trace = checked_copy(trace)
         if trace is not None and self.saturate is not None:
             trace = saturating_trace(trace, nodes, self.saturate, seed)
         if trace is not None and isinstance(config, ReplayConfig):
             trace = config.trace_to_play(trace, may_add_nodes=self.manifest is not None)
         if trace is not None and mode == DIRECT:
             warnings = [*self.warnings, *map(str, config.all_warnings())]
-            return Run(None, self.until_ns, DirectPlayer(config, trace, self.faults), warnings, mode, reason)
+            return Run(None, self.until_ns, DirectPlayer(config, trace, self.faults, spare), warnings, mode, reason)
         return self._start_cluster(config, trace, nodes, reason)
 
     def _start_cluster(self, config: ClusterConfig, trace: Trace | None, nodes: Sequence[Object], reason: str) -> Run:
@@ -191,6 +215,17 @@ class Workload(ClusterContents):
         playback = self.apply(cluster, nodes)  # creates the manifests' objects and the generated Deployments, and schedules the faults
         cluster_player = None if trace is None else ClusterPlayer(cluster, trace)
         return Run(cluster, self.until_ns, cluster_player, self.warnings, CLUSTER, reason, playback=playback)
+
+
+def plain_number(value: Any) -> Any:
+    """Convert a numpy scalar to Python's number, bool or string. Return any other value unchanged."""
+    is_scalar = isinstance(value, (np.generic, np.ndarray)) and not value.ndim
+    return value.item() if is_scalar and value.dtype.kind in "biufU" else value
+
+
+def plain_numbers(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Apply ``plain_number`` to each option."""
+    return {name: plain_number(value) for name, value in options.items()}
 
 
 def _external(config: ClusterConfig) -> ExternalScheduler | None:
@@ -250,6 +285,7 @@ def read_workload(
             trace, nodes, warn=workload.warnings.append, limit=limit, needs_times=needs_times, status=status, **trace_options
         )
         workload.has_generated_nodes = isinstance(trace, str | Path)
+        workload.is_trace_shared = isinstance(trace, Trace)
     else:
         _reject_trace_options(trace_options)
 

@@ -43,7 +43,7 @@ def make_nodes(nodes: Any, warn: Warn = warnings.warn) -> list[Object]:
     if not isinstance(nodes, int | list):
         from kubesim.workload.traces.reading import is_trace, read_node_csv
 
-        if hasattr(nodes, "columns") or is_trace(nodes):  # a data frame, or a table file
+        if hasattr(nodes, "columns") or _is_columns(nodes) or is_trace(nodes):  # a table in memory or in a file
             return read_node_csv(nodes, warn)
     nodes = nodes.tolist() if hasattr(nodes, "dtype") else nodes  # a NumPy array or number
     if is_object(nodes):
@@ -53,6 +53,14 @@ def make_nodes(nodes: Any, warn: Warn = warnings.warn) -> list[Object]:
     if isinstance(nodes, int):
         return from_count(nodes)
     return read_nodes(nodes, warn) if isinstance(nodes, str | Path) else from_entries(nodes, "nodes", warn)
+
+
+def _is_columns(nodes: object) -> bool:
+    """Return whether this is a table of nodes as arrays or lists by column name."""
+    if not isinstance(nodes, Mapping):
+        return False
+    sizes = [values for name, values in nodes.items() if str(name).lower().startswith(("cpu", "cores", "mem"))]
+    return any(isinstance(values, list | tuple) or getattr(values, "ndim", 0) for values in sizes)
 
 
 def read_nodes(path: str | Path, warn: Warn = warnings.warn) -> list[Object]:

@@ -68,7 +68,7 @@ def with_release(config: SchedulerConfig, release: Release) -> SchedulerConfig:
         config = replace(config, profiles=tuple(map(_with_gangs, config.profiles)))
     if config.enables(GangScheduling.name):
         release = release.with_gates({"GenericWorkload": True})
-    return replace(config, release=release)
+    return config if release == config.release else replace(config, release=release)
 
 
 def _with_gangs(profile: Profile) -> Profile:

@@ -48,6 +48,7 @@ class SchedulingLoop:
         transport: The transport of extenders.
         name: Names the random stream that breaks ties.
         gangs_are_atomic: All Pods of a gang (a PodGroup) are created, bound and ended together, so no plugin needs to count them.
+        engine: An engine that was restarted after an earlier run, in place of a new one with ``config``, ``plugins`` and ``transport``.
 
     Attributes:
         paused_pod (QueuedPod | None): The popped Pod at which the loop has paused. External code may choose its node with ``resume``.
@@ -65,9 +66,12 @@ class SchedulingLoop:
         transport: Transport = no_transport,
         name: str = "kube-scheduler",
         gangs_are_atomic: bool = False,
+        engine: SchedulingEngine | None = None,
     ) -> None:
         self.kernel, self.link, self.publisher = kernel, link, publisher
-        self.engine = engine = SchedulingEngine(
+        if engine is not None and engine.tie_stream is not None:
+            kernel.adopt_rng(f"{name}/ties", engine.tie_stream)
+        self.engine = engine = engine or SchedulingEngine(
             config, stream=kernel.rng(f"{name}/ties"), scheduler_plugins=plugins, extender_transport=transport, copies_input=False
         )
         self.config = engine.config
@@ -195,14 +199,19 @@ class SchedulingLoop:
         elif self.config.cycle_ns:
             self.batches.is_busy = True
             self.kernel.after(self.config.cycle_ns, self._end_cycle, queued, self._decide(queued))
-        elif self.queue.has_active() and (alike := self.queue.pop_equivalent(self.engine.alike(queued.info), count_max - 1)):
+        elif self.queue.has_active() and (alike := self._pop_alike(queued, count_max - 1)):
             self._schedule_identical_pods([queued, *alike])
             return 1 + len(alike)
         else:
             self._apply(queued, self._decide(queued))
         return 1
 
-    def use_chosen_nodes(self, node_of: Callable[[PodInfo], str | None]) -> None:
+    def _pop_alike(self, first: QueuedPod, count_max: int) -> list[QueuedPod]:
+        if self.batches.chosen_node is not None:  # it must be asked about each Pod
+            return []
+        return self.queue.pop_equivalent(self.engine.alike(first.info), count_max)
+
+    def use_chosen_nodes(self, node_of: Callable[[PodInfo], str | None] | None) -> None:
         """Bind each Pod to the node that ``node_of`` returns, which must have checked that it fits. None leaves it to the plugins."""
         self.batches.chosen_node = node_of
 
@@ -222,17 +231,19 @@ class SchedulingLoop:
         """
         queued = self.paused_pod
         assert queued is not None
-        if required_count := self._required_gang_size(queued.info):
+        if queued.info.facts.group and (required_count := self._required_gang_size(queued.info)):
             self._resume_gang(queued, required_count, node_names)
             return
         self.paused_pod = None
-        node_name = None if node_names is None else node_names[0]
-        decision = self._decide(queued) if node_name is None else ScheduleResult(queued.info, SCHEDULED, node_name)
         if self.config.cycle_ns:
+            decision = self._decide(queued) if node_names is None else ScheduleResult(queued.info, SCHEDULED, node_names[0])
             self.kernel.after(self.config.cycle_ns, self._end_cycle, queued, decision)
             return
         self.batches.is_busy = False
-        self._apply(queued, decision)
+        if node_names is None or queued.place == GONE:
+            self._apply(queued, self._decide(queued))
+        else:
+            self.outcomes.bind(queued, node_names[0])
         self.batches.run()
 
     def _schedule_identical_pods(self, pods: list[QueuedPod]) -> None:

@@ -6,6 +6,7 @@ An ``AllocationDecision`` is the choice of the size and the nodes of all jobs. `
 Array shapes use N for the nodes, P for the Pods of the trace, Q for the waiting jobs, and R for resources.
 """
 
+import operator
 from collections.abc import Callable
 from functools import cached_property
 from typing import Any, Final
@@ -13,12 +14,17 @@ from typing import Any, Final
 import numpy as np
 
 from kubesim.api.gpus import share_of
+from kubesim.api.plain import copy
+from kubesim.api.resources import PODS
 from kubesim.errors import PluginError
 from kubesim.kernel.time import SECOND
+from kubesim.scheduler import PodInfo
 from kubesim.scheduler.state import Ints
+from kubesim.studies.replay.amounts import read_only
 from kubesim.studies.replay.batch.allocation import AllocationDecision, Allocations
 from kubesim.studies.replay.batch.assembly import AttachedQueue
 from kubesim.studies.replay.batch.state import QueuedJobs
+from kubesim.studies.replay.offers import has_any
 from kubesim.studies.replay.player import Player
 from kubesim.types import Object
 
@@ -26,7 +32,10 @@ WAIT: Final = "wait"  # the answer to a ``JobDecision`` that starts no job for n
 
 
 class Decision:
-    """The choice of a node for a Pod that fits on at least one. The arrays are read-only views, valid until the decision is made.
+    """The choice of a node for a Pod that fits on at least one. It shows the replay as that is now, so read it before deciding.
+
+    A resource is "cpu" in millicores, "memory" in bytes, "gpu", "pods", or an extended resource such as "nvidia.com/gpu". Any other name
+    raises KeyError. Amounts are integers, except for "gpu" in a trace with fractions of a GPU.
 
     Attributes:
         index (int): The Pod's index in the trace.
@@ -35,9 +44,8 @@ class Decision:
 
     def __init__(self, player: Player, index: int, feasible: Any) -> None:
         self._player = player
-        self._table = player.engine.node_table()
         self.index = index
-        self.feasible = _read_only(feasible)
+        self.feasible = read_only(feasible)
 
     def __repr__(self) -> str:
         return f"<Decision: {self._player.trace.pod_name(self.index)} at {self.time:g} s, {self.feasible.sum()} feasible nodes>"
@@ -49,42 +57,42 @@ class Decision:
 
     @cached_property
     def pod(self) -> Object:
-        """The Pod as a read-only object."""
-        return self._player.pod(self.index)
+        """The Pod as an object. It is a copy."""
+        return copy(self._player.pod(self.index))
 
     @property
     def node_names(self) -> list[str | None]:
         """The node name of each row; None where a node was removed."""
-        return list(self._table.names[: self._table.row_count])
+        return list(self._player.amounts.table.names)
 
-    def request(self, resource: str) -> int:
-        """Return the Pod's request: millicores of "cpu", bytes of "memory", or a count such as of "nvidia.com/gpu"."""
-        trace = self._player.trace
-        return int(trace.requests_PR[self.index, trace.resources.index(resource)]) if resource in trace.resources else 0
+    def request(self, resource: str) -> Any:
+        """Return the Pod's request of a resource."""
+        return self._player.amounts.requests_P(resource).item(self.index)
 
     def allocatable(self, resource: str) -> Any:
-        """Return each node's allocatable amount of a resource; int64 (N,)."""
-        column = self._column(resource)
-        return _read_only(self._table.allocatable_NR[: self._table.row_count, column])
+        """Return each node's allocatable amount of a resource; read-only (N,)."""
+        allocatable_N, _, unit = self._player.amounts.of_nodes(resource)
+        return read_only(allocatable_N.copy() if unit == 1 else allocatable_N / unit)
 
     def used(self, resource: str) -> Any:
-        """Return what the Pods on each node request of a resource; int64 (N,)."""
-        column = self._column(resource)
-        return _read_only(self._table.used_NR[: self._table.row_count, column])
+        """Return what the Pods on each node request of a resource; read-only (N,)."""
+        _, used_N, unit = self._player.amounts.of_nodes(resource)
+        return read_only(used_N.copy() if unit == 1 else used_N / unit)
 
     def free(self, resource: str) -> Any:
         """Return ``allocatable`` minus ``used``."""
-        return self.allocatable(resource) - self.used(resource)
+        allocatable_N, used_N, unit = self._player.amounts.of_nodes(resource)
+        return allocatable_N - used_N if unit == 1 else (allocatable_N - used_N) / unit
 
     @property
     def pod_count(self) -> Any:
         """The number of Pods on each node; int64 (N,)."""
-        return _read_only(self._table.pod_count_N[: self._table.row_count])
+        return self.used(PODS)
 
     @property
     def gpu_free(self) -> Ints:
         """The free thousandths of each GPU of each node; int64 (N, G), with 0 where a node has fewer than G GPUs."""
-        return _read_only(self._table.gpu_free())
+        return read_only(self._player.amounts.table.gpu_free().copy())
 
     @property
     def gpu_share(self) -> int:
@@ -97,20 +105,11 @@ class Decision:
     @property
     def pod_rows(self) -> Ints:
         """The row of the node of each Pod of the trace, or -1; int64 (P,). The Pods of a gang count once all of them are bound."""
-        return _read_only(self._player.row_P.view())
+        return read_only(self._player.row_P.view())
 
-    def requests(self, resource: str) -> Ints:
-        """Return what each Pod of the trace requests, in the units of ``request``; int64 (P,)."""
-        trace = self._player.trace
-        if resource not in trace.resources:
-            return np.zeros(trace.pod_count, np.int64)
-        return _read_only(trace.requests_PR[:, trace.resources.index(resource)])
-
-    def _column(self, resource: str) -> int:
-        column = self._table.columns.find(resource)
-        if column < 0:
-            raise KeyError(f"no node or Pod has the resource {resource!r}; expected one of {', '.join(self._table.columns)}")
-        return column
+    def requests(self, resource: str) -> Any:
+        """Return what each Pod of the trace requests, in the units of ``request``; read-only (P,)."""
+        return self._player.amounts.requests_P(resource)
 
 
 Policy = Callable[[Decision], int | None]
@@ -130,8 +129,8 @@ class JobDecision:
         self._player = player
         self.state = queue.state
         jobs_Q, feasible_Q = queue.dispatcher.choices()
-        self.jobs = QueuedJobs(queue.state, _read_only(jobs_Q))
-        self.feasible = _read_only(feasible_Q)
+        self.jobs = QueuedJobs(queue.state, read_only(jobs_Q))
+        self.feasible = read_only(feasible_Q)
         # ``ending_count`` counts the running jobs that will end; some jobs run forever.
         self.can_wait = player.arrived_count < player.trace.job_count or queue.dispatcher.jobs.ending_count > 0
 
@@ -163,8 +162,9 @@ class DecisionLoop:
 
     def __init__(self, player: Player, until_ns: int | None = None, offers_nodes: bool = True, queue: AttachedQueue | None = None) -> None:
         self._player = player
-        self._until_ns = until_ns
+        player.prepare_stops(until_ns)
         self._offers = player.offers  # pauses the scheduler at each Pod, so that this loop can choose the Pod's node
+        self._scheduler = player.scheduler
         self._offers_nodes = offers_nodes
         self._queue = queue
         self.current: AnyDecision | None = None
@@ -178,12 +178,12 @@ class DecisionLoop:
         player = self._player
         self.current = None
         while self.current is None:
-            if self._offers_nodes and (offer := self._offers.next_offer()) is not None:
+            if self._offers_nodes and self._scheduler.paused_pod is not None and (offer := self._offers.next_offer()) is not None:
                 self.current = Decision(player, *offer)
             elif self._queue is not None and self._queue.dispatcher.is_paused:
                 decider = self._queue.decider
                 self.current = decider.decision if isinstance(decider, Allocations) else JobDecision(player, self._queue)
-            elif not player.run_to_stop(self._until_ns):  # simulates until the next pause; False means that nothing is left to run
+            elif not player.run_to_stop():  # simulates until the next pause; False means that nothing is left to run
                 break
         return self.current
 
@@ -194,26 +194,22 @@ class DecisionLoop:
 
     def decide(self, choice: Any) -> None:
         """Apply ``choice`` to the current decision; None leaves it to the scheduler or the queue. Raises ValueError if it is invalid."""
-        current, self.current = self.current, None  # so that a replay does not go on after Ctrl-C in the middle of a choice
-        if current is None:
-            raise RuntimeError("the replay has ended, has not begun, or was interrupted; call reset()")
-        try:
-            self._decide(current, choice)
-        except ValueError:
-            self.current = current
-            raise
-
-    def _decide(self, current: AnyDecision, choice: Any) -> None:
-        if isinstance(current, JobDecision):
+        # A choice is checked first, and the decision is closed before it is applied. So a replay does not go on after an exception from
+        # the middle of a choice, such as a plugin's or Ctrl-C.
+        current = self.current
+        if isinstance(current, Decision):
+            row = _checked_row(choice, current)
+            self.current = None
+            self._offers.choose(row)
+        elif isinstance(current, JobDecision):
             self._decide_job(current, choice)
-        elif isinstance(current, AllocationDecision):
+        elif current is None:
+            raise RuntimeError("the replay has ended, has not begun, or was interrupted; call reset()")
+        else:
             assert self._queue is not None and isinstance(self._queue.decider, Allocations)
             self._queue.decider.plan(choice)
+            self.current = None
             self._queue.dispatcher.resume(-1)  # -1 means that no single job was chosen
-        elif choice is None or _is_feasible(choice, current.feasible):
-            self._offers.choose(None if choice is None else int(choice))
-        else:
-            raise ValueError(f"{choice!r} is no feasible row for {current}; expected an index at which feasible is true, or None")
 
     def _decide_job(self, current: JobDecision, choice: Any) -> None:
         assert self._queue is not None
@@ -221,33 +217,75 @@ class DecisionLoop:
         if isinstance(choice, str) and choice == WAIT:
             if not current.can_wait:
                 raise ValueError(f"no job is still to arrive or to end after {current}; expected an index or None, since can_wait is false")
+            self.current = None
             dispatcher.skip()
             player = self._player
             # Decide again at the next arrival. The queue would not wake by itself if that job still waits for one that it depends on.
             if player.arrived_count < player.trace.job_count:
                 dispatcher.wake(int(player.trace.arrival_ns_J[player.arrived_count]) - player.now_ns)
-        elif choice is None or _is_feasible(choice, current.feasible):
-            dispatcher.resume(-1 if choice is None else int(current.jobs.index[choice]))  # -1 lets the queue choose
+        elif choice is None or _feasible_index(choice, current.feasible) >= 0:
+            self.current = None
+            dispatcher.resume(-1 if choice is None else current.jobs.index.item(operator.index(choice)))  # -1 lets the queue choose
         else:
             raise ValueError(f'{choice!r} is no feasible job for {current}; expected an index at which feasible is true, "wait" or None')
 
-    def run_policy(self, policy: Policy, progress: Callable[[], object] | None = None) -> None:
-        """Call ``policy`` to choose the node of every Pod, and ``progress`` after each choice. Raises PluginError for an invalid choice."""
-        while isinstance(decision := self.advance(), Decision):
-            row = policy(decision)
-            try:
-                self.decide(row)
-            except ValueError as error:
-                raise PluginError(f"the policy {getattr(policy, '__name__', policy)}: {error}") from None
-            if progress is not None:
-                progress()
+
+def run_policy(player: Player, until_ns: int | None, policy: Policy, progress: Callable[[], object] | None = None) -> None:
+    """Call ``policy`` to choose the node of every Pod, and ``progress`` with each choice. Raises PluginError for an invalid choice."""
+
+    def choose(decision: Decision) -> int | None:
+        choice = policy(decision)
+        if progress is not None:
+            progress()
+        try:
+            return _checked_row(choice, decision)
+        except ValueError as error:
+            raise PluginError(f"the policy {getattr(policy, '__name__', policy)}: {error}") from None
+
+    if _needs_pauses(player):
+        loop = DecisionLoop(player, until_ns)
+        while isinstance(decision := loop.advance(), Decision):
+            loop.decide(choose(decision))
+    else:
+        _run_without_pauses(player, until_ns, choose)
 
 
-def _is_feasible(choice: Any, feasible: Any) -> bool:
-    is_index = isinstance(choice, int | np.integer) and not isinstance(choice, bool) and 0 <= choice < len(feasible)
-    return bool(is_index and feasible[choice])
+def _needs_pauses(player: Player) -> bool:
+    """Return whether more may follow from a policy's choice than that one Pod is bound at once."""
+    has_queue = player.gate is not None  # it may limit a job's nodes
+    is_plain_scheduler = player.has_indexed_infos and not (player.cycle_ns or player.engine.has_custom_plugins)
+    return has_queue or not is_plain_scheduler or player.trace.objects is not None or bool(np.count_nonzero(player.trace.gang_J))
 
 
-def _read_only(array: Any) -> Any:
-    array.setflags(write=False)
-    return array
+def _run_without_pauses(player: Player, until_ns: int | None, choose: Policy) -> None:
+    """Let the scheduler's compiled loop call ``choose``."""
+    feasible_N, node_names = player.engine.filters.feasible_N, player.amounts.table.names
+
+    def node_of(info: PodInfo) -> str | None:
+        feasible = feasible_N(info)
+        row = choose(Decision(player, info.index, feasible)) if has_any(feasible) else None
+        return None if row is None else node_names[row]
+
+    player.scheduler.use_chosen_nodes(node_of)
+    player.scheduler.batches.lift_batch_limit()
+    player.prepare_stops(until_ns)
+    while player.run_to_stop():
+        pass
+    player.scheduler.use_chosen_nodes(None)
+
+
+def _checked_row(choice: Any, decision: Decision) -> int | None:
+    if choice is None:
+        return None
+    if (row := _feasible_index(choice, decision.feasible)) < 0:
+        raise ValueError(f"{choice!r} is no feasible row for {decision}; expected an index at which feasible is true, or None")
+    return row
+
+
+def _feasible_index(choice: Any, feasible: Any) -> int:
+    """Return a choice as an int if ``feasible`` is true there, and otherwise -1."""
+    try:
+        position = operator.index(choice)
+        return position if position >= 0 and feasible[position] and type(choice) is not bool else -1
+    except (TypeError, IndexError, OverflowError):
+        return -1

@@ -7,6 +7,7 @@ A *unit* is a gang, or one Pod of any other job. Pods are identified by their in
 """
 
 from collections.abc import Callable, Sequence
+from typing import Any
 
 from kubesim.scheduler import PodInfo
 from kubesim.scheduler.loop import SchedulingLoop
@@ -36,6 +37,7 @@ class PodOffers:
         self._scheduler = scheduler
         self._engine = scheduler.engine
         self._pod_of = pod_of
+        self._node_names: list[Any] = self._engine.node_table().names
         self._gang_pods = gang_pods
         self._is_offering = False
         self._node_limits: dict[int, Ints] = {}  # unit -> how many of its Pods each node may take
@@ -66,7 +68,7 @@ class PodOffers:
         while (paused := self._scheduler.paused_pod) is not None:
             if offer := self._offer_at(paused.info):
                 _, feasible_N = offer
-                if b"\1" in feasible_N.tobytes():  # the same as feasible_N.any(), but several times as fast
+                if has_any(feasible_N):
                     return offer
             self.choose(None)
         return None
@@ -85,13 +87,13 @@ class PodOffers:
             return None if next_pod is None else (next_pod, self._placement.feasible())
         if pod is None or is_in_gang:
             return None
-        return pod, self._engine.feasible_N(info)
+        return pod, self._engine.filters.feasible_N(info)
 
     def choose(self, row: int | None) -> None:
         """Place the offered Pod on the feasible node at ``row``. If ``row`` is None, the scheduler chooses."""
         placement = self._placement
         if placement is None:
-            self._resume(None if row is None else [row])
+            self._resume(None if row is None else [self._node_names[row]])
             return
         is_placed = placement.place_next(row)
         if placement.is_complete or not is_placed:
@@ -119,12 +121,12 @@ class PodOffers:
             self.dead_end_count += 1
         # If nobody has influenced the placement, drop it, so that the run is the same as one without offers.
         uses_rows = placement.is_complete and placement.overrides_scheduler
-        self._resume(placement.rows if uses_rows else None)
+        self._resume([self._node_names[row] for row in placement.rows] if uses_rows else None)
 
-    def _resume(self, rows: list[int] | None) -> None:
-        """Let the scheduler go on, and bind the unit's Pods to these rows. With None, it chooses their nodes."""
-        node_names = None if rows is None else [str(self._engine.node_name_at(row)) for row in rows]
-        self._scheduler.may_pause = self._is_offering or bool(self._node_limits)
+    def _resume(self, node_names: list[str] | None) -> None:
+        """Let the scheduler go on, and bind the unit's Pods to these nodes. With None, it chooses them."""
+        if not self._is_offering:
+            self._scheduler.may_pause = bool(self._node_limits)
         self._scheduler.resume(node_names)
 
     def _on_pause(self) -> None:
@@ -139,3 +141,8 @@ class PodOffers:
             if self._placement is None and (pod := self._pod_of(paused.info)) is not None:
                 self._placement = self._begin_placement(pod)
             self.choose(None)
+
+
+def has_any(flags: Bools) -> bool:
+    """Return ``flags.any()``, which takes several times as long."""
+    return 1 in flags.tobytes()

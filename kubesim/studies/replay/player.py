@@ -29,6 +29,7 @@ from kubesim.results import Results
 from kubesim.scheduler import PodInfo, SchedulingEngine
 from kubesim.scheduler.loop import SchedulingLoop
 from kubesim.scheduler.state import Ints
+from kubesim.studies.replay.amounts import Amounts
 from kubesim.studies.replay.offers import PodOffers
 from kubesim.studies.replay.trace_pods import TracePods
 from kubesim.types import Object
@@ -102,14 +103,19 @@ class Player(TraceFeed):
         return PodOffers(self.scheduler, self.pod_of, self.gang_pods)
 
     @cached_property
+    def amounts(self) -> Amounts:
+        """The node table and the requests, for the objects that user code gets. Unlike ``engine``, it never shows a later run."""
+        return Amounts(self.trace, self.engine.node_table)
+
+    @cached_property
     def row_P(self) -> Ints:
         """For each Pod, the row of its node in the node table, or -1 if it has none. The array is kept up to date after its first use."""
-        engine = self.engine
+        table = self.amounts.table
         row_P = np.full(self.trace.pod_count, -1, np.int64)
-        for row in range(engine.row_count):
-            if engine.pods_at(row) and (name := engine.node_name_at(row)):
+        for row, name in enumerate(table.names):
+            if name and table.pods[row]:
                 row_P[self.pods_of_node(name)] = row
-        self.on_bind.append(lambda pod, node_name: row_P.put(pod, engine.row_of(node_name)))
+        self.on_bind.append(lambda pod, node_name: row_P.put(pod, table.find(node_name)))
         self.on_end.append(lambda pod, state: row_P.put(pod, -1))
         return row_P
 
@@ -247,22 +253,20 @@ class Player(TraceFeed):
 
     # ---- stepping ------------------------------------------------------------------------------------------------------------
 
-    def run_to_stop(self, until_ns: int | None) -> bool:
-        """Run the event loop and return True. It runs until a callback stops it, the last job ends, it is idle, or ``until_ns``.
-
-        Return False without running if the replay is over, or if nothing more is due by ``until_ns``.
-        """
-        kernel = self.kernel
-        end_ns = self.origin_ns + (TIMEOUT_NS if until_ns is None else until_ns)
+    def prepare_stops(self, until_ns: int | None) -> None:
+        """Prepare for calls of ``run_to_stop``, which go on until ``until_ns`` after the start of the trace."""
+        self._last_stop_ns = self.origin_ns + (TIMEOUT_NS if until_ns is None else until_ns)
         self.stops_when_done = True
-        next_ns = kernel.next_time()
-        is_idle = kernel.is_idle and next_ns != kernel.now_ns  # background events of this very instant still run
-        if self.is_over or is_idle or next_ns > end_ns:
+
+    def run_to_stop(self) -> bool:
+        """Run the event loop until a callback stops it, the last job ends, it is idle, or the time is up. Return whether anything ran."""
+        if self.is_over:
             return False
+        kernel = self.kernel
         kernel.stopped()  # reading the stop flag clears it
-        kernel.drain(end_ns, until_idle=True)
+        event_count = kernel.drain(self._last_stop_ns, -1, True)  # any number of events, until idle; keywords would slow each step
         kernel.stopped()
-        return True
+        return event_count > 0
 
     def _prepare_run(self, until_ns: int | None) -> None:
         self.stops_when_done = until_ns is None

@@ -2,8 +2,9 @@
 
 from __future__ import annotations  # help() then shows the names of the types, not their expansions
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
+from inspect import signature
 from typing import TYPE_CHECKING, Any, Unpack, cast
 
 from kubesim.cluster.config import Duration
@@ -20,8 +21,9 @@ from kubesim.studies.replay.decisions import Policy
 from kubesim.studies.replay.external.options import SchedulerCommand
 from kubesim.studies.replay.options import Overcommit, WorkloadOptions
 from kubesim.studies.replay.restart_cost import RestartCost
+from kubesim.studies.replay.reuse import Setup, take_setup
 from kubesim.studies.replay.speeds import Speed
-from kubesim.studies.workload import read_workload
+from kubesim.studies.workload import plain_number, plain_numbers, read_workload
 from kubesim.workload.traces.csv_rows import Source
 from kubesim.workload.traces.options import Pairs
 from kubesim.workload.traces.reading import Trace
@@ -108,20 +110,31 @@ def replay(
         120
     """
     arguments = locals()  # the arguments by name, to sort them into those of the workload and those of the replay
-    workload_options = {name: arguments[name] for name in WorkloadOptions.__annotations__}
-    replay_options = {name: arguments[name] for name in dispatch.OPTIONS}
+    workload_options = _given(arguments, WorkloadOptions.__annotations__)
+    replay_options = _given(arguments, dispatch.OPTIONS)
+    cluster_options = plain_numbers({"nodes": nodes, "overcommit": overcommit, **options})
     with progress_display("reading", progress is True) as status:
-        workload = read_workload(trace, nodes=nodes, status=status, **workload_options)
-    config = workload.configure({"nodes": nodes, **replay_options, **options})
+        workload = read_workload(trace, nodes=cluster_options["nodes"], status=status, **workload_options)
+    if workload.trace is None:
+        raise ValueError("trace is None; expected a file, a table or a Trace")
+    setup = take_setup(workload, cluster_options)
+    config = dispatch.ReplayConfig.of(setup.config, cluster_options | replay_options) if replay_options else setup.config
     if callable(progress):
         run = workload.start(config, seed, need="progress=")  # ``need`` names an argument that requires cluster mode
         return run.finish(partial(progress, cast("Cluster", run.cluster)))
-    return _play(workload.start(config, seed), progress).build()
+    return _play(workload.start(config, seed, spare=setup.spare), setup, progress).build()
 
 
-def _play(run: Run, progress: Any) -> PendingResults:
+_DEFAULTS = {name: parameter.default for name, parameter in signature(replay).parameters.items()}
+
+
+def _given(arguments: Mapping[str, Any], names: Iterable[str]) -> dict[str, Any]:
+    return {name: plain_number(arguments[name]) for name in names if arguments[name] is not _DEFAULTS[name]}
+
+
+def _play(run: Run, setup: Setup, progress: Any) -> PendingResults:
     with progress_display("jobs", progress) as show:
         player = run.player
-        if show is None or player is None:
-            return run.play()
-        return run.play(lambda: show(player.ended_count, player.trace.job_count))
+        pending = run.play() if show is None or player is None else run.play(lambda: show(player.ended_count, player.trace.job_count))
+    setup.keep(run)
+    return pending

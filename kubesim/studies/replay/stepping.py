@@ -5,20 +5,23 @@ Internally, a *player* submits the jobs as virtual time passes, and a ``Decision
 """
 
 from dataclasses import replace
-from typing import Any, Generic, Literal, SupportsIndex, TypeVar, Unpack, cast, overload
+from functools import partial
+from typing import Any, Generic, Literal, SupportsIndex, TypeVar, Unpack, overload
 
+from kubesim._core.replay.waits import WaitTracker
 from kubesim.drive.branching import Branching
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import SECOND
 from kubesim.results import Results
 from kubesim.scheduler import NodeTable
+from kubesim.studies.prepared_run import Run
 from kubesim.studies.replay.batch.allocation import AllocationDecision, Allocator, Answer
 from kubesim.studies.replay.batch.options import BatchQueue
 from kubesim.studies.replay.decisions import Decision, DecisionLoop, JobDecision
+from kubesim.studies.replay.direct.fixed_nodes import FixedNodes
 from kubesim.studies.replay.dispatch import ReplayConfig
 from kubesim.studies.replay.options import SteppingOptions, WorkloadOptions
-from kubesim.studies.replay.waiting import WaitTracker
-from kubesim.studies.workload import read_workload
+from kubesim.studies.workload import Workload, plain_numbers, read_workload
 from kubesim.workload.node_sources import Nodes
 from kubesim.workload.traces.csv_rows import Source
 from kubesim.workload.traces.reading import Trace
@@ -94,32 +97,54 @@ class SteppedReplay(Branching, Generic[Asked]):
             raise ValueError("a stepped replay takes no external_scheduler; pass it to replay")
         if decisions not in DECISION_KINDS:
             raise ValueError(f"decisions is {decisions!r}; expected one of {', '.join(DECISION_KINDS)}")
-        settings: dict[str, Any] = {"nodes": nodes, **options}
+        settings = plain_numbers({"nodes": nodes, **options})
         _complete_queue(settings, decisions)
         workload_options = {name: settings.pop(name) for name in WORKLOAD_OPTIONS & settings.keys()}
-        self._workload = read_workload(trace, nodes=nodes, **workload_options)
-        self._config = self._workload.configure(settings)
+        self._read = partial(read_workload, nodes=settings["nodes"], **workload_options)
+        self._settings = settings
+        self._workload = self._read(trace)
+        self._configure(self._workload)
         self._decision_kind = decisions
         self._seed = seed
+        self._spare: FixedNodes | None = None
         queue = self._config.queue if isinstance(self._config, ReplayConfig) else None
         if decisions in (JOB, BOTH) and (not isinstance(queue, BatchQueue) or queue.suspend):
             raise ValueError(f'decisions="{decisions}" needs a batch queue without suspend; expected a queue such as "fifo"')
-        self._start(None)
+        self._follow(self._new_run(self._workload, seed, jobs=None))
 
     def __repr__(self) -> str:
         return f"<SteppedReplay of {self.trace.pod_count:,} Pods at {self.time:g} s>"
 
-    def _start(self, jobs: slice | None) -> None:
-        workload = self._workload if jobs is None else replace(self._workload, trace=self.whole_trace.excerpt(jobs))
-        self._run = workload.start(self._config, self._seed)
-        assert self._run.player is not None
-        self._player = self._run.player
+    def _configure(self, workload: Workload) -> None:
+        warning_count = len(workload.warnings)
+        self._config = workload.configure(self._settings)
+        self._configured_for = workload.trace_needs()
+        self._config_warnings = workload.warnings[warning_count:]
+        del workload.warnings[warning_count:]
+
+    def _load(self, trace: Trace | Source) -> None:
+        """Read the trace of the next ``reset``, for an environment, which needs its length first."""
+        self._workload = self._read(trace)
+
+    def _new_run(self, workload: Workload, seed: int, jobs: slice | None) -> Run:
+        """Prepare a run beside the current one, which an error leaves as it is. So two engines take turns."""
+        assert workload.trace is not None
+        if workload.trace_needs() != self._configured_for:
+            self._configure(workload)
+        trace = workload.trace if jobs is None else workload.trace.excerpt(jobs)
+        workload = replace(workload, trace=trace, is_trace_shared=True, warnings=[*workload.warnings, *self._config_warnings])
+        spare, self._spare = self._spare, None
+        return workload.start(self._config, seed, spare=spare)
+
+    def _follow(self, run: Run) -> None:
+        assert run.player is not None
+        self._run, self._player = run, run.player
         queues = self._run.queues
         offers_nodes = self._decision_kind in (NODE, BOTH)
         self._wait_tracker = WaitTracker(self._player, counts_gangs_once=not offers_nodes)
         queue = queues.queue if queues and self._decision_kind != NODE else None
         self._decisions = DecisionLoop(self._player, self._run.until_ns, offers_nodes=offers_nodes, queue=queue)
-        self._is_truncated = self._has_ended = False
+        self._is_truncated = self._has_begun = self._has_ended = self._has_shown_table = False
 
     def _branch_kernel(self) -> Kernel:
         """Return the simulation's event loop to the base class ``Branching``, which provides the methods ``branch`` and ``branches``."""
@@ -148,12 +173,13 @@ class SteppedReplay(Branching, Generic[Asked]):
 
     @property
     def trace(self) -> Trace:
-        """The trace of this run."""
+        """The trace of this run. Its arrays are read-only."""
         return self._player.trace.nominal
 
     @property
     def table(self) -> NodeTable:
         """The scheduler's arrays of node resources, with one row per node. They are valid until the next ``reset``."""
+        self._has_shown_table = True  # the caller may keep it, so no later run can have it
         return self._player.engine.node_table()
 
     @property
@@ -164,17 +190,28 @@ class SteppedReplay(Branching, Generic[Asked]):
     @property
     def decision(self) -> Asked | None:
         """The decision that ``step`` will make; None before ``reset`` and at the end."""
-        return cast("Asked | None", self._decisions.current)
+        return self._decisions.current  # type: ignore[return-value]
 
-    def reset(self, seed: int | None = None, jobs: slice | None = None) -> Asked | None:
+    def reset(self, seed: int | None = None, jobs: slice | None = None, trace: Trace | Source | None = None) -> Asked | None:
         """Start again, and return the first decision.
 
         Args:
             seed: A new seed. By default, the previous one is used again.
             jobs: Run only this slice of the trace's jobs, such as ``slice(1000, 1256)``. The first of them arrives at time 0.
+            trace: Other jobs, for this run and the later ones.
+
+        Raises:
+            ValueError: For bad input. The current run can go on.
         """
-        self._seed = self._seed if seed is None else seed
-        self._start(jobs)
+        workload = self._workload if trace is None else self._read(trace)
+        seed = self._seed if seed is None else seed
+        run = self._new_run(workload, seed, jobs)
+        was_interrupted = self._has_begun and not self._has_ended and self.decision is None
+        if not was_interrupted and not self._has_shown_table:
+            self._spare = self._run.give_up_engine()
+        self._workload, self._seed = workload, seed
+        self._follow(run)
+        self._has_begun = True
         return self._advance()
 
     def step(self, row: SupportsIndex | Literal["wait"] | Answer = None) -> Asked | None:
@@ -194,13 +231,13 @@ class SteppedReplay(Branching, Generic[Asked]):
 
     def _advance(self) -> Asked | None:
         decision = self._decisions.advance()
-        self._has_ended = decision is None
         # After the last decision, run on to the time limit, so that the results cover the same span as those of ``replay``.
         if decision is None and self._run.until_ns is not None:
             self._is_truncated = not self._player.done and not self._player.kernel.is_idle
             self._decisions.close()
             self._player.run(self._run.until_ns)
-        return cast("Asked | None", decision)
+        self._has_ended = decision is None
+        return decision  # type: ignore[return-value]
 
     def results(self) -> Results:
         """Return the results of the run so far."""

@@ -17,12 +17,15 @@ import numpy as np
 from kubesim.api.gpus import GPU, MODEL_LABEL, SHARE_LABEL, WHOLE
 from kubesim.api.streams import InputError
 from kubesim.apiserver.requests import Request, create, delete
+from kubesim.collector import long_call
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
 from kubesim.workload.traces import folder as trace_folder
 from kubesim.workload.traces import rows as trace_rows
+from kubesim.workload.traces.arrays import trace_of_arrays
 from kubesim.workload.traces.builder import TraceBuilder
+from kubesim.workload.traces.consistency import check_lengths
 from kubesim.workload.traces.csv_rows import ROWS_MAX, Source, Warn
 from kubesim.workload.traces.dependencies import selected_edges
 from kubesim.workload.traces.description import FieldReading, Reading
@@ -54,6 +57,7 @@ PIECE_ROWS = 1 << 15
 NON_TABLE_FORMATS = (FORMATS["azure-packing"], FORMATS["batsim"], philly)  # SQLite or JSON
 
 
+@long_call
 def read_trace(
     pods: Source | Trace,
     nodes: Source | None = None,
@@ -107,7 +111,10 @@ def read_trace(
     if isinstance(pods, Trace):
         if trace_format or columns or machine:
             raise ValueError("trace_format, columns and machine apply to reading a table, and this Trace has been read")
+        check_lengths(pods)
         trace = _select_jobs(pods.refreshed(), selection, warn)  # with any edits that the caller has made to its list of Pods
+    elif not (trace_format or columns or machine) and selection == Selection() and (simple := trace_of_arrays(pods, _read_plain)):
+        trace = simple
     else:
         mapping = read_mapping(columns or ())
         sizes = read_machine(machine or ())
@@ -118,6 +125,10 @@ def read_trace(
         raise ValueError(f"load is {load:g}; expected one that keeps the arrivals within 50 years")
     trace = trace if load == 1 else trace.scaled(load)
     return trace if given_nodes is None else trace.with_nodes(given_nodes)
+
+
+def _read_plain(table: Source, warn: Warn) -> Trace:
+    return _read(table, None, ReadContext(warn), Selection(), status=None)
 
 
 def _select_jobs(trace: Trace, selection: Selection, warn: Warn) -> Trace:

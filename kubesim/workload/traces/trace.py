@@ -117,7 +117,7 @@ class Trace:
         return trace
 
     def _copy_with(self, **changes: Any) -> Self:
-        return self.from_columns(**{field.name: getattr(self, field.name) for field in fields(self)} | changes)
+        return self.from_columns(**{name: getattr(self, name) for name in self.__dataclass_fields__} | changes)
 
     def __getstate__(self) -> dict[str, Any]:
         return vars(self._copy_with())  # only the fields, without cached properties
@@ -296,7 +296,7 @@ class Trace:
 
     def _subset(self, jobs: Any) -> Self:
         """Return the jobs with these indices, unchanged."""
-        trace = self._copy_with(**{field.name: getattr(self, field.name)[jobs] for field in fields(self) if field.name.endswith("_J")})
+        trace = self._copy_with(**{name: getattr(self, name)[jobs] for name in JOB_FIELDS})
         size_J = trace.size_J
         # The old index of each selected Pod is its new index plus the distance by which the first Pod of its job has moved.
         moved_J = self.first_pod_J[jobs] - (size_J.cumsum() - size_J)
@@ -400,6 +400,9 @@ class Trace:
 
     def __repr__(self) -> str:
         return f"<Trace: {self.job_count:,} jobs, {self.pod_count:,} Pods, {len(self.nodes):,} nodes>"
+
+
+JOB_FIELDS = tuple(field.name for field in fields(Trace) if field.name.endswith("_J"))
 
 
 def compact(values: Any) -> Any:

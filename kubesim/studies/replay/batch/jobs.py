@@ -15,6 +15,7 @@ from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE
 from kubesim.api.resources import PODS
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.state import Floats, Ints
+from kubesim.studies.replay.amounts import check_resource
 from kubesim.workload.traces.trace import NEVER, Trace
 
 
@@ -78,8 +79,7 @@ class JobColumns:
             return self.total_JR[:, self.trace.resources.index(resource)]
         if resource in ("gpu", PODS):
             return np.asarray(self.gpu_milli_J / WHOLE if resource == "gpu" else self.trace.size_J)
-        if "/" not in resource:
-            raise KeyError(f"there is no resource {resource!r}; expected one of {', '.join(self.trace.resources)}, gpu or pods")
+        check_resource(resource, self.trace)
         return np.zeros(self.trace.job_count, np.int64)
 
     @cached_property

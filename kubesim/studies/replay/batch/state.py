@@ -207,9 +207,8 @@ class QueueState:
 
     @property
     def node_names(self) -> list[str | None]:
-        """The node of each entry of ``free`` and ``allocatable``; None where a node was removed."""
-        engine = self._player.engine
-        return list(map(engine.node_name_at, range(engine.row_count)))
+        """The node of each entry of ``free`` and ``allocatable``; "" where a node was removed."""
+        return [name or "" for name in self._player.amounts.table.names]
 
     def allocatable(self, resource: str) -> Floats:
         """Return each node's amount of a resource; 0 for a node that takes no job, such as one that is cordoned or known to be down."""
@@ -222,24 +221,8 @@ class QueueState:
 
     def _node_amounts(self, resource: str) -> tuple[Floats, Floats]:
         """Return each node's allocatable and used amount of a resource."""
-        self._columns.request_J(resource)  # raises KeyError for an unknown name
-        table = self._player.engine.node_table()
-        count = table.row_count
-        scale = 1
-        if resource == "gpu":
-            resource = GPU
-            if SHARE_RESOURCE in self._trace.resources:  # it counts whole GPUs and fractions, in thousandths
-                resource = SHARE_RESOURCE
-                scale = WHOLE
-        if resource == PODS:
-            size_N = table.pod_count_max_N[:count]
-            used_N = table.pod_count_N[:count]
-        elif (column := table.columns.find(resource)) >= 0:
-            size_N = table.allocatable_NR[:count, column]
-            used_N = table.used_NR[:count, column]
-        else:
-            size_N = used_N = np.zeros(count, np.int64)
-        return size_N * self._nodes.capacity.is_open_N(count) / scale, used_N / scale
+        size_N, used_N, unit = self._player.amounts.of_nodes(resource)
+        return size_N * self._nodes.capacity.is_open_N(len(size_N)) / unit, used_N / unit
 
     def _usage_O(self, resource: str) -> Floats:
         """Return the sum of request times run time for each owner."""

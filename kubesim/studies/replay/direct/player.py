@@ -34,6 +34,8 @@ from kubesim.results.node_history import NodeVersions
 from kubesim.results.tabulate import tabulate_replay, with_scaling
 from kubesim.scheduler import PodInfo
 from kubesim.studies.fault_source import Scenario
+from kubesim.studies.replay.amounts import Amounts
+from kubesim.studies.replay.direct.fixed_nodes import FixedNodes
 from kubesim.studies.replay.direct.scheduler import DirectScheduler
 from kubesim.studies.replay.elastic import ElasticTrace
 from kubesim.studies.replay.player import TIMEOUT_NS, Player
@@ -56,13 +58,20 @@ KUBELET = KubeletConfig()
 class DirectPlayer(Player):
     """Replays a trace so that each Pod gets the same node and the same times as in a simulated cluster.
 
-    ``modes.cluster_requirements`` lists the inputs that direct mode does not support.
+    ``modes.cluster_requirements`` lists the inputs that direct mode does not support. ``spare`` is what ``give_up_engine`` of an earlier
+    player has returned. It is used if it suits this run.
     """
 
     has_indexed_infos = True  # the scheduler's record of a Pod has the Pod's index in the trace
 
     @long_creation
-    def __init__(self, config: ClusterConfig, trace: Trace, faults: Scenario | None = None) -> None:
+    def __init__(self, config: ClusterConfig, trace: Trace, faults: Scenario | None = None, spare: FixedNodes | None = None) -> None:
+        may_nodes_change = faults is not None or config.autoscaler is not None
+        needs_kubelet_fields = may_nodes_change or _selects_beta_labels(trace)
+        may_share_engine = not needs_kubelet_fields and trace.objects is None and trace.inelastic is None
+        if spare is not None and not (may_share_engine and spare.suits(config, trace)):
+            spare = None
+
         kernel = Kernel(config.seed, config.start_ns)
         origin_ns = config.start_ns + BOOT_NS + (config.watch_latency_ns if config.nodes else 0)  # when the trace starts
         steps = Steps(kernel)
@@ -71,11 +80,18 @@ class DirectPlayer(Player):
         self._store = DirectPodStore(steps, self, trace.pod_count, config.watch_latency_ns)
         self._attempt_log = self._store.log
         self._kubelets = DirectKubelets(self._store, progress)
-        self._scheduler = DirectScheduler(steps, config, self._store, trace, self.pods)
+        self._scheduler = DirectScheduler(steps, config, self._store, trace, self.pods, spare)
         kernel.run_due(origin_ns)
 
-        may_nodes_change = faults is not None or config.autoscaler is not None
-        nodes = self._add_first_nodes(config, with_kubelet_fields=may_nodes_change or self._may_read_kubelet_fields(trace))
+        has_custom_plugins = self.engine.has_custom_plugins  # they may read any field of a Node, and keep state
+        if spare is None:
+            nodes = self._add_first_nodes(config, with_kubelet_fields=needs_kubelet_fields or has_custom_plugins)
+        else:
+            self._take_over_nodes(spare)
+        self._fixed_nodes = None
+        if may_share_engine and not has_custom_plugins:
+            versions = NodeVersions(self._node_history) if spare is None else spare.versions
+            self._fixed_nodes = FixedNodes(self.engine, config, trace, versions, self._scheduler.templates)
         self.autoscaler = None
         self._fault_target: DirectTarget | None = None
         if may_nodes_change:  # before the base class schedules the arrivals, so that a fault precedes those of the same instant
@@ -84,10 +100,6 @@ class DirectPlayer(Player):
         super().__init__(trace, progress, self._store, config.watch_latency_ns)
         self._scheduler.begin()
         self._stall_detector = None if self.autoscaler is None else StallDetector(self, self.autoscaler)
-
-    def _may_read_kubelet_fields(self, trace: Trace) -> bool:
-        """Return whether the scheduler may read what a kubelet adds to its Node: in a custom plugin, or to select by a beta label."""
-        return self.engine.has_custom_plugins or any("beta.kubernetes.io" in repr(template.spec) for template in trace.templates)
 
     def _add_first_nodes(self, config: ClusterConfig, with_kubelet_fields: bool) -> list[Object]:
         """Add the configured nodes, and return them. It is faster to leave out the fields that their kubelets would add."""
@@ -102,6 +114,19 @@ class DirectPlayer(Player):
             self._node_history[name_of(node)].append(NodeState(0, node, ready=True))
             self.engine.add_node(node)
         return nodes
+
+    def _take_over_nodes(self, spare: FixedNodes) -> None:
+        self._node_history = spare.versions.states
+        for name in self._node_history:
+            self._attempt_log.add_node(name)
+
+    def give_up_engine(self) -> FixedNodes | None:
+        """End this run, and return its engine for another; None if that cannot serve one. Old decisions go on showing this run."""
+        fixed_nodes, self._fixed_nodes = self._fixed_nodes, None
+        if fixed_nodes is None or self.engine.is_in_trial:
+            return None
+        self.amounts = Amounts(self.trace, fixed_nodes.vacate(self.trace))
+        return fixed_nodes
 
     def _start_changes(self, config: ClusterConfig, trace: Trace, first_nodes: list[Object], faults: Scenario | None) -> None:
         """Start the autoscaler and the faults. Their modules are slow to import."""
@@ -148,10 +173,10 @@ class DirectPlayer(Player):
         elif not self.is_over:
             virtual.run(self.kernel, self.origin_ns + TIMEOUT_NS, progress=progress, until_idle=True)
 
-    def run_to_stop(self, until_ns: int | None) -> bool:
-        """Run until something stops the event loop or ``until_ns`` is reached. Return False if there was nothing to run."""
+    def prepare_stops(self, until_ns: int | None) -> None:
+        """Prepare for calls of ``run_to_stop``."""
+        super().prepare_stops(until_ns)
         self._set_horizon(until_ns)
-        return super().run_to_stop(until_ns)
 
     def _set_horizon(self, until_ns: int | None) -> None:
         """Tell the compiled steps where the run ends. Until then, they may move the clock on without a kernel event."""
@@ -173,7 +198,8 @@ class DirectPlayer(Player):
         fault_log = [entry._replace(time_ns=entry.time_ns - self.origin_ns) for entry in (self.faults.log if self.faults else ())]
         tabulate = partial(tabulate_replay, trace, attempts, times, warnings=[*warnings, *self._node_warnings()], faults=fault_log)
         if self.autoscaler is None:
-            return partial(tabulate, NodeVersions(self._node_history), self.now_ns - self.idle_ns)
+            nodes = NodeVersions(self._node_history) if self._fixed_nodes is None else self._fixed_nodes.versions
+            return partial(tabulate, nodes, self.now_ns - self.idle_ns)
         scaling = self.autoscaler.history
         billed_nodes = NodeVersions(scaling.states_for_billing(self._node_history, self.origin_ns))
         end_ns = self.now_ns
@@ -217,3 +243,8 @@ class DirectPlayer(Player):
     def node_labels(self, name: str) -> Mapping[str, str]:
         """Return the labels of a node that runs, with those that its kubelet adds."""
         return labels_of(with_node_defaults(self._node_history[name][0].node or {}, index=0))
+
+
+def _selects_beta_labels(trace: Trace) -> bool:
+    """Return whether some Pod may select nodes by a label that only their kubelets add."""
+    return any("beta.kubernetes.io" in repr(template.spec) for template in trace.templates)

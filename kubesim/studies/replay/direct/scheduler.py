@@ -6,7 +6,7 @@ informers, and writes its bindings to that store. Pods are identified by their i
 
 from collections.abc import Callable
 from dataclasses import replace
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any
 
 from kubesim._core.replay.infos import PodInfoFactory
@@ -23,6 +23,7 @@ from kubesim.cluster.config import ClusterConfig
 from kubesim.results.attempts import cause
 from kubesim.scheduler import ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE, POD_ADD, GangScheduling, PodInfo, SchedulerConfig
 from kubesim.scheduler.loop import SchedulingLoop
+from kubesim.studies.replay.direct.fixed_nodes import FixedNodes, ParsedTemplates
 from kubesim.studies.replay.trace_pods import TracePods, prerequisites, status_of
 from kubesim.types import Object
 from kubesim.workload.traces.trace import RUN_FOR, Trace
@@ -35,19 +36,25 @@ class DirectScheduler(SchedulingLoop):
 
     A trace is usually a table of resource requests, but may be given as Pod objects (``trace.objects``). For speed, the Pod object in
     each ``PodInfo`` (the scheduler's record of a Pod) is kept up to date only in that case, or if a custom plugin may read it.
-    The argument ``pods`` builds these objects on demand.
+    The argument ``pods`` builds these objects on demand, and ``spare`` has the engine of an earlier run.
 
     Attributes:
         wait_reasons: A number for each distinct cause of a scheduling failure. The store records only the number.
+        templates: The Pod templates that the engine has parsed.
     """
 
-    def __init__(self, steps: Steps, config: ClusterConfig, store: DirectPodStore, trace: Trace, pods: TracePods) -> None:
+    def __init__(
+        self, steps: Steps, config: ClusterConfig, store: DirectPodStore, trace: Trace, pods: TracePods, spare: FixedNodes | None
+    ) -> None:
         assert config.scheduler is not None
         self.wait_reasons: dict[str, int] = {"": 0}
         publisher = DirectPublisher(store, lru_cache(MESSAGES_CACHED)(self._wait_reason_number))
-        scheduler_config = _without_gang_plugin(config.scheduler)
+        self.templates: ParsedTemplates = {} if spare is None else spare.templates
+        if spare is not None and spare.scheduler is not config.scheduler:
+            spare.engine.set_profiles(_without_gang_plugin(config.scheduler))
+        engine, settings = (None, _without_gang_plugin(config.scheduler)) if spare is None else (spare.engine, None)
         # ``gangs_are_atomic``: the Pods of a gang (a PodGroup) are created, bound and ended together.
-        super().__init__(steps.kernel, self, publisher, scheduler_config, plugins=config.scheduler_plugins, gangs_are_atomic=True)
+        super().__init__(steps.kernel, self, publisher, settings, plugins=config.scheduler_plugins, gangs_are_atomic=True, engine=engine)
         publisher.gpus = self.engine.core.gpus
         self._store = store
         self._pods = pods
@@ -71,7 +78,15 @@ class DirectScheduler(SchedulingLoop):
         # Pair each resource's column in the trace with its column in the node table: cpu, memory, then the others by name.
         extended_indices = sorted(range(2, len(trace.resources)), key=trace.resources.__getitem__)
         columns = [(index, self.engine.resource_column(trace.resources[index])) for index in (0, 1, *extended_indices)]
-        return PodInfoFactory(trace, columns, lambda pod: self.engine.parse(self._pods.stored_object(pod, uid="")), self._pods)
+        return PodInfoFactory(trace, columns, partial(self._parsed_template, trace), self._pods)
+
+    def _parsed_template(self, trace: Trace, pod: int) -> PodInfo:
+        """Return the record of some Pod with the same template."""
+        template = trace.templates[trace.template_J[trace.job_P[pod]]]
+        text = repr(template)
+        if text not in self.templates:
+            self.templates[text] = template, self.engine.parse(self._pods.stored_object(pod, uid=""))
+        return self.templates[text][1]
 
     def _add_namespaces(self, trace: Trace) -> None:
         """Show the trace's namespaces to the scheduler, since a Pod that is given as an object may have a namespaceSelector."""
@@ -115,6 +130,8 @@ class DirectScheduler(SchedulingLoop):
 
 def _without_gang_plugin(config: SchedulerConfig) -> SchedulerConfig:
     """Remove the GangScheduling plugin. A gang's Pods are created together here, so neither it nor PodGroups are needed."""
+    if not config.enables(GangScheduling.name):
+        return config
     profiles = []
     for profile in config.profiles:
         plugins = tuple(plugin for plugin in profile.plugins if plugin.name != GangScheduling.name)

@@ -39,7 +39,7 @@ def times_ns(frame: Frame, field: str) -> Any:
     values = frame.as_floats(field)
     unit_ns = trace_cells.TIME_UNITS.get(frame.unit(field) or "s", 0)  # 0 if the unit is a date format
     if values is not None and unit_ns and not ((values < 0) | (values >= TIME_NS_MAX / unit_ns)).any():
-        return np.where(np.isnan(values), MISSING, _to_nanoseconds(_filled(values), unit_ns))
+        return np.where(np.isnan(values), MISSING, to_nanoseconds(_filled(values), unit_ns))
     stamps = timestamps(frame.cells[field])
     return frame.convert([field], time_ns, np.int64) if stamps is None else stamps
 
@@ -50,7 +50,7 @@ def _filled(values: Any, default: float = 0) -> Any:
     return np.where(is_missing, default, values) if is_missing.any() else values
 
 
-def _to_nanoseconds(values: Any, unit_ns: int) -> Any:
+def to_nanoseconds(values: Any, unit_ns: int) -> Any:
     """Convert to nanoseconds as exact decimal arithmetic would, by rounding away the digits beyond a float's precision."""
     whole = np.floor(values)
     digit_count = len(str(int(values.max(initial=0)))) + len(str(unit_ns)) - 1  # of the largest value, in nanoseconds
@@ -103,11 +103,15 @@ def amounts(frame: Frame, field: str) -> Any:
         # Less than 1 MiB of memory without a unit is a mistake. The slow path reports it, as it does an amount that is out of range.
         lacks_unit = field == "memory" and not unit and ((unrounded > 0) & (unrounded < trace_cells.UNITLESS_MEMORY_BYTES_MIN)).any()
         if not (lacks_unit or ((unrounded < 0) | (unrounded > trace_cells.AMOUNT_MAX)).any()):
-            # Round up, unless the amount differs from a whole number only by floating-point noise.
-            nearest = np.rint(unrounded)
-            is_nearly_whole = abs(unrounded - nearest) <= trace_cells.ROUNDING_TOLERANCE * unrounded
-            return np.where(is_nearly_whole, nearest, np.ceil(unrounded)).astype(np.int64)
+            return rounded_up(unrounded)
     return frame.convert([field], lambda row: value_of(trace_cells.amount(row, field)), np.int64)
+
+
+def rounded_up(unrounded: Any) -> Any:
+    """Round amounts up to integers, unless they differ from a whole number only by floating-point noise."""
+    nearest = np.rint(unrounded)
+    is_nearly_whole = abs(unrounded - nearest) <= trace_cells.ROUNDING_TOLERANCE * unrounded
+    return np.where(is_nearly_whole, nearest, np.ceil(unrounded)).astype(np.int64)
 
 
 def integers(frame: Frame, field: str, low: int, high: int, default: int = 0) -> Any:

@@ -1,0 +1,95 @@
+"""The total time that Pods have waited for a node, which a stepped replay reports, for example as a reward.
+
+The sum of the waits needs no loop: it is the number of those that go on times the present time, plus an offset. For one wait that starts at
+10 s, it is 1 * now - 10. If that wait stops at 25 s, it becomes 0 * now - 10 + 25 = 15.
+"""
+
+cimport cython
+from libc.stdint cimport int64_t
+
+from kubesim._core.replay.feed cimport COMPLETED, NEVER, TIMED_OUT, TraceFeed
+
+import numpy as np
+
+cdef int64_t SECOND = 1_000_000_000
+
+
+@cython.final
+cdef class WaitTracker:
+    """Sums the waits of all Pods. A Pod waits from its arrival, and from each interruption, until it is bound.
+
+    Args:
+        feed: The replay, before it runs.
+        counts_gangs_once: In ``total_seconds``, count only the first Pod of a gang.
+
+    Attributes:
+        bound_seconds: The sum of the waits that have ended with a binding.
+    """
+
+    cdef readonly double bound_seconds
+    cdef TraceFeed feed
+    cdef bint counts_gangs_once
+    cdef bint is_elastic            # whether an allocator may resize the jobs
+    cdef int64_t[::1] since_ns_P    # when its wait has begun; NEVER while it is bound
+    cdef Py_ssize_t arrived_count   # how many arrivals the sum includes
+    cdef int64_t open_count
+    cdef object offset_ns           # it may exceed 64 bits
+
+    def __init__(self, TraceFeed feed not None, bint counts_gangs_once):
+        self.feed, self.counts_gangs_once, self.offset_ns = feed, counts_gangs_once, 0
+        self.is_elastic = feed.trace.inelastic is not None
+        self.since_ns_P = np.array(feed.trace.nominal.arrival_ns_P, np.int64)
+        feed.on_bind.append(self._on_bind)
+        feed.on_end.append(self._on_end)
+        if self.is_elastic:
+            feed.on_job_end.append(self._on_job_end)
+
+    @property
+    def total_seconds(self):
+        """The sum of all waits, including those that have not ended."""
+        cdef Py_ssize_t job
+        for job in range(self.arrived_count, self.feed.arrived_count):
+            self.change(1 if self.counts_gangs_once and self.feed.gang_J[job] else self.feed.size_J[job], self.feed.arrival_ns_J[job])
+        self.arrived_count = self.feed.arrived_count
+        return (<object> self.open_count * self.now_ns() + self.offset_ns) / SECOND
+
+    cdef inline int64_t now_ns(self) noexcept:
+        return self.feed.kernel.now_ns - self.feed.origin_ns
+
+    cdef int change(self, int64_t count, int64_t time_ns) except -1:
+        """Note that ``count`` waits start at a time, or stop if it is negative."""
+        self.open_count += count
+        self.offset_ns -= <object> count * time_ns
+        return 0
+
+    cdef inline bint leads_unit(self, Py_ssize_t pod) noexcept:
+        return self.feed.progress.pod_P[pod].unit == pod
+
+    cdef inline bint is_tracked(self, Py_ssize_t pod) noexcept:
+        """An allocator changes the size of a job, so only its first Pod counts. The others may not have existed while it waited."""
+        return 0 <= pod < self.since_ns_P.shape[0] and (not self.is_elastic or self.leads_unit(pod))
+
+    cdef int change_pod(self, Py_ssize_t pod, int count) except -1:
+        return self.change(count, self.now_ns()) if not self.counts_gangs_once or self.leads_unit(pod) else 0
+
+    def _on_bind(self, Py_ssize_t pod, node_name):
+        if self.is_tracked(pod) and self.since_ns_P[pod] != NEVER:
+            self.bound_seconds += (self.now_ns() - self.since_ns_P[pod]) / <double> SECOND
+            self.since_ns_P[pod] = NEVER
+            self.change_pod(pod, -1)
+
+    def _on_end(self, Py_ssize_t pod, int state):
+        """Begin a new wait for a Pod that was interrupted. A Pod that ends for good while it still waits stops waiting."""
+        if not self.is_tracked(pod):
+            return
+        cdef bint was_bound = self.since_ns_P[pod] == NEVER
+        cdef bint is_final = state in (COMPLETED, TIMED_OUT) or (self.feed.has_deletion_times and self.feed.deletion_ns_P[pod] != NEVER)
+        if is_final and not was_bound:
+            self.change_pod(pod, -1)
+        elif was_bound and not is_final:
+            self.since_ns_P[pod] = self.now_ns()
+            self.change_pod(pod, 1)
+
+    def _on_job_end(self, job):
+        if job in self.feed.rejected:
+            self.change(-1, self.now_ns())

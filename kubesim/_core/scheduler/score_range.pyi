@@ -1,0 +1,9 @@
+from collections.abc import Callable
+
+import numpy as np
+from numpy.typing import NDArray
+
+from kubesim._core.scheduler.scan import Step
+
+class CheckRange(Step):
+    def __init__(self, raw_N: NDArray[np.float64], highest: float, refuse: Callable[[int], object]) -> None: ...

@@ -1,0 +1,134 @@
+"""Make a ``Trace`` straight from numeric arrays, which takes a tenth of the table reader's time for a hundred jobs.
+
+The table reader stays the definition. It reads one sample row for each set of headers, which shows their fields and units. It also gets
+every table with a value that it may have something to say about. Arrays with the suffix ``_FJ`` have a row per field.
+"""
+
+from collections.abc import Callable
+from functools import lru_cache
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from kubesim.api.gpus import GPU, WHOLE
+from kubesim.kernel.time import SECOND
+from kubesim.workload.traces.accounting import Work
+from kubesim.workload.traces.csv_rows import Source, Warn
+from kubesim.workload.traces.job_columns import DAY_NUMBERS
+from kubesim.workload.traces.rows import GPUS_MAX, POD_COLUMNS
+from kubesim.workload.traces.tables.guesses.units import WEEK_SECONDS
+from kubesim.workload.traces.tables.values import rounded_up, to_nanoseconds
+from kubesim.workload.traces.trace import NEVER, Template, Trace
+
+ROWS_MAX = 30_000  # in a longer table, the reader's fixed cost does not matter
+FIELDS = ("arrival", "duration", "cpu", "memory", "gpu")
+ARRIVAL, DURATION, CPU, MEMORY, GPUS = range(len(FIELDS))
+# Amounts from these on, in nanoseconds, millicores, bytes and GPUs, may be in another unit than their header says.
+LIMITS = (52 * WEEK_SECONDS * SECOND, WEEK_SECONDS * SECOND, 500_000, 2**46, GPUS_MAX)
+TableReader = Callable[[Source, Warn], Trace]
+
+
+class _Layout(NamedTuple):
+    sample: Trace
+    fields: list[int]  # of each column
+    unit_F1: Any  # what 1 stands for
+    limit_F1: Any  # ``LIMITS`` in these units
+
+
+def trace_of_arrays(table: Any, read: TableReader) -> Trace | None:
+    """Return what ``read`` would for a DataFrame or a dict of columns, or None if ``read`` must do it."""
+    is_frame = hasattr(table, "iloc") and hasattr(table, "columns") and table.index.name is None
+    if not is_frame and type(table) is not dict:
+        return None
+    layout = _layout(tuple(table.columns.tolist() if is_frame else table), read)
+    if layout is None or (columns := _frame_columns(table) if is_frame else _dict_columns(table)) is None:
+        return None
+    given_FJ = np.zeros((len(FIELDS), columns.shape[1]), float if columns.dtype.kind == "f" else np.int64)
+    given_FJ[layout.fields] = columns
+    if np.count_nonzero((given_FJ >= 0) & (given_FJ < layout.limit_F1)) < given_FJ.size or _is_doubtful(given_FJ):
+        return None
+    return _trace(layout.sample, _in_base_units(given_FJ, layout.unit_F1))
+
+
+@lru_cache(32)
+def _layout(headers: tuple[Any, ...], read: TableReader) -> _Layout | None:
+    names = [column.field if (column := POD_COLUMNS.get(header)) else "" for header in headers]
+    if not {"arrival", "duration"} <= set(names) <= set(FIELDS) or len(set(names)) < len(names):
+        return None
+    warnings: list[str] = []
+    try:
+        sample = read(dict.fromkeys(headers, np.ones(1)), warnings.append)
+    except ValueError:  # as for memory without a unit
+        return None
+    units = [sample.arrival_ns_J[0], sample.duration_ns_J[0], *sample.requests_PR[0, :2], 1]
+    unit_F1 = np.maximum(units, 1)[:, None]
+    return None if warnings else _Layout(sample, list(map(FIELDS.index, names)), unit_F1, np.array(LIMITS)[:, None] / unit_F1)
+
+
+def _frame_columns(frame: Any) -> Any:
+    if not 0 < len(frame) <= ROWS_MAX:
+        return None
+    columns = frame.to_numpy().T
+    return columns if columns.dtype.kind == "i" or all(map(_is_exact, frame.dtypes)) else None
+
+
+def _dict_columns(table: dict[str, Any]) -> Any:
+    columns = list(table.values())
+    for column in columns:
+        is_array = type(column) is np.ndarray and column.ndim == 1 and _is_exact(column.dtype)
+        if not (is_array or type(column) is list) or not 0 < len(column) == len(columns[0]) <= ROWS_MAX:
+            return None
+        if not is_array and not {*map(type, column)} <= {int, float}:
+            return None
+    stacked = np.array(columns)
+    return stacked if _is_exact(stacked.dtype) else None
+
+
+def _is_exact(dtype: Any) -> bool:
+    """Return whether the reader takes such numbers as they are. It converts a float32 through its text."""
+    return isinstance(dtype, np.dtype) and (dtype.kind == "i" or dtype.char == "d")
+
+
+def _is_doubtful(given_FJ: Any) -> bool:
+    """Return whether the table may have a row of totals, durations in milliseconds, a spreadsheet's dates, or fractions of a GPU."""
+    duration_J = given_FJ[DURATION]
+    last = duration_J.item(-1)
+    if not last or abs(duration_J.sum() - 2 * last) < 1e-6 * last or not np.count_nonzero(duration_J[:100] % 1000):
+        return True
+    has_floats = given_FJ.dtype.kind == "f"
+    return has_floats and bool(DAY_NUMBERS[0] <= given_FJ[ARRIVAL, 0] < DAY_NUMBERS[1] or np.count_nonzero(given_FJ[GPUS] % 1))
+
+
+def _in_base_units(given_FJ: Any, unit_F1: Any) -> Any:
+    if given_FJ.dtype.kind == "i":
+        return given_FJ * unit_F1
+    times = [to_nanoseconds(given_FJ[field], unit_F1.item(field)) for field in (ARRIVAL, DURATION)]
+    return np.concatenate((times, rounded_up(given_FJ[CPU:] * unit_F1[CPU:])))
+
+
+def _trace(sample: Trace, amount_FJ: Any) -> Trace:
+    totals = Work(amount_FJ[CPU], amount_FJ[GPUS] * WHOLE, amount_FJ[DURATION]).totals(reason="")
+    order = amount_FJ[ARRIVAL].argsort(kind="stable")
+    amount_FJ = amount_FJ.take(order, axis=1)
+    resources = ("cpu", "memory", GPU) if np.count_nonzero(amount_FJ[GPUS]) else ("cpu", "memory")
+    zero_J = np.zeros(len(order), np.int64)
+    (template,) = sample.templates
+    return Trace.from_columns(
+        nodes=[],
+        source=sample.source,
+        reading=sample.reading,
+        read=totals,
+        templates=[Template(template.namespace, {}, dict(template.spec))],
+        owners=[""],
+        resources=resources,
+        requests_PR=amount_FJ[CPU : CPU + len(resources)].T.copy(),
+        arrival_ns_J=amount_FJ[ARRIVAL],
+        duration_ns_J=amount_FJ[DURATION],
+        time_limit_ns_J=zero_J + NEVER,
+        size_J=zero_J + 1,
+        gang_J=np.zeros(len(order), bool),
+        template_J=zero_J,
+        owner_J=zero_J.copy(),
+        line_J=order + 1,
+        name_J=order + 1,
+    )
