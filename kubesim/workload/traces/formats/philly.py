@@ -49,11 +49,11 @@ def matches(content: Content) -> bool:
 
 def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
     """Read the jobs that ran. A job's duration is that of all its attempts together."""
-    # A first pass finds when the log ends, which is also the end of the jobs that were still running.
-    log_end = 0.0
-    for frame, attempts in _jobs(content):
-        log_end = np.nanmax([log_end, *attempts.start_A, *attempts.end_A, *values.seconds(frame, "arrival")])
-    for frame, attempts in _jobs(content):
+    pieces = list(_jobs(content))  # their columns are small, unlike the JSON
+    log_end = 0.0  # it is also the end of the jobs that were still running
+    for frame, attempts in pieces:
+        log_end = np.nanmax(np.concatenate(([log_end], attempts.start_A, attempts.end_A, values.seconds(frame, "arrival"))))
+    for frame, attempts in pieces:
         frame.set("duration", _durations(frame, attempts, log_end))
         frame.skip(np.isnan(frame.numbers("duration")) | (frame.numbers("gpu") == 0), "jobs without a recorded attempt")
         frame.describe("arrival", KEYS["arrival"], AS_WRITTEN)

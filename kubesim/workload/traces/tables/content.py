@@ -131,7 +131,7 @@ class Content:
         if self._table:
             return self._table.grids(self.piece_rows)
         if self.records.has_rows:
-            return self.records.grids(self.pieces(self.records.rows()), known)
+            return self.records.grids(self.piece_rows, known)
         return self.grids_of(split_csv(self.blocks(), self.name, separator, skipped), separator)
 
     def grids_of(self, chunks: Iterator[Chunk], separator: str, header: Sequence[str] | None = None) -> Iterator[Grid]:

@@ -3,15 +3,20 @@
 import csv
 import json
 import re
-from collections.abc import Callable, Collection, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Collection, Generator, Hashable, Iterator
+from contextlib import contextmanager, suppress
 from functools import cached_property
-from itertools import islice
-from typing import Any
+from itertools import chain, islice
+from operator import attrgetter
+from typing import Any, NamedTuple
+
+import numpy as np
+import orjson
 
 from kubesim.api.streams import JSON_CUT, JsonReader
+from kubesim.workload.traces.tables.cells import CHUNK_ROWS, JOINER, Cells
 from kubesim.workload.traces.tables.delimited import text_lines
-from kubesim.workload.traces.tables.grid import Grid, Piece, from_memory
+from kubesim.workload.traces.tables.grid import Grid, in_pieces, no_rows_error
 
 Record = tuple[int, dict[str, Any]]  # the line on which a row begins, and its cells by key
 KEYS_MAX = 1000  # each becomes a column, with a cell in every row
@@ -25,6 +30,23 @@ _WRAPPED_ROWS = re.compile(
 # A line with at least five pairs key=value, as Slurm's jobcomp.log has, and the start of another. The group is what separates the pairs.
 _PAIRS = re.compile(r"\w+=[^\s,]*([ ,])(?:[^=\n]*=){4}.*\n\w+=")
 _TABLE_ROWS = re.compile(r"(?:\n[^=\n,;\t|]*+[,;\t|][^=\n]*+){2}(?:\n|$)")  # two lines of cells without any pair
+KEPT_BYTES_MAX = 64 * 2**20  # a table whose cells take more is decoded twice, so that a window of it needs little memory
+LINES_AT_ONCE = 256
+_DIGITS_AS_ZEROS = bytes.maketrans(b"123456789", b"0" * 9)
+
+
+class _Batch(NamedTuple):
+    """Some consecutive rows, as a column for each key, and for each pair of an outer and an inner key."""
+
+    row_count: int
+    columns: dict[Hashable, Cells]
+
+    @property
+    def size(self) -> int:
+        return sum(sum(map(len, cells.chunks)) if cells.array is None else cells.array.nbytes for cells in self.columns.values())
+
+    def cells(self, key: Hashable) -> Cells:
+        return self.columns[key] if key in self.columns else Cells([JOINER * (self.row_count - 1)])
 
 
 class Records:
@@ -55,7 +77,7 @@ class Records:
 
     def wrapped_rows(self, rows_key: str, other_members: dict[str, Any]) -> Iterator[Record]:
         """Yield the items of the list ``rows_key`` in a JSON object. Its other members are put into ``other_members``."""
-        with self._json_reader() as reader:
+        with self._json_reader(self._blocks(JSON_CUT)) as reader:
             for _ in reader.elements():  # once for each member of the object
                 key = str(reader.value())
                 reader.take(":")
@@ -67,16 +89,29 @@ class Records:
                 raise ValueError(f"{self._name}:{reader.line}: there is more text after the workload; expected one JSON object")
 
     def _json_rows(self) -> Iterator[Record]:
-        with self._json_reader() as reader:
+        """Decode the text a line at a time while each is a row. The general reader takes over from there."""
+        blocks, line = self._blocks(JSON_CUT), 1
+        rest = ""  # a block may end within a line
+        for block in blocks:
+            *lines, rest = (rest + block).split("\n")
+            count = yield from _leading_rows(lines, line)
+            line += count
+            if count < len(lines) or not lines:
+                rest = "\n".join([*lines[count:], rest])
+                break
+        yield from self._any_json_rows(chain([rest], blocks), line)
+
+    def _any_json_rows(self, blocks: Iterator[str], first_line: int) -> Iterator[Record]:
+        with self._json_reader(blocks, first_line) as reader:
             while first_character := reader.peek():
                 # An array has a row for each element, and any other value is one row. ``line`` is the number of the line where it begins.
                 for line in reader.elements() if first_character == "[" else [reader.line]:
                     yield self._next_row(line, reader)
 
     @contextmanager
-    def _json_reader(self) -> Iterator[JsonReader]:
-        """Read the text as JSON from its start."""
-        reader = JsonReader(self._blocks(JSON_CUT))
+    def _json_reader(self, blocks: Iterator[str], first_line: int = 1) -> Iterator[JsonReader]:
+        """Read the text as JSON."""
+        reader = JsonReader(blocks, line=first_line)
         try:
             yield reader
         except json.JSONDecodeError as error:
@@ -110,34 +145,93 @@ class Records:
         except csv.Error as error:
             raise ValueError(f"{self._name}:{reader.line_num}: {error}; expected pairs key=value") from None
 
-    @cached_property
+    @property
     def header(self) -> list[str]:
-        """The keys of all rows. Finding them takes a pass over the file, since any row may bring a new one."""
-        keys: dict[str, object] = {}
-        for line, row in self.rows():
-            keys |= row
+        """The keys of all rows."""
+        return self._first_pass[0]
+
+    @cached_property
+    def _first_pass(self) -> tuple[list[str], list[_Batch] | None]:
+        """Read all rows, since any may bring a new key. Return the keys, and the cells unless they would take too much memory."""
+        keys: dict[str, None] = {}
+        batches, size = [], 0
+        for batch in self._batches(keys):
+            batches.append(batch)
+            size += batch.size
+            if size > KEPT_BYTES_MAX:
+                batches.clear()
+        return list(keys), batches or None
+
+    def _batches(self, keys: dict[str, None]) -> Iterator[_Batch]:
+        """Yield the rows as columns, a few at a time, and add their keys to ``keys``."""
+        all_records = self.rows()
+        while records := list(islice(all_records, CHUNK_ROWS)):
+            rows = [row for _, row in records]
+            present = set().union(*rows)
+            if not present <= keys.keys():
+                self._add_keys(keys, records)
+            columns: dict[Hashable, Cells] = {key: _cells([row.get(key) for row in rows]) for key in present}
+            for key, inner in self._inner_keys.values():
+                objects = [row.get(key) for row in rows]
+                columns[key, inner] = _cells([each.get(inner) if isinstance(each, dict) else None for each in objects])
+            yield _Batch(len(rows), columns)
+
+    def _add_keys(self, keys: dict[str, None], records: list[Record]) -> None:
+        for line, row in records:
+            keys |= dict.fromkeys(row)
             if len(keys) > KEYS_MAX:
                 raise ValueError(f"{self._name}:{line}: the rows have too many different keys; expected at most {KEYS_MAX:,}")
-        return list(keys)
 
-    def grids(self, pieces: Iterator[Piece], known: Collection[str]) -> Iterator[Grid]:
-        """Yield a grid for each piece (some consecutive records), with a column for each key, and for each of ``_inner_keys``."""
-        inner_keys = self._inner_keys(known)
-        for piece in pieces:
-            columns = {key: [row.get(key) for _, row in piece.chunks] for key in self.header}
-            for title, (key, inner) in inner_keys.items():
-                columns[title] = [value.get(inner) if isinstance(value, dict) else None for value in columns[key]]
-            yield from_memory(columns, self._name, piece)
+    def grids(self, piece_rows: int, known: Collection[str]) -> Iterator[Grid]:
+        """Yield a grid for each piece (some consecutive records), with a column for each key, and for each of ``_inner_keys``.
 
-    def _inner_keys(self, known: Collection[str]) -> dict[str, tuple[str, str]]:
-        """Return a title, such as "time.start", for each plain member of the objects in the first rows, with its outer and inner key.
+        Objects in a ``known`` column, such as labels, stay whole.
+        """
+        header, batches = self._first_pass
+        keys: dict[str, Hashable] = {key: key for key in header}
+        keys |= {title: (key, inner) for title, (key, inner) in self._inner_keys.items() if key not in known}
+        if not keys:
+            raise no_rows_error(self._name)
+        for piece in in_pieces(batches or self._batches({}), attrgetter("row_count"), piece_rows, self._name):
+            columns = [Cells.concatenated([batch.cells(key) for batch in piece.chunks]) for key in keys.values()]
+            numbers = piece.rows_before + 1 + np.arange(sum(batch.row_count for batch in piece.chunks))
+            yield Grid(self._name, list(keys), 0, columns, numbers, is_piece=piece.is_partial, rows_before=piece.rows_before)
 
-        Objects in a ``known`` column, such as labels, stay whole. A title with a slash would pass for an extended resource.
+    @cached_property
+    def _inner_keys(self) -> dict[str, tuple[str, str]]:
+        """A title, such as "time.start", for each plain member of the objects in the first rows, with its outer and inner key.
+
+        A title with a slash would pass for an extended resource.
         """
         inner_keys: dict[str, tuple[str, str]] = {}
         for _, row in islice(self.rows(), SAMPLE_ROWS):
             for key, value in row.items():
-                if isinstance(value, dict) and key not in known:
+                if isinstance(value, dict):
                     plain = [inner for inner, member in value.items() if "/" not in inner and not isinstance(member, dict)]
                     inner_keys |= {f"{key}.{inner}": (key, inner) for inner in plain}
         return dict(islice(inner_keys.items(), KEYS_MAX))
+
+
+def _leading_rows(lines: list[str], first_line: int) -> Generator[Record, None, int]:
+    """Yield records while each line is a JSON object, and return their number."""
+    for start in range(0, len(lines), LINES_AT_ONCE):
+        some = lines[start : start + LINES_AT_ONCE]
+        try:
+            has_long_number = b"0" * 20 in "".join(some).encode().translate(_DIGITS_AS_ZEROS)  # orjson would round such an integer
+            rows = list(map(json.loads, some) if has_long_number else map(orjson.loads, some))
+        except (ValueError, RecursionError):
+            return start
+        if {*map(type, rows)} != {dict}:
+            return start
+        yield from enumerate(rows, first_line + start)
+    return len(lines)
+
+
+def _cells(values: list[Any]) -> Cells:
+    """Return decoded values as cells. Numbers stay numbers, unless a float cannot hold one."""
+    if {*map(type, values)} <= {int, float}:
+        with suppress(OverflowError):
+            numbers = np.array(values, float)
+            if np.abs(numbers).max() < 2**53:
+                return Cells(array=numbers)
+    return Cells.of(values)
