@@ -28,7 +28,7 @@ class PluginError(Error, ValueError):
 
 
 class BrokenSimulation(Error, RuntimeError):
-    """An exception from a signal handler has interrupted a change of the simulation, which therefore cannot go on."""
+    """An exception from a signal handler or a scheduler plugin has interrupted a change of the simulation, which therefore cannot go on."""
 
 
 class ForkError(Error, RuntimeError):

@@ -40,7 +40,7 @@ from kubesim.cluster.durations import RUN_NS_MAX, YEARS_MAX, unit_warning
 from kubesim.cluster.failing import FaultMixin
 from kubesim.cluster.hosting import UserCodeMixin
 from kubesim.cluster.images import Images
-from kubesim.cluster.inspection import digest_of, find_waits
+from kubesim.cluster.inspection import digest_of, find_waits, what_holds
 from kubesim.cluster.journal import Journal, recorded
 from kubesim.cluster.load import ENDPOINT_SLICE_CONTROLLER, DemandMixin
 from kubesim.cluster.names import resource_of, stored_name
@@ -465,6 +465,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
 
         Returns:
             A dict with ``rejected`` (node -> (plugin, rejection)), ``scores`` (node -> plugin -> score), ``totals`` and ``best``.
+            If something else keeps the Pod from running, such as a gate, a claim or a ConfigMap, ``waits_for`` names it.
             For a Pod that waits for a node, ``autoscaler`` says what the autoscaler does for it. For the name ``node/NAME``, the
             dict has ``node``, ``reason`` and ``message``: why the autoscaler keeps that node.
 
@@ -480,7 +481,10 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
 
     def explanation(self, name: str, namespace: str = "default") -> Explanation:
         """Like ``explain``, but return an object that can rank and compare nodes."""
-        return self.parts.scheduler.engine.explanation(self.get("Pod", name, namespace))
+        pod = self.get("Pod", name, namespace)
+        explanation = self.parts.scheduler.engine.explanation(pod)
+        explanation.waits_for = what_holds(pod, self.parts, self.objects, self._running_controllers())
+        return explanation
 
     @property
     def digest(self) -> str:

@@ -6,8 +6,9 @@ from itertools import chain
 from kubesim._core.kernel.fingerprint import Fingerprint
 from kubesim.cluster.config import ClusterConfig
 from kubesim.cluster.control_plane import ControlPlane
-from kubesim.observe.waits import Lister, Wait, waits
+from kubesim.observe.waits import Lister, Wait, pod_cause, waits
 from kubesim.scheduler import SchedulerConfig
+from kubesim.types import Object
 
 
 def digest_of(plane: ControlPlane) -> str:
@@ -21,6 +22,11 @@ def digest_of(plane: ControlPlane) -> str:
         state.add(pair.key)
         state.add(pair.value)
     return state.hexdigest()
+
+
+def what_holds(pod: Object, plane: ControlPlane, objects: Lister, controllers: Sequence[str]) -> str:
+    """Return what ``find_waits`` knows of one Pod, beyond the scheduler's message; "" if that is nothing."""
+    return pod_cause(pod, objects, controllers, plane.kubelets.config.volume_plugins, plane.kubelets.waiting())
 
 
 def find_waits(plane: ControlPlane, config: ClusterConfig, objects: Lister, controllers: Sequence[str]) -> list[Wait]:

@@ -1,6 +1,6 @@
 """The base class of ``SchedulingEngine``: it stores nodes, Pods and other objects. The subclass adds the scheduling decisions."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
 import numpy as np
@@ -9,19 +9,32 @@ from kubesim._core.scheduler.cache import Cache
 from kubesim._core.scheduler.core import EngineCore
 from kubesim._core.scheduler.nominator import Nominator
 from kubesim._core.scheduler.reading import PodCopier
-from kubesim.api.plain import Interner
+from kubesim.api.plain import Interner, copy
 from kubesim.api.release import Release
 from kubesim.api.resizes import effective_pod_spec
 from kubesim.scheduler.placement.sampling import Sampler
 from kubesim.scheduler.runtime.framework import Framework
 from kubesim.scheduler.runtime.undo import UndoRecorder, reserve_again
-from kubesim.scheduler.state import DEVICES, RESOURCES, Gangs, NodeTable, Objects, PodFacts, PodFactsCache, PodInfo, WaitingPod, WaitingPods
+from kubesim.scheduler.state import (
+    DEVICES,
+    RESOURCES,
+    Gangs,
+    IgnoredFields,
+    NodeTable,
+    Objects,
+    PodFacts,
+    PodFactsCache,
+    PodInfo,
+    WaitingPod,
+    WaitingPods,
+)
 from kubesim.types import Labels, Object
 
 if TYPE_CHECKING:
     from kubesim.scheduler.trial import Trial
 
 _EMPTY: Object = {}
+MALFORMED = (KeyError, ValueError, TypeError, AttributeError, OverflowError)  # what reading an object of the wrong shape raises
 
 
 class EngineState:
@@ -30,7 +43,7 @@ class EngineState:
     A *trial* (``engine.trial()``) is a block of tentative changes. While one is open, each change is recorded so that it can be undone.
 
     Args:
-        copies_input: Whether to copy the objects that are passed in. Equal parts of the copies are shared.
+        copies_input: Whether to copy the objects that are passed in and out. Equal parts of the copies are shared.
         samples_nodes: Whether to maintain the node order that ``percentageOfNodesToScore`` needs.
         release: The simulated version of Kubernetes.
     """
@@ -49,19 +62,24 @@ class EngineState:
         self.recorder = UndoRecorder(self.cache, self.objects, self.nominator, self.gangs, self.frameworks)
         self._intern: Callable[[Object], Object] = Interner() if copies_input else lambda obj: obj
         self._copy_pod: Callable[[Object], Object] = PodCopier(self._intern) if copies_input else self._intern
+        self._copy_out: Callable[[Object], Object] = copy if copies_input else self._intern
+        self._ignored_fields: IgnoredFields | None = None
+        self._checked_spec: Object | None = None  # the last one in which ignored fields were looked for
         self._sampler = Sampler(self.table)
         self._samples_nodes = samples_nodes
 
     def parse(self, pod: Object) -> PodInfo:
         """Return a Pod as plugins see it. Raises ValueError for a malformed Pod."""
-        if (kind := pod.get("kind") or "Pod") != "Pod":
-            raise ValueError(f"expected a Pod, not a {kind}; for a workload, make a Pod from its template")
-        pod = self._copy_pod(pod)
         try:
+            if (pod.get("kind") or "Pod") != "Pod":
+                raise ValueError(f"expected a Pod, not a {pod['kind']}; for a workload, make a Pod from its template")
+            pod = self._copy_pod(pod)
             info = self.memo.info(pod)
-        except (KeyError, ValueError) as error:
-            problem = f"field {error} is missing" if isinstance(error, KeyError) else error
-            raise ValueError(f"pod {(pod.get('metadata') or _EMPTY).get('name', 'without a name')}: {problem}") from error
+            if self._ignored_fields is not None and pod["spec"] is not self._checked_spec:
+                self._ignored_fields.check(pod)
+                self._checked_spec = pod["spec"]
+        except MALFORMED as error:
+            raise _refusal("pod", pod, error) from error
         if self.objects.device_classes:
             self.note_devices(info)
         return info
@@ -129,24 +147,39 @@ class EngineState:
 
     def get_object(self, resource: str, key: str) -> Object | None:
         """Return an object of ``set_object`` by its ``namespace/name``, or by its name if it is cluster-scoped; None if there is none."""
-        return self.objects.get(resource, key)
+        obj = self.objects.get(resource, key)
+        return None if obj is None else self._copy_out(obj)
 
     # ---- the cluster ---------------------------------------------------------------------------------------------------------
 
     def add_node(self, node: Object) -> None:
-        """Add a node, or replace it by its new state. As in the API, ``status.allocatable`` defaults to ``status.capacity``."""
-        node = self._intern(node)
+        """Add a node, or replace it by its new state. As in the API, ``status.allocatable`` defaults to ``status.capacity``.
+
+        Raises ValueError for a malformed node.
+        """
+        try:
+            self._add_node(self._intern(node))
+        except MALFORMED as error:
+            raise _refusal("node", node, error) from error
+
+    def _add_node(self, node: Object) -> None:
+        if (node.get("kind") or "Node") != "Node":
+            raise ValueError(f"expected a Node, not a {node['kind']}")
+        name, labels = node["metadata"]["name"], node["metadata"].get("labels") or _EMPTY
+        if not (name and isinstance(name, str) and isinstance(labels, dict)):
+            raise ValueError("expected a string as metadata.name, and a dict as metadata.labels")
         status = node.get("status") or _EMPTY
         if status.get("allocatable") is None and status.get("capacity"):
             node = {**node, "status": {**status, "allocatable": status["capacity"]}}
         if self.open_trials:
-            self._save_node(node["metadata"]["name"], node["metadata"].get("labels") or {})
+            self._save_node(name, labels)
         self.table.set_node(node)
         if self._samples_nodes:
-            self._sampler.order.set(node["metadata"]["name"], node["metadata"].get("labels") or {})
+            self._sampler.order.set(name, labels)
 
     def remove_node(self, name: str) -> None:
         """Remove a node. Its Pods stay in the cache until ``remove_pod``."""
+        _check_node_name(name)
         if self.open_trials:
             self._save_node(name, None)
         self.table.remove_node(name)
@@ -156,6 +189,10 @@ class EngineState:
     def add_pod(self, pod: Object) -> None:
         """Add a bound Pod (``spec.nodeName``). While it is being resized, the requests in its status count too."""
         info = self.parse(pod)
+        if not (info.node_name and isinstance(info.node_name, str)):
+            raise ValueError(f"pod {info.key}: expected the name of its node in spec.nodeName; to choose a node, call schedule")
+        if self.cache.get(info.uid) is not None and not self.cache.is_assumed(info.uid):
+            raise self._placed_already(info)
         if "status" in info.obj:
             effective_spec = effective_pod_spec(info.obj)  # the spec, with the requests that the Pod really occupies on its node
             if effective_spec is not info.obj["spec"]:
@@ -165,10 +202,18 @@ class EngineState:
         self.cache.add(info)
         self.gangs.add_member(info)
 
+    def _placed_already(self, info: PodInfo) -> ValueError:
+        other = self.cache.pods[info.uid]
+        problem = f"{other.key} has the same uid, and is on the node {other.node_name} already"
+        return ValueError(f"pod {info.key}: {problem}; remove it first, or give each Pod its own name and uid")
+
     def remove_pod(self, pod: Object) -> None:
         """Remove a bound Pod and free its resources."""
-        uid = (pod.get("metadata") or _EMPTY).get("uid", "")
-        info = self.cache.get(uid) or self.parse(pod)
+        try:
+            cached = self.cache.get(pod["metadata"].get("uid"))
+        except MALFORMED as error:
+            raise _refusal("pod", pod, error) from error
+        info = cached or self.parse(pod)
         if self.open_trials:
             self.recorder.release(info.uid)  # runs Unreserve if the Pod was reserved in an open trial
             self.recorder.save_pod(info)
@@ -193,9 +238,13 @@ class EngineState:
 
     def set_object(self, resource: str, obj: Object) -> None:
         """Add or replace another object that plugins read. ``resource`` is its plural name, such as ``"persistentvolumeclaims"``."""
-        if self.open_trials:
-            self.recorder.save_object(resource, obj)
-        self.objects.set(resource, self._intern(obj))
+        try:
+            obj = self._intern(obj)
+            if self.open_trials:
+                self.recorder.save_object(resource, obj)
+            self.objects.set(resource, obj)
+        except MALFORMED as error:
+            raise _refusal(resource, obj, error) from error
 
     def remove_object(self, resource: str, obj: Object) -> None:
         """Undo ``set_object``."""
@@ -205,29 +254,30 @@ class EngineState:
 
     def nominate(self, pod: Object, node_name: str) -> None:
         """Nominate a pending Pod to a node, as preemption does."""
+        _check_node_name(node_name)
         info = self.parse(pod)
         if self.open_trials:
             self.recorder.save_pod(info)
         self.nominator.add(info, node_name)
 
     def nodes(self) -> list[Object]:
-        """Return the nodes. Do not modify them."""
-        return [node for node in self.table.nodes if node is not None]
+        """Return copies of the nodes."""
+        return [self._copy_out(node) for node in self.table.nodes if node is not None]
 
     def node(self, name: str) -> Object:
-        """Return one node. Raises KeyError for an unknown name."""
-        if not isinstance(name, str):
-            raise TypeError(f"expected the name of a node, got a {type(name).__name__}")
-        row = self.table.find(name)
-        node = self.table.nodes[row] if row >= 0 else None
-        if node is None:
-            raise KeyError(f"there is no node {name!r}")
-        return node
+        """Return a copy of one node, which can be changed and added again. Raises KeyError for an unknown name."""
+        return self._copy_out(self.table.nodes[self.existing_row(name)] or _EMPTY)
+
+    def existing_row(self, node_name: str) -> int:
+        """Like ``row_of``, but raise KeyError for an unknown name."""
+        _check_node_name(node_name)
+        if (row := self.table.find(node_name)) < 0:
+            raise KeyError(f"there is no node {node_name!r}")
+        return row
 
     def pods(self, node_name: str) -> list[Object]:
-        """Return the Pods on a node, each as it was added or scheduled. Do not modify them. Raises KeyError for an unknown node."""
-        self.node(node_name)
-        return [info.obj for info in self.table.pods[self.table.find(node_name)].values()]
+        """Return copies of the Pods on a node, each as it was added or scheduled. Raises KeyError for an unknown node."""
+        return [self._copy_out(info.obj) for info in self.table.pods[self.existing_row(node_name)].values()]
 
     def overcommitted(self) -> list[str]:
         """Return the names of nodes whose Pods request more than is allocatable. Scheduling alone never causes this."""
@@ -252,7 +302,7 @@ class EngineState:
     def _fill_from(self, source: "EngineState") -> None:
         """Fill this empty engine. API objects are shared, since neither engine modifies them."""
         source.table.undo_log.complete()  # first apply the changes to the table that a trial has deferred
-        self._intern, self._copy_pod = source._intern, source._copy_pod
+        self._intern, self._copy_pod, self._copy_out = source._intern, source._copy_pod, source._copy_out
         self._sampler.order = source._sampler.order.copy()
         for resource in RESOURCES:
             for obj in source.objects.all(resource):
@@ -284,3 +334,20 @@ class EngineState:
     def _parsed_again(self, pod: PodInfo) -> PodInfo:
         """Parse another engine's Pod for this engine. Parsed specs contain column numbers of a node table, so they cannot be shared."""
         return PodInfo(pod.obj, self.memo.facts(pod.facts.spec))
+
+
+def _check_node_name(name: object) -> None:
+    if not isinstance(name, str):
+        raise TypeError(f"expected the name of a node, got a {type(name).__name__}")
+
+
+def _refusal(noun: str, obj: object, error: Exception) -> Exception:
+    """Return the error for an argument that could not be read as an API object."""
+    if not isinstance(obj, Mapping):
+        return TypeError(f"{noun}: expected one object as a dict, got a {type(obj).__name__}")
+    metadata = obj.get("metadata")
+    name = metadata.get("name") if isinstance(metadata, Mapping) else None
+    problem = str(error) if isinstance(error, ValueError) else f"a field has the wrong type or size ({error})"
+    if isinstance(error, KeyError):
+        problem = f"field {error} is missing"
+    return ValueError(f"{noun} {name or 'without a name'}: {problem}")

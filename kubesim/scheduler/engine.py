@@ -11,10 +11,11 @@ batch. In a cluster, ``Scheduler`` (scheduler.py) drives the same engine.
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property, partial
 from itertools import takewhile
+from numbers import Integral
 from typing import Any
 from warnings import warn
 
@@ -50,7 +51,7 @@ from kubesim.scheduler.runtime.decision import (
 )
 from kubesim.scheduler.runtime.explanation import Explanation
 from kubesim.scheduler.runtime.framework import Framework
-from kubesim.scheduler.state import HOST_PORTS, STORAGE, Bools, PodInfo, WaitingPod, without_node
+from kubesim.scheduler.state import HOST_PORTS, STORAGE, Bools, IgnoredFields, PodInfo, WaitingPod, without_node
 from kubesim.scheduler.trial import Trial
 from kubesim.types import Object
 
@@ -59,6 +60,8 @@ CHECKED_PODS_MAX = 16  # how many of the most recent Pods ``SchedulingEngine.che
 
 class SchedulingEngine(EngineState):
     """The scheduler without a cluster: add nodes, then schedule Pods. It has no queue, apiserver or clock.
+
+    A call that raises an exception, also one from a plugin, leaves the engine as it was.
 
     Args:
         config: The same as ``scheduler_config``, by position.
@@ -70,12 +73,12 @@ class SchedulingEngine(EngineState):
         scheduler_plugins: Custom plugin classes. They join the default profile; with a configuration, only those that it enables run.
         extender_transport: The function that sends requests to scheduler extenders, as for ``Cluster``.
         stream: A ``kubesim.kernel.rng.Stream`` to use in place of ``seed``.
-        copies_input: Copy objects on input. Pass False only if they are never modified afterwards.
+        copies_input: Copy objects on input and output, and warn of ignored fields. Pass False only if they are never modified.
         plugins: The former name of ``scheduler_plugins``.
         door: The former name of ``extender_transport``.
 
     Attributes:
-        warnings (list[Problem]): Arguments that have no effect. Each is also a Python warning.
+        warnings (list[Problem]): Arguments that have no effect, and what the engine ignores in Pods. Each is also a Python warning.
     """
 
     def __init__(
@@ -114,6 +117,9 @@ class SchedulingEngine(EngineState):
         # The base class stores the nodes, Pods and other objects. Its ``recorder`` saves what is needed to undo a ``trial``, and its
         # ``_sampler`` knows the order in which nodes are searched and where the next search starts.
         super().__init__(copies_input, _samples_nodes(self.config), self.config.release)
+        self._ignored_fields = IgnoredFields(self.warnings) if copies_input else None
+        self._may_raise = bool(plugins or self.config.extenders)  # whether user code runs during a decision
+        seed = int(seed) if isinstance(seed, Integral) else seed
         self._stream = (stream or Stream(seed, "scheduler")) if self.config.tie_break == SEEDED else None
         self._random_below: Callable[[int], int] | None = None if self._stream is None else self._stream.below
         self._create_profiles()
@@ -182,8 +188,8 @@ class SchedulingEngine(EngineState):
 
     def plugin_warnings(self) -> list[str]:
         """Return the distinct warnings about what custom plugins have done so far."""
-        plugins = [plugin for framework in self.frameworks.values() for plugin in framework.plugins]
-        return list(dict.fromkeys(plugin.checks.warning for plugin in plugins if plugin.checks and plugin.checks.warning))
+        checks = [plugin.checks for framework in self.frameworks.values() for plugin in framework.custom if plugin.checks]
+        return list(dict.fromkeys(text for each in checks for text in (each.warning, each.audit.warning) if text))
 
     # ---- serving one replay after another; only with built-in plugins ---------------------------------------------------------
 
@@ -242,6 +248,7 @@ class SchedulingEngine(EngineState):
         )
         other._fill_from(self)
         other.warnings = list(self.warnings)
+        other._ignored_fields = self._ignored_fields and IgnoredFields(other.warnings)
         other._set_selection_state(*self._selection_state())
         return other
 
@@ -283,26 +290,56 @@ class SchedulingEngine(EngineState):
         """
         info = self.parse(pod)
         if node_name:
-            self.node(node_name)  # raises KeyError for an unknown node
-        if self.open_trials or info.facts.group:
-            self._register_pending([info])
-        decision = self._schedule(info, node_name)
-        if self.open_trials and decision.node_name:
-            self.recorder.after_reserve(info)
-        return decision
+            self.existing_row(node_name)  # raises KeyError for an unknown node
+        if self.open_trials or info.facts.group or self._may_raise:
+            return self._all_or_nothing([info], lambda: [self._schedule(info, node_name)])[0]
+        return self._schedule(info, node_name)
 
-    def _register_pending(self, infos: list[PodInfo]) -> None:
-        """Add the Pods to their gangs (groups that must start together). In a trial, first save what is needed to undo that."""
+    def _all_or_nothing(self, infos: list[PodInfo], schedule: Callable[[], list[ScheduleResult]]) -> list[ScheduleResult]:
+        """Call ``schedule`` for these Pods, and take them back if it raises. A trial would do that too, at a cost for every Pod."""
+        selection_state, waiting = self._selection_state(), self.waiting.snapshot() if self.waiting else []
+        nominations = [self.nominator.nomination(info.uid) for info in infos] if self.nominator else []
+        memberships = self._register_pending(infos)
+        try:
+            decisions = schedule()
+        except BaseException:
+            self._take_off_nodes(infos)
+            for nomination in filter(None, nominations):
+                self.nominator.add(*nomination)
+            for info, membership in reversed(memberships):
+                self.gangs.restore(info, membership)
+            self.waiting.restore(waiting)
+            self._set_selection_state(*selection_state)
+            raise
+        for decision in decisions if self.open_trials else ():
+            if decision.node_name:
+                self.recorder.after_reserve(decision.pod)
+        return decisions
+
+    def _take_off_nodes(self, infos: list[PodInfo]) -> None:
+        for info in reversed(infos):
+            if self.cache.get(info.uid) is info:
+                with suppress(Exception):  # Unreserve may fail after a failed Reserve, whose error says more
+                    self.assumptions.forget(info, info.row)
+                self.cache.forget(info)
+
+    def _register_pending(self, infos: list[PodInfo]) -> list[tuple[PodInfo, tuple[bool, bool]]]:
+        """Add the Pods to their gangs, and return their former memberships. In a trial, first save what is needed to undo that."""
+        memberships = []
         for info in infos:
             if self.open_trials:
                 self.recorder.save_pod(info)
             if info.facts.group:
+                memberships.append((info, self.gangs.membership(info)))
                 self.gangs.add_member(info)
+        return memberships
 
     def _schedule(self, info: PodInfo, node_name: str = "") -> ScheduleResult:
         framework = self.frameworks.get(info.facts.scheduler_name)
         if framework is None:
             return ScheduleResult(info, IGNORED)
+        if info.uid in self.cache.pods:
+            raise self._placed_already(info)
         gate = framework.gate(info)  # runs the PreEnqueue plugins
         if gate is not None:
             _plugin_name, message = gate
@@ -324,6 +361,8 @@ class SchedulingEngine(EngineState):
 
     def reserve(self, info: PodInfo, node_name: str) -> tuple[str, Rejection] | None:
         """Drop a Pod's nomination, assume it on a node and run Reserve. If a plugin refuses, forget it and return (plugin, rejection)."""
+        if not isinstance(info, PodInfo):  # compiled code would take None
+            raise TypeError(f"expected a Pod from parse, got a {type(info).__name__}")
         return self.assumptions.assume(info, node_name)
 
     def permit(self, info: PodInfo, now_ns: int) -> WaitingPod | tuple[str, Rejection] | None:
@@ -347,8 +386,12 @@ class SchedulingEngine(EngineState):
     @long_call
     def schedule_all(self, pods: Iterable[Object]) -> list[ScheduleResult]:
         """Schedule Pods in order, with the same results as ``schedule``. Consecutive Pods of one template are placed as a batch."""
-        infos = [self.parse(pod) for pod in pods]
-        self._register_pending(infos)
+        if isinstance(pods, Mapping):
+            raise TypeError("expected a list of Pods, got one dict; for one Pod, call schedule")
+        infos = list(map(self.parse, pods))
+        return self._all_or_nothing(infos, partial(self._schedule_in_order, infos))
+
+    def _schedule_in_order(self, infos: list[PodInfo]) -> list[ScheduleResult]:
         decisions: list[ScheduleResult] = []
         start, count = 0, len(infos)  # ``start`` is the first Pod without a decision
         while start < count:
@@ -358,10 +401,6 @@ class SchedulingEngine(EngineState):
             else:
                 decisions.append(self._schedule(infos[start]))
             start = len(decisions)
-        if self.open_trials:
-            for decision in decisions:
-                if decision.node_name:
-                    self.recorder.after_reserve(decision.pod)
         return decisions
 
     def _schedule_run(self, run: list[PodInfo]) -> list[ScheduleResult]:
@@ -369,7 +408,11 @@ class SchedulingEngine(EngineState):
         framework = self.frameworks.get(run[0].facts.scheduler_name)
         if framework is None or _is_any_gated(framework, run):
             return list(map(self._schedule, run))
-        placed_count = self.place_run(run)
+        try:
+            placed_count = self.place_run(run)
+        except AssertionError as error:  # the cache refuses a second Pod with one uid. Looking for one first would slow every batch
+            twin = next((info for info in run if self.cache.pods.get(info.uid, info) is not info), None)
+            raise error if twin is None else self._placed_already(twin) from None
         decisions = [ScheduleResult(info, SCHEDULED, info.node_name) for info in run[:placed_count]]
         while len(decisions) < len(run):
             decision = self._schedule(run[len(decisions)])
@@ -509,7 +552,10 @@ class SchedulingEngine(EngineState):
         info = self.parse(pod)
         cached = self.cache.get(info.uid)
         if cached is None or self.table.find(cached.node_name) < 0:
-            return Explanation(info, self.state(pod), "")
+            explanation = Explanation(info, self.state(pod), "")
+            if info.facts.gates:
+                explanation.waits_for = f"its scheduling gates to be removed: {', '.join(info.facts.gates)}"
+            return explanation
         unbound_info = self.memo.info(without_node(info.obj))  # ``memo`` builds a ``PodInfo``, and caches parsed specs
         with self.table.trial(cached.row):  # takes the Pod off its node only for this block
             self.table.remove_pod(cached)

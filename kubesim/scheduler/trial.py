@@ -64,9 +64,21 @@ class Trial:
         self._check_innermost()
         self._engine.open_trials.pop()
         if kind is not None or not self._is_kept:
-            self._undo_log.undo(self._undo_mark)
+            self._undo()
         elif not self._engine.open_trials:
             self._engine.recorder.keep_all()  # the outermost trial is kept, so empty the undo log
+
+    def _undo(self) -> None:
+        """Undo every change, even if a plugin's Unreserve raises an exception. The first such exception is raised afterwards."""
+        errors = []
+        while True:
+            try:
+                self._undo_log.undo(self._undo_mark)
+                break
+            except Exception as error:
+                errors.append(error)
+        if errors:
+            raise errors[0]
 
     def _check_innermost(self) -> None:
         trials = self._engine.open_trials
@@ -108,7 +120,8 @@ class Trial:
         Raises KeyError for an unknown node.
         """
         self._check_innermost()
-        self._engine.node(node_name)  # raises KeyError for an unknown node
+        self._engine.existing_row(node_name)  # raises KeyError for an unknown node
+        self._engine.parse(pod)  # raises ValueError for a malformed Pod, while it still has its place
         self._engine.remove_pod(pod)
         is_bound_there = pod["spec"].get("nodeName") == node_name
         self._engine.add_pod(pod if is_bound_there else with_field(as_pending(pod), ("spec", "nodeName"), node_name))
@@ -143,7 +156,7 @@ class Trial:
     def _first_fit(self, pod: Object, names: Iterable[str]) -> ScheduleResult:
         if isinstance(names, str):
             raise TypeError(f"first_fit is the string {names!r}; expected a list of node names")
-        names = [self._engine.node(name)["metadata"]["name"] for name in names]
+        names = [self._engine.node_name_at(self._engine.existing_row(name)) for name in names]
         info = self._engine.parse(pod)
         if info.facts.scheduler_name not in self._engine.frameworks:
             return ScheduleResult(info, IGNORED)

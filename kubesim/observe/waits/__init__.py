@@ -51,15 +51,49 @@ def waits(
     if "persistentvolumeclaims" in kinds:
         result.extend(_claim_waits(objects, controllers))
     disabled = [resource for resource, controller in CONTROLLERS.items() if controller not in controllers]
-    messages: dict[str, str] = {}
-    for pod, message in kubelet_messages:
-        messages[pod] = f"{messages[pod]}; {message}" if pod in messages else f"its kubelet: {message}"
-    waiting_pods, failures = pod_waits(objects, drivers, schedulers, messages)
+    waiting_pods, failures = pod_waits(objects, drivers, schedulers, _kubelet_reasons(kubelet_messages))
     failures = {**(rejections or {}), **failures}
     result.extend(waiting_pods)
     result.extend(Workloads(objects, failures).waits({name: kind for name, kind in kinds.items() if name not in disabled}))
     result.extend(_service_waits(objects, has_endpoints="endpointslice-controller" in controllers))
     return result
+
+
+def pod_cause(
+    pod: Object, objects: Lister, controllers: Collection[str], drivers: Collection[str], kubelet_messages: Iterable[tuple[str, str]]
+) -> str:
+    """Return what one Pod and its claims wait for, without the scheduler's own message. The arguments are those of ``waits``."""
+    if not pod_reason(pod, drivers):
+        return ""
+
+    def objects_with_one_pod(resource: str) -> Iterable[Object]:
+        return [pod] if resource == "pods" else objects(resource)
+
+    (wait,), _ = pod_waits(objects_with_one_pod, drivers, (), _kubelet_reasons(kubelet_messages))
+    is_schedulers_message = wait.waits_for == "the scheduler" or (
+        wait.waits_for.startswith("a node: ") and wait.waits_for == pod_reason(pod)
+    )
+    causes = [] if is_schedulers_message else [wait.waits_for]
+    if claims := _claim_names(pod):
+        causes += [
+            f"{each.object}, which waits for {each.waits_for}" for each in _claim_waits(objects, controllers) if each.object in claims
+        ]
+    return "; and for ".join(causes)
+
+
+def _claim_names(pod: Object) -> set[str]:
+    """Return a Pod's PersistentVolumeClaims as a ``Wait`` names them."""
+    metadata, volumes = pod["metadata"], pod["spec"].get("volumes") or ()
+    names = [each["persistentVolumeClaim"]["claimName"] for each in volumes if "persistentVolumeClaim" in each]
+    names += [f"{metadata['name']}-{each['name']}" for each in volumes if "ephemeral" in each]
+    return {f"PersistentVolumeClaim {metadata['namespace']}/{name}" for name in names}
+
+
+def _kubelet_reasons(kubelet_messages: Iterable[tuple[str, str]]) -> dict[str, str]:
+    reasons: dict[str, str] = {}
+    for pod, message in kubelet_messages:
+        reasons[pod] = f"{reasons[pod]}; {message}" if pod in reasons else f"its kubelet: {message}"
+    return reasons
 
 
 def _disabled_controller_waits(objects: Lister, kinds: Mapping[str, str], controllers: Collection[str]) -> Iterable[Wait]:

@@ -1,6 +1,6 @@
 """Build a ``SchedulerConfig`` from the user's scheduler arguments. Engines, clusters, studies and CLI commands all use these functions."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import reduce
 from pathlib import Path
@@ -15,8 +15,10 @@ from kubesim.scheduler.framework.contract import Plugin
 from kubesim.scheduler.framework.extender import Transport, no_transport
 from kubesim.scheduler.framework.plugin_checks import never_called_warnings
 from kubesim.scheduler.plugins.gang_scheduling import GangScheduling
+from kubesim.scheduler.state import is_resource_name
 
 SchedulerSource = SchedulerConfig | Mapping[str, Any] | str | Path
+RESOURCE_SCORES = ("NodeResourcesFit", "NodeResourcesBalancedAllocation")
 _DEFAULT = SchedulerConfig()
 
 
@@ -82,10 +84,22 @@ def scheduler_warnings(config: SchedulerConfig, plugins: Sequence[type[Plugin]],
     warnings = list(config.release.warnings())
     warnings += [Problem(f"plugin {plugin.name}", advice) for plugin in plugins if not config.enables(plugin.name)]
     warnings += [Problem(f"plugin {plugin.name}", text) for plugin in plugins for text in never_called_warnings(plugin)]
+    warnings += _unknown_resource_warnings(config)
     if bool(config.extenders) != (transport not in (None, no_transport)):
         text = "is missing, so every call to an extender fails" if config.extenders else "has no effect, because there is no extender"
         warnings.append(Problem("extender_transport", text))
     return warnings
+
+
+def _unknown_resource_warnings(config: SchedulerConfig) -> Iterator[Problem]:
+    """Yield a warning for each scored resource that no Pod can request, such as "gpu". Upstream ignores it without a word."""
+    plugins = [plugin for profile in config.profiles for plugin in profile.plugins if plugin.arguments and plugin.name in RESOURCE_SCORES]
+    for plugin in plugins:
+        for resource in (plugin.arguments.get("scoringStrategy") or plugin.arguments).get("resources") or ():
+            if not is_resource_name(name := resource.get("name")):
+                yield Problem(
+                    f"plugin {plugin.name}", f"the resource {name!r} has no effect; expected a name such as cpu or nvidia.com/gpu"
+                )
 
 
 def with_plugin(config: SchedulerConfig, plugin: type[Plugin]) -> SchedulerConfig:

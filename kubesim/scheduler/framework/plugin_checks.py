@@ -17,9 +17,11 @@ from typing import Any
 
 import numpy as np
 
+from kubesim._core.scheduler.score_range import CheckRange
 from kubesim.api.checker import choices
 from kubesim.apiserver.requests import Request
 from kubesim.errors import PluginError
+from kubesim.scheduler.framework.cache_audit import CacheAudit, share_nothing
 from kubesim.scheduler.framework.contract import SCORE_MAX, Normalization, Plugin, PostFilterResult, Prepared, Rejection, Skip, Wait
 from kubesim.scheduler.framework.scalar_plugin import ScalarPlugin
 from kubesim.scheduler.state import Ints, RowsOrAll
@@ -63,6 +65,7 @@ class PluginChecks:
         saw_out_of_range: Some raw score was out of range. That is allowed on an infeasible row, so ``check_range`` must inspect the
             feasible rows.
         warning: The warning that the scores seem to be fractions, or "".
+        audit: Checks the plugin's cached results.
     """
 
     def __init__(self, plugin: Plugin) -> None:
@@ -81,6 +84,10 @@ class PluginChecks:
             if type(plugin).rejection is Plugin.rejection:
                 overrides["rejection"] = self._raise_missing_rejection
         overrides["score"] = self._with_score_check(plugin.score)
+        self.audit = CacheAudit(plugin)
+        gets_pods = _is_user_defined(type(plugin), "pre_filter") or _is_user_defined(type(plugin), "pre_score")
+        if gets_pods and type(plugin).signature is Plugin.signature:  # it does not say what it reads of them
+            share_nothing(plugin)
 
     def _error(self, method: str, found: str, expected: str) -> PluginError:
         return PluginError(f"the plugin {self._plugin.name}: {method} returned {found}; expected {expected}")
@@ -155,6 +162,13 @@ class PluginChecks:
             finding = f"the plugin {self._plugin.name} scores between {floor} and {floor + 1}"
             self.warning = f"{finding}, but scores are cut to whole numbers; scale them to 100"
             warnings.warn(self.warning, RuntimeWarning, stacklevel=1)
+
+    def range_step(self, raw_N: Any) -> CheckRange:
+        """Return a step that does ``check_range`` for scores without a custom normalization."""
+        return CheckRange(raw_N, self._raw_score_max, self._refuse_score)
+
+    def _refuse_score(self, score: int) -> None:
+        self.check_range(np.array([score]), np.array([score]))
 
     def check_range(self, raw_F: Ints, scores_F: Ints) -> None:
         """Raise PluginError unless the raw and the normalized scores of the feasible rows are in range."""

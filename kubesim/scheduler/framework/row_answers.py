@@ -18,6 +18,7 @@ from kubesim.scheduler.framework.contract import UNSIGNABLE, Plugin, Scope
 from kubesim.scheduler.state import Ints, NodeTable, PodInfo, RowsOrAll
 
 CACHED_ARRAYS_MAX = 256
+SEARCHED_ROWS_MAX = 16  # of the rows that were computed again, for a rejection
 FULL_REFRESH_DIVISOR = 8  # if more than 1/8 of the rows changed, compute all rows again
 
 
@@ -37,17 +38,22 @@ class CachedRowResults:
         self.values_N = values_N
         self.version = version
 
-    def refresh(self, table: NodeTable, reads_pods: bool) -> None:
-        """Recompute the rows whose Node changed, and with ``reads_pods`` also the rows whose Pods changed."""
+    def refresh(self, table: NodeTable, reads_pods: bool) -> Any:
+        """Recompute the rows whose Node changed, and with ``reads_pods`` also the rows whose Pods changed.
+
+        Return the new values of those rows, or None if there are none.
+        """
         positions = (table.node_log.end, table.pod_log.end if reads_pods else 0)
-        if positions != self._log_positions:
-            rows = table.changed_rows(*self._log_positions) if reads_pods else table.node_log.since(self._log_positions[0])
-            if rows is None or len(rows) * FULL_REFRESH_DIVISOR > table.row_count:  # None: the log does not reach back that far
-                self.values_N[: table.row_count] = self._compute(self.state, None)
-            else:
-                index = np.array(rows, np.int64)
-                self.values_N[index] = self._compute(self.state, index)
-            self._log_positions = positions
+        if positions == self._log_positions:
+            return None
+        rows = table.changed_rows(*self._log_positions) if reads_pods else table.node_log.since(self._log_positions[0])
+        if rows is None or len(rows) * FULL_REFRESH_DIVISOR > table.row_count:  # None: the log does not reach back that far
+            self.values_N[: table.row_count] = values_K = self._compute(self.state, None)
+        else:
+            index = np.array(rows, np.int64)
+            self.values_N[index] = values_K = self._compute(self.state, index)
+        self._log_positions = positions
+        return values_K
 
 
 class RowResultCache:
@@ -82,15 +88,22 @@ class RowResultCache:
             version = (table.array_epoch, table.node_epoch, table.index_of_pods.generation, plugin_version)
         key = (plugin.name, dtype, signature)
         entry = self._entries.get(key)
+        audit = plugin.checks and plugin.checks.audit
         if entry is None or entry.version != version:
+            audit = None  # nothing is cached
             entry = CachedRowResults(compute, state, np.zeros(table.capacity, dtype), version)
             if signature is not UNSIGNABLE:
                 evict_if_full(self._entries, CACHED_ARRAYS_MAX)
                 self._entries[key] = entry
         entry.state = plugin.state_for(entry.state, pod)
-        entry.refresh(table, scope is Scope.ROW)
+        refreshed_K = entry.refresh(table, scope is Scope.ROW)
         if entry.state is not state and plugin.signature(pod) != signature:
             # The signature of a user's ``ScalarPlugin`` grows when it reads a field for the first time, as it has just done.
             # This Pod may differ in that field from the Pod that the entry was made for, so look it up again.
             return self._get(plugin, pod, state, compute, scope, dtype)
+        if audit:
+            is_filter = dtype is np.int64
+            has_new_rejection = is_filter and refreshed_K is not None and any(refreshed_K[:SEARCHED_ROWS_MAX].tolist())
+            if not audit.holds("filter" if is_filter else "score", entry.values_N, has_new_rejection, compute, state):
+                return self._get(plugin, pod, state, compute, scope, dtype)
         return entry

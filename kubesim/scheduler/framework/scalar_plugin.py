@@ -10,6 +10,7 @@ from typing import Any
 import numpy as np
 import orjson
 
+from kubesim.api.resources import PODS
 from kubesim.errors import PluginError
 from kubesim.scheduler.framework.contract import (
     ASSIGNED_POD_ADD,
@@ -30,7 +31,7 @@ from kubesim.scheduler.framework.contract import (
     always,
 )
 from kubesim.scheduler.framework.pod_reads import Reads, View
-from kubesim.scheduler.state import Ints, NodeTable, PodInfo, RowsOrAll
+from kubesim.scheduler.state import Ints, NodeTable, PodInfo, RowsOrAll, is_resource_name
 from kubesim.types import Labels, Object
 
 EXTENSION_POINTS_OF = {  # a method name -> the extension points that a subclass enables by defining it
@@ -74,8 +75,8 @@ class NodeView:
 
     @property
     def labels(self) -> Labels:
-        """The node's labels."""
-        return self._table.labels[self._row]
+        """A copy of the node's labels."""
+        return {**self._table.labels[self._row]}
 
     @property
     def pods(self) -> list[Object]:
@@ -83,12 +84,16 @@ class NodeView:
         return [info.obj for info in self._table.pods[self._row].values()]
 
     def allocatable(self, resource: str) -> int:
-        """Return the allocatable amount: millicores of cpu, bytes of memory and storage, units of other resources."""
+        """Return the allocatable amount: millicores of cpu, bytes of memory and storage, units of others, "gpu" and "pods" too."""
+        if resource == PODS:
+            return int(self._table.pod_count_max_N[self._row])
         column = self._column(resource)  # do this first: adding a column may replace the array
         return int(self._table.allocatable_NR.item(self._row, column))
 
     def free(self, resource: str) -> int:
         """Return the allocatable amount minus the requests of the node's Pods, in the same units."""
+        if resource == PODS:
+            return self.allocatable(PODS) - len(self._table.pods[self._row])
         column = self._column(resource)
         return int(self._table.allocatable_NR.item(self._row, column) - self._table.used_NR.item(self._row, column))
 
@@ -96,8 +101,10 @@ class NodeView:
         """Return a resource's column in the node table. Raise PluginError for an impossible name, which would otherwise read as 0."""
         if (column := self._table.columns.find(resource)) >= 0:
             return column
-        if "/" not in resource and not resource.startswith(("hugepages-", "attachable-volumes-")):
-            raise PluginError(f"a plugin reads the resource {resource!r}; expected cpu, memory, or a full name such as nvidia.com/gpu")
+        if resource != "gpu" and not is_resource_name(resource):
+            raise PluginError(
+                f"a plugin reads the resource {resource!r}; expected cpu, memory, gpu, pods, or a full name such as nvidia.com/gpu"
+            )
         return self._table.column(resource)
 
 

@@ -83,7 +83,7 @@ class Planner:
     def resource_scores(self, is_portable: bool) -> ResourceScores:
         """Build the resource pass for the node table's current capacity. ``is_portable`` selects code that runs on any processor."""
         framework = self._framework
-        column = self._table.column  # maps a resource name to its index in the table
+        column = self._table.exact_column  # maps a resource name to its index in the table
         fit = find_plugin(framework.score, NodeResourcesFit)
         balance = find_plugin(framework.score, NodeResourcesBalancedAllocation)
         allocated = [(column(name), weight) for name, weight in fit.resources] if fit else []
@@ -220,10 +220,9 @@ class Planner:
             return
         raw_N = self._framework.row_results.scores(plugin, pod, state).values_N
         weight = self._framework.weights[plugin.name]
-        # A score outside the valid range is an error only on a feasible node, so a plugin that has returned one must run after filtering.
-        if plugin.checks is not None and plugin.checks.saw_out_of_range:
-            plan.python_scores += (plugin,)
-        elif type(plugin) not in NODE_RULE_PLUGINS or np.count_nonzero(raw_N):
+        if plugin.checks is not None and plugin.checks.saw_out_of_range:  # that is an error only on a feasible node
+            plan.scores += (plugin.checks.range_step(raw_N),)
+        if type(plugin) not in NODE_RULE_PLUGINS or np.count_nonzero(raw_N):
             signed_weight = -weight if normalization is Normalization.REVERSED else weight
             is_normalized = normalization is not Normalization.NONE
             plan.scores += (Score(raw_N, signed_weight, is_normalized),)

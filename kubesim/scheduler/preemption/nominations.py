@@ -116,7 +116,7 @@ class Nominations:
         used_NR = np.zeros_like(table.used_NR)  # by row and resource
         scored_N2 = np.zeros_like(table.nonzero_used_N2)  # by row: the cpu and memory requests that scoring uses
         count_N = np.zeros_like(table.pod_count_N)
-        usage = NominatedUsage(Rows(table.allocatable_NR, used_NR, scored_N2, count_N, table.pod_count_max_N, table.alive_N), count_N)
+        usage = NominatedUsage(table.rows_with(used_NR, scored_N2, count_N), count_N)
         for name in self.nominator.nodes():
             self._add(usage, [pod for pod in self.nominator.on(name) if pod.facts.priority >= priority], name, sign=1)
         evict_if_full(self._usage_by_priority, CACHED_PRIORITIES_MAX)

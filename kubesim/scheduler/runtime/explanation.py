@@ -25,12 +25,14 @@ class Explanation:
     """The filter results and scores of one Pod on all nodes.
 
     ``state`` is the Pod's scheduling cycle after PreFilter, which provides the plugins' results. ``bound_to`` is the Pod's node, or empty
-    for a pending Pod. ``message`` is the text of the FailedScheduling Event, or empty if some node can take the Pod.
+    for a pending Pod. ``message`` is the text of the FailedScheduling Event, or empty if some node can take the Pod. ``waits_for`` is
+    what else keeps the Pod from running, such as a scheduling gate or, in a cluster, a claim or a ConfigMap; empty if nothing does.
     """
 
     def __init__(self, pod: PodInfo, state: SignatureState, bound_to: str) -> None:
         self.pod = pod.key
         self.bound_to = bound_to
+        self.waits_for = ""
         self._table = state.table
         self._diagnosis = state.diagnosis()
         self._names = list(state.table.names)
@@ -95,6 +97,7 @@ class Explanation:
             "scores": {name: dict(zip(self._scores_by_plugin, points)) for name, points in zip(names, points_by_node)},
             "totals": dict(zip(names, self._totals.tolist())),
             "best": self.best(),
+            **({"waits_for": self.waits_for} if self.waits_for else {}),
         }
 
     # ---- one node ------------------------------------------------------------------------------------------------------------
@@ -146,6 +149,7 @@ class Explanation:
 
         where = f"is on {self.bound_to}" if self.bound_to else "is pending"
         lines = [f"Pod {self.pod} {where}. {self.feasible_count:,} of {format_count(len(self._rows), 'node')} can take it.", self.message]
+        lines.append(self.waits_for and f"It waits for {self.waits_for.removesuffix('.')}.")
         outcomes = {name: self.node(name) for name in (self.bound_to, *self._nodes_to_compare(node, versus)) if name}
         scored = {name: (outcome[0], outcome[1]) for name, outcome in outcomes.items() if isinstance(outcome[0], int)}
         scored |= {name: (total, points) for name, total, points in self.top(top or self.feasible_count)}
@@ -155,7 +159,7 @@ class Explanation:
             rejected = [(name, plugin, ", ".join(each.reasons)) for name, plugin, each in self.rejected()]
         sections = [self._scores_section(scored), Section("Rejected", ("nodes" if top else "node", "plugin", "reason"), rejected)]
         summary = "\n".join(filter(None, [*lines, self.comparison(node, versus)]))
-        verdict = "good" if self.feasible_count else "bad"
+        verdict = "good" if self.feasible_count and not self.waits_for else "bad"
         return Report(f"kubesim explain {self.pod}", summary, verdict, sections=[each for each in sections if each.rows])
 
     def _scores_section(self, scored: dict[str, Any]) -> Section:

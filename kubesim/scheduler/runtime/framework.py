@@ -50,7 +50,7 @@ class ActivePlugins(NamedTuple):
     pre_filter: list[Plugin]
     filter: list[Plugin]
     score: list[Plugin]
-    with_signature: list[Plugin]  # those that override ``Plugin.signature``
+    with_signature: list[Plugin]  # those that override ``Plugin.signature``, or whose checks may
     after_selection: list[Plugin]  # those that implement Reserve, Permit or PreBind
     reserve: list[Plugin]
     pre_bind: list[Plugin]
@@ -163,7 +163,7 @@ class Framework:
             missing_features = ~features
             return [plugin for plugin in plugins if not plugin.feature & missing_features or plugin in self.custom]
 
-        with_signature = [plugin for plugin in self.plugins if type(plugin).signature is not Plugin.signature]
+        with_signature = [plugin for plugin in self.plugins if type(plugin).signature is not Plugin.signature or plugin.checks]
         after_selection = [plugin for plugin in self.plugins if plugin in self.reserve or plugin in self.permit or plugin in self.pre_bind]
         active = ActivePlugins(
             pre_filter=applicable(self.pre_filter),
@@ -295,9 +295,15 @@ class Framework:
             plugin.reserve(pod, pod.row)
 
     def run_unreserve(self, pod: PodInfo, row: int) -> None:
-        """Run Unreserve, in reverse order."""
+        """Run Unreserve, in reverse order. If a plugin raises an exception, the others still run."""
+        errors = []
         for plugin in reversed(self._plugins_for_binding(pod).reserve):
-            plugin.unreserve(pod, row)
+            try:
+                plugin.unreserve(pod, row)
+            except Exception as error:
+                errors.append(error)
+        if errors:
+            raise errors[0]
 
     def run_permit(self, pod: PodInfo, row: int, now_ns: int) -> tuple[str, Rejection] | dict[str, int]:
         """Run Permit. Return the first (plugin name, rejection), or else the deadline of each plugin that makes the Pod wait."""

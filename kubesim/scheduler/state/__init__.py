@@ -13,6 +13,7 @@ from kubesim.scheduler.state.arrays import Bools, Floats, Ids, Ints, RowsOrAll, 
 from kubesim.scheduler.state.domains import DomainCache, eligible_N, with_keys_N
 from kubesim.scheduler.state.extended_resources import CLASS_RESOURCE_PREFIX, new_claim, pod_uid_of, requests_and_mappings
 from kubesim.scheduler.state.gangs import Gangs
+from kubesim.scheduler.state.ignored_fields import IgnoredFields
 from kubesim.scheduler.state.node_columns import LabelColumn, addresses_overlap
 from kubesim.scheduler.state.node_rules import PREFERRED, REQUIRED, NodeRules, Preferred, Required, preferred_of
 from kubesim.scheduler.state.node_selector import (
@@ -28,7 +29,7 @@ from kubesim.scheduler.state.node_selector import (
     term_matches,
     term_matches_rows,
 )
-from kubesim.scheduler.state.node_table import NodeTable
+from kubesim.scheduler.state.node_table import NodeTable, is_resource_name
 from kubesim.scheduler.state.objects import (
     DEVICE_RESOURCES,
     NAMESPACE_LABEL,
@@ -123,6 +124,7 @@ __all__ = [
     "Gangs",
     "GroupKey",
     "Ids",
+    "IgnoredFields",
     "IncomingTerm",
     "Ints",
     "LabelColumn",
@@ -164,6 +166,7 @@ __all__ = [
     "first_untolerated",
     "grown",
     "host_ports",
+    "is_resource_name",
     "is_terminal",
     "key_of",
     "namespace_set",

@@ -14,7 +14,7 @@ Upstream: pkg/scheduler/framework/types.go (NodeInfo), backend/cache/cache.go.
 import heapq
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from typing import Any
+from typing import Any, NamedTuple, cast
 
 import numpy as np
 from numpy.typing import NDArray
@@ -49,8 +49,41 @@ FIXED_COLUMNS = (CPU, MEMORY, EPHEMERAL_STORAGE)
 _NO_TAINTS: tuple[Taint, ...] = ()
 
 
+class _NodeArrays(NamedTuple):
+    """The arrays that ``NodeTable`` shows under the same names."""
+
+    allocatable_NR: Ints
+    used_NR: Ints
+    # The cpu and memory requests that scoring uses, with defaults for containers that request none (upstream's NonZeroRequested).
+    nonzero_used_N2: Ints
+    pod_count_N: Ints
+    pod_count_max_N: Ints
+    alive_N: NDArray[np.uint8]
+    volume_count_N: Ints  # the sum of ``PodFacts.volume_count``
+    unschedulable_N: NDArray[np.uint8]
+    taint_set_N: NDArray[np.int32]  # indexes into ``taint_sets``
+
+    @classmethod
+    def zeros(cls, capacity: int) -> "_NodeArrays":
+        return cls(
+            allocatable_NR=np.zeros((capacity, INITIAL_COLUMNS), np.int64),
+            used_NR=np.zeros((capacity, INITIAL_COLUMNS), np.int64),
+            nonzero_used_N2=np.zeros((capacity, 2), np.int64),
+            pod_count_N=np.zeros(capacity, np.int64),
+            pod_count_max_N=np.zeros(capacity, np.int64),
+            alive_N=np.zeros(capacity, np.uint8),
+            volume_count_N=np.zeros(capacity, np.int64),
+            unschedulable_N=np.zeros(capacity, np.uint8),
+            taint_set_N=np.zeros(capacity, np.int32),
+        )
+
+    def of_rows(self) -> tuple[Any, ...]:
+        """Return the arguments of the compiled ``Rows``."""
+        return self.allocatable_NR, self.used_NR, self.nonzero_used_N2, self.pod_count_N, self.pod_count_max_N, self.alive_N
+
+
 class NodeTable:
-    """The scheduler's nodes and their Pods. Other code may read the public arrays, and must not write them."""
+    """The scheduler's nodes and their Pods. The public arrays are read-only views."""
 
     def __init__(self, capacity: int = INITIAL_CAPACITY) -> None:
         self.capacity = _whole_blocks(max(1, capacity))
@@ -61,16 +94,8 @@ class NodeTable:
         self.label_epoch = 0  # incremented when a node is added, removed or relabelled
         self.array_epoch = 0  # incremented when the arrays are replaced by longer ones
         self.columns: Interner[str] = Interner(FIXED_COLUMNS)  # numbers the resource names
-        self.alive_N = np.zeros(self.capacity, np.uint8)
-        self.allocatable_NR = np.zeros((self.capacity, INITIAL_COLUMNS), np.int64)
-        self.used_NR = np.zeros((self.capacity, INITIAL_COLUMNS), np.int64)
-        # The cpu and memory requests that scoring uses, with defaults for containers that request none (upstream's NonZeroRequested).
-        self.nonzero_used_N2 = np.zeros((self.capacity, 2), np.int64)
-        self.pod_count_N = np.zeros(self.capacity, np.int64)
-        self.pod_count_max_N = np.zeros(self.capacity, np.int64)
-        self.volume_count_N = np.zeros(self.capacity, np.int64)  # the sum of ``PodFacts.volume_count``
-        self.unschedulable_N = np.zeros(self.capacity, np.uint8)
-        self.taint_set_N = np.zeros(self.capacity, np.int32)  # indexes into ``taint_sets``
+        self._writable = _NodeArrays.zeros(self.capacity)
+        self._show_arrays()
         self.taint_sets: Interner[tuple[Taint, ...]] = Interner([_NO_TAINTS])
         self.row_of: dict[str, int] = {}  # by node name; includes deleted nodes that still have Pods
         self.names: list[str | None] = []
@@ -86,7 +111,7 @@ class NodeTable:
         self.pod_log = ChangeLog()
         self.start_log = ChangeLog()  # the rows where a Pod's start time became known; only preemption reads it
         # A Cython view of the arrays. ``rows.touch(row)`` tells it that a row has changed.
-        self.rows = Rows(self.allocatable_NR, self.used_NR, self.nonzero_used_N2, self.pod_count_N, self.pod_count_max_N, self.alive_N)
+        self.rows = Rows(*self._writable.of_rows())
         self.rows.column_count = len(self.columns)
         self.pod_accounting = PodAccounting(self)  # the compiled part of ``add_pod`` and ``remove_pod``
         self.undo_log = UndoLog(self.rows)
@@ -137,11 +162,11 @@ class NodeTable:
         return array[: self.row_count] if rows is None else array[rows]
 
     def index(self, rows: RowsOrAll) -> Ints:
-        """Return ``rows``, or all row numbers for None. Do not modify the array."""
+        """Return ``rows``, or all row numbers for None. That array is read-only."""
         if rows is not None:
             return rows
         if len(self._index) != self.row_count:
-            self._index = np.arange(self.row_count, dtype=np.int64)
+            self._index = _read_only(np.arange(self.row_count, dtype=np.int64))
         return self._index
 
     def zeros(self, rows: RowsOrAll, dtype: type = np.int64) -> NDArray[Any]:
@@ -150,11 +175,15 @@ class NodeTable:
 
     def gpu_free(self, rows: RowsOrAll = None) -> Ints:
         """Return the free thousandths of each GPU of these K rows: (K, G), with 0 where a node has fewer than G GPUs."""
-        return self.take(self.gpus.free(), rows)
+        return self.take(_read_only(self.gpus.free()), rows)
 
     def gpu_largest(self, rows: RowsOrAll = None) -> Ints:
         """Return the largest request that fits on each row, in thousandths: all unused GPUs, or else the largest remainder of one."""
         return self.take(self.gpus.largest(), rows).astype(np.int64)
+
+    def rows_with(self, used_NR: Ints, nonzero_used_N2: Ints, pod_count_N: Ints) -> Rows:
+        """Return a compiled view of these nodes with another usage."""
+        return Rows(*self._writable._replace(used_NR=used_NR, nonzero_used_N2=nonzero_used_N2, pod_count_N=pod_count_N).of_rows())
 
     def label_column(self, key: str) -> LabelColumn:
         """The values of a label key as numbers; O(N) the first time a key is asked for."""
@@ -162,46 +191,62 @@ class NodeTable:
 
     def demand(self, facts: PodFacts) -> Demand:
         """Return the requests of a parsed Pod spec by column: cpu, memory, ephemeral storage, then others by name. Cached in ``facts``."""
-        return demand_of(facts, self.column)
+        return demand_of(facts, self.exact_column)
 
     def column(self, resource: str) -> int:
-        """Return the column of a resource, and add one if it has none."""
+        """Return the column of a resource, and add one if it has none. "gpu" is short for nvidia.com/gpu."""
+        is_short = resource == "gpu" and self.columns.find(resource) < 0
+        return self.exact_column(GPU if is_short else resource)
+
+    def exact_column(self, resource: str) -> int:
+        """Like ``column``, for a name as an API object has it."""
         column = self.columns.intern(resource)
         if column == self.rows.column_count:
             self.rows.column_count += 1
         if column >= self.allocatable_NR.shape[1]:
-            self.allocatable_NR = _wider(self.allocatable_NR)
-            self.used_NR = _wider(self.used_NR)
-            self._rebind_arrays()
+            self._replace_arrays(self._writable._replace(allocatable_NR=_wider(self.allocatable_NR), used_NR=_wider(self.used_NR)))
         return column
 
     # ---- nodes ---------------------------------------------------------------------------------------------------------------
 
     def set_node(self, node: Object) -> None:
-        """Add a node or replace it by its new state. An unchanged part costs only an identity test."""
-        row = self._row_for(node["metadata"]["name"])
+        """Add a node or replace it by its new state. An unchanged part costs only an identity test. A malformed node changes nothing."""
+        name = node["metadata"]["name"]
+        row = self._row_for(name)
         old = self.nodes[row]
         if old is node:
             return
         changed = old is None
         if old is None:
             self.node_count += 1
-            self.alive_N[row] = 1
-        changed |= self._set_labels(row, node)
-        self.label_epoch += changed
-        changed |= self._set_spec(row, node, old)
-        changed |= self._set_allocatable(row, node, old)
-        self._set_images(row, node, old)
+            self._writable.alive_N[row] = 1
+        try:
+            changed |= self._set_labels(row, node)
+            self.label_epoch += changed
+            changed |= self._set_spec(row, node, old)
+            changed |= self._set_allocatable(row, node, old)
+            self._set_images(row, node, old)
+        except Exception:
+            self._restore_node(row, name, old)
+            raise
         self.nodes[row] = node
         if changed or self.logs_every_update:
             self.rows.touch(row)
             self.node_log.append(row)
             self.node_epoch += 1
 
+    def _restore_node(self, row: int, name: str, old: Object | None) -> None:
+        """Clear a row that was written in part, and give it its former node."""
+        self.nodes[row] = {}
+        self.remove_node(name)
+        if old is not None:
+            self.reclaim(row, name)
+            self.set_node(old)
+
     def copy_nodes(self, other: "NodeTable") -> None:
         """Fill this empty table with the nodes of another. Each keeps its row, because the row order breaks ties between nodes."""
         for name in other.columns:
-            self.column(name)
+            self.exact_column(name)
         for row, node_name in enumerate(other.names):
             self._row_for(node_name or f"/{row}")  # a free row gets a placeholder that no node can be named
         for row, node in enumerate(other.nodes):
@@ -219,11 +264,11 @@ class NodeTable:
         self.node_epoch += 1
         self.label_epoch += 1
         self.node_count -= 1
-        self.alive_N[row] = 0
-        self.allocatable_NR[row] = 0
-        self.pod_count_max_N[row] = 0
-        self.unschedulable_N[row] = 0
-        self.taint_set_N[row] = 0
+        self._writable.alive_N[row] = 0
+        self._writable.allocatable_NR[row] = 0
+        self._writable.pod_count_max_N[row] = 0
+        self._writable.unschedulable_N[row] = 0
+        self._writable.taint_set_N[row] = 0
         self.labels[row] = NO_LABELS
         self._label_columns.set(row, NO_LABELS)
         self.images.set(row, None)
@@ -254,8 +299,8 @@ class NodeTable:
         taint_set = self.taint_sets.intern(taints)
         unschedulable = bool(spec.get("unschedulable"))
         changed = bool(self.taint_set_N[row] != taint_set or self.unschedulable_N[row] != unschedulable)
-        self.taint_set_N[row] = taint_set
-        self.unschedulable_N[row] = unschedulable
+        self._writable.taint_set_N[row] = taint_set
+        self._writable.unschedulable_N[row] = unschedulable
         return changed
 
     def _set_allocatable(self, row: int, node: Object, old: Object | None) -> bool:
@@ -267,11 +312,11 @@ class NodeTable:
         size = self._sizes.get(id(allocatable))
         if size is None or size[0] is not allocatable or len(size[1]) != self.allocatable_NR.shape[1]:
             amounts = node_amounts(allocatable)
-            columns = {self.column(name): amount for name, amount in amounts.items() if name != PODS}  # it may widen the arrays
+            columns = {self.exact_column(name): amount for name, amount in amounts.items() if name != PODS}  # it may widen the arrays
             size_R = np.array([columns.get(column, 0) for column in range(self.allocatable_NR.shape[1])], np.int64)
             evict_if_full(self._sizes, SIZES_MAX)
             size = self._sizes[id(allocatable)] = (allocatable, size_R, amounts.get(PODS, 0))
-        _, self.allocatable_NR[row], self.pod_count_max_N[row] = size
+        _, self._writable.allocatable_NR[row], self._writable.pod_count_max_N[row] = size
         return True
 
     def _set_images(self, row: int, node: Object, old: Object | None) -> None:
@@ -296,7 +341,7 @@ class NodeTable:
         if facts.host_ports:
             self.ports.add(row, facts.host_ports)
         if facts.volume_count:
-            self.volume_count_N[row] += facts.volume_count
+            self._writable.volume_count_N[row] += facts.volume_count
         if facts.claims:
             self.claims.add(info.namespace, facts.claims)
         return row
@@ -318,7 +363,7 @@ class NodeTable:
         if info.facts.host_ports:
             self.ports.add(row, info.facts.host_ports, sign=-1)
         if info.facts.volume_count:
-            self.volume_count_N[row] -= info.facts.volume_count
+            self._writable.volume_count_N[row] -= info.facts.volume_count
         if info.facts.claims:
             self.claims.add(info.namespace, info.facts.claims, sign=-1)
         self._release_if_empty(row)
@@ -412,25 +457,21 @@ class NodeTable:
 
     def _grow(self) -> None:
         self.capacity += _whole_blocks(self.capacity // GROWTH_DIVISOR)
-        for name in (
-            "alive_N",
-            "allocatable_NR",
-            "used_NR",
-            "nonzero_used_N2",
-            "pod_count_N",
-            "pod_count_max_N",
-            "volume_count_N",
-            "unschedulable_N",
-            "taint_set_N",
-        ):
-            setattr(self, name, grown(getattr(self, name), self.capacity))
         self._label_columns.grow(self.capacity)
         self.array_epoch += 1
-        self._rebind_arrays()
+        self._replace_arrays(_NodeArrays._make(grown(array, self.capacity) for array in cast("tuple[Any, ...]", self._writable)))
 
-    def _rebind_arrays(self) -> None:
-        """Point the compiled view ``rows`` at the current arrays, after they were replaced by larger ones."""
-        self.rows.bind(self.allocatable_NR, self.used_NR, self.nonzero_used_N2, self.pod_count_N, self.pod_count_max_N, self.alive_N)
+    def _replace_arrays(self, larger: _NodeArrays) -> None:
+        self._writable = larger
+        self._show_arrays()
+        self.rows.bind(*larger.of_rows())
+
+    def _show_arrays(self) -> None:
+        """Set the public arrays. They are read-only, so that a plugin's arithmetic in place cannot change the nodes."""
+        views = _NodeArrays._make(map(_read_only, self._writable))
+        self.allocatable_NR, self.used_NR, self.nonzero_used_N2 = views.allocatable_NR, views.used_NR, views.nonzero_used_N2
+        self.pod_count_N, self.pod_count_max_N, self.volume_count_N = views.pod_count_N, views.pod_count_max_N, views.volume_count_N
+        self.alive_N, self.unschedulable_N, self.taint_set_N = views.alive_N, views.unschedulable_N, views.taint_set_N
 
     def check(self) -> None:
         """Compare every array with one rebuilt from the nodes and the Pods. Raises AssertionError. O(everything)."""
@@ -438,6 +479,17 @@ class NodeTable:
         free = [row for row in range(self.row_count) if self.names[row] is None]
         assert free == sorted(self._free_rows), (free, self._free_rows)
         self._label_columns.check(self.labels)
+
+
+def is_resource_name(name: object) -> bool:
+    """Return whether Kubernetes has a resource of this name that a Pod can use, or could have it as an extended resource."""
+    return name in FIXED_COLUMNS or (isinstance(name, str) and ("/" in name or name.startswith(("hugepages-", "attachable-volumes-"))))
+
+
+def _read_only(array: Any) -> Any:
+    view = array.view()
+    view.setflags(write=False)
+    return view
 
 
 def _whole_blocks(row_count: int) -> int:

@@ -67,12 +67,13 @@ class Objects:
             raise ValueError(f"resource {resource!r}: expected one of {', '.join(RESOURCES)}")
         by_key = self._by_resource.setdefault(resource, {})
         key = key_of(resource, obj)
+        selector = _selector_of(resource, obj)  # first, so that a malformed one changes nothing
         before = by_key.get(key)
         by_key[key] = obj
         if before is None:
             self._added_count += 1
             self._ranks[resource, key] = self._added_count
-        self._index(resource, key, before, obj)
+        self._index(resource, key, before, obj, selector)
         if before is None or _relevant_part(resource, before) != _relevant_part(resource, obj):
             self._bump_version(resource)
 
@@ -119,7 +120,7 @@ class Objects:
             self._index(resource, key, before, None)
             self._bump_version(resource)
 
-    def _index(self, resource: str, key: str, old: Object | None, new: Object | None) -> None:
+    def _index(self, resource: str, key: str, old: Object | None, new: Object | None, selector: Any = None) -> None:
         """Update the groups and the selector index for a changed object, and notify the observers."""
         for group_of, groups in self._groups.get(resource, {}).items():
             if old is not None and (new is None or group_of(old) != group_of(new)):
@@ -132,8 +133,8 @@ class Objects:
             self.device_classes = classes_by_resource(self.all(resource))
         if resource in SELECTOR_PARSERS:
             self.selectors[resource].remove(key)
-            if new is not None and (selector := (new.get("spec") or {}).get("selector")):
-                self.selectors[resource].set(key, SELECTOR_PARSERS[resource](selector), (key.partition("/")[0],))
+            if selector is not None:
+                self.selectors[resource].set(key, selector, (key.partition("/")[0],))
         for observe in self.observers.get(resource, ()):
             observe(old, new)
 
@@ -193,3 +194,9 @@ def key_of(resource: str, obj: Object) -> str:
     metadata = obj["metadata"]
     name: str = metadata["name"]
     return name if resource in CLUSTER_SCOPED else f"{metadata.get('namespace') or 'default'}/{name}"
+
+
+def _selector_of(resource: str, obj: Object) -> Any:
+    """Return the parsed Pod selector of a Service or a PodDisruptionBudget, or None."""
+    selector = (obj.get("spec") or {}).get("selector")
+    return SELECTOR_PARSERS[resource](selector) if selector and resource in SELECTOR_PARSERS else None

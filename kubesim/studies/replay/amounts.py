@@ -11,9 +11,9 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE
-from kubesim.api.resources import EPHEMERAL_STORAGE, PODS
+from kubesim.api.resources import PODS
 from kubesim.scheduler import NodeTable
-from kubesim.scheduler.state import Ints
+from kubesim.scheduler.state import Ints, is_resource_name
 from kubesim.workload.traces.trace import Trace, constant
 
 
@@ -83,8 +83,7 @@ def resolve(resource: str, trace: Trace) -> tuple[str, int]:
 
 def check_resource(resource: str, trace: Trace) -> None:
     """Raise KeyError for a name that no resource can have, which would otherwise read as 0."""
-    is_known = resource in (*trace.resources, "gpu", PODS, EPHEMERAL_STORAGE)
-    if not is_known and not (isinstance(resource, str) and ("/" in resource or resource.startswith(("hugepages-", "attachable-volumes-")))):
+    if resource not in (*trace.resources, "gpu", PODS) and not is_resource_name(resource):
         raise KeyError(f"there is no resource {resource!r}; expected one of {', '.join(trace.resources)}, gpu or pods")
 
 

@@ -1,0 +1,3 @@
+from kubesim.types import Object
+
+def is_plain(spec: Object, spec_fields: set[str], container_fields: set[str]) -> bool: ...

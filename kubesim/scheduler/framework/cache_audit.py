@@ -1,0 +1,82 @@
+"""Compare a custom plugin's cached results with fresh ones, often at first and then ever more rarely.
+
+They differ if the plugin reads more than its signature and its scope say, such as a count of its own. It then gets a warning, and none of
+its results is cached any more. Audits are due by counts and not by time, so a run stays deterministic.
+"""
+
+import warnings
+from collections import defaultdict
+from collections.abc import Callable, Hashable
+from typing import Any
+
+import numpy as np
+
+from kubesim.scheduler.framework.contract import UNSIGNABLE, Plugin
+from kubesim.scheduler.framework.scalar_plugin import ScalarPlugin
+from kubesim.scheduler.state import RowsOrAll
+
+GAP_DIVISOR = 4  # after n uses, the next n / 4 are not audited: 24 audits in 1,000 uses, and 55 in a million
+SCALAR_ROWS_MAX = 8  # a ``ScalarPlugin`` costs a call per node, so it is audited on a sample
+
+
+class _Schedule:
+    __slots__ = ("count", "due_count")
+
+    def __init__(self) -> None:
+        self.count = self.due_count = 0
+
+    def is_due(self) -> bool:
+        """Count a use, and return whether to audit it."""
+        self.count += 1
+        if self.count <= self.due_count:
+            return False
+        self.due_count = self.count + self.count // GAP_DIVISOR
+        return True
+
+
+class CacheAudit:
+    """The audits of one plugin. ``warning`` is "" until one fails."""
+
+    def __init__(self, plugin: Plugin) -> None:
+        self._plugin = plugin
+        self._schedules: defaultdict[Hashable, _Schedule] = defaultdict(_Schedule)
+        self._audit_count = 0
+        self.warning = ""
+
+    def holds(self, point: str, cached_N: Any, has_new_rejection: bool, compute: Callable[[Any, Any], Any], state: Any) -> bool:
+        """Count a use of cached results at "filter" or "score". Return False if it is audited, and ``compute(state, rows)`` differs.
+
+        Uses after a new rejection have their own schedule: a limit that a plugin counts by itself shows first when it is reached.
+        """
+        if not self._schedules[point, has_new_rejection].is_due():
+            return True
+        table, rows = self._plugin.table, self._next_rows()
+        cached_K, fresh_K = table.take(cached_N, rows), compute(state, rows)
+        if point == "filter":  # a plugin may number its reasons anew in each state
+            cached_K, fresh_K = cached_K != 0, np.asarray(fresh_K) != 0
+        wrong_rows = table.index(rows)[(cached_K != fresh_K) & (table.take(table.alive_N, rows) != 0)]
+        if len(wrong_rows):
+            self._distrust(point, table.names[wrong_rows[0]])
+        return not len(wrong_rows)
+
+    def _next_rows(self) -> RowsOrAll:
+        row_count = self._plugin.table.row_count
+        if not isinstance(self._plugin, ScalarPlugin) or row_count <= SCALAR_ROWS_MAX:
+            return None
+        self._audit_count += 1
+        step = -(-row_count // SCALAR_ROWS_MAX)
+        return np.arange(self._audit_count % step, row_count, step)
+
+    def _distrust(self, point: str, node_name: str | None) -> None:
+        share_nothing(self._plugin)
+        self.warning = (
+            f"the plugin {self._plugin.name}: its cached {point} result for the node {node_name} was out of date, so earlier decisions "
+            "may be wrong. It is now called for every Pod and node. Put all that it reads of a Pod into `signature`, and set "
+            f"`{point}_scope` to Scope.ROW if it reads a node's Pods, or to Scope.CLUSTER if it reads other nodes or a state of its own"
+        )
+        warnings.warn(self.warning, RuntimeWarning, stacklevel=1)
+
+
+def share_nothing(plugin: Plugin) -> None:
+    """Keep every cache from giving one Pod's results to another."""
+    vars(plugin)["signature"] = lambda pod: UNSIGNABLE  # an instance attribute takes precedence over the class's method

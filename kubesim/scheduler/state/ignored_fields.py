@@ -1,0 +1,76 @@
+"""Warn of what ``SchedulingEngine`` ignores in a Pod: unknown fields, and those that only an apiserver would give an effect."""
+
+import warnings
+from collections.abc import Iterator
+from difflib import get_close_matches
+
+from kubesim._core.scheduler.plain_specs import is_plain
+from kubesim.api import schema
+from kubesim.api.problems import Problem
+from kubesim.types import Object
+
+SEARCHED_FIELDS = frozenset(("hostNetwork", "resources"))  # a spec with one of these is never taken to be plain
+WARNINGS_MAX = 100
+
+
+class IgnoredFields:
+    """Adds a problem to ``problems``, and gives a Python warning, for the first Pod with each mistake."""
+
+    def __init__(self, problems: list[Problem]) -> None:
+        self._problems = problems
+        self._texts: set[str] = set()
+        # The fields that need no search. They grow with the Pods that are seen, so that plain Pods do not load the schema.
+        self._spec_fields = {"containers", "nodeName", "nodeSelector", "priority", "restartPolicy", "schedulerName", "tolerations"}
+        self._container_fields = {"name", "image", "resources", "ports"}
+
+    def check(self, pod: Object) -> None:
+        """Warn of a Pod's mistakes."""
+        spec = pod["spec"]
+        if is_plain(spec, self._spec_fields, self._container_fields):
+            return
+        for text in _mistakes(spec):
+            if text not in self._texts and len(self._texts) < WARNINGS_MAX:
+                problem = Problem(f"pod {pod['metadata'].get('name')}", text)
+                warnings.warn(str(problem), stacklevel=4)  # the caller of the engine's method that has called ``parse``
+                self._texts.add(text)
+                self._problems.append(problem)
+        self._spec_fields.update(spec.keys() - SEARCHED_FIELDS)
+        self._container_fields.update(*_containers(spec))
+
+
+def _containers(spec: Object) -> list[Object]:
+    return [*(spec.get("containers") or ()), *(spec.get("initContainers") or ())]
+
+
+def _mistakes(spec: Object) -> Iterator[str]:
+    yield from _unknown_fields(spec, "PodSpec", "spec")
+    yield from _ignored_resources(spec, "spec")
+    if not spec.get("containers"):
+        yield "spec has no containers, so the Pod requests nothing"
+    is_admitted = "priority" in spec  # an apiserver sets it in every Pod
+    if spec.get("priorityClassName") and not is_admitted:
+        yield "spec.priorityClassName is ignored, since the engine has no admission; set spec.priority"
+    if spec.get("runtimeClassName") and not is_admitted and "overhead" not in spec:
+        yield "spec.runtimeClassName is ignored, since the engine has no admission; set spec.overhead and any node selector"
+    for container in _containers(spec):
+        yield from _unknown_fields(container, "Container", "containers[]")
+        yield from _ignored_resources(container, "containers[]")
+        if spec.get("hostNetwork") and not all(port.get("hostPort") for port in container.get("ports") or ()):
+            yield "spec.hostNetwork takes no port of the node, since the engine applies no defaults; set each hostPort"
+
+
+def _ignored_resources(owner: Object, path: str) -> Iterator[str]:
+    resources = owner.get("resources") or {}
+    yield from _unknown_fields(resources, "ResourceRequirements", f"{path}.resources")
+    for name in resources.get("limits") or ():
+        if name not in (resources.get("requests") or ()):
+            yield f"{name} in {path}.resources.limits is ignored, since the engine applies no defaults; give it in requests too"
+
+
+def _unknown_fields(value: Object, type_name: str, path: str) -> Iterator[str]:
+    definition = schema.definition(f"io.k8s.api.core.v1.{type_name}")
+    assert definition is not None
+    for name in value:
+        if name not in definition.fields:
+            advice = "".join(f"; did you mean {each}?" for each in get_close_matches(name, definition.fields, 1))
+            yield f"{path}.{name} is ignored, since a Pod has no such field{advice}"

@@ -1,0 +1,173 @@
+"""An ordinary mistake in a plugin or a Pod gives the right answer or a clear complaint."""
+
+import pytest
+
+from kubesim import BrokenSimulation, Cluster, SchedulingEngine
+from kubesim.scheduler import Plugin, Prepared, Rejection, ScalarPlugin, Scope
+from kubesim.testing import builders
+
+
+def engine_of(count, *plugins):
+    engine = SchedulingEngine(tie_break="first", scheduler_plugins=plugins)
+    for number in range(count):
+        engine.add_node(builders.node(f"n{number}", cpu="64", memory="16Gi", pods="110"))
+    return engine
+
+
+def nodes_of(engine, count):
+    return [engine.schedule(builders.pod(f"web-{number}", cpu="100m")).node_name for number in range(count)]
+
+
+class Pinned(Plugin):
+    name = "Pinned"
+    extends = frozenset({"preFilter", "filter"})
+
+    def pre_filter(self, pod):
+        return Prepared(self.table.find(pod.labels["home"]))
+
+    def filter(self, home, rows):
+        return self.table.index(rows) != home
+
+    def rejection(self, state, code):
+        return Rejection("Unschedulable", ("node(s) were not its home",))
+
+
+def check_homes(plugin, homes):
+    pods = [builders.pod(f"web-{number}", labels={"home": home}) for number, home in enumerate(homes)]
+    assert [each.node_name for each in engine_of(3, plugin).schedule_all(pods)] == homes
+
+
+def test_a_plugin_that_gets_pods_and_has_no_signature_shares_nothing():
+    check_homes(Pinned, ["n0"] * 50 + ["n1", "n2"])
+
+
+def test_a_signature_that_lacks_a_field_is_found():
+    class ByNamespace(Pinned):
+        def signature(self, pod):
+            return pod.namespace
+
+    with pytest.warns(RuntimeWarning, match="Pinned: its cached filter result"):
+        check_homes(ByNamespace, ["n0", "n1", "n2", "n1"])
+
+
+@pytest.mark.parametrize("count", [3, 170])
+def test_a_plugin_that_counts_by_itself_is_asked_again(count):
+    class Licences(ScalarPlugin):
+        name = "Licences"
+        taken = 0
+
+        def filter_node(self, pod, node):
+            return "no licence was free" if self.taken >= count else None
+
+        def reserve(self, pod, row):
+            self.taken += 1
+
+    engine = engine_of(20, Licences)
+    with pytest.warns(RuntimeWarning, match="Licences.*Scope.CLUSTER"):
+        assert nodes_of(engine, count + 10).count("") == 10
+    assert len(engine.plugin_warnings()) == 1
+
+
+def test_a_score_is_computed_once_for_each_pod_and_audited_rarely():
+    class OutOfRangeWhereFull(Plugin):
+        name, extends, score_scope = "OutOfRangeWhereFull", frozenset({"score"}), Scope.ROW
+        call_count = 0
+
+        def score(self, state, rows):
+            type(self).call_count += 1
+            return 500 * (self.table.take(self.table.pod_count_N, rows) == 110)
+
+    engine = engine_of(20, OutOfRangeWhereFull)
+    engine.add_node(builders.node("large", cpu="6400", memory="1600Gi", pods="110"))
+    assert all(nodes_of(engine, 2000))
+    assert 2000 < OutOfRangeWhereFull.call_count < 2040
+
+
+def test_arithmetic_in_place_cannot_shrink_the_nodes():
+    class MostFree(Plugin):
+        name, extends = "MostFree", frozenset({"score"})
+
+        def score(self, state, rows):
+            free = self.table.allocatable_NR[:, 0]
+            free -= 1
+
+    with pytest.raises(ValueError, match="read-only"):
+        nodes_of(engine_of(2, MostFree), 1)
+
+
+def test_a_trial_is_undone_although_unreserve_raises():
+    class Forgetful(ScalarPlugin):
+        name = "Forgetful"
+
+        def reserve(self, pod, row):
+            pass
+
+        def unreserve(self, pod, row):
+            raise KeyError(pod.uid)
+
+    engine = engine_of(1, Forgetful)
+    with pytest.raises(KeyError), engine.trial():
+        nodes_of(engine, 3)
+    assert engine.pods("n0") == []
+
+
+@pytest.mark.parametrize(
+    ("spec", "text"),
+    [
+        ({"containers": [{"resources": {"limits": {"nvidia.com/gpu": "1"}}}]}, "nvidia.com/gpu in .*limits is ignored"),
+        ({"initContainers": [{"resources": {"limits": {"cpu": "1"}, "requests": {}}}]}, "cpu in .*limits is ignored"),
+        ({"containers": [{"resources": {"request": {"cpu": "1"}}}]}, "did you mean requests"),
+        ({"containers": [{"ports": [{"containerPort": 80}]}], "hostNetwork": True}, "hostPort"),
+        ({"node_selector": {"disk": "ssd"}}, "did you mean nodeSelector"),
+        ({"priorityClassName": "high"}, "set spec.priority"),
+        ({"runtimeClassName": "kata"}, "set spec.overhead"),
+        ({"containers": []}, "no containers"),
+    ],
+)
+def test_what_the_engine_ignores_in_a_pod_is_named_once(spec, text):
+    engine = engine_of(1)
+    pods = [{"metadata": {"name": name}, "spec": {"containers": [{"name": name}], **spec}} for name in ("first", "second")]
+    with pytest.warns(UserWarning, match=f"pod first: .*{text}") as caught:
+        engine.schedule_all(pods)
+    assert len(caught) == len(engine.warnings) == 1
+
+
+def test_a_scored_resource_that_cannot_exist_is_named():
+    arguments = {"scoringStrategy": {"type": "MostAllocated", "resources": [{"name": "gpu", "weight": 5}]}}
+    with pytest.warns(UserWarning, match="'gpu' has no effect"):
+        SchedulingEngine({"profiles": [{"pluginConfig": [{"name": "NodeResourcesFit", "args": arguments}]}]})
+
+
+@pytest.mark.parametrize("method", ["pre_enqueue", "sort_key", "score_node", "reserve", "permit", "pre_bind", "post_bind"])
+def test_a_cluster_is_broken_after_its_plugin_has_raised(method):
+    def fail(*arguments):
+        raise KeyError("price")
+
+    cluster = Cluster(nodes=2, scheduler_plugins=[type("Failing", (ScalarPlugin,), {"name": "Failing", method: fail})])
+    cluster.apply(builders.pod("web"))
+    with pytest.raises(KeyError):
+        cluster.run_for("1m")
+    with pytest.raises(BrokenSimulation, match=r"KeyError .* interrupted the scheduler"):
+        cluster.run_for("1m")
+
+
+@pytest.mark.parametrize(
+    ("spec", "cause"),
+    [
+        ({"schedulingGates": [{"name": "example.com/quota"}]}, "example.com/quota"),
+        ({"volumes": [{"name": "files", "configMap": {"name": "settings"}}]}, "settings"),
+        ({"volumes": [{"name": "files", "persistentVolumeClaim": {"claimName": "uploads"}}]}, "absent-class"),
+        ({"volumes": [{"name": "files", "persistentVolumeClaim": {"claimName": "uploads"}}], "nodeName": "node-1"}, "uploads"),
+    ],
+)
+def test_an_explanation_names_what_holds_the_pod(spec, cause):
+    wanted = {"accessModes": ["ReadWriteOnce"], "storageClassName": "absent-class", "resources": {"requests": {"storage": "1Gi"}}}
+    claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "uploads"}, "spec": wanted}
+    pod = builders.pod("web", **spec)
+    pod["spec"]["containers"][0]["volumeMounts"] = [{"name": each["name"], "mountPath": "/files"} for each in spec.get("volumes", ())]
+    cluster = Cluster(nodes=1)
+    cluster.apply(claim, pod, builders.pod("free"))
+    cluster.run_for("1m")
+    assert cause in cluster.explain("web")["waits_for"]
+    assert cause in cluster.explanation("web").report().answer
+    assert "waits_for" not in cluster.explain("free")
