@@ -53,6 +53,7 @@ nav:
   - guides/replay.md
   - guides/batch-queues.md
   - guides/policies.md
+  - guides/episodes.md
   - guides/reproduce.md
   - guides/studies.md
   - guides/real-schedulers.md

@@ -6,7 +6,11 @@ from runpy import run_path
 import pytest
 
 NEED_A_TRACE = {"openb.py"}
-SMALLER = {"availability.py": {"seeds": 20}, "checkpoints.py": {"work": 200 * 3600}}  # make soak and the test below run them in full
+SMALLER = {
+    "tune_weights.py": {"candidate_count": 3, "training_count": 3, "test_count": 5},
+    "availability.py": {"seeds": 20},
+    "checkpoints.py": {"work": 200 * 3600},
+}  # make soak and the test below run them in full
 EXAMPLES = sorted((Path(__file__).parents[2] / "examples").glob("*.py"))
 PROGRAMS = [path for path in EXAMPLES if "def main(" in path.read_text() and path.name not in NEED_A_TRACE]
 

@@ -1,0 +1,162 @@
+"""Whatever ran before, an episode gives what it gives on a new engine. Its results and decisions stay as they were."""
+
+import gc
+import random
+import weakref
+from collections import Counter
+from contextlib import suppress
+
+import numpy as np
+import pytest
+
+import kubesim
+from kubesim.studies.replay import reuse
+from kubesim.studies.replay.direct.player import DirectPlayer
+
+NODES = [{"count": 2, "cpu": 8, "memory": "32Gi", "gpu": 2, "labels": "disk=ssd"}, {"count": 2, "cpu": 12, "memory": "32Gi", "gpu": 1}]
+MANY_NODES = [{**each, "count": 60} for each in NODES]  # enough for a configuration to sample them
+FEATURES = {
+    "plain": {},
+    "priorities": {"priority": [0, 5, 9]},
+    "gangs": {"instances": [1, 2, 3], "gang": [1]},
+    "shares": {"gpu": [0, 0.3, 0.5, 1]},
+    "selectors": {"node_selector": ["", "disk=ssd"]},
+    "limits": {"time_limit": [50, 500]},
+}
+
+
+class Abandoned(Exception):
+    pass
+
+
+def draw_jobs(rng, feature):
+    choices = {"arrival": range(200), "duration": range(1, 300), "cpu": range(1, 9)} | FEATURES[feature]
+    return {name: rng.choices(values, k=16) for name, values in choices.items()}
+
+
+def packing(weight):
+    strategy = {"type": "MostAllocated", "resources": [{"name": "cpu", "weight": weight}, {"name": "memory", "weight": 50}]}
+    return {"profiles": [{"pluginConfig": [{"name": "NodeResourcesFit", "args": {"scoringStrategy": strategy}}]}]}
+
+
+def draw_options(rng):
+    """Each option has its default more often than not, so that engines are used again."""
+    choices = {
+        "seed": [1, 2],
+        "until": ["100s", "250s"],
+        "queue": ["fifo", "backfill", "srtf"],
+        "scheduler_config": [packing(1), packing(100), None],
+        "faults": [None, [{"fault": "fail-node", "nodes": 1, "at": "1m", "duration": "10m"}]],
+    }
+    return {"scheduler_config": packing(50)} | {name: rng.choice(values) for name, values in choices.items() if rng.random() < 0.3}
+
+
+def reading(decision):
+    if isinstance(decision, kubesim.JobDecision):
+        return decision.time, decision.feasible.tolist(), decision.state.free("cpu").tolist(), decision.state.node_names
+    arrays = decision.feasible, decision.free("cpu"), decision.used("gpu"), decision.pod_count, decision.gpu_free, decision.pod_rows
+    return decision.time, decision.pod, [each.tolist() for each in arrays]
+
+
+def replayed_episodes(seed, feature):
+    """Yield the results and the decisions of each call of ``replay``."""
+    rng = random.Random(seed)
+    nodes = MANY_NODES if feature == "plain" and seed % 2 else NODES
+    for _ in range(8):
+        decisions, fails = [], rng.random() < 0.2
+
+        def policy(decision, decisions=decisions, fails=fails):
+            decisions.append(decision)
+            if fails and len(decisions) == 5:
+                raise Abandoned
+            return decision.feasible.argmax() if decision.index % 2 else None
+
+        jobs = draw_jobs(rng, rng.choice([feature] * 4 + ["plain"]))
+        with suppress(Abandoned):
+            yield kubesim.replay(jobs, nodes, policy=rng.choice([None, policy]), **draw_options(rng)), decisions
+
+
+def stepped_episodes(seed, feature):
+    """Yield the results and the decisions of each run of one ``SteppedReplay``. Some are cut short."""
+    rng = random.Random(seed)
+    stepped = kubesim.SteppedReplay(draw_jobs(rng, "plain"), NODES, decisions=("node", "both")[seed % 2])
+    for _ in range(8):
+        decisions = []
+        decision = stepped.reset(rng.randrange(3), trace=draw_jobs(rng, feature))
+        for _ in range(rng.choice([3, 9, 1000])):
+            if decision is not None:
+                decisions.append(decision)
+                decision = stepped.step(rng.choice([None, decision.feasible.argmax()]))
+        yield stepped.results(), decisions
+
+
+def read_afterwards(episodes):
+    return [(results, results.scheduler_routes, list(map(reading, decisions))) for results, decisions in list(episodes)]
+
+
+@pytest.mark.parametrize("feature", FEATURES)
+@pytest.mark.parametrize("episodes", [replayed_episodes, stepped_episodes])
+@pytest.mark.slow
+def test_reuse_cannot_be_seen(episodes, feature, monkeypatch, seeds=(0, 1)):
+    calls = Counter()
+    take_over = DirectPlayer._take_over_nodes
+
+    def counted(player, spare):
+        calls["reused"] += 1
+        take_over(player, spare)
+
+    monkeypatch.setattr(DirectPlayer, "_take_over_nodes", counted)
+    found = [read_afterwards(episodes(seed, feature)) for seed in seeds]
+    assert calls.pop("reused") >= 2
+
+    monkeypatch.setattr(reuse, "_cluster_key", lambda workload, options: None)
+    monkeypatch.setattr(DirectPlayer, "give_up_engine", lambda player: None)
+    assert found == [read_afterwards(episodes(seed, feature)) for seed in seeds]
+    assert not calls
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("feature", FEATURES)
+def test_a_kept_engine_keeps_no_run_alive(feature):
+    references = []
+
+    def policy(decision):
+        references.extend(map(weakref.ref, (decision._player, decision._player.trace)))
+
+    references.append(weakref.ref(policy))
+    kubesim.replay(draw_jobs(random.Random(0), feature), NODES, policy=policy, until="200s")
+    del policy
+    gc.collect()
+    assert reuse._last[None].spare is not None
+    assert [each() for each in references if each() is not None] == []
+
+
+def test_options_that_were_changed_in_place_are_read_again(tmp_path):
+    def node_of_job(nodes, **options):
+        return kubesim.replay({"arrival": [0], "duration": [5], "cpu": [1]}, nodes, **options).pods["node"][0]
+
+    nodes, config = {"name": ["a", "b"], "cpu": np.array([2, 8]), "memory_gib": np.array([8, 8])}, packing(100)
+    assert node_of_job(nodes, scheduler_config=config) == "a"
+    nodes["cpu"][0] = 64
+    assert node_of_job(nodes, scheduler_config=config) == "b"
+    config["profiles"][0]["pluginConfig"].clear()
+    assert node_of_job(nodes, scheduler_config=config) == "a"
+    for name in ("c", "d"):
+        (tmp_path / "nodes.csv").write_text(f"name,cpu,memory\n{name},4,8Gi\n")
+        assert node_of_job(str(tmp_path / "nodes.csv")) == name
+
+
+def test_each_run_has_the_warnings_of_its_options():
+    options = {"nodes": [{"cpu": 8, "memory": "8Gi", "colour": "red"}], "scheduler_config": {"profiles": [{}, {"schedulerName": "other"}]}}
+    first, second = (kubesim.replay(draw_jobs(random.Random(0), "plain"), **options).warnings for _ in range(2))
+    assert len(first) == 2 and second == first
+
+
+def test_a_policy_may_run_replays_of_its_own():
+    jobs = draw_jobs(random.Random(0), "plain")
+    expected = kubesim.replay(jobs, NODES)
+
+    def policy(decision):
+        assert kubesim.replay(jobs, NODES).pods == expected.pods
+
+    assert kubesim.replay(jobs, NODES, policy=policy) == expected
