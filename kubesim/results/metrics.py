@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from kubesim._core.tables.sums import mean_and_percentiles
+from kubesim._core.tables.sums import total as total  # noqa: PLC0414 - comparisons add up in the same way
 from kubesim.report.units import duration, format_availability, number, percent
 from kubesim.results.table import Table
 

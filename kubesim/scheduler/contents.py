@@ -225,7 +225,7 @@ class EngineState:
         self.gangs.remove_member(info)
 
     def remove_all_pods(self) -> list[PodInfo]:
-        """Forget all Pods, nominations and gangs, outside any trial. Return the Pods that were on nodes, with their node names and GPUs."""
+        """Forget all Pods and nominations, outside any trial. Return the Pods that were on nodes, with their node names and GPUs."""
         placed = list(self.cache.pods.values())
         for info in placed:
             gpus = info.gpus
@@ -233,7 +233,6 @@ class EngineState:
             info.gpus = gpus
         for uid in list(self.nominator):
             self.nominator.remove(uid)
-        self.gangs.by_name.clear()
         return placed
 
     def set_object(self, resource: str, obj: Object) -> None:

@@ -128,7 +128,6 @@ class SchedulingEngine(EngineState):
         """Give each profile a ``Framework``, which holds its plugins, and a ``Placer``, which chooses nodes with them."""
         self.availability = AvailabilityCache(self.table, self.nominator)  # the resources available on each node, by Pod priority
         self._create_frameworks()
-        self._plugin_observers = {resource: tuple(each) for resource, each in self.objects.observers.items()}
         percentages = _percentages(self.config)
         hooks = {name: framework.binding_hooks() for name, framework in self.frameworks.items()}
         self.assumptions = Assumptions(self.cache, self.nominator, hooks)
@@ -139,6 +138,9 @@ class SchedulingEngine(EngineState):
             name: Placer(framework, self.availability, self._states, self._nominations, self._stream, self._sampler, percentages[name])
             for name, framework in self.frameworks.items()
         }
+        # The callbacks that the profiles have registered. Any later one is that of a scheduling loop.
+        observers = {resource: tuple(each) for resource, each in self.objects.observers.items()}
+        self._own_callbacks = (observers, tuple(self.nominator.listeners))
 
     @cached_property
     def filters(self) -> FilterQueries:
@@ -200,11 +202,14 @@ class SchedulingEngine(EngineState):
         """
         self._sampler.restart()
         self._states.clear()
-        self.gangs.activate = self.waiting.on_decided = lambda _: None
+        self.gangs.reset()
+        self.waiting.on_decided = lambda _: None
         if not keeps_profiles or any(placer.python_counts for placer in self.placers.values()):
             self._drop_profiles()
             return False
-        self.objects.observers = {resource: list(each) for resource, each in self._plugin_observers.items()}
+        observers, listeners = self._own_callbacks
+        self.objects.observers = {resource: list(each) for resource, each in observers.items()}
+        self.nominator.listeners[:] = listeners
         for placer in self.placers.values():
             placer.compiled.placed_count = placer.compiled.rejected_count = placer.compiled.preempting_count = 0
         return True
@@ -212,7 +217,8 @@ class SchedulingEngine(EngineState):
     def _drop_profiles(self) -> None:
         self.frameworks.clear()
         self.objects.observers.clear()
-        for name in ("availability", "assumptions", "placers", "filters", "_nominations", "_plugin_observers"):
+        self.nominator.listeners.clear()
+        for name in ("availability", "assumptions", "placers", "filters", "_nominations", "_own_callbacks"):
             vars(self).pop(name, None)
 
     def can_take_profiles(self, config: SchedulerConfig) -> bool:
@@ -564,14 +570,15 @@ class SchedulingEngine(EngineState):
 
     def routes(self) -> Routes:
         """Return how many attempts so far were compiled, and why the others took the slower Python cycle."""
-        cycles = [placer.compiled for placer in self.placers.values()]
-        python = sum((placer.python_counts for placer in self.placers.values()), Counter[str]())
-        return Routes(
-            placed=sum(cycle.placed_count for cycle in cycles),
-            rejected=sum(cycle.rejected_count for cycle in cycles),
-            preempting=sum(cycle.preempting_count for cycle in cycles),
-            python=dict(python.most_common()),
-        )
+        placed = rejected = preempting = 0
+        python: Counter[str] = Counter()
+        for placer in self.placers.values():
+            placed += placer.compiled.placed_count
+            rejected += placer.compiled.rejected_count
+            preempting += placer.compiled.preempting_count
+            if placer.python_counts:
+                python += placer.python_counts
+        return Routes(placed=placed, rejected=rejected, preempting=preempting, python=dict(python.most_common()))
 
     def _framework(self, info: PodInfo) -> Framework:
         framework = self.frameworks.get(info.facts.scheduler_name)

@@ -5,6 +5,7 @@ import random
 import weakref
 from collections import Counter
 from contextlib import suppress
+from types import ModuleType
 
 import numpy as np
 import pytest
@@ -46,7 +47,7 @@ def draw_options(rng):
         "until": ["100s", "250s"],
         "queue": ["fifo", "backfill", "srtf"],
         "scheduler_config": [packing(1), packing(100), None],
-        "faults": [None, [{"fault": "fail-node", "nodes": 1, "at": "1m", "duration": "10m"}]],
+        "faults": [None, [{"fault": "fail-node", "selector": "disk=ssd", "at": "1m", "duration": "10m"}]],
     }
     return {"scheduler_config": packing(50)} | {name: rng.choice(values) for name, values in choices.items() if rng.random() < 0.3}
 
@@ -129,6 +130,29 @@ def test_a_kept_engine_keeps_no_run_alive(feature):
     gc.collect()
     assert reuse._last[None].spare is not None
     assert [each() for each in references if each() is not None] == []
+
+
+def reachable_count(root):
+    """Count the objects that ``root`` keeps alive, without classes, modules and integers."""
+    found, unvisited = {id(root)}, [root]
+    while unvisited:
+        for each in gc.get_referents(unvisited.pop()):
+            is_global = isinstance(each, type | ModuleType) or (type(each) is dict and "__name__" in each)
+            if id(each) not in found and not is_global and not isinstance(each, int):
+                found.add(id(each))
+                unvisited.append(each)
+    return len(found)
+
+
+@pytest.mark.parametrize("feature", FEATURES)
+@pytest.mark.parametrize("weights", [[1] * 10, range(1, 11)], ids=["same", "tuned"])
+def test_a_kept_engine_does_not_grow(feature, weights):
+    counts = []
+    for _ in range(2):
+        for weight in weights:
+            kubesim.replay(draw_jobs(random.Random(0), feature), NODES, scheduler_config=packing(weight))
+        counts.append(reachable_count(reuse._last[None]))
+    assert counts[1] - counts[0] < len(weights)
 
 
 def test_options_that_were_changed_in_place_are_read_again(tmp_path):

@@ -16,7 +16,7 @@ OPTIONS = [
     {"until": "10m"},
     {"queue": "srtf"},
     {"autoscaler": "cluster-autoscaler", "until": "3h"},
-    {"faults": [{"fault": "fail-node", "nodes": 1, "at": "3m", "duration": "10m"}]},
+    {"faults": [{"fault": "fail-node", "node": "small-1", "at": "3m", "duration": "10m"}]},
 ]
 
 

@@ -112,7 +112,7 @@ def test_a_node_may_go_before_its_pods() -> None:
 def test_a_pod_is_assumed_once() -> None:
     engine = engine_of(node("n1"))
     assert engine.schedule(pod("p")).node_name == "n1"
-    with pytest.raises(AssertionError, match="in the cache already"):
+    with pytest.raises(ValueError, match="is on the node n1 already"):
         engine.schedule(pod("p"))
 
 
@@ -121,7 +121,7 @@ def test_a_pod_is_not_added_twice_nor_updated_before_it_is_there() -> None:
     with pytest.raises(AssertionError, match="updated before it was added"):
         engine.cache.update(engine.memo.info(pod("p", on="n1")))
     engine.add_pod(pod("p", on="n1"))
-    with pytest.raises(AssertionError, match="added twice"):
+    with pytest.raises(ValueError, match="is on the node n1 already"):
         engine.add_pod(pod("p", on="n1"))
 
 

@@ -104,4 +104,4 @@ cdef class AttemptLog:
 
     def columns(self):
         """Return a view (F, A) of the log, which has the numeric fields of ``Attempts``."""
-        return np.asarray(self.log_FA)[:, : len(self.by_number)]
+        return self.log_FA.base[:, : len(self.by_number)]

@@ -51,7 +51,8 @@ cdef class PodInfoFactory:
         cdef PodInfo template = self.templates[self.template_J[job]]
         if template is None:
             template = self.templates[self.template_J[job]] = self.template_of(pod)
-            template.indexed_group_key = template.group_key()  # the namespace and labels, computed once for all copies
+            # The namespace and labels, computed once for all copies, and for all runs that share the template.
+            template.indexed_group_key = template.indexed_group_key or template.group_key()
         cdef Py_ssize_t slot = self.hash_of(pod) % <size_t> len(self.recent_facts)
         cdef Facts facts = self.recent_facts[slot]
         # ``facts.index`` is the Pod for which the cached spec was built.

@@ -218,7 +218,7 @@ cdef class Progress(Actor):
         """Return three arrays with an entry per job: for how long some unit of it has run, its latest size, and its Pod-seconds of work."""
         cdef int64_t time_ns = self.kernel.now_ns - ago_ns
         # This is the result for jobs of several units (see ``count_sibling``). The loop fills in the jobs of one unit.
-        running_ns_J = np.array(self.working_ns_J) + (np.asarray(self.working_count_J) > 0) * time_ns
+        running_ns_J = self.working_ns_J.base + (self.working_count_J.base > 0) * time_ns
         done_ns_J = np.zeros(len(running_ns_J))
         cdef int64_t[::1] running_view_J = running_ns_J
         cdef double[::1] done_view_J = done_ns_J

@@ -14,6 +14,7 @@ Steps see the nodes as they are. With nominated Pods and for preemption, the fil
 """
 
 cimport cython
+from cpython.buffer cimport PyBUF_WRITABLE, PyBuffer_Release, PyObject_GetBuffer
 from libc.math cimport INFINITY
 from libc.stdint cimport int64_t, uint32_t
 
@@ -254,9 +255,12 @@ cdef class CompiledCycle:
             return None
         cdef Py_ssize_t row, count = len(self.availability.names)
         feasible_N = empty(count, BOOL)
-        cdef unsigned char[::1] flags_N = feasible_N
+        cdef Py_buffer view  # a typed memoryview would cost more than filtering a small cluster
+        PyObject_GetBuffer(feasible_N, &view, PyBUF_WRITABLE)
+        cdef unsigned char *flags_N = <unsigned char *> view.buf
         for row in range(count):
             flags_N[row] = row < scan.size and scan.totals.values[row] > -INFINITY
+        PyBuffer_Release(&view)
         return feasible_N
 
     cdef bint all_copies_fit(self, PodInfo info, int64_t copies) except -1:

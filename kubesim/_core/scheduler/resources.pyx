@@ -333,7 +333,7 @@ cdef class ResourceScores:
         cdef bint is_new = self.recent_fingerprints[fingerprint % FINGERPRINTS_MAX] != fingerprint
         cdef bint equals_previous_pod = fingerprint == self.last_fingerprint
         self.last_fingerprint = self.recent_fingerprints[fingerprint % FINGERPRINTS_MAX] = fingerprint
-        if is_new and fallback is not None:
+        if fallback is not None and (is_new or self.capacity == BLOCK_ROWS):  # scoring one block costs less than a look-up
             fallback.position = -1
             return fallback
         key = demand.key()

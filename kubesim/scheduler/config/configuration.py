@@ -92,16 +92,26 @@ def _profile(profile: ReadOnlyObject, plugin_classes: PluginClasses, ignored: Se
         fit = arguments.get("NodeResourcesFit") or {}
         arguments["NodeResourcesFit"] = {**fit, "ignoredResources": [*(fit.get("ignoredResources") or ()), *ignored]}
     multi_point = merge_multi_point(by_point.get("multiPoint") or {})
-    points = {
-        point: tuple(name for name in expand_multi_point(multi_point, by_point.get(point) or {}) if point in plugin_classes[name].extends)
-        for point in POINTS
-    }
+    points = _plugins_by_point(multi_point, by_point, plugin_classes)
     weights = _weights([*((by_point.get("score") or {}).get("enabled") or ()), *multi_point])
     names = dict.fromkeys(entry["name"] for entry in multi_point)
     names.update(dict.fromkeys(name for enabled in points.values() for name in enabled))
     implemented_names = [name for name in names if name not in NO_OP_PLUGINS]
     enabled = tuple(PluginConfig(name, weights.get(name, 1), arguments.get(name, {})) for name in implemented_names)
     return Profile(profile.get("schedulerName") or DEFAULT_SCHEDULER_NAME, enabled, points, profile.get("percentageOfNodesToScore"))
+
+
+def _plugins_by_point(
+    multi_point: Sequence[ReadOnlyObject], by_point: ReadOnlyObject, classes: PluginClasses
+) -> dict[str, tuple[str, ...]]:
+    points: dict[str, tuple[str, ...]] = dict.fromkeys(POINTS, ())
+    for entry in multi_point:
+        for point in classes[entry["name"]].extends:
+            if point in points:
+                points[point] += (entry["name"],)
+    for point in filter(by_point.get, POINTS):
+        points[point] = tuple(name for name in expand_multi_point(multi_point, by_point[point]) if point in classes[name].extends)
+    return points
 
 
 def merge_multi_point(custom: ReadOnlyObject) -> list[ReadOnlyObject]:

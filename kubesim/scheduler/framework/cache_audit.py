@@ -16,7 +16,8 @@ from kubesim.scheduler.framework.scalar_plugin import ScalarPlugin
 from kubesim.scheduler.state import RowsOrAll
 
 GAP_DIVISOR = 4  # after n uses, the next n / 4 are not audited: 24 audits in 1,000 uses, and 55 in a million
-SCALAR_ROWS_MAX = 8  # a ``ScalarPlugin`` costs a call per node, so it is audited on a sample
+SAMPLED_ROWS = 3  # a ``ScalarPlugin`` costs a call per node, so it is audited on a sample
+WHOLE_ROWS_MAX = 12  # unless there are only this many
 
 
 class _Schedule:
@@ -60,12 +61,14 @@ class CacheAudit:
         return not len(wrong_rows)
 
     def _next_rows(self) -> RowsOrAll:
-        row_count = self._plugin.table.row_count
-        if not isinstance(self._plugin, ScalarPlugin) or row_count <= SCALAR_ROWS_MAX:
+        """Return all rows, or a sample that moves on with each audit and has the row whose Pods changed last."""
+        table = self._plugin.table
+        if not isinstance(self._plugin, ScalarPlugin) or table.row_count <= WHOLE_ROWS_MAX:
             return None
         self._audit_count += 1
-        step = -(-row_count // SCALAR_ROWS_MAX)
-        return np.arange(self._audit_count % step, row_count, step)
+        step = -(-table.row_count // SAMPLED_ROWS)
+        last_changed = table.pod_log.since(table.pod_log.end - 1) or ()
+        return np.array([*range(self._audit_count % step, table.row_count, step), *last_changed])
 
     def _distrust(self, point: str, node_name: str | None) -> None:
         share_nothing(self._plugin)

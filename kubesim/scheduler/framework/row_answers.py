@@ -19,7 +19,6 @@ from kubesim.scheduler.state import Ints, NodeTable, PodInfo, RowsOrAll
 
 CACHED_ARRAYS_MAX = 256
 SEARCHED_ROWS_MAX = 16  # of the rows that were computed again, for a rejection
-FULL_REFRESH_DIVISOR = 8  # if more than 1/8 of the rows changed, compute all rows again
 
 
 class CachedRowResults:
@@ -47,7 +46,7 @@ class CachedRowResults:
         if positions == self._log_positions:
             return None
         rows = table.changed_rows(*self._log_positions) if reads_pods else table.node_log.since(self._log_positions[0])
-        if rows is None or len(rows) * FULL_REFRESH_DIVISOR > table.row_count:  # None: the log does not reach back that far
+        if rows is None or table.are_many(len(rows)):
             self.values_N[: table.row_count] = values_K = self._compute(self.state, None)
         else:
             index = np.array(rows, np.int64)

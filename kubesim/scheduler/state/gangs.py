@@ -32,6 +32,10 @@ class Gangs:
     """
 
     def __init__(self) -> None:
+        self.reset()
+
+    def reset(self) -> None:
+        """Forget all gangs, and the scheduler's callbacks."""
         self.by_name: dict[GroupName, Gang] = {}
         self.activate: Callable[[Iterable[str]], object] = lambda uids: None
         self.activate_unplaced: Callable[[Gang], object] = lambda gang: None

@@ -44,6 +44,8 @@ INITIAL_CAPACITY = 64
 SIZES_MAX = 256  # how many parsed node sizes are kept
 GROWTH_DIVISOR = 8  # a full table grows by only 1/8, because every cached mask and score array is as long as the table
 INITIAL_COLUMNS = 8
+FULL_REFRESH_DIVISOR = 8
+RECENT_CHANGES = 32
 NO_LABELS: Labels = {}
 FIXED_COLUMNS = (CPU, MEMORY, EPHEMERAL_STORAGE)
 _NO_TAINTS: tuple[Taint, ...] = ()
@@ -149,13 +151,20 @@ class NodeTable:
         return named_N
 
     def changed_rows(self, node_position: int, pod_position: int) -> list[int] | None:
-        """Return the distinct rows that changed since these log positions, or None if all may have. Do not modify the list."""
+        """Return the distinct rows that changed since these log positions, or None if many may have. Do not modify the list."""
         positions = (node_position, pod_position, self.node_log.end, self.pod_log.end)
         if positions != self._last_positions:  # a plugin's filter and score pass the same positions
             nodes, pods = self.node_log.since(node_position), self.pod_log.since(pod_position)
             self._last_positions = positions
-            self._last_changed_rows = None if nodes is None or pods is None else list(dict.fromkeys(nodes + pods))
+            if nodes is None or pods is None or self.are_many(len({*pods[-RECENT_CHANGES:]})):  # which spares reading a long log
+                self._last_changed_rows = None
+            else:
+                self._last_changed_rows = list(dict.fromkeys(nodes + pods))
         return self._last_changed_rows
+
+    def are_many(self, row_count: int) -> bool:
+        """Return whether computing this many rows again would cost about as much as computing all."""
+        return row_count * FULL_REFRESH_DIVISOR > self.row_count
 
     def take(self, array: NDArray[Scalar], rows: RowsOrAll) -> NDArray[Scalar]:
         """The rows of an array: a view of all ``row_count`` when ``rows`` is None, else a copy of those."""

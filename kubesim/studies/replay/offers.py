@@ -43,15 +43,17 @@ class PodOffers:
         self._node_limits: dict[int, Ints] = {}  # unit -> how many of its Pods each node may take
         self._placement: TrialPlacement | None = None  # of the unit at which the scheduler is paused, if it needs one
         self.dead_end_count = 0
-        scheduler.on_pause = self._on_pause
+        scheduler.on_pause = self._delegate_soon
 
     def start_offering(self) -> None:
         """From now on, stop the event loop at each Pod, so that ``next_offer`` can return it."""
         self._is_offering = self._scheduler.may_pause = True
+        self._scheduler.on_pause = self._scheduler.kernel.stop
 
     def stop_offering(self) -> None:
         """Let the scheduler choose the node of the current Pod and of all later ones."""
         self._is_offering = False
+        self._scheduler.on_pause = self._delegate_soon
         self._scheduler.may_pause = bool(self._node_limits)
         self._delegate_to_scheduler()
 
@@ -129,11 +131,8 @@ class PodOffers:
             self._scheduler.may_pause = bool(self._node_limits)
         self._scheduler.resume(node_names)
 
-    def _on_pause(self) -> None:
-        if self._is_offering:
-            self._scheduler.kernel.stop()
-        else:
-            self._scheduler.kernel.soon(self._delegate_to_scheduler)
+    def _delegate_soon(self) -> None:
+        self._scheduler.kernel.soon(self._delegate_to_scheduler)
 
     def _delegate_to_scheduler(self) -> None:
         """Let the scheduler choose the nodes of the paused Pods, within any limits that ``confine`` has set."""

@@ -40,7 +40,7 @@ def trace_of_arrays(table: Any, read: TableReader) -> Trace | None:
     is_frame = hasattr(table, "iloc") and hasattr(table, "columns") and table.index.name is None
     if not is_frame and type(table) is not dict:
         return None
-    layout = _layout(tuple(table.columns.tolist() if is_frame else table), read)
+    layout = _layout(tuple(table.columns.array if is_frame else table), read)
     if layout is None or (columns := _frame_columns(table) if is_frame else _dict_columns(table)) is None:
         return None
     given_FJ = np.zeros((len(FIELDS), columns.shape[1]), float if columns.dtype.kind == "f" else np.int64)

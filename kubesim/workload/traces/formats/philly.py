@@ -69,7 +69,7 @@ def _jobs(content: Content) -> Iterator[tuple[Frame, _Attempts]]:
     """Yield the jobs and their attempts, a piece at a time."""
     for piece in content.pieces(content.records.rows()):
         frame = json_frame(content.name, piece, KEYS)
-        gpu_counts = [_gpus_per_server(job, f"{content.name}:{line}") for line, job in piece.chunks]
+        gpu_counts = [_gpus_per_server(job, content.name, line) for line, job in piece.chunks]
         frame.set("nodes", np.array(list(map(len, gpu_counts))))
         frame.set("gpu", np.array(list(map(sum, gpu_counts))))
         attempts = [(row, attempt) for row, (_, job) in enumerate(piece.chunks) for attempt in job["attempts"] or ()]
@@ -79,14 +79,16 @@ def _jobs(content: Content) -> Iterator[tuple[Frame, _Attempts]]:
         yield frame, _Attempts(job_A, values.seconds(times, "start_time"), values.seconds(times, "end_time"))
 
 
-def _gpus_per_server(job: Any, where: str) -> list[int]:
+def _gpus_per_server(job: Any, source: str, line: int) -> list[int]:
     """Return the number of GPUs on each server, in the job's last attempt that lists any."""
+    last_counts: list[int] = []
     try:
-        details = [attempt.get("detail") or () for attempt in job["attempts"] or ()]
-        gpu_counts = [[len(server["gpus"]) for server in servers] for servers in details]
+        for attempt in job["attempts"] or ():
+            counts = [len(server["gpus"]) for server in attempt.get("detail") or ()]
+            last_counts = counts if any(counts) else last_counts
     except (KeyError, TypeError, AttributeError):
-        raise ValueError(f'{where}: expected a job with "attempts", each with a "detail" of servers and their "gpus"') from None
-    return next(filter(any, reversed(gpu_counts)), [])
+        raise ValueError(f'{source}:{line}: expected a job with "attempts", each with a "detail" of servers and their "gpus"') from None
+    return last_counts
 
 
 def _durations(frame: Frame, attempts: _Attempts, log_end: float) -> Any:
