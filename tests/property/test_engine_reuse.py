@@ -119,6 +119,7 @@ def test_reuse_cannot_be_seen(episodes, feature, monkeypatch, seeds=(0, 1)):
 @pytest.mark.slow
 @pytest.mark.parametrize("feature", FEATURES)
 def test_a_kept_engine_keeps_no_run_alive(feature):
+    reuse._last.clear()  # the test runner may have frozen an earlier engine, whose dropped parts are then never collected
     references = []
 
     def policy(decision):
