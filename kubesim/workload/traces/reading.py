@@ -150,6 +150,8 @@ def _read(source: Source, name: str | None, context: ReadContext, selection: Sel
     """Read a file, folder or table in the format ``name``."""
     folder = _as_folder(source)
     content = Content(trace_folder.pod_file(folder) if folder else source, status)
+    if selection.window is not None:  # the jobs outside it are to take no memory
+        content.records.kept_bytes_max = 0
     module = _format_module(content, name)
     if not name and hasattr(module, "is_other_table") and module.is_other_table(content, context.mapping):
         module = plain

@@ -30,7 +30,7 @@ _WRAPPED_ROWS = re.compile(
 # A line with at least five pairs key=value, as Slurm's jobcomp.log has, and the start of another. The group is what separates the pairs.
 _PAIRS = re.compile(r"\w+=[^\s,]*([ ,])(?:[^=\n]*=){4}.*\n\w+=")
 _TABLE_ROWS = re.compile(r"(?:\n[^=\n,;\t|]*+[,;\t|][^=\n]*+){2}(?:\n|$)")  # two lines of cells without any pair
-KEPT_BYTES_MAX = 64 * 2**20  # a table whose cells take more is decoded twice, so that a window of it needs little memory
+KEPT_BYTES_MAX = 256 * 2**20
 LINES_AT_ONCE = 256
 _DIGITS_AS_ZEROS = bytes.maketrans(b"123456789", b"0" * 9)
 
@@ -57,11 +57,13 @@ class Records:
     Attributes:
         has_rows: Whether the text is a JSON array of objects, has an object or pairs on each line, or wraps its rows in a list.
         is_json_object: Whether the text is one JSON object of another kind.
+        kept_bytes_max: A table whose cells take more memory is decoded twice: for its keys, and then a piece at a time.
     """
 
     def __init__(self, name: str, start: str, blocks: Callable[[str], Iterator[str]]) -> None:
         self._name = name
         self._blocks = blocks
+        self.kept_bytes_max = KEPT_BYTES_MAX
         self._wrapper = _WRAPPED_ROWS.match(start)
         self._pairs = _PAIRS.match(start)
         if self._pairs and _TABLE_ROWS.search(start):  # the pairs are only a title
@@ -158,7 +160,7 @@ class Records:
         for batch in self._batches(keys):
             batches.append(batch)
             size += batch.size
-            if size > KEPT_BYTES_MAX:
+            if size > self.kept_bytes_max:
                 batches.clear()
         return list(keys), batches or None
 
