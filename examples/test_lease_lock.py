@@ -59,4 +59,4 @@ TestLock.settings = settings(TestLock.settings, max_examples=15)  # hypothesis' 
 def test_an_update_is_lost_without_a_fencing_token():
     """Remove ``pytest.raises`` to see the steps."""
     with pytest.raises(AssertionError, match="an update was lost"):
-        run_state_machine_as_test(UnfencedLock)
+        run_state_machine_as_test(UnfencedLock, settings=settings(TestLock.settings, max_examples=100))

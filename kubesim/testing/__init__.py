@@ -1,8 +1,11 @@
 """Tools for testing controllers, operators and scheduler plugins.
 
-pytest imports this package at every start, so a public name is imported when it is first used. Only the state machines need hypothesis.
+pytest imports this package at every start, so a public name is imported when it is first used. Only the state machines and the
+strategies need hypothesis.
 """
 
 from kubesim._lazy import lazy_exports
 
-__getattr__, __dir__, __all__ = lazy_exports(__name__, extras={"ClusterMachine": "hypothesis", "QuorumMachine": "hypothesis"})
+__getattr__, __dir__, __all__ = lazy_exports(
+    __name__, extras=dict.fromkeys(("ClusterMachine", "QuorumMachine", "strategies"), "hypothesis")
+)

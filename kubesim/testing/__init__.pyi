@@ -4,6 +4,8 @@ from kubesim.hosting.cluster.client import Client as Client
 from kubesim.hosting.contract import OperatorError as OperatorError
 from kubesim.kubelet.exec_rules import ExecCall as ExecCall
 from kubesim.kubelet.exec_rules import ExecResult as ExecResult
+from kubesim.testing import builders as builders
+from kubesim.testing import strategies as strategies
 from kubesim.testing.exploration.explorer import explore as explore
 from kubesim.testing.machine import ClusterMachine as ClusterMachine
 from kubesim.testing.quorum_exploration.explorer import explore_quorum as explore_quorum

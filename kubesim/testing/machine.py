@@ -14,7 +14,7 @@ from kubesim.cluster.config import Nodes
 from kubesim.faults.registry import all_kinds
 from kubesim.testing import invariants, strategies
 from kubesim.testing.generate.requests import RequestFault, RequestFaults, request_faults
-from kubesim.testing.lengths import HealingMachine
+from kubesim.testing.healing_machine import HealingMachine, seeds
 from kubesim.testing.watchdog import Watchdog
 from kubesim.types import Object
 
@@ -25,7 +25,7 @@ _REQUEST_FAULTS = st.runner().flatmap(lambda machine: request_faults(machine.fau
 _INITIAL_FAULTS = st.runner().flatmap(lambda machine: machine._initial_faults())
 
 
-class ClusterMachine(HealingMachine):
+class ClusterMachine(HealingMachine, is_built_in=True):
     """Subclass it, add rules that change ``self.cluster``, and run ``YourMachine.TestCase``.
 
     The inherited rules let time pass, inject faults (quorum loss included), make requests of the controllers fail, and add and remove
@@ -90,7 +90,7 @@ class ClusterMachine(HealingMachine):
         if problems:
             raise AssertionError("\n".join(problems))
 
-    @initialize(seed=st.integers(0, 2**32), shuffle_ties=st.booleans(), faults=_INITIAL_FAULTS)
+    @initialize(seed=seeds(2**32), shuffle_ties=st.booleans(), faults=_INITIAL_FAULTS)
     def choose_seed(self, seed: int, shuffle_ties: bool, faults: Sequence[RequestFault] = ()) -> None:
         """Build the cluster with this seed, unless it exists already, and make ``faults`` hit the controllers' first requests.
 
@@ -104,12 +104,14 @@ class ClusterMachine(HealingMachine):
     @rule(duration=st.sampled_from(strategies.PAUSES))
     def pass_time(self, duration: str) -> None:
         """Run the cluster for a while."""
+        self._report_step("pass_time")
         self.cluster.run_for(duration)
 
     @precondition(lambda self: self.fault_kinds is None or bool(self.fault_kinds))
     @rule(fault=st.runner().flatmap(lambda self: strategies.faults(self.cluster, self.fault_kinds)))
     def inject(self, fault: Object) -> None:
         """Start a fault, which ends by itself."""
+        self._report_step(f"fault: {fault['kind']}")
         self.cluster.inject(**fault)
         self.cluster.run_for(0)
 
@@ -117,6 +119,7 @@ class ClusterMachine(HealingMachine):
     @rule(fault=_REQUEST_FAULTS)
     def fail_request(self, fault: RequestFault) -> None:
         """Arm a fault for one of the controllers' next requests or watch events."""
+        self._report_step(f"fault at a request: {fault.kind}")
         self._request_faults.arm(fault)
 
     # Quorum can be lost only if the control plane is spread over several hosts.
@@ -124,12 +127,14 @@ class ClusterMachine(HealingMachine):
     @rule(seconds=st.integers(1, 40), seed=st.integers(0, 9))
     def lose_quorum(self, seconds: int, seed: int) -> None:
         """Crash a majority of etcd for a while."""
+        self._report_step("lose_quorum")
         self.inject({"kind": "lose-quorum", "duration": f"{seconds}s", "seed": seed})
 
     @precondition(lambda self: self.changes_nodes)
     @rule(node=strategies.nodes(st.just("added")))
     def add_node(self, node: Object) -> None:
         """Add a node, unless three were added and are still there."""
+        self._report_step("add_node")
         if len(self._added_nodes) < ADDED_NODES_MAX:
             self._added_count += 1
             self._added_nodes += self.cluster.add_nodes([meta.with_metadata(node, name=f"added-{self._added_count}")])
@@ -137,6 +142,7 @@ class ClusterMachine(HealingMachine):
     @rule()
     def remove_node(self) -> None:
         """Remove the oldest added node, if there is one. All faults are ended first, since they may refer to it."""
+        self._report_step("remove_node")
         if self._added_nodes:
             self.cluster.faults.end_all()
             self.cluster.run_for("15s").remove_node(self._added_nodes.pop(0))  # a registration still in flight would bring it back

@@ -18,7 +18,7 @@ from kubesim.quorum import Broken, Quorum, aimed_faults
 from kubesim.quorum.recovery import default_settle_time, recover
 from kubesim.quorum.traffic import WRITE_VERBS
 from kubesim.testing.generate.quorum_faults import KINDS, message_faults, process_faults, quorum_faults
-from kubesim.testing.lengths import HealingMachine
+from kubesim.testing.healing_machine import HealingMachine, seeds
 from kubesim.types import Object
 
 TIME_STEPS = ("1s", "100ms", "2ms", "4s")
@@ -29,14 +29,12 @@ CLIENT_HOST = "quorum-machine"  # the simulated host from which the state machin
 VOTERS_MIN = 3  # needed for a removal; with two, the remaining voter may never learn of it, and would wait for a majority forever
 
 
-class QuorumMachine(HealingMachine):
+class QuorumMachine(HealingMachine, is_built_in=True):
     """Subclass it, spawn functions in ``setup``, add invariants or rules, and run ``YourMachine.TestCase``.
 
     The inherited rules let time pass, and inject faults into the members, the network and the spawned functions, and aim faults at the
     functions' requests. An example fails when a function raises or an invariant does not hold. Every example ends with ``heal``,
     ``quorum.check`` and ``check_converged``.
-
-    The base class ``HealingMachine`` draws the number of steps, and calls ``_finish`` after the last one.
 
     Attributes:
         members: The number of etcd members.
@@ -82,7 +80,7 @@ class QuorumMachine(HealingMachine):
     def check_converged(self) -> None:
         """Override it to assert what must be true after the faults, such as progress. The default checks nothing."""
 
-    @initialize(seed=st.integers(0, SEED_MAX))
+    @initialize(seed=seeds(SEED_MAX))
     def choose_seed(self, seed: int) -> None:
         """Build the quorum with this seed, unless it has been built already, and let the spawned functions start."""
         self._seed = seed
@@ -91,12 +89,14 @@ class QuorumMachine(HealingMachine):
     @rule(duration=st.sampled_from(TIME_STEPS))
     def pass_time(self, duration: str) -> None:
         """Run the quorum and the functions for a while."""
+        self._report_step("pass_time")
         self.quorum.run_for(duration)
 
     @precondition(lambda self: not quorum_faults(self.quorum, self.fault_kinds).is_empty)
     @rule(fault=st.runner().flatmap(lambda self: quorum_faults(self.quorum, self.fault_kinds)))
     def inject(self, fault: Object) -> None:
         """Start a fault of the members or the network. It ends by itself."""
+        self._report_step(f"fault: {fault['kind']}")
         self.quorum.inject(**fault)
         end_ns = self.quorum._environment.kernel.now_ns + read_duration(fault["duration"])
         self._faults_end_ns = max(self._faults_end_ns, end_ns)
@@ -105,13 +105,15 @@ class QuorumMachine(HealingMachine):
     @rule(fault=st.runner().flatmap(lambda self: process_faults(self.quorum, self.fault_kinds)))
     def disturb(self, fault: Object) -> None:
         """Pause, kill, isolate or slow down a spawned function for a while."""
+        self._report_step("disturb")
         self.inject(fault)
 
-    # Hypothesis tries, and shrinks to, the first rule by name. That should stay ``disturb``, whose faults are the simplest.
+    # Hypothesis tries, and shrinks to, the rules in the order of their names. The first fault should stay ``disturb``, the simplest.
     @precondition(lambda self: not self._message_faults().is_empty)
     @rule(fault=st.runner().flatmap(lambda self: self._message_faults()))
     def hit_message(self, fault: Object) -> None:
         """Let a fault hit a request or watch event of a spawned function while it is in flight."""
+        self._report_step(f"fault at a request: {fault['kind']}")
         aimed = self.quorum.aim(**fault)
         self.quorum._environment.driver.run_until(lambda: aimed.has_hit, AIM_TIMEOUT_NS)
 
@@ -119,6 +121,7 @@ class QuorumMachine(HealingMachine):
     @rule(fault=st.runner().flatmap(lambda self: self._message_faults(("lost-answer",), WRITE_VERBS)))
     def lose_answer(self, fault: Object) -> None:
         """Lose the response to a write. Programs mishandle this most often, so it has a rule of its own."""
+        self._report_step("lose_answer")
         self.hit_message(fault)
 
     def _message_faults(self, kinds: Collection[str] = aimed_faults.KINDS, verbs: Collection[str] = ()) -> st.SearchStrategy[Object]:
@@ -136,6 +139,7 @@ class QuorumMachine(HealingMachine):
     @rule()
     def compact(self) -> None:
         """Try to compact up to the current revision."""
+        self._report_step("compact")
         client = self.quorum.client(CLIENT_HOST, timeout="1s")
         self._try_request(lambda: client.compact(client.revision))
 
@@ -143,6 +147,7 @@ class QuorumMachine(HealingMachine):
     @rule(index=st.integers(0, 8))  # picks the member to remove, modulo the number of members
     def change_members(self, index: int) -> None:
         """Try the next step of a replacement: add a learner, promote it, or remove a member."""
+        self._report_step("change_members")
         quorum = self.quorum
         members = quorum.members
         learners = [name for name in members if quorum.status(name).is_learner]

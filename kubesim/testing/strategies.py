@@ -14,6 +14,7 @@ with needs("hypothesis"):
 from kubesim.api.errors import ApiError
 from kubesim.cluster.cluster import Cluster
 from kubesim.testing import builders, scripts
+from kubesim.testing.generate.applications import applications
 from kubesim.testing.generate.custom import custom_objects
 from kubesim.testing.generate.faults import faults
 from kubesim.testing.generate.objects import (
@@ -35,9 +36,9 @@ from kubesim.testing.generate.quorum_faults import process_faults, quorum_faults
 from kubesim.testing.generate.requests import RequestFault
 
 __all__ = [
-    "IMAGES", "PAUSES", "STRATEGIES", "RequestFault", "Step", "cron_jobs", "custom_objects", "daemon_sets", "deployments", "faults",
-    "histories", "jobs", "nodes", "play", "pods", "process_faults", "quorum_faults", "replica_sets", "replication_controllers", "rollouts",
-    "stateful_sets", "workloads",
+    "IMAGES", "PAUSES", "STRATEGIES", "RequestFault", "Step", "applications", "cron_jobs", "custom_objects", "daemon_sets", "deployments",
+    "faults", "histories", "jobs", "nodes", "play", "pods", "process_faults", "quorum_faults", "replica_sets", "replication_controllers",
+    "rollouts", "stateful_sets", "workloads",
 ]  # fmt: skip
 
 NAMES = ("a", "b", "c")

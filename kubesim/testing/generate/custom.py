@@ -22,7 +22,7 @@ from kubesim.api.plain import copy
 from kubesim.apiserver.requests import create
 from kubesim.cluster.cluster import Cluster
 from kubesim.extras import require
-from kubesim.testing.generate.objects import NAMES, Names, Objects
+from kubesim.testing.generate.objects import NAMES, WORDS, Names, Objects
 from kubesim.types import Object
 from kubesim.workload import manifests
 
@@ -39,8 +39,8 @@ PRESERVE_UNKNOWN = "x-kubernetes-preserve-unknown-fields"
 FREE_FORM = {PRESERVE_UNKNOWN: True}  # the schema of any value
 # A $ that anchors a pattern: it is not escaped, and only closing parentheses lie between it and a | or the end. "^(a$|b)$" has two.
 _END_ANCHOR = re.compile(r"(?<!\\)\$(?=\)*(\||$))")
-_SCALARS = st.one_of(NAMES, st.integers(0, 9), st.booleans())
-_JSON = st.one_of(_SCALARS, st.lists(_SCALARS, max_size=ITEMS_EXTRA_MAX), st.dictionaries(NAMES, _SCALARS, max_size=ITEMS_EXTRA_MAX))
+_SCALARS = st.one_of(WORDS, st.integers(0, 9), st.booleans())
+_JSON = st.one_of(_SCALARS, st.lists(_SCALARS, max_size=ITEMS_EXTRA_MAX), st.dictionaries(WORDS, _SCALARS, max_size=ITEMS_EXTRA_MAX))
 
 
 def custom_objects(definition: Any, names: Names = NAMES, *, kind: str = "", namespace: str = "default", examples: Any = ()) -> Objects:
@@ -133,12 +133,12 @@ def _strategy_for(schema: Object, samples: list[Any]) -> Values:
 def _objects(schema: Object, samples: list[Any]) -> Values:
     """A strategy for the type "object", which is an embedded Kubernetes object, a map, or an object with named fields."""
     if schema.get("x-kubernetes-embedded-resource") and not schema.get("properties"):  # any Kubernetes object will do
-        return NAMES.map(lambda name: {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}})
+        return WORDS.map(lambda name: {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}})
     if isinstance(schema.get("additionalProperties"), dict):  # a map whose values share one schema
         values = _lazy_strategy(schema["additionalProperties"], [value for each in samples for value in each.values()])
-        return st.dictionaries(NAMES, values, **_size_limits(schema, "Properties"))
+        return st.dictionaries(WORDS, values, **_size_limits(schema, "Properties"))
     if _is_free_form(schema) and not schema.get("required"):  # a map of anything
-        return st.dictionaries(NAMES, _JSON, **_size_limits(schema, "Properties"))
+        return st.dictionaries(WORDS, _JSON, **_size_limits(schema, "Properties"))
     return _objects_with_fields(schema, samples)
 
 
@@ -152,7 +152,7 @@ def _objects_with_fields(schema: Object, samples: list[Any]) -> Values:
     required = [*dict.fromkeys([*schema.get("required", []), *_common_fields(unlisted, samples)])]
     optional = [name for name in fields if name not in required]
     chosen = st.lists(st.sampled_from(optional), unique=True) if optional else st.just([])
-    return chosen.flatmap(lambda more: st.fixed_dictionaries({name: fields.get(name, NAMES) for name in (*required, *more)}))
+    return chosen.flatmap(lambda more: st.fixed_dictionaries({name: fields.get(name, WORDS) for name in (*required, *more)}))
 
 
 def _is_free_form(schema: Object) -> bool:

@@ -1,4 +1,7 @@
-"""Hypothesis strategies for nodes, Pods and workloads. Every generated object is valid, and shrinks to the simplest of its kind."""
+"""Hypothesis strategies for nodes, Pods and workloads. Every generated object is valid, and shrinks to the simplest of its kind.
+
+``NAMES`` repeat, so that objects are edited. The kinds of which the apiserver refuses most edits are named by ``WORDS``.
+"""
 
 from typing import Any
 
@@ -12,6 +15,7 @@ Names = st.SearchStrategy[str]
 Counts = st.SearchStrategy[int]
 ZONE = "topology.kubernetes.io/zone"
 HOSTNAME = "kubernetes.io/hostname"
+GPU = "nvidia.com/gpu"
 IMAGES = ("docker.io/library/nginx:1.27", "docker.io/library/redis:7.4", "docker.io/library/httpd:2.4")
 STRATEGIES: tuple[Object | None, ...] = (
     None,
@@ -21,8 +25,10 @@ STRATEGIES: tuple[Object | None, ...] = (
     builders.rolling(surge=2, unavailable=2),
     builders.rolling(surge="50%", unavailable="10%"),
 )
-NAMES = st.text("abcdefgh", min_size=1, max_size=4)
+WORDS = st.text("abcdefgh", min_size=1, max_size=4)
+NAMES = st.sampled_from("aaabbc").flatmap(lambda name: WORDS if name == "c" else st.just(name))
 REPLICAS = st.integers(0, 4)
+SOMETIMES = st.sampled_from((False, False, False, True))
 
 
 def _one_of(*values: Any) -> st.SearchStrategy[Any]:
@@ -38,13 +44,19 @@ def rollouts() -> st.SearchStrategy[Object | None]:
     return st.sampled_from(STRATEGIES)
 
 
-def nodes(names: Names = NAMES) -> Objects:
-    """Nodes of several sizes in three zones, labelled ``disk: ssd`` or ``hdd``, some with the taint ``dedicated``."""
+def nodes(names: Names = WORDS) -> Objects:
+    """Nodes of several sizes in three zones, labelled ``disk: ssd`` or ``hdd``, some with GPUs or the taint ``dedicated``."""
     labels = st.fixed_dictionaries({ZONE: _one_of("zone-a", "zone-b", "zone-c"), "disk": _one_of("ssd", "hdd")})
     taints = st.lists(
         _one_of("PreferNoSchedule", "NoSchedule", "NoExecute").map(lambda effect: {"key": "dedicated", "effect": effect}), max_size=1
     )
-    return st.builds(builders.node, names, labels=labels, taints=taints, cpu=_one_of("4", "1", "16"), memory=_one_of("16Gi", "2Gi", "64Gi"))
+    sizes = {"cpu": _one_of("4", "1", "16"), "memory": _one_of("16Gi", "2Gi", "64Gi")}
+    capacities = st.fixed_dictionaries(sizes, optional={GPU: _one_of("1", "4")})
+    return st.builds(_node, names, labels, taints, capacities)
+
+
+def _node(name: str, labels: Object, taints: list[Object], capacity: Object) -> Object:
+    return builders.node(name, labels=labels, taints=taints, **capacity)
 
 
 def _constraints(labels: Object) -> Objects:
@@ -57,7 +69,19 @@ def _constraints(labels: Object) -> Objects:
         tolerations=st.builds(lambda: [{"key": "dedicated", "operator": "Exists"}]),
         topologySpreadConstraints=spread.map(lambda each: [each]),
         affinity=st.dictionaries(_one_of("podAntiAffinity", "podAffinity"), required, min_size=1, max_size=1),
+        priorityClassName=_one_of("system-cluster-critical", "system-node-critical"),  # every cluster has these
     )
+
+
+def add_gpu(pod_spec: Object) -> None:
+    """Let the first container of a Pod ask for a GPU."""
+    pod_spec["containers"][0]["resources"]["limits"] = {GPU: "1"}
+
+
+def add_mount(pod_spec: Object, volume_name: str) -> None:
+    """Mount a volume in the first container of a Pod."""
+    mounts = pod_spec["containers"][0].setdefault("volumeMounts", [])
+    mounts.append({"name": volume_name, "mountPath": f"/{volume_name}"})
 
 
 @st.composite
@@ -65,8 +89,15 @@ def _templates(draw: st.DrawFn, app: str, constraints: bool, restarts: tuple[str
     """Draw a Pod template with the label ``app``. Its restart policy is one of ``restarts``."""
     extra = draw(_optional(terminationGracePeriodSeconds=_one_of(30, 1, 60))) | (draw(_constraints({"app": app})) if constraints else {})
     sizes = {"cpu": draw(_one_of("100m", "250m", "1")), "memory": draw(_one_of("64Mi", "256Mi", "1Gi"))}
-    pod = builders.pod(image=draw(_one_of(*IMAGES)), restartPolicy=draw(_one_of(*restarts)), **sizes, **extra)
-    return {"metadata": {"labels": {"app": app}}, "spec": pod["spec"]}
+    spec = builders.pod(image=draw(_one_of(*IMAGES)), restartPolicy=draw(_one_of(*restarts)), **sizes, **extra)["spec"]
+    if probe := draw(_one_of(None, None, "readinessProbe", "livenessProbe", "startupProbe")):
+        spec["containers"][0][probe] = {"tcpSocket": {"port": 80}, "periodSeconds": draw(_one_of(1, 10))}
+    if draw(SOMETIMES):
+        spec["volumes"] = [{"name": "scratch", "emptyDir": {}}]
+        add_mount(spec, "scratch")
+    if constraints and draw(SOMETIMES):
+        add_gpu(spec)
+    return {"metadata": {"labels": {"app": app}}, "spec": spec}
 
 
 def _object(version: str, kind: str, name: str, spec: Object, **metadata: Any) -> Object:
@@ -74,8 +105,11 @@ def _object(version: str, kind: str, name: str, spec: Object, **metadata: Any) -
 
 
 @st.composite
-def pods(draw: st.DrawFn, names: Names = NAMES, *, constraints: bool = False) -> Object:
-    """Pods of the apps ``web`` and ``db``; with ``constraints`` also node selectors, tolerations, affinity and topology spread."""
+def pods(draw: st.DrawFn, names: Names = WORDS, *, constraints: bool = False) -> Object:
+    """Pods of the apps ``web`` and ``db``, some with a probe or a volume.
+
+    ``constraints`` adds node selectors, tolerations, affinity, topology spread, priorities and GPUs.
+    """
     template = draw(_templates(draw(_one_of("web", "db")), constraints))
     return _object("v1", "Pod", draw(names), template["spec"], **template["metadata"])
 
@@ -108,7 +142,7 @@ def replication_controllers(names: Names = NAMES, replicas: Counts = REPLICAS, *
     return _workload("ReplicationController", names, constraints, replicas=replicas)
 
 
-def stateful_sets(names: Names = NAMES, replicas: Counts = REPLICAS, *, constraints: bool = False) -> Objects:
+def stateful_sets(names: Names = WORDS, replicas: Counts = REPLICAS, *, constraints: bool = False) -> Objects:
     """Generate StatefulSets, with either Pod management policy."""
     return _workload("StatefulSet", names, constraints, replicas=replicas, podManagementPolicy=_one_of(None, "Parallel"))
 
@@ -120,7 +154,7 @@ def daemon_sets(names: Names = NAMES, *, constraints: bool = False) -> Objects:
 
 
 @st.composite
-def jobs(draw: st.DrawFn, names: Names = NAMES, *, constraints: bool = False) -> Object:
+def jobs(draw: st.DrawFn, names: Names = WORDS, *, constraints: bool = False) -> Object:
     """Generate Jobs with one to four completions, some of them parallel or indexed."""
     spec = {"completions": draw(st.integers(1, 4)), "template": draw(_templates("job", constraints, ("Never", "OnFailure")))}
     extra = _optional(parallelism=st.integers(1, 3), backoffLimit=st.integers(0, 3), completionMode=_one_of("Indexed"))
@@ -135,7 +169,8 @@ def cron_jobs(draw: st.DrawFn, names: Names = NAMES, *, constraints: bool = Fals
     return _object("batch/v1", "CronJob", job["metadata"]["name"], spec | draw(_optional(concurrencyPolicy=_one_of("Forbid", "Replace"))))
 
 
-def workloads(names: Names = NAMES, *, constraints: bool = False) -> Objects:
-    """Objects of every workload kind."""
+def workloads(names: Names | None = None, *, constraints: bool = False) -> Objects:
+    """Objects of every workload kind. By default, each kind has the names of its own strategy."""
     kinds: tuple[Any, ...] = (deployments, replica_sets, replication_controllers, stateful_sets, daemon_sets, jobs, cron_jobs)
-    return st.one_of([kind(names, constraints=constraints) for kind in kinds])
+    naming = {} if names is None else {"names": names}
+    return st.one_of([kind(**naming, constraints=constraints) for kind in kinds])
