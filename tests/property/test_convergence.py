@@ -1,4 +1,4 @@
-"""Whatever happens, and in whatever order: afterwards everything is as desired, and nothing ever broke a rule on the way."""
+"""After any changes and faults, the cluster converges to what is desired, and no write on the way breaks a rule."""
 
 from collections import Counter
 from typing import Any
@@ -9,9 +9,11 @@ from hypothesis import strategies as st
 from hypothesis.stateful import rule
 
 from kubesim import Cluster
+from kubesim.controllers.owned_pods import is_ready
+from kubesim.faults.registry import all_kinds
 from kubesim.selftest.lab import job, workload
 from kubesim.testing import ClusterMachine, strategies
-from kubesim.testing.builders import deployment, service
+from kubesim.testing.builders import deployment, node, service
 from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.state import VOLATILE_FIELDS, State
 from kubesim.testing.exploration.trace import Trace
@@ -26,6 +28,11 @@ NODES = ClusterMachine.nodes
 COMPARED = {
     "deployments.apps", "replicasets.apps", "statefulsets.apps", "daemonsets.apps", "jobs.batch", "pods", "controllerrevisions.apps",
 }  # fmt: skip
+FAULT_KINDS = (
+    "crash", "pause", "lose-quorum", "partition", "fail-node", "shutdown-node", "flap-node", "lose-lease", "disk-pressure",
+    "memory-pressure", "slow-disk", "image-pull-error", "crash-loop", "oom", "kill-pods",
+)  # fmt: skip
+EXAMPLES = settings().max_examples  # ``make soak`` has ten times as many
 QUIET = "48h"
 SLOW = settings(deadline=None, suppress_health_check=list(HealthCheck), stateful_step_count=8)
 
@@ -40,7 +47,12 @@ def watched(seed: int) -> Cluster:
 def assert_at_rest(cluster: Cluster) -> None:
     """What is desired is there, and nobody writes any more."""
     assert broken(cluster.objects) == []
-    assert cluster.waits() == [] or all(wait.object.startswith("Service") for wait in cluster.waits()), cluster.waits()
+    assert all(wait.object.startswith("Service") for wait in cluster.waits()), cluster.waits()
+    assert_idle(cluster)
+
+
+def assert_idle(cluster: Cluster) -> None:
+    """Neither an hour nor a resync of the controllers leads to a write."""
     before = cluster.metrics.write_count
     cluster.run_for("1h")
     assert cluster.metrics.write_count == before, [str(entry) for entry in cluster.timeline()[-5:]]
@@ -72,50 +84,111 @@ class Faults(Rollouts):
         self.cluster.apply([deployment("web", 3), database, workload("DaemonSet", "agent")])
 
 
-TestRollouts, TestFaults = pytest.mark.slow(Rollouts.TestCase), Faults.TestCase
-TestRollouts.settings, TestFaults.settings = settings(SLOW, max_examples=150), settings(SLOW, max_examples=40)
+class Applications(ClusterMachine):
+    """Workloads with priorities, GPUs, volumes, probes and budgets, in two namespaces, compete for small nodes under every fault."""
+
+    nodes = (node("small", cpu="2"), node("gpu", cpu="4", **{"nvidia.com/gpu": "2"}))
+
+    @rule(objects=strategies.applications())
+    def apply(self, objects):
+        self.cluster.apply(objects)
+
+    def check_converged(self):
+        super().check_converged()
+        tally.record(self.cluster)
+        for pod in self.cluster.objects("pods"):
+            reasons = [each.get("reason") for each in pod["status"].get("conditions", ())]
+            assert is_ready(pod) or "Unschedulable" in reasons or pod["status"]["phase"] in ("Succeeded", "Failed"), pod["status"]
+        self.cluster.run_for("15m")  # the scheduler retries its unschedulable Pods, and updates their messages
+        assert_idle(self.cluster)
+
+
+TestRollouts = pytest.mark.slow(Rollouts.TestCase)
+TestRollouts.settings = settings(SLOW, max_examples=EXAMPLES)
+TestFaults = pytest.mark.slow(Faults.TestCase)
+TestFaults.settings = settings(SLOW, max_examples=EXAMPLES // 3, stateful_step_count=40)
+TestApplications = pytest.mark.slow(Applications.TestCase)
+TestApplications.settings = settings(SLOW, max_examples=EXAMPLES // 5, stateful_step_count=30)
+
+
+@pytest.mark.slow
+@settings(SLOW, max_examples=EXAMPLES // 20)
+@given(st.permutations(FAULT_KINDS), st.data())
+def test_the_cluster_converges_after_one_fault_of_every_kind(kinds, data):
+    """A machine may miss a kind by chance. Here only their order, their parameters and the changes between them are drawn."""
+    machine = Applications()
+    machine.apply([deployment("web", 3)])
+    machine.pass_time("1m")
+    other_kinds = set(all_kinds()) - set(kinds)
+    assert strategies.faults(machine.cluster, other_kinds).is_empty
+    faults = [data.draw(strategies.faults(machine.cluster, [kind])) for kind in kinds]
+    for fault in faults:
+        machine.apply(data.draw(strategies.applications()))
+        machine.inject(fault)
+        machine.pass_time(data.draw(st.sampled_from(strategies.PAUSES)))
+    assert set(machine.cluster.faults.counts()) >= set(FAULT_KINDS)
+    machine.teardown()
 
 
 @pytest.mark.parametrize(
-    "steps",
+    "history",
     [
-        [[Step("0s", "create", ("a", 3, None)), Step("3s", "fail", (1,)), Step("6m", "update", ("a", IMAGES[1]))]],
-        [[Step("0s", "create", ("a", 2, None)), Step("1ms", "delete", ("a",)), Step("0s", "create", ("a", 1, None))]],
-        [{"kind": "partition", "duration": "200s", "nodes": ["node-1"]}, "1m", {"kind": "crash", "component": "kube-scheduler"}, "9m"],
-        [{"kind": "image-pull-error", "duration": "314s", "image": "*"}, "10m"],
+        [Step("0s", "create", ("a", 3, None)), Step("3s", "fail", (1,)), Step("6m", "update", ("a", IMAGES[1]))],
+        [Step("0s", "create", ("a", 2, None)), Step("1ms", "delete", ("a",)), Step("0s", "create", ("a", 1, None))],
     ],
 )
-def test_a_known_schedule_converges(steps):
+def test_a_known_history_converges(history):
     machine = Faults()
-    for step in steps:
-        {list: machine.change, dict: machine.inject, str: machine.pass_time}[type(step)](step)
+    machine.change(history)
     machine.teardown()
+
+
+def test_the_cluster_converges_after_the_scheduler_has_crashed_during_a_partition():
+    machine = Faults()
+    machine.inject({"kind": "partition", "duration": "200s", "nodes": ["node-1"]})
+    machine.pass_time("1m")
+    machine.inject({"kind": "crash", "component": "kube-scheduler"})
+    machine.pass_time("9m")
+    machine.teardown()
+
+
+def test_the_cluster_converges_after_pulls_have_failed_for_minutes():
+    machine = Faults()
+    machine.inject({"kind": "image-pull-error", "duration": "314s", "image": "*"})
+    machine.pass_time("10m")
+    machine.teardown()
+
+
+def run_with_faults_of_components(seed, data, fault_count):
+    """Return the end state, and how many objects of each resource and name prefix were ever created."""
+    machine = Faults()
+    machine.choose_seed(seed, shuffle_ties=False)
+    cluster = machine.cluster
+    trace = Trace(cluster)
+    cluster.apiserver.audit.append(lambda now_ns, *write: trace.on_write(*write))
+    cluster.apply(job("work", completions=3, parallelism=2))
+    for _ in range(fault_count):
+        fault = data.draw(strategies.faults(cluster, ("crash", "pause", "slow-disk")))
+        start_seconds = data.draw(st.integers(0, 90))
+        machine.inject({**fault, "at": f"{start_seconds}s"})
+    machine.pass_time("10m")
+    machine.teardown()
+
+    objects = {name: list(cluster.objects(name)) for name in (*COMPARED, "services", "nodes")}
+    state = State(objects, trace, Ignore(VOLATILE_FIELDS))
+    state._written_resources = COMPARED  # also what the built-in controllers write
+    creations = [each for each in trace.creations.values() if each.resource in COMPARED]
+    return state, Counter((each.resource, each.obj["metadata"].get("generateName")) for each in creations)
 
 
 @pytest.mark.slow
 @settings(SLOW, max_examples=8)
-@given(st.integers(0, 2**32), st.data())
-def test_faults_of_components_leave_no_trace(seed, data):
-    """The same end state and the same numbers of objects as without faults."""
-
-    def run(count):
-        machine = Faults()
-        machine.choose_seed(seed, False)
-        cluster, trace = machine.cluster, Trace(machine.cluster)
-        cluster.apiserver.audit.append(lambda now_ns, *write: trace.on_write(*write))
-        machine.cluster.apply(job("work", completions=3, parallelism=2))
-        for _ in range(count):
-            fault = data.draw(strategies.faults(machine.cluster, ("crash", "pause", "slow-disk")))
-            machine.inject({**fault, "at": f"{data.draw(st.integers(0, 90))}s"})
-        machine.pass_time("10m")
-        machine.teardown()
-        state = State({name: list(cluster.objects(name)) for name in (*COMPARED, "services")}, trace, Ignore(VOLATILE_FIELDS))
-        state._written = COMPARED  # also what the built-in controllers write
-        made = [birth for birth in trace.creations.values() if birth.resource in COMPARED]
-        return state, Counter((birth.resource, birth.obj["metadata"].get("generateName")) for birth in made)
-
-    (state, counts), (expected, expected_counts) = run(data.draw(st.integers(1, 5))), run(0)
-    assert not list(map(str, expected.differences(state))) and counts == expected_counts
+@given(st.integers(0, 2**32), st.integers(1, 5), st.data())
+def test_faults_of_components_leave_no_trace(seed, fault_count, data):
+    state, counts = run_with_faults_of_components(seed, data, fault_count)
+    expected_state, expected_counts = run_with_faults_of_components(seed, data, 0)
+    assert [str(each) for each in expected_state.differences(state)] == []
+    assert counts == expected_counts
 
 
 @pytest.mark.slow

@@ -1,10 +1,9 @@
-"""Three masters under drawn schedules of faults, under load: first faults (nothing wrong may happen), then healing (all converges).
+"""Three control plane nodes stay consistent under load and faults, and converge afterwards.
 
-What is judged is etcd's history, every change of it: nothing acknowledged is lost, no Pod is bound twice, nobody takes a Lease before the
-time of its holder is over, and of ../shared/guides/correctness.md A1 (versions are revisions), A8 (a uid is one object's), A9 (finalizers
-are waited for), A11 (one controlling owner) and A16 (a create whose answer was lost makes one object). A reader that watches through all of
-it is told every change once and in order, and knows in the end what etcd has, as every apiserver's copy does (A5, A7). The other A rules
-are about one server: A2, A13, A14, A15 and A17 beside this file, the rest in tests/apiserver.
+Every change in etcd is checked: no acknowledged write is lost, no Pod is bound twice, and no Lease is taken before it expires. A
+resourceVersion is its revision, a uid belongs to one object, a deletion waits for finalizers, an object has at most one controller, and a
+create whose response was lost makes one object. A watcher gets each change once and in order, and ends with etcd's content, as does the
+cache of every apiserver.
 """
 
 import os

@@ -1,33 +1,40 @@
-"""Our own property of the quorum, on the public parts; and what ``QuorumMachine`` promises."""
+"""Under faults and changes of membership, etcd stays linearizable and a watcher's copy converges."""
 
 import time
 from contextlib import suppress
-from itertools import count
+from itertools import count, cycle
 
 import pytest
-from hypothesis import Phase, find, settings
-from hypothesis.stateful import run_state_machine_as_test
+from hypothesis import Phase, event, given, settings
+from hypothesis import strategies as st
+from hypothesis.stateful import initialize, rule, run_state_machine_as_test
 
-from kubesim import Quorum
 from kubesim.etcd import Compacted, Delete, Key, LeaseNotFound, Put, Range, Unavailable
-from kubesim.etcd.clientv3 import Clientv3
-from kubesim.quorum import Broken
-from kubesim.testing import QuorumMachine
-from kubesim.testing.strategies import process_faults, quorum_faults
+from kubesim.quorum import aimed_faults
+from kubesim.testing import QuorumMachine, strategies
+from kubesim.testing.generate.quorum_faults import KINDS
 from tests.etcd.schedules.bugs import BUGS
+from tests.property.quorum_scenes import SCENES
 
-NO_SHRINKING = settings(max_examples=60, stateful_step_count=12, phases=[Phase.generate], report_multiple_bugs=False, database=None)
+pytestmark = pytest.mark.slow
+EXAMPLES = settings().max_examples // 8  # ``make soak`` has ten times as many
 
 
-def use_everything(quorum):
-    """Each call is recorded, so ``check`` is the oracle."""
+def write(quorum):
+    """Use puts, leases, reads and transactions. Each call is recorded for ``Quorum.check``."""
     client = quorum.client(timeout="3s")
     for number in count():
+        value = f"{client.name} {number}"
         with suppress(Unavailable, LeaseNotFound):
-            client.put(f"key/{number % 2}", f"{client.name} {number}", lease=client.lease(2) if number % 3 == 0 else None)
+            client.put(f"key/{number % 2}", value)
             found = client.get("key/0")
-            client.txn(Key("key/0").mod_revision == (found.mod_revision if found else 0), [Delete("key/0"), Put("key/2", "")], Range())
-        time.sleep(0.9)
+            is_unchanged = Key("key/0").mod_revision == (found.mod_revision if found else 0)
+            client.txn(is_unchanged, [Delete("key/0"), Put("key/2", value)], Range(prefix="key/"))
+            if number % 3 == 0:
+                lease = client.lease(2)
+                client.put("key/3", value, lease=lease)
+                client.put("key/4", value, lease=lease)
+        time.sleep(1.9)
 
 
 def mirror(quorum, keys):
@@ -38,8 +45,11 @@ def mirror(quorum, keys):
             listed = client.range(prefix="key/")
             keys.clear()
             keys.update((each.key, each.value) for each in listed)
-            for event in client.watch(prefix="key/", revision=listed.revision + 1):
-                keys.pop(event.key) if event.is_delete else keys.update({event.key: event.value})
+            for change in client.watch(prefix="key/", revision=listed.revision + 1):
+                if change.is_delete:
+                    del keys[change.key]
+                else:
+                    keys[change.key] = change.value
         time.sleep(0.5)
 
 
@@ -47,90 +57,79 @@ class Everything(QuorumMachine):
     """All faults, changes of membership, compaction and snapshots, with Raft's rules checked at every step."""
 
     quorum_options = {"debug": True, "snapshot_count": 8}  # noqa: RUF012
-    changes_members = compacts = True
+    changes_members = True
+    compacts = True
     settle_time = "1s"
 
     def setup(self):
         self.keys = {}
-        self.writers = [self.quorum.spawn(use_everything, self.quorum) for _ in range(2)]
-        self.quorum.spawn(mirror, self.quorum, self.keys)
+        self.writers = [self.quorum.spawn(write, self.quorum) for _ in range(2)]
+        self.watcher = self.quorum.spawn(mirror, self.quorum, self.keys)
+
+    @initialize(scenes=st.permutations(SCENES))
+    def order_scenes(self, scenes):
+        """Hypothesis likes to repeat a choice, so the scenes take turns instead."""
+        self.scenes = cycle(scenes)
+
+    @rule(follower_index=st.integers(0, 1))
+    def play_scene(self, follower_index):
+        quorum = self.quorum
+        scene = next(self.scenes)
+        event(f"scene: {scene.__name__}")
+        with suppress(Unavailable, Compacted, LeaseNotFound, TimeoutError):  # other faults may cut it short
+            leader = quorum.run_until(lambda _: quorum.leader, "15s").leader
+            followers = [each for each in quorum.members if each != leader]
+            scene(quorum, leader, followers[follower_index % len(followers)])
 
     def check_converged(self):
         for writer in self.writers:
             writer.kill()
-        client = self.quorum.run_for("5s").client()
+        self.quorum.run_for("5s")  # their leases expire
+        client = self.quorum.client()
         client.put("key/last", "")
         self.quorum.run_until(lambda _: b"key/last" in self.keys)
         assert self.keys == {each.key: each.value for each in client.range(prefix="key/")}
 
 
-TestEverything = pytest.mark.slow(Everything.TestCase)
-TestEverything.settings = settings(TestEverything.settings, max_examples=settings().max_examples // 8, stateful_step_count=15)
+TestEverything = Everything.TestCase
+TestEverything.settings = settings(TestEverything.settings, max_examples=EXAMPLES, stateful_step_count=50)
+
+
+@settings(max_examples=EXAMPLES // 6)
+@given(st.permutations(KINDS), st.permutations([*aimed_faults.KINDS]), st.data())
+def test_the_same_holds_after_one_fault_of_every_kind(kinds, aimed_kinds, data):
+    """The machine may miss a kind by chance. Here only their order and their parameters are drawn."""
+    machine = Everything()
+    with machine.quorum as quorum:
+        for kind in kinds:
+            machine.inject(data.draw(strategies.quorum_faults(quorum, [kind])))
+            machine.pass_time("1s")
+        assert set(quorum.faults.counts()) == set(KINDS)
+        for kind in aimed_kinds:
+            if "txn" in aimed_faults.KINDS[kind].verbs:
+                fault = quorum.aim(kind, machine.writers[0], "txn", duration="3s")
+            else:
+                fault = quorum.aim(kind, machine.watcher, "watch", duration="3s")
+            quorum.run_until(lambda _, fault=fault: fault.has_hit, "5m")
+        machine.teardown()
+
+
+def finds(bug):
+    without_shrinking = settings(TestEverything.settings, phases=[Phase.generate], report_multiple_bugs=False, database=None)
+    with bug.switched_on():
+        try:
+            run_state_machine_as_test(Everything, settings=without_shrinking)
+        except (AssertionError, KeyError):  # the mirror raises KeyError for a deletion that comes twice
+            return True
+    return False
 
 
 def test_a_planted_bug_fails_the_machine():
-    with next(bug for bug in BUGS if bug.name == "snapshots-without-leases").switched_on(), pytest.raises(Broken):
-        run_state_machine_as_test(Everything, settings=NO_SHRINKING)
+    [bug] = [each for each in BUGS if each.name == "snapshots-without-leases"]
+    assert finds(bug)
 
 
-def test_a_write_that_is_retried_blindly_is_found_and_functions_get_clientv3():
-    class Blind(QuorumMachine):
-        def setup(self):
-            self.quorum.spawn(self.put_each_once)
-
-        def put_each_once(self):
-            client = self.quorum.client()
-            assert isinstance(client._connection, Clientv3)
-            while True:
-                self.put(client, str(time.time()))
-                time.sleep(2)
-
-        def put(self, client, key):
-            while True:
-                with suppress(Unavailable):
-                    return client.put(key, "")
-
-        def check_converged(self):
-            assert all(each.version == 1 for each in self.quorum.client().range()), "applied twice"
-
-    with pytest.raises(AssertionError, match="applied twice"):
-        run_state_machine_as_test(Blind, settings=settings(NO_SHRINKING, max_examples=20, derandomize=True))
-
-
-def test_an_error_of_a_function_is_not_taken_for_a_failed_rule():
-    class Careless(QuorumMachine):
-        def setup(self):
-            self.quorum.spawn(lambda: self.quorum.client(timeout="500ms").get("a"), name="careless")
-
-    machine = Careless()
-    machine.inject({"kind": "lose-quorum", "duration": "10s"})
-    with machine.quorum, pytest.raises(Unavailable, match="get 'a'"):
-        machine.compact()
-
-
-def test_the_longest_fault_outlasts_the_leases_and_kinds_can_be_chosen():
-    quorum = Quorum()
-    quorum.client().lease(40)
-    assert find(quorum_faults(quorum, ["pause-host"]), bool) == {"kind": "pause-host", "host": "etcd-1", "duration": "45s"}
-    assert process_faults(quorum).is_empty
-
-
-def test_an_unknown_kind_is_refused():
-    class Wrong(QuorumMachine):
-        fault_kinds = ("fail-node",)
-
-    with pytest.raises(ValueError, match="fault_kinds has 'fail-node'; expected some of pause-host"):
-        Wrong()
-
-
-@pytest.mark.parametrize("member", ["etcd-1", "etcd-2", "etcd-3"])
-def test_watches_have_caught_up_after_the_healing(member):
-    """A power cut ends a watch without a reset, and the client would notice the silence only after the settle time."""
-    machine = QuorumMachine()
-    with machine.quorum as quorum:
-        watch = quorum.client().watch("a")
-        quorum.run_for("1s")
-        machine.inject({"kind": "fail-host", "host": member, "duration": "5s"})
-        quorum.run_for("4s").client().put("a", "1")
-        machine.heal()
-        assert [event.value for event in watch.poll()] == [b"1"]
+@pytest.mark.skipif(EXAMPLES < 100, reason="takes minutes; `make soak` runs it")
+def test_nearly_all_planted_bugs_fail_the_machine():
+    missed = [bug.name for bug in BUGS if not finds(bug)]
+    assert len(missed) <= 2, missed

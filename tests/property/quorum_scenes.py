@@ -1,0 +1,134 @@
+"""Scenes: short sequences of requests and faults that independent steps seldom produce, and that known bugs of etcd have needed.
+
+Each takes the quorum, its leader and one other member. None asserts anything, since ``Quorum.check`` judges every call and watch.
+"""
+
+from contextlib import suppress
+
+from kubesim.etcd import Compacted, Put, Range, Unavailable
+
+LARGER_THAN_A_MESSAGE = "x" * 1_100_000
+
+
+def client_of(quorum, *members):
+    return quorum.client("scene", members=members or None, timeout="1s")
+
+
+def put_many(quorum, member, count):
+    client = client_of(quorum, member)
+    for _ in range(count):
+        client.put("key/scene", str(quorum.virtual_seconds))
+
+
+def compact_at_a_deletion(quorum, leader, follower):
+    """Watches, a transaction and a snapshot each begin at the compacted revision, or next to it."""
+    client = client_of(quorum, leader)
+    put_many(quorum, leader, 1)
+    client.delete("key/scene")
+    revision = client.revision
+    client.compact(revision)
+    with client.watch(prefix="key/", revision=revision), client.watch(prefix="key/", revision=revision + 2):
+        for _ in range(8):  # these fill the log up to a snapshot, and add no revision
+            with suppress(Compacted):
+                client.txn(success=[Range(prefix="key/", revision=revision - 1), Put("key/scene", "")])
+        quorum.kill(follower, "10ms")
+        put_many(quorum, leader, 2)
+        quorum.run_for("100ms")
+
+
+def catch_up_by_snapshot(quorum, leader, follower):
+    """A member with watches, one of them from a future revision, falls behind twice. The second time, a compaction passes it."""
+    client = client_of(quorum, leader)
+    watcher = client_of(quorum, follower)
+    with watcher.watch(prefix="key/"), watcher.watch(prefix="key/", revision=client.revision + 5):
+        for compacts in (False, True):
+            quorum.partition(follower, duration="200ms")
+            put_many(quorum, leader, 14)
+            if compacts:
+                client.compact(client.revision)
+            quorum.run_for("500ms")
+
+
+def read_at_a_deposed_leader(quorum, leader, follower):
+    """The leader sleeps through an election, and is asked before it has heard of that."""
+    quorum.partition(leader, duration="4s")
+    quorum.pause(leader, "3s")
+    quorum.run_for("2900ms")
+    put_many(quorum, follower, 1)
+    client_of(quorum, leader).get("key/scene")
+
+
+def read_at_a_new_leader(quorum, leader, follower):
+    """All members lose their commit index in a power cut, and one lacks a write. The next leader is asked before it has committed."""
+    lag = quorum.partition(follower, duration="1s")
+    put_many(quorum, leader, 1)
+    for member in quorum.members:
+        quorum.power_off(member, "10ms" if member in (leader, follower) else "2500ms")
+    quorum.run_for("5ms").heal(lag)
+    quorum.slow_link(leader, "20ms", "2500ms", to=follower)
+    new_leader = quorum.run_until(lambda _: quorum.leader, "5s").leader
+    client_of(quorum, new_leader).get("key/scene")
+
+
+def reelect_with_an_uncommitted_entry(quorum, leader, follower):
+    """The entry of the old term fills a message, so it reaches a majority before any of the new term."""
+    quorum.partition(*quorum.members, duration="3s")
+    with suppress(Unavailable):
+        client_of(quorum, leader).put("large", LARGER_THAN_A_MESSAGE)
+    quorum.run_for("1500ms").partition([leader, follower], duration="3s")
+    quorum.run_for("3s")
+    client_of(quorum).delete("large")
+
+
+def replace_entries_during_their_fsync(quorum, leader, follower):
+    """A leader is cut off and deposed while its disk hangs."""
+    quorum.slow_disk(leader, "3s", "4s")
+    quorum.partition(leader, duration="2500ms")
+    with suppress(Unavailable):
+        put_many(quorum, leader, 1)
+    quorum.run_for("4s")
+
+
+def elect_over_slow_links(quorum, leader, follower):
+    """Several members stand for the same term."""
+    for member in quorum.members:
+        quorum.slow_link(member, "300ms", "3s")
+    quorum.kill(leader, "10ms")
+    quorum.run_for("3s")
+
+
+def renew_through_an_election(quorum, leader, follower):
+    """A lease is older than its TTL when the leader hangs."""
+    client = client_of(quorum, follower)
+    lease = client.lease(3)
+    quorum.inject("pause-host", host=leader, at="3500ms", duration="4s")
+    for _ in range(8):
+        with suppress(Unavailable):
+            client.keep_alive(lease)
+            quorum.run_for("1s")
+
+
+def disturb_forwarded_writes(quorum, leader, follower):
+    """A follower's messages arrive twice. Then it dies with a write in flight, and with a watch."""
+    duplication = quorum.lose_messages(follower, loss=0, duplication=0.2, duration="50ms")
+    put_many(quorum, follower, 10)
+    quorum.heal(duplication)
+    client = client_of(quorum, follower)
+    with client.watch(prefix="key/"):
+        quorum.inject("fail-host", host=follower, process="etcd", at="2ms", duration="100ms")
+        with suppress(Unavailable):
+            client.put("key/scene", str(quorum.virtual_seconds))
+        quorum.run_for("1s")
+
+
+SCENES = (
+    compact_at_a_deletion,
+    catch_up_by_snapshot,
+    read_at_a_deposed_leader,
+    read_at_a_new_leader,
+    reelect_with_an_uncommitted_entry,
+    replace_entries_during_their_fsync,
+    elect_over_slow_links,
+    renew_through_an_election,
+    disturb_forwarded_writes,
+)
