@@ -14,13 +14,13 @@ from typing import Any
 import click
 
 from kubesim.cli.errors import BadInput, termination_as_interrupt
+from kubesim.cli.kopf_command import read_kopf_command
 from kubesim.cli.options import cluster_arguments, gates_option, json_option, release_argument, version_option
 from kubesim.cli.reporting import print_json, print_text
 from kubesim.kernel.time import HOUR, SECOND, read_duration
 
 NON_NEGATIVE_INT = click.IntRange(min=0)
 PROGRESS_INTERVAL_SECONDS = 30
-KOPF_DEFAULT_FLAGS = ("--standalone", "--all-namespaces", "-A")  # ``add_operator`` runs kopf as these do
 
 
 def seconds(value: object) -> float:
@@ -45,7 +45,7 @@ def seconds(value: object) -> float:
 @click.option("--fault", "faults", metavar="KIND[:VERB[:RESOURCE]]", multiple=True, help="Try only these faults: lost-answer:create.")
 @click.option("--skip-fault", "skip_faults", metavar="KIND[:VERB[:RESOURCE]]", multiple=True, help="Do not try these faults: crash*.")
 @click.option("--workers", type=click.IntRange(1, 1024), default=1, metavar="N", help="Local processes, each with an operator of its own.")
-@click.option("--budget", type=NON_NEGATIVE_INT, help="Combinations of faults to try after the systematic runs.  [default: 2]")
+@click.option("--budget", type=NON_NEGATIVE_INT, help="Combinations of faults to try.  [default: those aimed at recovery, and 2 more]")
 @click.option("--max-runs", type=NON_NEGATIVE_INT, default=2000, help="Make at most this many systematic runs, the likeliest first.")
 @click.option("--time-limit", metavar="DURATION", help="Real time after which the search ends, such as 10m.")
 @click.option("--timeout", type=seconds, default=30, help="Real time after which the operator counts as hanging.")
@@ -75,8 +75,7 @@ def explore(
         command = command[len(more_paths) :]
         file = read_scenario_file(scenario, *more_paths)
         _check_surroundings(scenario, file.operator_options)
-        operator = _kopf_files(command) or [command]
-        start_operator = methodcaller("add_operator", *operator, timeout=timeout, patience=patience, **file.operator_options)
+        start_operator = _operator_start(command, timeout=timeout, patience=patience, **file.operator_options)
         options |= {name: [*getattr(file, name), *options[name]] for name in ("ignore", "accept", "skip_faults")}
         options |= cluster_arguments()
         options["faults"] = options["faults"] or file.faults
@@ -115,14 +114,11 @@ def _is_manifest_path(argument: str) -> bool:
     return Path(argument).is_dir() and shutil.which(argument) is None
 
 
-def _kopf_files(command: tuple[str, ...]) -> list[Any]:
-    """Return the files of a plain ``kopf run`` of this Python's kopf, which can run on the virtual clock. Otherwise return none."""
-    # Another environment's kopf comes with the operator's libraries, which this Python may lack.
-    is_own_kopf = shutil.which("kopf") in (None, str(Path(sys.executable).with_name("kopf")))
-    if command[:2] != ("kopf", "run") or not is_own_kopf:
-        return []
-    files = [each for each in command[2:] if each not in KOPF_DEFAULT_FLAGS]
-    return files if all(each.endswith(".py") for each in files) else []
+def _operator_start(command: tuple[str, ...], **options: Any) -> Callable[[Any], object]:
+    """Return a function that adds the operator to a cluster, with these arguments of ``add_operator``."""
+    if kopf_command := read_kopf_command(command):
+        return partial(kopf_command.start, **options)
+    return methodcaller("add_operator", command, **options)
 
 
 def _check_surroundings(path: str, options: dict[str, Any]) -> None:

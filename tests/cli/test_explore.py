@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from kubesim import ApiError, Cluster
-from kubesim.cli.explore import PipedProgress, _kopf_files, describe_error
+from kubesim.cli.explore import PipedProgress, describe_error
+from kubesim.cli.kopf_command import KopfCommand, read_kopf_command
 from kubesim.cli.main import main
 from kubesim.testing import Coverage
 from kubesim.testing.exploration.scenario_file import read_scenario_file
@@ -181,17 +182,29 @@ def test_the_edits_of_a_command_are_checked_from_folders_of_manifests(tmp_path, 
 
 
 @pytest.mark.slow
-def test_a_plain_kopf_run_follows_the_virtual_clock(monkeypatch, tmp_path, capsys):
+def test_kopf_run_follows_the_virtual_clock(monkeypatch, tmp_path, capsys):
     pytest.importorskip("kopf")
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent))
     sample = tmp_path / "sample.yaml"
     sample.write_text("{apiVersion: example.com/v1, kind: Site, metadata: {name: blog}, spec: {image: 'builder:1'}}")
-    command = ["kopf", "run", "-A", EXAMPLE / "site_operator.py"]
+    monkeypatch.setattr(sys, "path", [*sys.path])
+    monkeypatch.chdir(EXAMPLE)
+    command = ["kopf", "run", "-A", "--verbose", "--liveness", "http://127.0.0.1:8080/healthz", "-m", "site_operator"]
     assert explore(sample, "--edit", "spec.image", "--", *command, scenario=EXAMPLE / "site.yaml") == 1
     report = capsys.readouterr().out
     assert "expected 'builder:2', found 'builder:1'" in report and "real-clock" not in report
+    assert "warning kopf-options" in report
 
 
-@pytest.mark.parametrize("command", [("kopf", "run", "-n", "shop", "a.py"), ("/other/bin/kopf", "run", "a.py"), ("kopf", "run")])
+@pytest.mark.parametrize("command", [("/other/python", "-m", "kopf", "run", "a.py"), ("/other/bin/kopf", "run", "a.py"), ("kopf", "run")])
 def test_any_other_kopf_command_is_a_process(command):
-    assert not _kopf_files(command)
+    assert read_kopf_command(command) is None
+
+
+def test_the_options_of_kopf_run_are_read_as_kopf_reads_them():
+    pytest.importorskip("kopf")
+    run = [sys.executable, "-m", "kopf", "run"]
+    command = read_kopf_command([*run, "-vn", "shop", "--log-format", "json", "a.py", "--module=b", "--peering=main"])
+    assert command == KopfCommand(paths=("a.py",), modules=("b",), namespaces=("shop",), ignored_options=("--peering",))
+    with pytest.raises(ValueError, match="kopf run: No such option.*--loud"):
+        read_kopf_command([*run, "--loud", "a.py"])
