@@ -15,6 +15,7 @@ from kubesim.kernel.wake import Wakeup
 
 AWAITED_TIMER_NS_MAX = 10 * MINUTE  # convergence does not wait for a longer timer, such as an hourly resync
 LOG_LINES_MAX = 10_000
+SILENT_WEBHOOK = "webhook-not-listening"  # the code of a problem
 MISSING_SURROUNDINGS = ("no-mounts", "service-port", "forbidden", "missing-definition")  # the problems that may explain a failure
 
 
@@ -173,6 +174,11 @@ class Program:
     def is_exclusive(self) -> bool:
         """Whether it may hold ports or files, so that it must be killed before another copy of it starts."""
         return Capability.OS_PROCESS in self.capabilities or bool(self._ports)
+
+    @property
+    def lacks_webhook_server(self) -> bool:
+        """Whether its start waits for a webhook server that has never listened."""
+        return False
 
     @property
     def copy_obstacle(self) -> str:

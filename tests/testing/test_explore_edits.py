@@ -346,3 +346,49 @@ def test_a_missing_container_is_named_as_one_field():
         ensure(client, make("Pod", "web", owner, spec={"containers": [{"name": name, "image": name} for name in names]}))
 
     assert violation(story(reconcile, site(proxy=False)), edits=True).name == "edit/Pod/spec.containers"
+
+
+@pytest.mark.parametrize("error", [KeyError, ValueError])
+def test_a_crash_for_want_of_an_optional_field_is_a_finding_and_a_refusal_is_not(error):
+    @for_site
+    def reconcile(client, owner):
+        if "colour" not in owner["spec"]:
+            raise error("colour")
+        sync(client, settings(owner), "data")
+
+    definition = kit.definition()
+    spec = {"type": "object", "properties": {"colour": {"type": "string"}}}
+    definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"] = {"spec": spec}
+    scenario = story(reconcile, definition, site(colour="red"))
+    if error is KeyError:
+        assert violation(scenario, edits="spec.colour").name == "failing/Site/blog/spec.colour"
+    else:
+        assert explore(scenario, edits="spec.colour").edits == {"skipped": 1, "compared": 1}
+
+
+@pytest.mark.parametrize("follows", [True, False])
+def test_a_kind_that_only_feeds_the_children_of_another_is_edited(follows):
+    @for_site
+    def reconcile(client, owner):
+        style = make("ConfigMap", "style", owner, data={"themes": str([each["spec"] for each in client.list("Theme")])})
+        sync(client, style, "data" if follows else "kind")
+        return "1m"
+
+    theme = make("Theme", "dark", version="example.com/v1", spec={"colour": "red"})
+    scenario = story(reconcile, kit.definition("Theme"), theme, site())
+    if follows:
+        assert explore(scenario, edits="spec.colour").edits == {"compared": 2}
+    else:
+        assert violation(scenario, edits="spec.colour").name == "edit/Theme/not-propagated"
+
+
+def test_a_refused_sample_shows_the_reason_of_its_condition():
+    @for_site
+    def refuses(client, owner):
+        set_status(client, owner, phase="Failed", conditions=[{"type": "Ready", "status": "False", "reason": "NoLicence"}])
+
+    found = violation(story(refuses, site(size=1)), edits="spec.size")
+    assert "NoLicence" in found.summary
+    assert "NoLicence" in found.coverage.warnings["refused/Site/default/blog"]
+    waiting = story(refuses, site(), lambda cluster: cluster.run_until("Site blog Ready"))
+    assert "reports: Ready is False, NoLicence" in violation(waiting).summary

@@ -34,7 +34,7 @@ def record(required=(), **properties):
 
 def drawn(schema, value, peers=(), name=""):
     changes = Drawing({"Secret": ["s1", "s2", "s3", "s4", "s5"]}).changes(schema, value, peers, name)
-    return [(".".join(path), list(values)) for path, values in changes]
+    return [(".".join(path), list(values)) for path, values, _ in changes]
 
 
 @pytest.mark.parametrize(
@@ -298,7 +298,9 @@ def test_what_a_program_leaves_unchecked_is_named():
 
 def test_the_scenario_waits_for_a_webhook_that_a_fault_has_taken_down():
     cluster = ExploredCluster(nodes=0)
-    cluster._exploration_run = SimpleNamespace(trace=SimpleNamespace(fault_count=1), injector=SimpleNamespace(is_controller_down=False))
+    cluster._exploration_run = SimpleNamespace(
+        trace=SimpleNamespace(fault_count=1), injector=SimpleNamespace(resume_controller=lambda: None)
+    )
     start_ns = cluster.kernel.now_ns
 
     def send():

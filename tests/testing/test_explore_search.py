@@ -64,7 +64,7 @@ def from_the_start(monkeypatch):
 @pytest.mark.slow
 @pytest.mark.parametrize("build", [classic.scales_down_by_one, classic.finalizer_that_cannot_run_twice])
 def test_branches_change_no_result(build, from_the_start):
-    options = {"keep_going": True, "max_runs": 20, "budget": 4}
+    options = {"keep_going": True, "max_runs": 30, "budget": 4}
     found = violation(build(False), **options)
     assert len(from_the_start) < found.coverage.runs
     assert str(found) == str(violation(build(False), branch=False, **options))

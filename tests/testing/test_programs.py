@@ -127,6 +127,21 @@ def test_a_webhook_is_not_sent_to_a_port_of_another_process():
             other.accept()
 
 
+def test_a_webhook_that_never_listens_is_named_and_awaited_only_once():
+    def with_webhook(cluster):
+        not_awaited.append(cluster.supervisor.without_webhook_server)
+        cluster.apply(configuration)
+        scenario(cluster, "correct")
+
+    not_awaited = []
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        configuration = webhook({"url": f"https://127.0.0.1:{unused.getsockname()[1]}/"})
+        configuration["webhooks"][0]["failurePolicy"] = "Ignore"
+        assert "has never listened" in without_runs(with_webhook).warnings["webhook-not-listening/a.example.com"]
+    assert not_awaited[-1] == {"operator"}
+
+
 def test_a_paused_program_misses_a_deletion():
     def recreate(cluster):
         scenario(cluster, "once_per_name")

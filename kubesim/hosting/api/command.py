@@ -76,7 +76,7 @@ class CommandOperator(ExternalProgram):
                 distinct_count, last_new_request_seconds = self.traffic.distinct_count, self.clock.seconds()
             silence = self.clock.seconds() - last_new_request_seconds
             has_begun = self.traffic.first_count > 0
-            if has_begun and silence > STARTUP_SILENCE_SECONDS and (silence > self.patience_seconds or self.webhooks.is_ready()):
+            if has_begun and silence > STARTUP_SILENCE_SECONDS and (silence > self.patience_seconds or not self._awaits_webhooks()):
                 return
             if real_seconds() > deadline:
                 if has_begun:
@@ -86,6 +86,12 @@ class CommandOperator(ExternalProgram):
                 self.on_change(is_external=True)  # keeps the cluster's clock at the pace of real time
             self.before_run(self.kernel.now_ns + START_STEP_NS)
             self.kernel.run_due(self.kernel.now_ns + START_STEP_NS)
+
+    def _awaits_webhooks(self) -> bool:
+        """Whether the program does not serve its webhooks yet, and may still begin to."""
+        if self.name in self.supervisor.without_webhook_server or self.webhooks.is_ready():
+            return False
+        return self.wall_clock_ns is None or not self.waits_only_for_the_simulation()
 
     def failure(self, what: str) -> Error:
         """Kill the program, and return the error to raise, with a hint if its last output shows a known cause."""
@@ -135,6 +141,10 @@ class CommandOperator(ExternalProgram):
         if self._change_count != self.supervisor.change_count:
             self._change_count = self.supervisor.change_count
             self.on_change(is_external=request.user == TEST_USER)
+
+    @property
+    def lacks_webhook_server(self) -> bool:
+        return not self.webhooks.is_ready()
 
     def problems(self) -> list[Problem]:
         return [*super().problems(), *self.webhooks.problems()]

@@ -18,6 +18,7 @@ from kubesim.apiserver.dynamic.webhooks import webhook_request
 from kubesim.apiserver.outbound import DEADLINE, Done, OutboundRequest, Reply
 from kubesim.apiserver.server import ApiServer
 from kubesim.hosting.api.gateway import Gateway
+from kubesim.hosting.contract import SILENT_WEBHOOK
 from kubesim.hosting.external.program import ExternalProgram
 from kubesim.hosting.process.variables import LOOPBACK
 from kubesim.kernel.time import SECOND
@@ -32,12 +33,29 @@ WEBHOOK_CONFIGURATIONS = tuple(f"{kind}webhookconfigurations.admissionregistrati
 
 def configured_webhooks(server: ApiServer) -> Iterator[OutboundRequest]:
     """Yield a request without a body for each admission and conversion webhook in the cluster that no Python function handles."""
+    return (request for _, request in _named_webhooks(server))
+
+
+def _named_webhooks(server: ApiServer) -> Iterator[tuple[str, OutboundRequest]]:
+    """Yield the ``configured_webhooks`` with their names. A conversion webhook has that of its CRD."""
     configurations = (each for resource in WEBHOOK_CONFIGURATIONS for each in server.peek_all(resource))
-    hooks = (hook for each in configurations for hook in each.get("webhooks") or ())
-    conversions = filter(None, map(webhook_client_config, server.peek_all("customresourcedefinitions.apiextensions.k8s.io")))
-    client_configs = (*(hook["clientConfig"] for hook in hooks), *conversions)
-    requests = (webhook_request(client, document={}, timeout_seconds=0) for client in client_configs)
-    return (request for request in requests if not server.outbound_client.functions.knows(request))
+    clients = [(hook["name"], hook["clientConfig"]) for each in configurations for hook in each.get("webhooks") or ()]
+    for definition in server.peek_all("customresourcedefinitions.apiextensions.k8s.io"):
+        if client := webhook_client_config(definition):
+            clients.append((definition["metadata"]["name"], client))
+    for name, client in clients:
+        request = webhook_request(client, document={}, timeout_seconds=0)
+        if not server.outbound_client.functions.knows(request):
+            yield name, request
+
+
+def silent_webhook_problems(server: ApiServer, operator_name: str, listens_on: Callable[[int], bool]) -> Iterator[Problem]:
+    """Yield a warning for each webhook that leads to a local port on which neither this operator nor a command has listened."""
+    for name, request in _named_webhooks(server):
+        port = local_port(server, request)
+        if port and not listens_on(port) and not server.outbound_client.functions.simulated.has_program(request):
+            message = f"the webhook {name} leads to port {port}, on which {operator_name} has never listened"
+            yield Problem(operator_name, f"{message}; start its webhook server, or leave the webhook out", label=name, code=SILENT_WEBHOOK)
 
 
 def local_port(server: ApiServer, request: OutboundRequest) -> int | None:
@@ -146,13 +164,13 @@ class ProgramWebhooks(OutboundInterceptor):
         return {"KUBESIM_CERT_DIR": str(folder)} | ({"TMPDIR": str(endpoint.home / "tmp")} if moves_default else {})
 
     def problems(self) -> list[Problem]:
-        """A warning if the program has a webhook server that nothing calls."""
+        """Warn of each webhook that the program does not serve, and of a webhook server that nothing calls."""
         name = self._operator.name
-        if DEFAULT_PORT not in self._operator.listening_ports() or any(map(self.serves, configured_webhooks(self._server))):
-            return []
-        return [
-            Problem(name, f"{name} listens on port {DEFAULT_PORT}, but no webhook of the scenario leads there", code="webhooks-not-called")
-        ]
+        problems = [*silent_webhook_problems(self._server, name, self._operator.listens_on)]
+        if DEFAULT_PORT in self._operator.listening_ports() and not any(map(self.serves, configured_webhooks(self._server))):
+            message = f"{name} listens on port {DEFAULT_PORT}, but no webhook of the scenario leads there"
+            problems.append(Problem(name, message, code="webhooks-not-called"))
+        return problems
 
     def _send(self, request: OutboundRequest, done: Done) -> asyncio.Task[None]:
         port = local_port(self._server, request) or 0

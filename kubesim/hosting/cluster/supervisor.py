@@ -45,6 +45,7 @@ class Supervisor(Simulation):
         self.blocking: deque[Callable[[], object]] = deque()
         self.response_observers: list[Callable[[RequestInfo, ApiError | None], object]] = []
         self.exec_observers: list[Callable[[Executed], object]] = []
+        self.without_webhook_server: frozenset[str] = frozenset()  # the programs whose webhooks are not awaited at their start
         self.shuffles_work = False  # reconcile queued objects in random order, as several workers would
         # Whether to restart a function of ``Cluster.spawn`` that raises after a fault, like a crashed operator.
         self.restarts_spawned_functions = False

@@ -11,9 +11,11 @@ from contextlib import ExitStack
 
 import kopf
 
+from kubesim.api.problems import Problem
 from kubesim.hosting.api.endpoint import reused_endpoint
 from kubesim.hosting.api.gateway import Gateway, application
 from kubesim.hosting.api.surroundings import Surroundings
+from kubesim.hosting.api.webhooks import silent_webhook_problems
 from kubesim.hosting.cluster.progress import AwaitedTimers
 from kubesim.hosting.cluster.supervisor import Supervisor
 from kubesim.hosting.contract import AWAITED_TIMER_NS_MAX, Capability
@@ -155,6 +157,10 @@ class KopfOperator(MonitoredProgram):
         if self.runtime is not None and not self.runtime.ready.is_set():  # a start counts as a change until it ends, or its deadline does
             changed_ns = max(changed_ns, min(self.kernel.now_ns, self._start_ns + AWAITED_TIMER_NS_MAX))
         return self._awaited.busy_until_ns(changed_ns)
+
+    def problems(self) -> list[Problem]:
+        ports = {*self._ports, *(self.runtime.listeners if self.runtime else ())}
+        return [*super().problems(), *silent_webhook_problems(self.gateway.app.server, self.name, ports.__contains__)]
 
     def kill(self) -> None:
         self._note_stop()

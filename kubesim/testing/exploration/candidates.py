@@ -33,7 +33,7 @@ def candidates(trace: Trace, controllers: Mapping[str, Program]) -> list[Plan]:
     """Return the fault plans for the part of a run after its last fault."""
     write_points = _points(trace, *api.WRITES)
     plans = [plan for point in write_points + _points(trace, api.EXEC) for plan in _plans_at_write(trace, point)]
-    plans += [(_injection_at(point, api.INTERNAL),) for point in _points(trace, *api.READS)]
+    plans += [(point.fault(api.INTERNAL),) for point in _points(trace, *api.READS)]
     plans += [plan for point in _points(trace, "event") for plan in _plans_at_event(point)]
     plans += [plan for point in write_points for plan in _plans_with_stale_own_write(trace, point)]
     for name, controller in controllers.items():
@@ -78,27 +78,20 @@ def _plans_with_lost_lease(trace: Trace, controllers: Mapping[str, Program]) -> 
             yield (renewal._replace(seconds=LONG_FAULT_SECONDS),)
 
 
-def _injection_at(point: FaultPoint, kind: str, seconds: int = 0) -> Injection:
-    """Return a fault that is injected at the request or watch event of ``point``."""
-    request = point.request
-    return Injection(kind, request.user, "watch" if request.verb == "event" else request.verb, request.resource, point.after, seconds)
-
-
 def _plans_at_write(trace: Trace, point: FaultPoint) -> Iterator[Plan]:
-    yield (_injection_at(point, api.INTERNAL),)
-    yield (_injection_at(point, api.LOST_ANSWER),)
+    yield (point.fault(api.INTERNAL),)
+    yield (point.fault(api.LOST_ANSWER),)
     for kind, last_handled_request in ((api.CRASH_BEFORE, point.number - 1), (api.CRASH_AFTER, point.number)):
         # Do not crash kopf between its patch of an object and that of the status. It would lose the status, which the user cannot fix.
-        # Each span is the range of request numbers between two such patches.
-        if not any(last_handled_request in span for span in trace.kopf.split_spans):
-            yield (_injection_at(point, kind, SHORT_FAULT_SECONDS),)
+        if not trace.kopf.is_between_patches(last_handled_request):
+            yield (point.fault(kind, SHORT_FAULT_SECONDS),)
     if point.request.verb == "update":  # cause the 409 with a concurrent write, since a real conflict also produces a watch event
-        yield (_injection_at(point, api.CONCURRENT),)
+        yield (point.fault(api.CONCURRENT),)
 
 
 def _plans_at_event(point: FaultPoint) -> Iterator[Plan]:
-    yield (_injection_at(point, api.DELAY_EVENT, SHORT_FAULT_SECONDS),)
-    yield (_injection_at(point, api.COALESCE, LONG_FAULT_SECONDS),)
+    yield (point.fault(api.DELAY_EVENT, SHORT_FAULT_SECONDS),)
+    yield (point.fault(api.COALESCE, LONG_FAULT_SECONDS),)
 
 
 def _plans_with_stale_own_write(trace: Trace, point: FaultPoint) -> Iterator[Plan]:
@@ -107,9 +100,9 @@ def _plans_with_stale_own_write(trace: Trace, point: FaultPoint) -> Iterator[Pla
     resource = point.request.resource
     if trace.counts[user, "event", resource] > point.events:  # the controller got an event of this resource after the write
         # Two faults: the answer is lost, and the next event is late. ``point.events`` counts the events before the write.
-        yield _injection_at(point, api.LOST_ANSWER), Injection(api.DELAY_EVENT, user, "watch", resource, point.events, SHORT_FAULT_SECONDS)
+        yield point.fault(api.LOST_ANSWER), Injection(api.DELAY_EVENT, user, "watch", resource, point.events, SHORT_FAULT_SECONDS)
     if user in trace.stale_readers:
-        yield (_injection_at(point, api.CRASH_AFTER)._replace(lag=1),)  # the restarted controller lists from before its write
+        yield (point.fault(api.CRASH_AFTER)._replace(lag=1),)  # the restarted controller lists from before its write
 
 
 def _plans_with_stale_restart(trace: Trace, writes: list[FaultPoint], step: int) -> Iterator[Plan]:
@@ -145,7 +138,7 @@ def _plans_until_deletion(trace: Trace, writes: list[FaultPoint]) -> Iterator[Pl
     deleting_steps = {each.step for each in trace.scenario_writes if each.verb == "delete" and each.uid not in made_by_controllers}
     for step, point, kind in product(sorted(deleting_steps), writes, (api.CRASH_AFTER, api.CRASH_BEFORE)):
         if point.step < step and point.number in trace.effects:
-            yield (_injection_at(point, kind)._replace(through=step),)
+            yield (point.fault(kind)._replace(through=step),)
 
 
 def _plans_with_unseen_edit(trace: Trace, name: str, writes_by_step: WritesByStep) -> Iterator[Plan]:
@@ -183,4 +176,4 @@ def _events(trace: Trace, user: str, resource: str) -> list[FaultPoint]:
 def _plans_with_stalled_watch(events: list[FaultPoint], step: int) -> Iterator[Plan]:
     """Yield the plan that stalls a watch from the first of ``events``, if there is one, until ``step``."""
     if events:
-        yield (_injection_at(events[0], api.COALESCE, LONG_FAULT_SECONDS)._replace(through=step),)
+        yield (events[0].fault(api.COALESCE, LONG_FAULT_SECONDS)._replace(through=step),)

@@ -58,13 +58,18 @@ class ExploredCluster(Cluster):
 
     def run_for(self, duration: Duration, progress: OnProgress = None) -> Self:
         """See ``Cluster.run_for``."""
-        with self._exploration_run.step():
-            return super().run_for(duration, progress)
+        run = self._exploration_run
+        if not in_process(self.kernel):
+            run.trace.timed_steps.add(run.trace.step)
+        with run.step():
+            return self if self._cut_step_short() else super().run_for(duration, progress)
 
     def run_until(self, condition: Any, timeout: Duration = "1h", progress: OnProgress = None) -> Self:
         """See ``Cluster.run_until``."""
         run = self._exploration_run
         with run.step():
+            if self._cut_step_short():
+                return self
             try:
                 return super().run_until(condition, self._with_recovery_time(timeout), progress)
             except NotConverged:
@@ -79,6 +84,8 @@ class ExploredCluster(Cluster):
         """See ``Cluster.run_until_converged``."""
         run = self._exploration_run
         with run.step():
+            if self._cut_step_short():
+                return self
             # A planned fault may stall a watch until a later step (``through``). Then stop waiting as soon as it does.
             if any(each.verb == "watch" and each.through > run.trace.step for each in run.plan):
                 with suppress(NotConverged):
@@ -86,6 +93,10 @@ class ExploredCluster(Cluster):
                 if run.injector.is_watch_stalled:
                     return super().run_for("1s")  # the cluster cannot converge while a fault stalls the watch
             return super().run_until_converged(self._with_recovery_time(timeout), progress)
+
+    def _cut_step_short(self) -> bool:
+        """Run the step if an early change shortens it, and return whether one does. A wait of a spawned function is no step."""
+        return not in_process(self.kernel) and self._exploration_run.injector.cut_step_short()
 
     def _apply(self, manifest: Manifest) -> list[Object]:
         """Record what the scenario applies. In a search of edits, ``substitute`` changes the sample or leaves it out."""
@@ -112,10 +123,10 @@ class ExploredCluster(Cluster):
                 return send()
             except (ApiError, ManifestError) as error:
                 run = self._exploration_run
-                may_recover = run.trace.fault_count and not run.injector.is_controller_down
                 # Waiting means running the cluster, which is impossible in a callback of its own event loop (``is_running``).
-                if not may_recover or self.kernel.is_running or not _is_webhook_failure(error):
+                if not run.trace.fault_count or self.kernel.is_running or not _is_webhook_failure(error):
                     raise
+            run.injector.resume_controller()  # it cannot stay down until a change that it has to admit
             Cluster.run_for(self, delay)  # bypasses this class's ``run_for``, so that the wait is no step
         return send()
 

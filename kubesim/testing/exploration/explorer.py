@@ -72,8 +72,9 @@ def explore(
             serialized and sent to the workers, as in ``sweep``, so any files that it reads must exist on their machines.
         branch: With one worker and only reconcile functions, start a run from a forked copy if the steps before its first fault are
             long. What such a run changes in your program's memory is lost.
-        budget: The number of combinations. By default 50 for a reconcile function, 10 for kopf and 2 for a process.
-        max_runs: The limit on the systematic runs, which precede the combinations. The likeliest to find a bug are run.
+        budget: The number of combinations. By default those that are aimed at the code of recovery, and then random ones: 50 for a
+            reconcile function, 10 for kopf and 2 for a process.
+        max_runs: The limit on the systematic runs, that is, all but the combinations. The likeliest to find a bug are run.
         time_limit: Real time, such as ``"5m"``, after which the search ends, also in a run that spins. The result says what is left.
         max_writes: This many controller writes without a pause of one second count as a hot loop.
         nodes: As for ``Cluster``.

@@ -9,13 +9,14 @@ from collections.abc import Sequence
 from itertools import zip_longest
 
 from kubesim.hosting.contract import AWAITED_TIMER_NS_MAX, Capability, OperatorError
-from kubesim.testing.exploration import causes, oracles
+from kubesim.testing.exploration import causes, oracles, programs
+from kubesim.testing.exploration.health import reported_trouble
 from kubesim.testing.exploration.reference import Reference
 from kubesim.testing.exploration.run import Run
 from kubesim.testing.search.difference import Difference
 from kubesim.testing.search.report import Finding
 
-PERIODIC_HINT = "hint: If the controller works periodically, end the scenario with a step that suspends the work and keeps its objects."
+PERIODIC_HINT = "If the controller works periodically, end the scenario with a step that suspends the work and keeps its objects."
 
 
 def check(run: Run, warnings: dict[str, str]) -> list[Finding]:
@@ -35,7 +36,7 @@ def check(run: Run, warnings: dict[str, str]) -> list[Finding]:
     if run.finding is not None:
         # If the cluster did not converge, a controller that keeps failing is the more useful thing to report.
         may_be_caused_by_failures = run.finding.oracle == "convergence"
-        raise run.violation(serious[0] if serious and may_be_caused_by_failures else _with_periodic_hint(run, run.finding))
+        raise run.violation(serious[0] if serious and may_be_caused_by_failures else _with_hints(run, run.finding))
     # An invariant that has raised a 404 at each call has checked nothing, and would let every run pass.
     if error := next(filter(None, run.invariants.unevaluated.values()), None):
         raise run.violation(Finding("invariant", f"an invariant never found its object: {error}", cause=error))
@@ -77,6 +78,7 @@ def _check_controllers_did_work(run: Run, warnings: dict[str, str]) -> list[Find
         patience = max(each.patience for each in run.controllers)
         sleeps = f"it sleeps for longer than --patience (patience=), which is {patience:g} s, " if patience else ""
         details = run.cluster.supervisor.errors() + "".join(each.hints() for each in run.controllers)
+        details += "".join(f"\nhint: {each}" for each in programs.silent_webhooks(run))
         raise OperatorError(f"the operator wrote nothing: {sleeps}it hangs, or the scenario gives it no work{details}")
     if not run.trace.writes:
         warnings["idle"] = "neither the scenario nor the controller writes anything, so next to nothing is tested"
@@ -84,10 +86,14 @@ def _check_controllers_did_work(run: Run, warnings: dict[str, str]) -> list[Find
     return list(run.health.idle_findings())
 
 
-def _with_periodic_hint(run: Run, finding: Finding) -> Finding:
-    """Add a hint to a finding if the cluster did not converge because the controller was still writing."""
-    writes = run.trace.controller_writes
-    if finding.oracle != "convergence" or not writes or run.cluster.kernel.now_ns - writes[-1].time_ns > AWAITED_TIMER_NS_MAX:
+def _with_hints(run: Run, finding: Finding) -> Finding:
+    """If a wait has timed out, add the likely causes: a refused sample, a webhook that never listened, or periodic work."""
+    if finding.oracle != "convergence":
         return finding
-    headline, newline, details = finding.summary.partition("\n")
-    return finding._replace(summary=f"{headline}\n{PERIODIC_HINT}{newline}{details}")
+    hints = [f"{name} reports: {trouble}" for name, trouble in reported_trouble(run.state()).items()]
+    hints += programs.silent_webhooks(run)
+    writes = run.trace.controller_writes
+    if writes and run.cluster.kernel.now_ns - writes[-1].time_ns <= AWAITED_TIMER_NS_MAX:
+        hints.append(PERIODIC_HINT)
+    headline, *details = finding.summary.split("\n")
+    return finding._replace(summary="\n".join([headline, *(f"hint: {each}" for each in hints), *details]))

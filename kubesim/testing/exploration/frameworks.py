@@ -62,7 +62,6 @@ class KopfObserver:
         self._awaiting_retry: set[tuple[str, ...]] = set()  # the objects whose last patch, other than of the status, was hit by a fault
         # For ``classify_write``.
         self._fault_at_kopf_patch: dict[str, str] = {}  # by user, if its last write request is a patch from kopf; "" without a fault
-        self._latest_objects: dict[str, Object] = {}  # by uid
 
     def on_write_request(self, request: RequestInfo, number: int, fault: str) -> None:
         """Observe a controller's write request. ``fault`` is the kind of the fault that was injected into it, or empty."""
@@ -87,10 +86,12 @@ class KopfObserver:
             if not has_failed:
                 del self._span_starts[key]
 
-    def classify_write(self, user: str, obj: Object) -> bool:
+    def is_between_patches(self, number: int) -> bool:
+        """Whether a crash right after the request of this number would lose a status."""
+        return any(number in span for span in self.split_spans)
+
+    def classify_write(self, user: str, before: Object | None, obj: Object) -> bool:
         """Observe a stored object, and return whether the write is only kopf's bookkeeping. This also notes a ``LOST_FINALIZER``."""
-        before = self._latest_objects.get(meta.uid_of(obj))
-        self._latest_objects[meta.uid_of(obj)] = obj
         is_by_kopf = user in self._fault_at_kopf_patch
         if before is None or not is_by_kopf or _without_bookkeeping(before) != _without_bookkeeping(obj):
             return False

@@ -14,6 +14,7 @@ from kubesim.faults.interceptor import RequestInfo
 from kubesim.hosting.cluster.progress import NOISY_RESOURCES
 from kubesim.hosting.failures import FAILING, FAILURES_MAX, MESSAGE_CHARS_MAX
 from kubesim.testing.exploration import frameworks
+from kubesim.testing.exploration.state import State
 from kubesim.testing.exploration.trace import Trace, display_name
 from kubesim.testing.search.report import Finding
 from kubesim.types import Object
@@ -98,9 +99,30 @@ class HealthCheck:
             return
         verdicts = [(write.obj, trouble) for write in writes for trouble in _status_verdicts(write.obj)]
         if verdicts and all(trouble for _, trouble in verdicts):
-            obj, trouble = verdicts[-1]
+            obj, _ = verdicts[-1]
             hint = 'If that is meant, accept "idle/refused".'
-            yield Finding("idle", f"{writes[-1].user} has only refused {display_name(obj)}: {trouble}\n{hint}", symptom="refused")
+            yield Finding("idle", f"{writes[-1].user} has only refused {display_name(obj)}: {_trouble_of(obj)}\n{hint}", symptom="refused")
+
+
+def reported_trouble(state: State) -> dict[str, str]:
+    """Return by name what is wrong with the scenario's objects, as far as a controller has written that into their status."""
+    uids = {each.uid for each in state.trace.scenario_writes} & {each.uid for each in state.trace.controller_writes}
+    objects = (obj for uid, obj in state.objects_by_uid.items() if uid in uids)
+    return {display_name(obj): trouble for obj in objects if (trouble := _trouble_of(obj))}
+
+
+def _trouble_of(obj: Object) -> str:
+    """Return the conditions and the phase that report trouble, and the reasons that the other conditions then give; or ""."""
+    troubles = [*filter(None, _status_verdicts(obj))]
+    if troubles:
+        conditions = obj["status"].get("conditions") or ()
+        troubles += [_condition_text(each) for each in conditions if isinstance(each, dict) and each.get("reason")]
+    return "; ".join(dict.fromkeys(troubles))
+
+
+def _condition_text(condition: Object) -> str:
+    text = f"{condition.get('type')} is {condition.get('status')}, {condition.get('reason', '')}: {condition.get('message', '')}"
+    return text.rstrip(",: ")
 
 
 def _status_verdicts(obj: Object) -> Iterator[str]:
@@ -114,9 +136,9 @@ def _status_verdicts(obj: Object) -> Iterator[str]:
         value = condition.get("status")
         bad_value = "True" if _TROUBLE.search(kind) else "False"  # as in Degraded=True, or Ready=False
         if value == bad_value:
-            yield f"{kind} is {value}, {condition.get('reason', '')}: {condition.get('message', '')}"
+            yield _condition_text(condition)
         elif value == "True":
             yield ""
     phase = status.get("phase") or status.get("state")
     if isinstance(phase, str) and not _NEUTRAL.search(phase):
-        yield f"{phase}: {status.get('reason', '')} {status.get('message', '')}" if _TROUBLE.search(phase) else ""
+        yield f"{phase}: {status.get('reason', '')} {status.get('message', '')}".rstrip(": ") if _TROUBLE.search(phase) else ""

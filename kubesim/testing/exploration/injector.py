@@ -11,6 +11,8 @@ controller that it hits, and its ``lag`` is how many revisions the apiserver is 
 
 A crash or a pause with ``through`` is a *suspension*. ``_suspend_controller`` starts it, and sets ``missed_steps``. ``around_step`` ends it
 when the step ``missed_steps.stop`` begins. If the scenario ends before that, the run calls ``resume_controller`` itself.
+
+An early change also sets ``missed_steps``. It shortens those steps, and leaves the controller alone.
 """
 
 from collections.abc import Callable, Iterator
@@ -22,9 +24,9 @@ from kubesim.faults.contract import Undo
 from kubesim.faults.interceptor import CATCH_UP_NS, RequestInfo
 from kubesim.hosting.contract import Capability
 from kubesim.kernel.durations import Nanoseconds
-from kubesim.kernel.time import SECOND
+from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.testing.exploration.trace import Trace
-from kubesim.testing.search.plan import LOSE_LEASE, Injection, Plan
+from kubesim.testing.search.plan import EARLY_CHANGE, LOSE_LEASE, Injection, Plan
 
 RESTART_KINDS = ("restart", "stale-restart")
 
@@ -33,7 +35,7 @@ class Injector:
     """The faults of one run. ``converge`` runs the cluster until it has converged, without counting as a step.
 
     Attributes:
-        missed_steps: The steps during which the controller was crashed or paused.
+        missed_steps: The steps during which the controller was crashed or paused, or that an early change has cut short.
         is_watch_stalled: Whether a fault has stalled one of the controller's watches until a later step.
     """
 
@@ -46,6 +48,7 @@ class Injector:
         self._trace = trace
         self._converge = converge
         self._end_suspension: Undo | None = None
+        self._is_scenario_early = False
 
     def can_adopt(self, plan: Plan) -> bool:
         """Whether the run can still take on a plan, because none of its faults was due before now."""
@@ -74,13 +77,29 @@ class Injector:
         """Whether a fault keeps the controller crashed or paused until a later step."""
         return self._end_suspension is not None
 
+    @property
+    def is_work_cut_off(self) -> bool:
+        """Whether the controller is down until a later step, or the scenario has stopped waiting for it until then."""
+        return self.is_controller_down or self._is_scenario_early
+
+    def cut_step_short(self) -> bool:
+        """If an early change shortens the current step, run for the time that is left of it, and return True."""
+        step = self._trace.step
+        for fault in self.plan:
+            if fault.kind == EARLY_CHANGE and fault.after == step:
+                Cluster.run_for(self._cluster, Nanoseconds(fault.wait_ms * MILLISECOND))
+                self._trace.on_fault(f"{fault.kind}: the scenario waits no longer")
+                self.missed_steps = range(step, fault.through)
+                self._is_scenario_early = True
+        return self._is_scenario_early
+
     @contextmanager
     def around_step(self, is_past_step_limit: bool) -> Iterator[None]:
         """Inject the faults of the current step: a crash or a pause before the enclosed code, and a restart after it.
 
         ``is_past_step_limit`` means that the scenario was ended early, so that this step is not the one for which they were planned.
         """
-        planned = [each for each in self.plan if each.is_at_step and each.after == self._trace.step]
+        planned = [each for each in self.plan if each.is_at_step and each.after == self._trace.step and each.kind != EARLY_CHANGE]
         faults = [] if is_past_step_limit else [each for each in planned if each.user in self._supervisor.controllers]
         if self._trace.step == self.missed_steps.stop:
             self.resume_controller()
@@ -149,7 +168,8 @@ class Injector:
         self.missed_steps = range(self._trace.step, fault.through)
 
     def resume_controller(self) -> None:
-        """End the fault that ``_suspend_controller`` started, if any, one second from now."""
+        """Let the scenario wait again, and end the fault that ``_suspend_controller`` started, if any, one second from now."""
+        self._is_scenario_early = False
         if self._end_suspension is not None:
             self._cluster.kernel.after(SECOND, self._end_suspension)
             self._end_suspension = None

@@ -14,6 +14,7 @@ from kubesim.faults.api import EXEC, WRITES
 from kubesim.faults.interceptor import RequestInfo
 from kubesim.hosting.cluster.progress import Progress
 from kubesim.kernel.time import SECOND
+from kubesim.testing.search.plan import Injection
 
 
 class FaultPoint(NamedTuple):
@@ -26,6 +27,11 @@ class FaultPoint(NamedTuple):
     revision: int  # of the store, before the request was executed
     number: int  # its position among all requests and events of the run
     time_ns: int  # since the cluster's start
+
+    def fault(self, kind: str, seconds: int = 0) -> Injection:
+        """Return a fault that is injected here."""
+        request = self.request
+        return Injection(kind, request.user, "watch" if request.verb == "event" else request.verb, request.resource, self.after, seconds)
 
 
 class PointRecorder:

@@ -3,8 +3,8 @@
 A search of a real operator has hundreds of runs of several seconds each, so its user often sees only the first ones. A *plan* is the faults
 of one run. Each plan gets a *tier*, and a *family*, which is its kind of fault. The tiers are:
 
-- ``LIKELY``: the three patterns behind most published bugs of operators. They are a crash after each distinct write, a restart on a stale
-  apiserver, and a step of the test that the controller misses.
+- ``LIKELY``: the patterns behind most published bugs of operators. They are a crash or an error at each distinct write, a restart on a
+  stale apiserver, a step of the test that the controller misses, and a change that comes early.
 - ``PLAUSIBLE``: mainly the other faults at those writes.
 - ``UNLIKELY``: the remaining faults.
 - ``LAST``: deleting or editing an object that the controller has created. By then it may be known that the object stays missing, and it is
@@ -14,15 +14,17 @@ A *point* is a request or a watch event in the ``Trace`` of the run without faul
 """
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 
 from kubesim.faults import api
 from kubesim.testing.exploration.points import FaultPoint
 from kubesim.testing.exploration.trace import Trace
-from kubesim.testing.search.plan import CHILD_KINDS, Injection, Plan
+from kubesim.testing.search.plan import CHILD_KINDS, EARLY_CHANGE, Injection, Plan
 
 LIKELY, PLAUSIBLE, UNLIKELY, LAST = range(4)
 CRASHES_PER_TURN = 2  # crashes get two plans a turn, since there are more of them than of the other likely faults
+DOWNTIME = "change-in-downtime"  # the family of the crashes that last until the next step
+FIRST_TURNS = {api.INTERNAL: 2, EARLY_CHANGE: 2, DOWNTIME: 2}  # these families leave the very first runs to the others
 
 
 def without_repeats(plans: Sequence[Plan], trace: Trace) -> list[Plan]:
@@ -46,12 +48,27 @@ def likeliest_first(plans: Sequence[Plan], trace: Trace) -> list[Plan]:
     first_effects = _first_effects(trace)
     turns: Counter[tuple[int, str]] = Counter()  # by tier and family, the plans that have been ranked so far
     ranks = {}
+    tried_topics: set[Hashable] = set()
     for plan in sorted(plans, key=lambda each: _rank_in_family(each[0], trace)):
         tier, family = _classify(plan, trace, first_effects)
+        topic = _topic(plan[0], trace)
+        if topic is not None and tier == PLAUSIBLE and topic not in tried_topics:
+            tried_topics.add(topic)
+            tier = LIKELY
         plans_per_turn = CRASHES_PER_TURN if family == api.CRASH_AFTER else 1
-        ranks[plan] = tier, turns[tier, family] // plans_per_turn
+        ranks[plan] = tier, FIRST_TURNS.get(family, 0) + turns[tier, family] // plans_per_turn
         turns[tier, family] += 1
     return sorted(ranks, key=ranks.__getitem__)
+
+
+def _topic(fault: Injection, trace: Trace) -> Hashable:
+    """Return what several errors or early changes have in common, of which only the first is ``LIKELY``. None for other faults."""
+    if fault.kind == EARLY_CHANGE:  # the first of a step is in its longest pause
+        return fault.after
+    point = trace.point_of(fault)
+    if fault.kind == api.INTERNAL and point is not None:  # the same code handles the error of this write in any step
+        return fault.user, trace.effects.get(point.number)
+    return None
 
 
 def _first_effects(trace: Trace) -> set[int]:
@@ -73,6 +90,10 @@ def _classify(plan: Plan, trace: Trace, first_effects: set[int]) -> tuple[int, s
         return (LIKELY if is_distinct else PLAUSIBLE), family
     if fault.kind in CHILD_KINDS:  # it deletes or edits an object that the controller has created
         return LAST, family
+    if fault.kind == EARLY_CHANGE:
+        return PLAUSIBLE, family
+    if point is not None and fault.kind == api.CRASH_AFTER and fault.through == point.step + 1:
+        return (LIKELY if fault.verb in ("create", "delete") else PLAUSIBLE), DOWNTIME
     if point is None or fault.through:  # it is placed at a step, or lasts until one
         return (LIKELY if fault.kind in ("pause", "crash") else PLAUSIBLE), "missed-step"
     is_distinct = point.number in first_effects

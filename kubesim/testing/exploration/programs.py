@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from kubesim.cluster.cluster import Cluster, NotConverged
-from kubesim.hosting.contract import AWAITED_TIMER_NS_MAX, Capability, Program
+from kubesim.hosting.contract import AWAITED_TIMER_NS_MAX, SILENT_WEBHOOK, Capability, Program
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import HOUR, MINUTE, format_duration
 from kubesim.testing.exploration.run import Run, Setup
@@ -29,6 +29,11 @@ def caveats(run: Run) -> dict[str, str]:
         if warning.code == "webhooks-not-called":
             warnings[f"webhooks-not-called/{warning.source.rpartition(' ')[2]}"] = f"{warning.source} is not served by the operator"
     return warnings
+
+
+def silent_webhooks(run: Run) -> list[str]:
+    """Return a message for each webhook on whose port an operator has never listened."""
+    return [each.message for program in run.controllers for each in program.problems() if each.code == SILENT_WEBHOOK]
 
 
 def ports(run: Run) -> set[int]:

@@ -80,9 +80,13 @@ class Reference:
         """Return how two states differ, apart from generated names and values."""
         return self._generated_values.differences(expected, state)
 
+    def with_name_patterns(self, state: State) -> State:
+        """Return ``state`` such that the names which the controllers make up count as generated."""
+        return self._generated_values.with_name_patterns(state)
+
     def name_of(self, state: State, obj: Object) -> str:
         """Return the name of an object of ``state`` as in a ``Difference``."""
-        return self._generated_values.with_name_patterns(state).normalize(display_name(obj))
+        return self.with_name_patterns(state).normalize(display_name(obj))
 
     @cached_property
     def missed_changes(self) -> list[Difference]:
@@ -130,7 +134,7 @@ class Reference:
 
     def _versions_after(self, step: int, state: State, trace: Trace) -> State:
         """Return every version of an object that the controllers wrote after ``step``, named as in a ``Difference``."""
-        return self._generated_values.with_name_patterns(state.written_after(step, trace))
+        return self.with_name_patterns(state.written_after(step, trace))
 
     def differences(self, run: Run) -> list[Difference]:
         """Return the differences that no fault-free run shows too, and that remain after another hour."""

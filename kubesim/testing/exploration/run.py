@@ -65,6 +65,7 @@ class Setup:
     shuffles_work: bool = False  # if True, objects that are queued together are reconciled in random order
     converges_after_each_step: bool = False  # if True, each step also waits until the cluster has converged
     wall_clock_ns: Callable[[], int] | None = None  # if set, each cluster starts at the time that this returns
+    without_webhook_server: frozenset[str] = frozenset()  # the programs whose webhooks never listened in the first run
     accepts_idle: bool = False  # if True, an operator may act only outside the cluster
     edits: Sequence[str] = ()  # in a search of edits, the patterns of their fields
     skips_last_wait: bool = False  # if True, the scenario ends when its last allowed step begins; the cluster converges instead
@@ -87,8 +88,8 @@ class Run:
         finding: The first failure, or None.
         excused_failure: What the scenario raised because it checked before the controller could have recovered from a fault.
         excused_step: The step of the ``excused_failure``.
-        has_checked_in_downtime: Whether the scenario has looked for a controller's work while a fault kept the controller down. Its later
-            checks are void.
+        has_checked_in_downtime: Whether the scenario has looked for a controller's work while a fault kept the controller down, or
+            before an early change. Its later checks are void.
         step_states: The state at the end of each step; in a run with faults, from the first fault on.
         step_ends_ns: The time at which each step ended.
         steady_steps: In a run without faults, the steps at whose end the cluster had converged, or was unchanged for ``STEADY_NS``.
@@ -127,6 +128,7 @@ class Run:
         cluster._exploration_run = self
         self._supervisor = cluster.supervisor  # manages the controllers under test
         self._supervisor.shuffles_work = setup.shuffles_work
+        self._supervisor.without_webhook_server = setup.without_webhook_server
         self._supervisor.restarts_spawned_functions = True  # restart a function from ``Cluster.spawn`` if a fault makes it raise
         # Once a fault has hit, an exception in a secondary thread of a spawned function ends only that thread, and not the function.
         self._supervisor.is_disturbed = lambda: self._supervisor.faults.log or self.trace.fault_count
@@ -177,9 +179,9 @@ class Run:
         return self._has_outrun_recovery or self.injector.missed_steps.stop > 0
 
     def note_request(self, resource: str) -> None:
-        """Set ``has_checked_in_downtime`` if the scenario asks for a resource that it has never written, while the controller is down."""
+        """Set ``has_checked_in_downtime`` if the scenario asks for a resource that it has never written, while work is cut off."""
         is_from_scenario = not self.invariants.is_checking and not self.cluster.kernel.is_running  # not from an invariant or a callback
-        if is_from_scenario and self.injector.is_controller_down:
+        if is_from_scenario and self.injector.is_work_cut_off:
             own_resources = {each.resource for each in self.trace.scenario_writes}
             self.has_checked_in_downtime |= resource not in own_resources
 
@@ -242,7 +244,7 @@ class Run:
             with self.injector.around_step(is_past_step_limit):
                 yield
             is_before_first_fault = self.plan and not trace.fault_count  # an extra wait could make that fault miss its request
-            if setup.converges_after_each_step and not is_before_first_fault:
+            if setup.converges_after_each_step and not is_before_first_fault and not self.injector.is_work_cut_off:
                 self._run_until_converged()
         finally:
             self._end_step()
@@ -251,6 +253,7 @@ class Run:
 
     def _begin_step(self) -> None:
         step = self.trace.step
+        self.trace.step_starts_ns.append(self.cluster.kernel.now_ns)
         if not self.cluster.copy_obstacle:  # nothing keeps the cluster from being forked
             self.revisions_at_forkable_steps[step] = self.cluster.parts.store.revision
         if self._before_step is not None:
@@ -340,7 +343,7 @@ class Run:
     def _has_checked_too_early(self) -> bool:
         """Whether a check of the scenario may fail now only because the controller has not recovered from a fault."""
         lacked_time = self.scenario_ran_ahead and not self.setup.converges_after_each_step
-        return lacked_time or self.injector.is_controller_down or self.has_checked_in_downtime
+        return lacked_time or self.injector.is_work_cut_off or self.has_checked_in_downtime
 
     def _convergence_finding(self, error: NotConverged) -> Finding:
         """Return the finding for a cluster that does not converge.

@@ -24,10 +24,12 @@ from kubesim.kernel.rng import Stream
 from kubesim.testing.exploration import children, fault_free, frameworks, generated, oracles, priorities, programs, script, symptoms
 from kubesim.testing.exploration.blind_spots import blind_spots
 from kubesim.testing.exploration.candidates import candidates
+from kubesim.testing.exploration.early_changes import early_change_plans
 from kubesim.testing.exploration.edits.comparison import EditComparison
 from kubesim.testing.exploration.edits.results import EditResult
 from kubesim.testing.exploration.edits.samples import Samples
 from kubesim.testing.exploration.explored_cluster import NeedsWallClock
+from kubesim.testing.exploration.recovery import Recovery
 from kubesim.testing.exploration.reference import Reference, end_state, kill_exclusive_programs
 from kubesim.testing.exploration.run import Run, Setup
 from kubesim.testing.exploration.step_states import StepStates
@@ -62,11 +64,12 @@ class RunChecker(Subject):
         self.reference.prepare()
         self.fault_free = run
         self._can_script_replace_scenario = cache(self._test_script)  # each answer takes a run
-        self.setup = setup
+        self.setup = run.setup
         self.trace = run.trace
         self.seed = setup.config.seed
         self.is_deterministic = self.reference.is_deterministic
         self.combinations = min((each.combinations for each in self.reference.controllers.values()), default=0)
+        self._recovery = Recovery(self.reference)
         self._step_states = StepStates(run, self.reference, self._run_truncated)
         self.revisions_at_forkable_steps = run.revisions_at_forkable_steps if self.reference.can_be_forked else {}
 
@@ -79,6 +82,8 @@ class RunChecker(Subject):
             self._known_failures = {finding.symptom for finding, _ in run.health.findings()}
             self.warnings |= programs.caveats(run)
             self.fixed_ports = programs.ports(run)
+            names = frozenset(each.name for each in run.controllers if each.lacks_webhook_server)
+            run.setup = replace(setup, without_webhook_server=names)  # for all further runs
             self.reference = Reference(run)
         return run
 
@@ -88,7 +93,10 @@ class RunChecker(Subject):
         return Coverage(writes=writes, events=verbs["event"], reads=reads, execs=len(self.trace.commands), warnings=dict(self.warnings))
 
     def candidates(self) -> list[Plan]:
-        return [*candidates(self.trace, self.reference.controllers), *children.child_plans(self.trace, self._step_states.steady_states)]
+        plans = candidates(self.trace, self.reference.controllers)
+        plans += early_change_plans(self.trace)
+        plans += children.child_plans(self.trace, self._step_states.steady_states)
+        return list(dict.fromkeys(plans))
 
     def prioritize(self, plans: Sequence[Plan]) -> list[Plan]:
         return priorities.likeliest_first(priorities.without_repeats(plans, self.trace), self.trace)
@@ -182,7 +190,8 @@ class RunChecker(Subject):
         is_compared = run.excused_failure is None and self.reference.is_comparable(run)
         warnings = [*run.warnings, *oracles.find_surplus(self.trace, run.trace, run.setup.ignore)] if is_compared else []
         extensions, retries = self._extensions(run)
-        return Evidence(None, run.doubts, is_reached, is_compared, warnings, extensions=extensions, retry_extensions=retries)
+        aimed = self._recovery.aimed_plans(run)
+        return Evidence(None, run.doubts, is_reached, is_compared, warnings, extensions=extensions, retry_extensions=retries, aimed=aimed)
 
     def _finish_scenario(self, run: Run) -> None:
         """If a failure of the scenario was set aside, make its remaining writes, so that the other checks can go on."""

@@ -19,9 +19,17 @@ def is_missing_due_to_skipped_step(difference: Difference, reference: Trace, run
         return False
     skipped_steps = _steps_before_finalizer(reference, run.trace)
     down_steps = run.injector.missed_steps  # a range, whose ``stop`` is the step in which the controller is back
-    skipped_steps.update(step for step in down_steps if not _is_created_once_per_parent(reference, step, down_steps.stop, difference))
+    if not _only_adds_objects(reference, down_steps.stop):
+        skipped_steps.update(step for step in down_steps if not _is_created_once_per_parent(reference, step, down_steps.stop, difference))
     creations = filter(None, (reference.creations.get(meta.uid_of(obj)) for obj in difference.expected))
     return 0 < difference.missing_count <= sum(creation.step in skipped_steps for creation in creations)
+
+
+def _only_adds_objects(reference: Trace, step: int) -> bool:
+    """Whether the scenario only creates objects with new names in ``step``, so that all its earlier changes still hold."""
+    writes = reference.scenario_writes
+    earlier_keys = {each.object_key for each in writes if each.step < step}
+    return all(each.verb == "create" and each.object_key not in earlier_keys for each in writes if each.step == step)
 
 
 def _steps_before_finalizer(reference: Trace, trace: Trace) -> set[int]:

@@ -44,6 +44,7 @@ class Write(NamedTuple):
     time_ns: int
     is_bookkeeping: bool  # kopf changed only its own annotations and finalizer
     request: Request
+    previous: Object | None = None  # the object as the last write of this run has left it
 
     @property
     def uid(self) -> str:
@@ -99,6 +100,8 @@ class Trace:
 
         # Steps.
         self.step_revisions: list[int] = []
+        self.step_starts_ns: list[int] = []
+        self.timed_steps: set[int] = set()  # the calls of ``run_for``
         self.first_steps: dict[str, int] = {}  # the first step in which each controller ran
 
         # Requests and watch events.
@@ -117,6 +120,7 @@ class Trace:
 
         # Writes and commands.
         self.writes: list[Write] = []
+        self._latest_objects: dict[str, Object] = {}  # by uid
         self.recent_writes: deque[Write] = deque(maxlen=RECENT_WRITES_MAX)
         self.revisions: list[int] = []
         self.creations: dict[str, Write] = {}
@@ -165,6 +169,15 @@ class Trace:
     def point_of(self, fault: Injection) -> FaultPoint | None:
         """Return the request or event at which a fault is planned, if this run had it."""
         return self._points_by_target.get((*_fault_target(fault), fault.after))
+
+    def write_of(self, point: FaultPoint) -> Write | None:
+        """Return the write of a request, if it has changed an object."""
+        effect = self.effects.get(point.number)
+        if effect is None:
+            return None
+        later_writes = self.writes[bisect(self.writes, point.revision, key=lambda write: write.revision) :]
+        first = next((each for each in later_writes if (each.user, each.resource) == (point.request.user, point.request.resource)), None)
+        return first if first is not None and effect == f"{first.verb} {display_name(first.obj)}" else None
 
     def count_of(self, fault: Injection) -> int:
         """Return how many of the requests or events that a fault counts have passed."""
@@ -253,8 +266,11 @@ class Trace:
         user = request.user
         verb = f"{request.verb} {request.subresource}".rstrip()
         now_ns = self._kernel.now_ns
-        is_bookkeeping = self.kopf.classify_write(user, obj)
-        write = Write(user, verb, request.resource, obj, self.step, revision, now_ns, is_bookkeeping, request)
+        uid = meta.uid_of(obj)
+        previous = self._latest_objects.get(uid)
+        self._latest_objects[uid] = obj
+        is_bookkeeping = self.kopf.classify_write(user, previous, obj)
+        write = Write(user, verb, request.resource, obj, self.step, revision, now_ns, is_bookkeeping, request, previous)
         self.revisions.append(revision)
         self.recent_writes.append(write)
         self._note_lifecycle(write)

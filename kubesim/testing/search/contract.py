@@ -3,11 +3,11 @@
 A *plan* is the faults of one run. A subject makes the run without faults, lists the plans to try, and runs a plan. It reports only what it
 saw, as ``Evidence``. ``trial.py`` decides whether that is a pass.
 
-The *systematic* plans have a fault at each request and watch event of the run without faults. The *combinations*, which follow them, are
-drawn at random from the ``extensions`` of earlier runs.
+The *systematic* plans have a fault at each request and watch event of the run without faults. A *combination* adds a fault to an earlier
+run. Those that are ``aimed`` follow that run at once. The others come last, and are drawn at random from the ``extensions``.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Hashable, Sequence
 from typing import Any, NamedTuple, Protocol
 
 from kubesim.testing.search.plan import Plan
@@ -27,6 +27,7 @@ class Evidence(NamedTuple):
         extensions: Plans with one more fault, from this run's own requests, so that they reach the code of recovery.
         retry_extensions: Further such plans, whose added fault hits the first attempt to recover.
         edit_outcome: What has become of an edit, as ``Coverage.edits`` counts it. Empty for a fault.
+        aimed: Plans whose second fault hits the code of recovery, each after a key for that code. A search tries one plan for each key.
     """
 
     violation: Violation | None = None
@@ -38,6 +39,7 @@ class Evidence(NamedTuple):
     extensions: Sequence[Plan] = ()
     retry_extensions: Sequence[Plan] = ()
     edit_outcome: str = ""
+    aimed: Sequence[tuple[Hashable, Plan]] = ()
 
 
 class Subject(Protocol):
@@ -46,7 +48,7 @@ class Subject(Protocol):
     Attributes:
         setup: The only argument of its constructor, with which a worker builds its own subject.
         is_deterministic: If not, a failure counts only if it recurs.
-        combinations: How many to try by default.
+        combinations: How many to draw by default.
         fixed_ports: The ports on which a program listens in every run. If there are any, the runs are made one at a time.
         violations: Those of the run without faults that do not prevent the search.
     """

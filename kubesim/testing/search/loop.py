@@ -3,9 +3,9 @@
 The *subject* is the user's test scenario on a cluster or on an etcd quorum, and a *plan* is the faults of one run. A *runner* makes the
 runs, possibly in worker processes. The plans are tried in this order:
 
-1. The *systematic* plans: one fault at each request and watch event of the run without faults.
-2. The *combinations*. Each run without a violation offers *extensions*, which are its plan with one more fault. The combinations are drawn
-at random from these.
+1. The *systematic* plans: one fault at each request and watch event of the run without faults. If such a run reaches code of recovery that
+   no earlier one did, the *aimed* combinations follow it at once. They have a second fault in that code.
+2. The random combinations. Each run without a violation offers *extensions*, which are its plan with one more fault, to draw from.
 
 With a *replay*, the encoded plan of an earlier finding, only that plan is tried. ``Coverage`` has the counts and warnings of the search.
 """
@@ -13,7 +13,7 @@ With a *replay*, the encoded plan of an earlier finding, only that plan is tried
 import inspect
 import warnings
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
@@ -101,6 +101,8 @@ class _Search:
         self._random = Stream(subject.seed, "explore")
         self._extensions: list[Plan] = []  # those that have not been drawn yet
         self._retry_extensions: list[Plan] = []  # kept apart: their further fault hits the first attempt to recover
+        self._aimed_keys: set[Hashable] = set()  # the code of recovery that has had its second fault
+        self._budget = subject.combinations if options.budget is None else options.budget  # the number of combinations to try
         self._findings = Findings(options.accept)
         self._checked: set[str] = set()  # what the runs have shown to work, in the subject's own terms, for ``Subject.conclude``
         self._planned_run_count = 1  # the total for the progress display; a replay starts with one run
@@ -174,14 +176,16 @@ class _Search:
         options = self._options
         coverage = self._coverage
         plans = self._systematic_plans()
-        budget = self._subject.combinations if options.budget is None else options.budget  # the number of combinations to try
-        self._planned_run_count = len(plans) + budget
-        tried_count = self._try_plans(runner, plans)
+        self._planned_run_count = len(plans) + self._budget
+        tried_count = 0
+        for outcome in self._try_plans(runner, plans):
+            tried_count += 1
+            self._try_combinations(runner, self._aimed_plans(outcome, len(plans)))
         self._skip(plans[tried_count:])
-        while not options.deadline.has_passed and (batch := self._draw_combinations(min(budget - coverage.combinations, BATCH_SIZE))):
-            coverage.combinations += self._try_plans(runner, batch)
+        while not options.deadline.has_passed and (batch := self._draw_combinations()):
+            self._try_combinations(runner, batch)
         if options.deadline.has_passed:
-            coverage.left += Counter(combinations=budget - coverage.combinations)
+            coverage.left += Counter(combinations=self._budget - coverage.combinations)
             coverage.warnings["time-limit"] = f"the time was up after {coverage.runs} of {coverage.runs + coverage.left.total()} runs"
         if not coverage.left and not coverage.excluded:
             self._warn_of_unused_accepts()
@@ -212,8 +216,26 @@ class _Search:
         self._coverage.skipped += len(plans)
         self._coverage.left.update("+".join(each.kind for each in plan) for plan in plans)
 
-    def _draw_combinations(self, count: int) -> list[Plan]:
+    def _aimed_plans(self, outcome: Outcome, systematic_count: int) -> list[Plan]:
+        """Return the aimed plans of a run whose keys are new.
+
+        They count against a budget that the user has given. The default budget grows by them, up to one for each systematic plan.
+        """
+        has_default_budget = self._options.budget is None
+        limit = systematic_count if has_default_budget else self._budget
+        plans = []
+        for key, plan in outcome.evidence.aimed:
+            if key not in self._aimed_keys and len(self._aimed_keys) < limit:
+                self._aimed_keys.add(key)
+                plans.append(plan)
+        if has_default_budget:
+            self._budget += len(plans)
+            self._planned_run_count += len(plans)
+        return plans
+
+    def _draw_combinations(self) -> list[Plan]:
         """Draw combinations. Up to a third of them make a request fail and then its retry too, since retry code is rarely tested."""
+        count = min(self._budget - self._coverage.combinations, BATCH_SIZE)
         plans = [self._pop_random(self._retry_extensions) for _ in range(min(count // 3, len(self._retry_extensions)))]
         return plans + [self._pop_random(self._extensions) for _ in range(min(count - len(plans), len(self._extensions)))]
 
@@ -226,16 +248,20 @@ class _Search:
             if self._options.deadline.has_passed:
                 return
 
-    def _try_plans(self, runner: Runner, plans: Sequence[Plan]) -> int:
-        """Try plans in order until the time is up, and return how many were tried."""
-        runs_before = self._coverage.runs
+    def _try_combinations(self, runner: Runner, plans: Sequence[Plan]) -> None:
+        if not self._options.deadline.has_passed:
+            for _ in self._try_plans(runner, plans):
+                self._coverage.combinations += 1
+
+    def _try_plans(self, runner: Runner, plans: Sequence[Plan]) -> Iterator[Outcome]:
+        """Try plans in order until the time is up. Yield each outcome when it has been recorded."""
         for outcome in self._until_deadline(runner(plans)):
             self._record(outcome)
             self._extensions += outcome.evidence.extensions
             self._retry_extensions += outcome.evidence.retry_extensions
             while len(self._extensions) > EXTENSIONS_MAX:
                 self._pop_random(self._extensions)
-        return self._coverage.runs - runs_before
+            yield outcome
 
     def _record(self, outcome: Outcome) -> None:
         """Count an outcome, and report its violation unless the scenario turns out not to be deterministic."""

@@ -12,7 +12,7 @@ from itertools import groupby
 from typing import NamedTuple
 
 from kubesim.faults import api
-from kubesim.testing.search.plan import Injection, Plan
+from kubesim.testing.search.plan import EARLY_CHANGE, Injection, Plan
 
 Place = tuple[str, str]  # an object, and its field or what is wrong with it; either may be empty
 
@@ -92,7 +92,7 @@ def _clean(text: str) -> str:
 
 
 def _trigger(fault: Injection) -> str:
-    """Classify a fault as "restart", as "lag" (a pause, or a fault of watch events), or by its request, such as "create-secrets"."""
+    """Classify a fault as "restart", as "lag" (the controller is behind the changes), or by its request, such as "create-secrets"."""
     if fault.kind.startswith("crash") or fault.kind.endswith("restart"):
         return "restart"
-    return "lag" if fault.kind in ("pause", *api.ON_EVENTS) else f"{fault.verb}-{fault.resource.partition('.')[0]}"
+    return "lag" if fault.kind in ("pause", EARLY_CHANGE, *api.ON_EVENTS) else f"{fault.verb}-{fault.resource.partition('.')[0]}"

@@ -19,7 +19,8 @@ DELETE_CHILD, EDIT_CHILD = CHILD_KINDS = ("delete-child", "edit-child")
 LOSE_LEASE = "lose-lease"  # from one renewal on, a program's requests for Leases fail
 EDIT, DELETE_SAMPLE = EDIT_KINDS = ("edit", "delete-sample")  # with ``edits``, a plan has one of these in place of faults
 DELETION = "deletion"  # the name of a ``DELETE_SAMPLE`` in ``edits=`` and in the report
-STEP_KINDS = ("crash", "pause", "restart", "stale-restart", *CHILD_KINDS)
+EARLY_CHANGE = "early-change"  # the scenario stops waiting, and makes its next change
+STEP_KINDS = ("crash", "pause", "restart", "stale-restart", EARLY_CHANGE, *CHILD_KINDS)
 FAULTS_MAX = 4  # a plan of this size is not extended
 EXTENSIONS_PER_RUN = 8  # an extension is a plan without a violation, plus one more fault
 MOVED_PLANS_MAX = 40
@@ -40,6 +41,7 @@ class Injection(NamedTuple):
         lag: How many revisions the apiserver is behind when the controller restarts.
         through: If not 0, the fault lasts until this many steps have finished.
         child: For ``CHILD_KINDS``, how many children of this resource the controller has created before the one that is hit.
+        wait_ms: For ``EARLY_CHANGE``, how long the step lasts.
     """
 
     kind: str
@@ -51,6 +53,7 @@ class Injection(NamedTuple):
     lag: int = 0
     through: int = 0
     child: int = 0
+    wait_ms: int = 0
 
     @property
     def is_at_step(self) -> bool:
@@ -65,6 +68,8 @@ class Injection(NamedTuple):
     def __str__(self) -> str:
         if self.kind in EDIT_KINDS:
             return f"{self.resource or DELETION} of {self.user}"
+        if self.kind == EARLY_CHANGE:
+            return f"{self.kind}: the change of step {self.through + 1} comes {self.wait_ms / 1000:g}s into step {self.after + 1}"
         what = "event" if self.verb == "watch" else self.verb
         place = f"step {self.after + 1}" if self.is_at_step else f"{what} {self.after + 1} of {self.resource}"
         duration = f", for {self.seconds}s" if self.seconds else ""

@@ -171,8 +171,8 @@ class Coverage:
     Attributes:
         writes: The controllers' write requests in the run without faults.
         events: Their watch events in that run.
-        runs: The runs with faults. The systematic runs, which try each request and event, come first.
-        combinations: How many of the runs were seeded random combinations of faults.
+        runs: The runs with faults. The systematic runs try each request and event.
+        combinations: How many of the runs added a fault to an earlier run, aimed at its recovery or drawn at random.
         faults: How many faults of each kind were placed.
         inconclusive: Runs in which a failure was set aside, or a comparison could not be finished. They have not passed.
         unreached: Runs that never came to the request at which a fault was placed.

@@ -10,7 +10,7 @@ from fnmatch import fnmatchcase
 from kubesim.faults import api
 from kubesim.testing.search.plan import LOSE_LEASE, STEP_KINDS, Injection, Plan
 
-# The faults of API requests and watch events, and then ``STEP_KINDS``: crashes, pauses, restarts and changes of children.
+# The faults of API requests and watch events, and then ``STEP_KINDS``: crashes, pauses, restarts, early changes and changes of children.
 API_KINDS = (api.INTERNAL, api.LOST_ANSWER, api.CONCURRENT, api.CRASH_BEFORE, api.CRASH_AFTER, api.DELAY_EVENT, api.COALESCE)
 FAULT_KINDS = (*API_KINDS, LOSE_LEASE, *STEP_KINDS)
 

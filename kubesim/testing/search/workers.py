@@ -1,6 +1,7 @@
 """Execute the runs of ``explore``, which reruns a test scenario with injected faults, either in this process or in worker processes.
 
-``Trials`` is a callable that runs one plan and returns its ``Outcome``. Outcomes are yielded in the order of their plans.
+``Trials`` is a callable that runs one plan and returns its ``Outcome``. Outcomes are yielded in the order of their plans. A runner may
+be called again before all outcomes of an earlier call have been read.
 """
 
 from collections import deque
@@ -22,9 +23,10 @@ else:
     ExecutorSpec = Any  # so that typing.get_type_hints resolves the arguments
 
 IN_FLIGHT_MAX = 256  # tasks that were submitted to the workers and whose results have not been read
+IN_FLIGHT_PER_WORKER = 4  # if their number is known; the tasks of a later call wait behind these
 CHUNKS_MIN = 32  # a task gets several plans only if the batch still splits into this many tasks
 CHUNK_PLANS_MAX = 4
-Tasks = deque[Future[list[Outcome]]]  # in the order of their plans
+Task = Future[list[Outcome]]
 Runner = Callable[[Sequence[Plan]], Iterator[Outcome]]
 
 
@@ -43,32 +45,47 @@ def open_runner(subject: Subject, workers: ExecutorSpec, local_runner: Callable[
     from kubesim.studies.sweep.packing import pack
 
     packed_setup = pack((type(subject), subject.setup))
-    running: Tasks = deque()
+    in_flight_max = IN_FLIGHT_PER_WORKER * workers if isinstance(workers, int) else IN_FLIGHT_MAX
     with open_executor(workers) as executor:
+        runner = _ParallelRunner(executor, packed_setup, in_flight_max)
         try:
-            yield partial(_outcomes, executor, packed_setup, running)
+            yield runner
         except BrokenExecutor as error:
             raise OperatorError(f"{error}, or the controller has ended it; try workers=1") from None
         except Exception:
-            _finish(running)
+            runner.finish()
             raise
-        _finish(running)
+        runner.finish()
 
 
-def _finish(running: Tasks) -> None:
-    """Cancel the tasks that have not started. Wait for the others, so that they stop their operators and remove their files."""
-    wait([each for each in running if not each.cancel()])
+class _ParallelRunner:
+    """Tries plans in the workers of an executor."""
 
+    def __init__(self, executor: Executor, packed_setup: bytes, in_flight_max: int) -> None:
+        self._submit = partial(executor.submit, _try_plans, VERSION, packed_setup)
+        self._in_flight_max = in_flight_max
+        self._unread: set[Task] = set()  # of all calls
 
-def _outcomes(executor: Executor, packed_setup: bytes, running: Tasks, plans: Sequence[Plan]) -> Iterator[Outcome]:
-    """Submit the plans in small tasks, and yield their outcomes in order. ``running`` has the tasks whose results are not read yet."""
-    plans_per_task = min(max(len(plans) // CHUNKS_MIN, 1), CHUNK_PLANS_MAX)
-    for start in range(0, len(plans), plans_per_task):
-        running.append(executor.submit(_try_plans, VERSION, packed_setup, plans[start : start + plans_per_task]))
-        while len(running) > IN_FLIGHT_MAX or (running and running[0].done()):
-            yield from running.popleft().result()
-    while running:
-        yield from running.popleft().result()
+    def __call__(self, plans: Sequence[Plan]) -> Iterator[Outcome]:
+        """Submit the plans in small tasks, and yield their outcomes in order."""
+        plans_per_task = min(max(len(plans) // CHUNKS_MIN, 1), CHUNK_PLANS_MAX)
+        tasks: deque[Task] = deque()
+        for start in range(0, len(plans), plans_per_task):
+            task = self._submit(plans[start : start + plans_per_task])
+            tasks.append(task)
+            self._unread.add(task)
+            while len(tasks) > self._in_flight_max or (tasks and tasks[0].done()):
+                yield from self._read(tasks.popleft())
+        while tasks:
+            yield from self._read(tasks.popleft())
+
+    def _read(self, task: Task) -> list[Outcome]:
+        self._unread.remove(task)
+        return task.result()
+
+    def finish(self) -> None:
+        """Cancel the tasks that have not started. Wait for the others, so that they stop their operators and remove their files."""
+        wait([each for each in self._unread if not each.cancel()])
 
 
 def _try_plans(version: str, packed_setup: bytes, plans: Sequence[Plan]) -> list[Outcome]:

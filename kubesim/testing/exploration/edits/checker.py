@@ -27,9 +27,11 @@ from kubesim.testing.exploration.edits.comparison import EditComparison
 from kubesim.testing.exploration.edits.drawing import Change, Drawing
 from kubesim.testing.exploration.edits.results import COMPARED, SKIPPED
 from kubesim.testing.exploration.edits.samples import Edit, Sample, body_of
+from kubesim.testing.exploration.health import reported_trouble
 from kubesim.testing.exploration.run import Run, Setup
 from kubesim.testing.exploration.run_checker import RunChecker
 from kubesim.testing.exploration.state import CRD_RESOURCE
+from kubesim.testing.exploration.symptoms import object_of
 from kubesim.testing.search.contract import Evidence
 from kubesim.testing.search.difference import Difference
 from kubesim.testing.search.plan import DELETE_SAMPLE, DELETION, EDIT, Injection, Plan
@@ -57,6 +59,8 @@ class EditChecker(RunChecker):
         if not self.samples.custom:
             raise ValueError("edits has no sample; expected a scenario that adds an operator, applies a custom resource, and then waits")
         self.combinations = 0  # the default number of random plans with several faults; edits are never combined
+        for name, trouble in reported_trouble(self.reference.state).items():
+            self.warnings[f"refused/{object_of(name)}"] = f"{name} reports trouble before any drawn edit: {trouble}"
         self._comparison = EditComparison(self.setup, self.samples)
         self._edits: dict[Injection, Edit] = {}
         counts: Counter[Injection] = Counter()
@@ -92,7 +96,7 @@ class EditChecker(RunChecker):
         for change in drawing.changes(body_schema, sample.body, [each.body for each in peers]):
             field = ".".join(change.path)
             if change.values and self._is_wanted(field):
-                yield Edit(sample, field, sample.body, validator.first_valid(change))
+                yield Edit(sample, field, sample.body, validator.first_valid(change), change.is_omission)
 
     def _is_wanted(self, field: str) -> bool:
         """Whether the user's ``edits`` patterns select a field, or an object that contains it."""

@@ -17,6 +17,7 @@ Each ``NewCluster`` has a ``Reference``: its end state, together with the knowle
 the clock) and so may differ between runs.
 """
 
+import re
 from collections.abc import Callable, Container
 from dataclasses import replace
 from functools import partial
@@ -32,6 +33,7 @@ from kubesim.testing.exploration import oracles, symptoms, trace
 from kubesim.testing.exploration.edits.differences import shared, significant, without_copies, without_history
 from kubesim.testing.exploration.edits.results import COMPARED, IMMUTABLE, SKIPPED, EditResult, NewCluster, NewClusters, most_telling
 from kubesim.testing.exploration.edits.samples import Edit, Sample, Samples
+from kubesim.testing.exploration.health import reported_trouble
 from kubesim.testing.exploration.reference import Reference
 from kubesim.testing.exploration.run import Run, Setup
 from kubesim.testing.exploration.state import State
@@ -40,6 +42,10 @@ from kubesim.types import Object
 from kubesim.workload.manifests import Item
 
 RETRIES_NS_MAX = 3 * MINUTE  # an edit is skipped if the operator fails on a new sample for this long, since an hour of retries is costly
+# How Python, JavaScript, Go, Java and Rust report the use of a value that is not there. Any other error may be a deliberate refusal.
+_CRASH = re.compile(
+    r"(?:(?:Key|Type|Attribute|Index|UnboundLocal)Error:|runtime error:|entry in nil map|NullPointerException|panicked at).*"
+)
 
 
 class _FailedAssertion(Exception):
@@ -76,6 +82,8 @@ class EditComparison:
         run = self._start(edit.sample, edit.after)
         with run.cluster:
             after = _play(run)
+            if after.problem and edit.is_omission and (crash := _find_crash(run, edit, after.problem)):
+                return EditResult(COMPARED, edit, run.report_data(), finding=crash)
             if after.problem or _unready_count(after.reference.state) > _unready_count(before.reference.state):
                 return EditResult(SKIPPED, edit, reason=after.problem or "some of its Pods do not become ready")
             clusters = NewClusters(before, after, absent)
@@ -132,6 +140,15 @@ def _play(run: Run) -> NewCluster:
     return NewCluster(reference, failure.summary.splitlines()[0] if failure else "", written)
 
 
+def _find_crash(run: Run, edit: Edit, problem: str) -> Finding | None:
+    """Return a finding if the operator's ``problem`` with a new sample is a crash."""
+    crash = _CRASH.search(f"{problem}\n{run.cluster.supervisor.errors()}")
+    if crash is None:
+        return None
+    summary = f"the operator crashes on a new {edit.sample.name} without {edit.field}, which the schema does not require: {crash[0]:.200}"
+    return Finding("failing", summary, places=[(edit.sample.name, edit.field)])
+
+
 def _limit_retries(run: Run) -> None:
     """Stop the run after ``RETRIES_NS_MAX`` if the operator is still failing then."""
     run.cluster.kernel.after(RETRIES_NS_MAX, run.stop_if_failing, run.trace.step, priority=PRIORITY_BACKGROUND)
@@ -163,11 +180,24 @@ def _try_edit(run: Run, edit: Edit, goal: NewCluster, clusters: NewClusters) -> 
         summary = f"after an edit of {edit.field} of {edit.sample.name}, {failure.summary}"
         places = [(edit.sample.name, edit.field)]
         return EditResult(COMPARED, edit, run.report_data(), finding=failure._replace(summary=summary, places=places))
-    # With some bodies, such as ``paused: true``, a new sample gets no children. An edited one may rightly keep those that it had.
-    goal_children = goal.written - clusters.absent.written - {edit.sample.display_name}
-    if not goal_children:
-        return EditResult(SKIPPED, edit, reason="the operator makes nothing for it")
+    if _is_switched_off(edit.sample, goal, clusters):
+        trouble = reported_trouble(goal.reference.state).get(edit.sample.display_name)
+        return EditResult(SKIPPED, edit, reason=f"the operator refuses it: {trouble}" if trouble else "the operator makes nothing for it")
     return _compared(run, edit, goal.reference.state, clusters.before.reference)
+
+
+def _is_switched_off(sample: Sample, goal: NewCluster, clusters: NewClusters) -> bool:
+    """Whether a new sample gets no children in ``goal``, as with ``paused: true``. An edited one may rightly keep those that it had.
+
+    A sample that has no children with either body may feed those of another object, so it counts only if the operator refuses it.
+    """
+
+    def has_children(cluster: NewCluster) -> bool:
+        return bool(cluster.written - clusters.absent.written - {sample.display_name})
+
+    if has_children(goal):
+        return False
+    return any(map(has_children, clusters)) or sample.display_name in reported_trouble(goal.reference.state)
 
 
 def _compared(run: Run, edit: Edit, expected: State, reference: Reference) -> EditResult:

@@ -53,6 +53,7 @@ class Change(NamedTuple):
 
     path: tuple[str, ...]
     values: Sequence[Json]
+    is_omission: bool = False  # it removes a field that the schema lists and does not require
 
 
 class Drawing:
@@ -88,9 +89,10 @@ class Drawing:
                 changes = self.changes({} if name in CORE_VALUES else field, obj[name], peer_values, name, added_depth)
                 is_optional = name not in (*schema.get("required", ()), *ESSENTIAL_FIELDS)
                 if is_optional and added_depth == 0:
-                    yield Change((name,), [{key: value for key, value in obj.items() if key != name}])  # its removal
-            for path, values in changes:
-                yield Change((name, *path), [{**obj, name: each} for each in values])
+                    others = {key: value for key, value in obj.items() if key != name}
+                    yield Change((name,), [others], is_omission=name in schema.get("properties", ()))
+            for path, values, is_omission in changes:
+                yield Change((name, *path), [{**obj, name: each} for each in values], is_omission)
 
     def _list_changes(self, item_schema: Object, items: list[Json], peers: Sequence[list[Json]], name: str) -> Iterator[Change]:
         """Yield the changes of a list.
@@ -107,8 +109,8 @@ class Drawing:
         if not items:
             yield Change((), [[each] for each in self._examples(item_schema, name)])
             return
-        for path, values in self.changes(item_schema, items[0], [each[0] for each in peers if each], name):
-            yield Change(("0", *path), [[each, *items[1:]] for each in values])
+        for path, values, is_omission in self.changes(item_schema, items[0], [each[0] for each in peers if each], name):
+            yield Change(("0", *path), [[each, *items[1:]] for each in values], is_omission)
 
     def _additions(self, schema: Object, peers: Sequence[Json], name: str, added_depth: int) -> Iterator[Change]:
         """Yield the changes that add an absent field.

@@ -69,6 +69,7 @@ class Edit(NamedTuple):
     field: str
     before: Object
     after: Object
+    is_omission: bool = False  # it only removes a field that the schema lists as optional
 
     @property
     def is_deletion(self) -> bool:
@@ -77,7 +78,7 @@ class Edit(NamedTuple):
 
     def reversed(self) -> "Edit":
         """Return the edit that undoes this one."""
-        return self._replace(before=self.after, after=self.before)
+        return self._replace(before=self.after, after=self.before, is_omission=False)
 
 
 class Samples:

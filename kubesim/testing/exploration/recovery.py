@@ -1,0 +1,104 @@
+"""Aim a second fault at the code with which a controller recovers from the first, since no run without faults reaches that code.
+
+It shows in two ways: as the retry of a failed write, and as a write or a command that the run without faults lacks in that step.
+"""
+
+from collections.abc import Hashable, Iterator
+from functools import cache
+from typing import NamedTuple
+
+from kubesim.faults import api
+from kubesim.testing.exploration.candidates import SHORT_FAULT_SECONDS
+from kubesim.testing.exploration.points import FaultPoint
+from kubesim.testing.exploration.reference import Reference
+from kubesim.testing.exploration.run import Run
+from kubesim.testing.exploration.state import State
+from kubesim.testing.search.plan import Injection, Plan
+
+RETRIED_KINDS = (api.INTERNAL, api.CONCURRENT)  # after these, the write is still to be made
+AimedFault = tuple[Hashable, Injection]  # the key is equal in all runs that reach the same code
+
+
+class _Action(NamedTuple):
+    """What a request does, without generated names and values. An update is one action for each field that it sets or removes."""
+
+    user: str
+    effect: str  # such as "create ConfigMap default/lock-*"
+    path: str = ""
+    value: str | None = None  # None if the field is removed
+
+
+class Recovery:
+    """Finds the code of recovery in runs with one fault, by comparing them with ``reference``."""
+
+    def __init__(self, reference: Reference) -> None:
+        self._reference = reference
+        self._usual_actions = cache(self._actions_without_faults)
+
+    def aimed_plans(self, run: Run) -> list[tuple[Hashable, Plan]]:
+        """Return ``Evidence.aimed`` for a finished run."""
+        if len(run.plan) != 1:
+            return []
+        [first] = run.plan
+        if first.through or first.lag:  # the controller then does the usual work of other steps
+            return []
+        state = run.step_states[run.trace.step - 1]
+        faults = (*self._faults_at_retry(first, state), *self._faults_at_new_actions(state))
+        return [(key, (first, fault)) for key, fault in faults if run.setup.selection.allows((fault,))]
+
+    def _faults_at_retry(self, first: Injection, state: State) -> Iterator[AimedFault]:
+        """Yield the same fault again, at the request that makes up for the failed one."""
+        usual = self._reference.state
+        failed = usual.trace.point_of(first)
+        if first.kind not in RETRIED_KINDS or failed is None or failed.number not in usual.trace.effects:
+            return
+        for point in state.trace.points:
+            if point.request == failed.request and point.number in state.trace.effects:
+                yield ("retry", first.kind, first.user, _effect(usual, failed)), point.fault(first.kind)
+                return
+
+    def _faults_at_new_actions(self, state: State) -> Iterator[AimedFault]:
+        """Yield an error and a crash at each request that does something new."""
+        trace = state.trace
+        step = trace.last_fault_step
+        for point in _points_of_recovery(state, step):
+            new_actions = [each for each in _actions(state, point) if each not in self._usual_actions(step)]
+            if not new_actions:
+                continue
+            user, _, path, value = new_actions[0]
+            code = user, _effect(self._reference.with_name_patterns(state), point), path, value is None
+            yield (api.INTERNAL, code), point.fault(api.INTERNAL)
+            if not trace.kopf.is_between_patches(point.number):
+                yield (api.CRASH_AFTER, code), point.fault(api.CRASH_AFTER, SHORT_FAULT_SECONDS)
+
+    def _actions_without_faults(self, step: int) -> set[_Action]:
+        state = self._reference.state
+        return {action for point in _points_of_recovery(state, step) for action in _actions(state, point)}
+
+
+def _points_of_recovery(state: State, step: int) -> list[FaultPoint]:
+    """Return the requests that store or run something, from ``step`` up to the scenario's next change."""
+    trace = state.trace
+    end = min((each.step for each in trace.scenario_writes if each.step > step), default=trace.step)
+    return [point for point in trace.points if step <= point.step < end and point.number in trace.effects]
+
+
+def _effect(state: State, point: FaultPoint) -> str:
+    return state.normalize(state.trace.effects[point.number])
+
+
+def _actions(state: State, point: FaultPoint) -> Iterator[_Action]:
+    """Yield what a request of the run of ``state`` has done."""
+    write = state.trace.write_of(point)
+    if write is not None and write.is_bookkeeping:
+        return
+    action = _Action(point.request.user, _effect(state, point))
+    yield action
+    if write is None or write.previous is None or write.verb == "delete":
+        return
+    before = dict(state.ignore.fields(write.previous))
+    after = dict(state.ignore.fields(write.obj))
+    for path in before | after:
+        if before.get(path) != after.get(path):
+            value = state.normalize(str(after[path])) if path in after else None
+            yield action._replace(path=state.normalize(path), value=value)
