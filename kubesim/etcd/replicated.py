@@ -9,9 +9,8 @@ Upstream: etcd ``server/etcdserver/apply`` (uber_applier.go and its layers: corr
 
 from collections.abc import Callable
 
-from kubesim._core.etcd.backend import quota_cost, stored_bytes
-from kubesim._core.etcd.kv_messages import KINDS as KV_KINDS
-from kubesim._core.etcd.kv_messages import execute_message
+from kubesim._core.etcd.applier import Applier
+from kubesim._core.etcd.backend import quota_cost
 from kubesim.etcd.alarms import CORRUPT, NOSPACE, CorruptCluster, NoSpace
 from kubesim.etcd.auth import rules
 from kubesim.etcd.auth.store import WRITE, AuthStore, Caller, Permission
@@ -21,24 +20,6 @@ from kubesim.etcd.wire.codec import Fields
 REFUSED_WHEN_CORRUPT = frozenset(("range", "put", "delete_range", "txn", "compaction", "lease_grant", "lease_revoke"))
 
 Handler = Callable[[State, int, Fields, Caller], Fields]
-
-
-def apply(state: State, now_ns: int, request: Fields) -> Fields:
-    """Execute a committed request and return its response. Raises EtcdError, Compacted, FutureRevision.
-
-    A request that fails changes nothing, with one exception: as in etcd, a request that exceeds the quota takes effect and then fails.
-    """
-    kind = kind_of(request)
-    message, store, backend = request[kind], state.store, state.backend
-    if state.auth.enabled or state.alarms.active:
-        _admit(state, kind, request)
-    revision_before = store.revision
-    is_within_quota = backend.fits_quota(quota_cost(kind, message))
-    response = execute_message(state, kind, message) if kind in KV_KINDS else _run_handler(state, now_ns, kind, request)
-    backend.grow(stored_bytes(store.changes(revision_before)))
-    if not is_within_quota:
-        raise NoSpace
-    return response
 
 
 def _caller_of(request: Fields) -> Caller:
@@ -67,19 +48,14 @@ def _run_handler(state: State, now_ns: int, kind: str, request: Fields) -> Field
     return response
 
 
-def kind_of(request: Fields) -> str:
-    """Return the name of the operation in an InternalRaftRequest."""
-    for name in request:
-        if name in KV_KINDS or name in HANDLERS:
-            return name
-    raise ValueError(f"no request among {', '.join(request)}")
-
-
 def _check_alarms(state: State, kind: str, message: Fields) -> None:
     if kind in REFUSED_WHEN_CORRUPT and state.alarms.has(CORRUPT):
         raise CorruptCluster
     if state.alarms.has(NOSPACE) and quota_cost(kind, message):
         raise NoSpace
+
+
+apply = Applier(_admit, _run_handler, NoSpace).apply
 
 
 # -- compactions and leases

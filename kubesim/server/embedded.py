@@ -28,6 +28,7 @@ from kubesim.hosting.cluster.spawned import calling_process
 from kubesim.hosting.process.current import current
 from kubesim.kernel.durations import RealDuration, real_duration_seconds
 from kubesim.kernel.time import format_duration
+from kubesim.server.event_loop import loop_factory
 
 with needs("server"):
     from kubesim.server.apiserver.auth import kubeconfig
@@ -35,7 +36,7 @@ with needs("server"):
     from kubesim.server.apiserver.control import condition
     from kubesim.server.apiserver.faults import Fault
     from kubesim.server.apiserver.flags import Flags
-    from kubesim.server.apiserver.process import Process, loop_factory
+    from kubesim.server.apiserver.process import Process
     from kubesim.server.http_client import Client
 
 T = TypeVar("T")

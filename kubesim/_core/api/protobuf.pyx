@@ -16,7 +16,7 @@ from struct import pack, unpack
 
 from kubesim._core.store.records cimport KeyValue
 
-DEF STACK_BUFFER_BYTES = 512
+DEF STACK_BUFFER_BYTES = 4096
 DEPTH_MAX = 100  # messages that are nested deeper are refused, as by Google's library
 
 cdef enum:  # wire types, which are the low three bits of a tag: ``tag & 7``
@@ -49,11 +49,13 @@ class DecodeError(ValueError):
 
 # -- writing
 
-cdef int reserve(Writer* writer, Py_ssize_t more) except -1:
+cdef inline int reserve(Writer* writer, Py_ssize_t more) except -1:
+    return 0 if writer.size + more <= writer.capacity else grow(writer, more)
+
+
+cdef int grow(Writer* writer, Py_ssize_t more) except -1:
     cdef Py_ssize_t capacity = writer.capacity
     cdef unsigned char* data
-    if writer.size + more <= capacity:
-        return 0
     while capacity < writer.size + more:
         capacity *= 2
     if writer.is_owned:
@@ -146,10 +148,14 @@ cdef int put_message(Writer* writer, Layout layout, object value) except -1:
     cdef Field field
     if not isinstance(value, dict):
         raise TypeError(f"a message must be a dict, not {type(value).__name__}")
+    cdef Py_ssize_t unseen_count = len(<dict> value)
     for field in layout.fields:
+        if not unseen_count and not layout.has_inline_field:
+            break
         item = value if field.is_inline else (<dict> value).get(field.name)
         if item is None:
             continue
+        unseen_count -= 1
         if field.is_map:
             for key in sorted(item):
                 put_field(writer, field, {"key": key, "value": item[key]})
@@ -272,7 +278,7 @@ cdef dict read_message(Reader* reader, Layout layout, Py_ssize_t message_end, in
         if field is None:
             skip_field(reader, tag)
             continue
-        if field.in_oneof:
+        if field.in_oneof and value:
             for other in layout.union:  # the last member of a union wins
                 if other != field.name:
                     value.pop(other, None)
@@ -358,7 +364,7 @@ cdef class Layout:
     cdef list fields
     cdef dict by_tag
     cdef list union
-    cdef bint is_proto2
+    cdef bint is_proto2, has_inline_field
 
     def __init__(self, bint is_proto2=False):
         self.is_proto2 = is_proto2
@@ -382,6 +388,7 @@ cdef class Layout:
         cdef Field field = Field()
         field.keeps_zero = keeps_zero or in_oneof or message is not None
         field.is_inline = is_inline
+        self.has_inline_field |= is_inline
         field.is_map = is_map
         field.to_wire, field.from_wire = convert
         field.name = name

@@ -4,7 +4,6 @@ As in etcd, the file grows with every write, a compaction frees space inside it,
 Upstream: etcd ``server/storage/quota.go``.
 """
 
-cimport cython
 from libc.stdint cimport int64_t
 
 from kubesim._core.store.records cimport KeyValue
@@ -52,18 +51,14 @@ cdef int64_t branch_cost(operations) except -1:
     return total
 
 
-@cython.final
 cdef class Backend:
     """The size of the file, and how much of it is in use. A ``quota_bytes`` of 0 disables the quota."""
-
-    cdef public object quota_bytes
-    cdef readonly int64_t used_bytes, file_bytes
 
     def __init__(self):
         self.quota_bytes = QUOTA_BYTES
         self.used_bytes = self.file_bytes = FILE_BYTES_MIN
 
-    def grow(self, int64_t size_bytes):
+    cpdef grow(self, int64_t size_bytes):
         """Add to the size in use. A negative size frees space."""
         self.used_bytes += size_bytes
         self.file_bytes = max(self.file_bytes, self.used_bytes)
@@ -72,6 +67,6 @@ cdef class Backend:
         """Shrink the file to the size in use."""
         self.file_bytes = self.used_bytes
 
-    def fits_quota(self, cost_bytes):
+    cpdef bint fits_quota(self, cost_bytes) except -1:
         """Whether a request with this ``quota_cost`` fits into the quota."""
         return cost_bytes is None or not self.quota_bytes or self.file_bytes + cost_bytes < self.quota_bytes

@@ -7,13 +7,12 @@ In a simulation each call is a batch of its own. Upstream: etcd ``server/etcdser
 cimport cython
 from libc.stdint cimport uint32_t, uint64_t
 
+from kubesim._core.etcd.backend cimport Backend, quota_cost
+from kubesim._core.etcd.kv_messages cimport execute_message, is_serializable, request_of
 from kubesim._core.etcd.named_tuples cimport build
+from kubesim._core.etcd.validation cimport is_read_only, validate
 
 from functools import partial
-
-from kubesim._core.etcd.backend import quota_cost
-from kubesim._core.etcd.kv_messages import execute_message, is_serializable, request_of
-from kubesim._core.etcd.validation import is_read_only, validate
 
 
 cdef class CallQueue:
@@ -24,7 +23,7 @@ cdef class CallQueue:
 
     cdef readonly object member, settings, cluster_id
     cdef object api_class, encode
-    cdef uint32_t request_count
+    cdef uint64_t request_count
     cdef list writes, write_callbacks, reads
 
     def __init__(self, member, settings, cluster_id, type api_class not None, encode):
@@ -44,9 +43,12 @@ cdef class CallQueue:
         response["header"] = self.header_at(revision or self.member.state.store.revision)
         return response
 
-    cpdef queue_write(self, call, str kind, dict message, done):
-        """Propose a request as the user of ``call``, which may be None. Raises InvalidToken, RequestTooLarge."""
-        cdef dict header = {"ID": self.next_request_id()}
+    cpdef queue_write(self, call, str kind, dict message, done, parsed=None):
+        """Propose a request as the user of ``call``, which may be None. Raises InvalidToken, RequestTooLarge.
+
+        ``parsed`` is the named tuple of a KV request. It travels in the header, but is not encoded.
+        """
+        cdef dict header = {"ID": self.next_request_id(), "_parsed": parsed}
         if call is not None and self.member.state.auth.enabled:
             caller = self.caller(call)
             if caller.revision:  # an anonymous caller has the auth revision 0
@@ -61,9 +63,9 @@ cdef class CallQueue:
 
     cdef object next_request_id(self):
         """16 bits of the member's ID, 16 of its epoch, and 32 of a counter. With the top bit set, every ID has the same encoded length."""
-        cdef uint64_t member_bits = self.member.member_id & 0xFFFF | 0x8000, epoch_bits = self.member.epoch & 0xFFFF
+        cdef uint64_t member_bits = self.member.member_id, epoch_bits = self.member.epoch
         self.request_count += 1
-        return member_bits << 48 | epoch_bits << 32 | self.request_count
+        return (member_bits & 0xFFFF | 0x8000) << 48 | (epoch_bits & 0xFFFF) << 32 | <uint32_t> self.request_count
 
     cdef on_queued(self):
         if self.member.schedule_batch is None:
@@ -130,12 +132,13 @@ cdef class KvCall:
         context, member = self.context, self.context.member
         if member.node.raft.learner or self.call.needs_leader:
             context.check_member(self.call, serves_learner=self.kind == "range" and is_serializable(self.kind, self.message))
-        if not member.state.backend.fits_quota(quota_cost(self.kind, self.message)):
+        cdef Backend backend = member.state.backend
+        if not backend.fits_quota(quota_cost(self.kind, self.message)):
             return context.refuse_for_space(self)
         self.request = request_of(self.kind, self.message)
         validate(self.request, context.settings.operations_max)
         if not is_read_only(self.request):
-            context.queue_write(self.call, self.kind, self.message, self)
+            context.queue_write(self.call, self.kind, self.message, self, self.request)
         elif is_serializable(self.kind, self.message):
             self.read()
         else:

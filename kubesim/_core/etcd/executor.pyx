@@ -27,7 +27,7 @@ cdef dict ATTRIBUTES = {
 }
 
 
-def execute_kv(state, request):
+cpdef execute_kv(state, request):
     """Execute a valid request, and return its response. An error changes nothing.
 
     Raises Compacted, FutureRevision, KeyNotFound, LeaseNotFound.
@@ -103,12 +103,11 @@ cdef inline bint is_within(revision, lowest, highest) except -1:
 
 cdef transact(state, store, request):
     cdef list outcomes = []
+    cdef Py_ssize_t position = 0
     plan(state, store, request, outcomes)
-    outcomes.reverse()
-    succeeded = outcomes.pop()
     store.begin()
-    responses = run_branch(state, store, request.success if succeeded else request.failure, outcomes)
-    return build(TxnResponse, (store.commit(), succeeded, responses))
+    responses = run_branch(state, store, request, outcomes, &position)
+    return build(TxnResponse, (store.commit(), outcomes[0], responses))
 
 
 cdef plan(state, store, request, list outcomes):
@@ -136,12 +135,16 @@ cdef require_revision(store, revision):
         raise Compacted(revision, store.compact_revision)
 
 
-cdef list run_branch(state, store, operations, list outcomes):
+cdef list run_branch(state, store, request, list outcomes, Py_ssize_t* position):
+    """Run the branch that ``plan`` has chosen. The transaction's outcome is at ``position``, which advances."""
+    _, success, failure = fields(request)
+    operations = success if outcomes[position[0]] else failure
+    position[0] += 1
     cdef list responses = []
     for operation in operations:
         if type(operation) is TxnRequest:
-            succeeded = outcomes.pop()
-            nested = run_branch(state, store, operation.success if succeeded else operation.failure, outcomes)
+            succeeded = outcomes[position[0]]
+            nested = run_branch(state, store, operation, outcomes, position)
             responses.append(build(TxnResponse, (0, succeeded, nested)))
         else:
             responses.append(run(state, store, operation))

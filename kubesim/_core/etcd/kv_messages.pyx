@@ -3,10 +3,10 @@
 A ``kind`` is "range", "put", "delete_range" or "txn". The reference is tests/etcd/reference/kv_messages.py.
 """
 
+from kubesim._core.etcd.executor cimport execute_kv
 from kubesim._core.etcd.named_tuples cimport build, fields
 
 from kubesim._core.api.protobuf import DEPTH_MAX, DecodeError
-from kubesim._core.etcd.executor import execute_kv
 from kubesim._core.etcd.kv_types import Compare, DeleteRequest, PutRequest, RangeRequest, TxnRequest
 
 KINDS = ("range", "put", "delete_range", "txn")
@@ -17,7 +17,7 @@ cdef dict RESPONSE_FIELDS = {kind: f"response_{kind}" for kind in KINDS}
 cdef dict OPERANDS = {"VERSION": "version", "CREATE": "create_revision", "MOD": "mod_revision", "LEASE": "lease"}
 
 
-def execute_message(state, str kind, dict message, request=None):
+cpdef execute_message(state, str kind, dict message, request=None):
     """Execute a valid request message, and return the response message. ``request`` is its named tuple, if the caller has that."""
     return response_of(kind, message, execute_kv(state, request or request_of(kind, message)))
 

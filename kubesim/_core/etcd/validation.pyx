@@ -12,7 +12,7 @@ cdef frozenset SORT_ORDERS = frozenset(("NONE", "ASCEND", "DESCEND"))
 cdef frozenset SORT_TARGETS = frozenset(("KEY", "VERSION", "CREATE", "MOD", "VALUE"))
 
 
-def validate(request, operations_max=OPERATIONS_MAX):
+cpdef validate(request, operations_max=OPERATIONS_MAX):
     """Validate a range, a put, a delete or a transaction. Raises KeyNotProvided, TooManyOperations, DuplicateKey and others."""
     check_operation(request, operations_max)
     if type(request) is TxnRequest:

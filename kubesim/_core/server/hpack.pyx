@@ -2,6 +2,7 @@
 """The decoder of HPACK, the header compression of HTTP/2 (RFC 7541). The reference is tests/server/http/reference/hpack.py."""
 
 cimport cython
+from cpython.bytearray cimport PyByteArray_FromStringAndSize
 from libc.stdint cimport int64_t
 
 from kubesim._core.server import hpack_tables
@@ -41,7 +42,7 @@ class HpackError(ValueError):
 
 
 cdef str huffman_decode(bytes block, Py_ssize_t start, Py_ssize_t stop):
-    cdef bytearray text = bytearray((stop - start) * 8 // CODE_BITS_MIN)
+    cdef bytearray text = PyByteArray_FromStringAndSize(NULL, (stop - start) * 8 // CODE_BITS_MIN)
     cdef Py_ssize_t size = 0, offset
     cdef int node = 0, bit_count = 0, byte = 0, position
     for offset in range(start, stop):

@@ -2,7 +2,7 @@
 
 from typing import Any, NoReturn, TypeVar
 
-from kubesim._core.etcd.kv_types import TxnRequest, TxnResponse
+from kubesim._core.etcd.kv_types import PutRequest, TxnRequest, TxnResponse
 
 _Result = TypeVar("_Result")
 TARGETS: tuple[str, ...]
@@ -23,3 +23,7 @@ class Condition:
 
 def prepare(operation_class: type, compare: object, success: object, failure: object) -> tuple[TxnRequest, Any, Any]: ...
 def result_of(result_class: type[_Result], response: TxnResponse, success: object, failure: object) -> _Result: ...
+def put_request(key: str | bytes, value: str | bytes, lease: int) -> PutRequest: ...
+def transact(
+    state: object, operation_class: type, result_class: type[_Result], compare: object, success: object, failure: object
+) -> _Result: ...

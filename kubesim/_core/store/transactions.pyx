@@ -3,12 +3,14 @@
 cimport cython
 from cpython.object cimport Py_EQ, Py_GE, Py_GT, Py_LE, Py_LT, Py_NE, PyObject_GenericSetAttr
 
+from kubesim._core.etcd.executor cimport execute_kv
 from kubesim._core.etcd.named_tuples cimport build, fields
+from kubesim._core.etcd.validation cimport validate
 
 from numbers import Integral
 
-from kubesim._core.etcd.kv_types import Compare, TxnRequest
-from kubesim._core.store.plain_calls import to_bytes
+from kubesim._core.etcd.kv_types import Compare, PutRequest, TxnRequest
+from kubesim._core.store.plain_calls import to_bytes, to_key
 
 cdef enum:  # the targets of a comparison, in the order of TARGETS
     VALUE, VERSION, CREATE, MOD, LEASE
@@ -82,6 +84,18 @@ cdef Condition new_condition(Field field, int relation, object operand):
     return condition
 
 
+def put_request(key, value, lease):
+    """Return the ``PutRequest`` for a user's key and value."""
+    return build(PutRequest, (to_key(key), to_bytes(value, "value"), lease, False, False))
+
+
+def transact(state, operation_class, result_class, compare, success, failure):
+    """Run a user's transaction on a local state."""
+    request, success, failure = prepare(operation_class, compare, success, failure)
+    validate(request)
+    return result_of(result_class, execute_kv(state, request), success, failure)
+
+
 cdef tuple checked_items(str argument, given, kind, str expected):
     """Return one item, or an iterable of items, as a tuple. Raises TypeError, naming ``argument``, unless each is a ``kind``."""
     if type(given) is not tuple and isinstance(given, kind):
@@ -93,7 +107,7 @@ cdef tuple checked_items(str argument, given, kind, str expected):
     return items
 
 
-def prepare(operation_class, compare, success, failure):
+cpdef tuple prepare(operation_class, compare, success, failure):
     """Return the ``TxnRequest`` for a user's arguments, and the operations of its two branches. Raises TypeError."""
     conditions = checked_items("compare", compare, Condition, 'a condition such as Key("a").version == 0')
     success = checked_items("success", success, operation_class, "Put, Get, Range, Delete or Txn")
@@ -106,7 +120,7 @@ cdef tuple requests_of(tuple operations):
     return tuple([operation.request for operation in operations]) if operations else ()
 
 
-def result_of(result_class, response, success, failure):
+cpdef result_of(result_class, response, success, failure):
     """Turn a ``TxnResponse`` into a ``result_class``, with the result of each operation of the branch that ran."""
     revision, succeeded, responses = fields(response)
     operations = success if succeeded else failure

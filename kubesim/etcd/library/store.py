@@ -6,13 +6,11 @@ versions.
 
 from typing import Any, Self
 
-from kubesim._core.etcd.executor import execute_kv
-from kubesim._core.etcd.validation import validate
 from kubesim._core.kernel.event_queue import TIME_NS_MAX
 from kubesim._core.store.plain_calls import CompiledStoreMethods
 from kubesim._core.store.records import KeyValue
 from kubesim._core.store.revision_store import Compacted
-from kubesim._core.store.transactions import prepare, result_of
+from kubesim._core.store.transactions import transact
 from kubesim.etcd.library.keyspace import Keyspace
 from kubesim.etcd.library.transactions import Conditions, Operation, Operations, TxnResult
 from kubesim.etcd.library.watch import Feed
@@ -49,9 +47,7 @@ class Store(CompiledStoreMethods, Keyspace):
 
     def txn(self, compare: Conditions = (), success: Operations = (), failure: Operations = ()) -> TxnResult:
         """Run ``success`` if all conditions hold, and ``failure`` otherwise, atomically and in one revision; see ``Keyspace.txn``."""
-        request, success, failure = prepare(Operation, compare, success, failure)
-        validate(request)
-        return result_of(TxnResult, execute_kv(self._state, request), success, failure)
+        return transact(self._state, Operation, TxnResult, compare, success, failure)
 
     def run_for(self, duration: Duration) -> Self:
         """Advance the clock, such as by ``"30s"``, and return the store. Leases expire at their deadlines."""

@@ -5,10 +5,10 @@ from dataclasses import dataclass
 from numbers import Integral
 from typing import Any
 
-from kubesim._core.store.plain_calls import KeyValues, key_or_range, key_range, key_values, to_bytes, to_key
+from kubesim._core.store.plain_calls import KeyValues, key_or_range, key_range, key_values, to_key
 from kubesim._core.store.records import KeyValue
-from kubesim._core.store.transactions import Condition, Field, prepare, result_of
-from kubesim.etcd.kv import DeleteRequest, DeleteResponse, PutRequest, PutResponse, RangeRequest, RangeResponse
+from kubesim._core.store.transactions import Condition, Field, prepare, put_request, result_of
+from kubesim.etcd.kv import DeleteRequest, DeleteResponse, PutResponse, RangeRequest, RangeResponse
 from kubesim.etcd.txn import TxnResponse
 
 Text = str | bytes
@@ -72,7 +72,7 @@ class Put(Operation):
     __slots__ = ()
 
     def __init__(self, key: Text, value: Text, *, lease: int | None = None) -> None:
-        self.request = PutRequest(to_key(key), to_bytes(value, "value"), lease_id(lease))
+        self.request = put_request(key, value, lease_id(lease))
 
     def result(self, response: PutResponse) -> int:
         """The new revision."""

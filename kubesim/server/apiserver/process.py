@@ -56,6 +56,7 @@ from kubesim.server.apiserver.startup import RESUME_NS, Authorizer, Plane, Show,
 from kubesim.server.apiserver.storage.remote import ExternalEtcd, ReplicaServer
 from kubesim.server.apiserver.ui.history import History
 from kubesim.server.apiserver.ui.page import Page
+from kubesim.server.event_loop import loop_factory
 from kubesim.snapshot import Snapshot, read_snapshot
 from kubesim.workload.render import render
 from kubesim.workload.sources import load
@@ -292,16 +293,6 @@ class Process:
     def close(self) -> None:
         """Stop the clock, close open resources and remove temporary files."""
         self._cleanup.close()
-
-
-def loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
-    """Return uvloop's event loop factory, or None (asyncio's default) if uvloop is not installed."""
-    try:
-        import uvloop
-    except ImportError:
-        return None
-    factory: Callable[[], asyncio.AbstractEventLoop] = uvloop.new_event_loop
-    return factory
 
 
 def run(flags: Flags, sources: Sequence[str] = (), as_json: bool = False, progress: Progress = NO_PROGRESS) -> None:

@@ -1,0 +1,3 @@
+"""Declarations for executor.pyx."""
+
+cpdef execute_kv(state, request)
