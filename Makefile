@@ -9,6 +9,11 @@ STAMPS := .build
 # Tests of servers wait for clocks and processes as much as they compute: one worker more than cores keeps these busy.
 JOBS ?= $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1)
 SOAK ?= 600
+FUZZ ?= 60
+# Python is not built with AddressSanitizer, so its runtime is preloaded, and C++'s for the libraries that throw. It sees only malloc's blocks.
+ifeq ($(shell uname),Linux)
+SANITIZED = LD_PRELOAD="$$($(CC) -print-file-name=libasan.so) libstdc++.so.6" ASAN_OPTIONS=detect_leaks=0:allocator_may_return_null=1 PYTHONMALLOC=malloc
+endif
 BASE ?= HEAD
 CORE := $(wildcard kubesim/_core/*/*.pyx kubesim/_core/*/*.pxd kubesim/_core/*/*.h)
 
@@ -86,7 +91,7 @@ soak: $(STAMPS)/dev   ## the long tests, SOAK seconds each: fault schedules, pro
 	@$(BIN)/python -m tests.server.ha.kills --writes 5000
 	@$(BIN)/python -m tests.server.etcd.crashes --kills 1000
 	@$(BIN)/python -m tests.scheduler.twins --pairs 20000 --recordings
-	@$(MAKE) debug
+	@$(MAKE) debug FUZZ=$(SOAK)
 
 check: check-python check-go check-debug docs  ## ruff and its format, mypy, import layers, compiler warnings, go vet, the manual, and the checked build's translation
 
@@ -126,10 +131,11 @@ lower-bounds: $(STAMPS)/build  ## run the tests with the oldest supported versio
 	@KUBESIM_BUILT=1 $(STAMPS)/oldest/bin/$(PIP) -r $(STAMPS)/oldest.txt -e . pytest pytest-benchmark pytest-xdist protobuf selenium
 	@$(STAMPS)/oldest/bin/python -m pytest -n $(JOBS) --dist worksteal $(TESTS)
 
-debug: $(STAMPS)/dev   ## build the extensions with every check on and run the tests on that build
+debug: $(STAMPS)/dev   ## build the extensions with every check and AddressSanitizer; fuzz the parsers FUZZ seconds, and run the tests
 	@rm -f $(STAMPS)/build  # so that the next target builds them as usual again
 	@KUBESIM_DEBUG=1 $(BIN)/python setup.py build_ext --inplace > $(STAMPS)/debug.log 2>&1 || { cat $(STAMPS)/debug.log; exit 1; }
-	@$(BIN)/python -m pytest -n $(JOBS) --dist worksteal $(TESTS)
+	@$(SANITIZED) $(BIN)/python -m tests.fuzz.parsers --compiled --seconds $(FUZZ)
+	@$(SANITIZED) $(BIN)/python -m pytest -n $(JOBS) --dist worksteal $(TESTS)
 
 data: $(STAMPS)/build   ## make kubesim/api/data again from upstream's Go modules
 	@$(BIN)/python -m tools.api_data

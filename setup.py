@@ -1,6 +1,6 @@
 """Build the compiled extensions of ``kubesim/_core``; everything else is declared in pyproject.toml.
 
-``KUBESIM_DEBUG=1`` builds with every Cython check and C assertion on (``make debug``); the tests run on that build too. ``KUBESIM_BUILT=1``
+``KUBESIM_DEBUG=1`` builds with every Cython check, C assertions and AddressSanitizer (``make debug``). ``KUBESIM_BUILT=1``
 leaves the extensions as they stand: the Makefile builds them in place, and then only has the package linked.
 ``KUBESIM_PROGRESS_FD`` names a file descriptor on which the modules are counted, for a caller that sends the other output to a log.
 
@@ -32,6 +32,8 @@ DIRECTIVES = {
     "auto_pickle": False,
 }
 COMPILE_ARGS = ["-O1", "-g", "-UNDEBUG", "-ffp-contract=off"] if DEBUG else ["-O1", "-g0", "-ffp-contract=off"]
+LINK_ARGS = ["-fsanitize=address"] if DEBUG and sys.platform == "linux" else []  # elsewhere, its runtime is not as easily preloaded
+COMPILE_ARGS += LINK_ARGS
 if sys.platform == "linux":
     COMPILE_ARGS.append("-fno-plt")
 # -O1 takes 0.6 of the time of -O3, and most modules spend their time in Python's runtime. A module enters here if a benchmark needs it.
@@ -64,10 +66,10 @@ def extension_of(source: Path) -> Extension:
     module = source.with_suffix("")
     levels = [level for level, folders in OPTIMIZED.items() if source.stem in folders.get(source.parent.name, "").split()]
     arguments = COMPILE_ARGS if DEBUG else [*COMPILE_ARGS, *levels]
-    return Extension(".".join(module.parts), [str(source)], extra_compile_args=arguments)
+    return Extension(".".join(module.parts), [str(source)], extra_compile_args=arguments, extra_link_args=LINK_ARGS)
 
 
-extensions = [Extension(SHARED, [str(CORE / "_cython.c")], extra_compile_args=COMPILE_ARGS)]
+extensions = [Extension(SHARED, [str(CORE / "_cython.c")], extra_compile_args=COMPILE_ARGS, extra_link_args=LINK_ARGS)]
 extensions += map(extension_of, sorted(CORE.rglob("*.pyx")))
 
 

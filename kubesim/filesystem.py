@@ -88,10 +88,16 @@ class FileSystem:
 
     def write_atomically(self, path: Path, data: bytes) -> None:
         """Atomically and durably replace ``path`` by a file of mode 600. A crash leaves either the old or the new content."""
+        with self.writing_atomically(path) as handle:
+            self.write_all(handle, data)
+
+    @contextlib.contextmanager
+    def writing_atomically(self, path: Path) -> Iterator[int]:
+        """Like ``write_atomically``, but yield the descriptor of the new file."""
         # The name includes the process ID, because a child process of a killed etcd member may still be writing the same file.
         temporary_path = Path(f"{path}.{os.getpid()}.part")
         with self.replacing(path, temporary_path) as handle:
-            self.write_all(handle, data)
+            yield handle
         self.sync_dir(path.parent)
 
 

@@ -13,7 +13,7 @@ from kubesim._core.store.records import record_of
 from kubesim.etcd.log_data import Proposal
 from kubesim.etcd.requests import Api
 from kubesim.etcd.wire import plain
-from kubesim.etcd.wire.codec import DecodeError, decode, encode, encode_key_value
+from kubesim.etcd.wire.codec import DEPTH_MAX, DecodeError, decode, encode, encode_key_value
 from kubesim.etcd.wire.schema import MESSAGES, Message
 from kubesim.etcd.wire.varint import varint
 from tests.etcd import plain_codec
@@ -150,3 +150,18 @@ def test_a_proposal_is_packed_as_by_the_reference(member_id: int, epoch: int, co
     proposal = Proposal((member_id, epoch, count), Api(request, encode(MESSAGES["InternalRaftRequest"], request)))
     assert plain.pack(proposal) == reference.pack(proposal)
     assert plain.unpack(plain.pack(proposal)) == proposal
+
+
+def test_a_large_value_is_the_same_in_chunks():
+    value, chunks = [(number, bytes(100)) for number in range(5_000)], []
+    rest = plain.pack(value, chunks.append)
+    assert len(chunks) > 5
+    assert b"".join([*chunks, rest]) == reference.pack(value)
+
+
+def test_the_deepest_transaction_that_is_accepted_can_be_read_from_the_log():
+    txn = {"success": [{"request_put": {"key": b"a"}}]}
+    for _ in range(DEPTH_MAX):
+        txn = {"success": [{"request_txn": txn}]}
+    request = Api({"txn": txn}, encode(MESSAGES["InternalRaftRequest"], {"txn": txn}))
+    assert plain.unpack(plain.pack(request)) == request

@@ -11,7 +11,7 @@ from kubesim._core.store.records cimport KeyValue
 QUOTA_BYTES = 2 << 30
 
 cpdef enum:
-    FILE_BYTES_MIN = 20 << 10  # the size of an empty backend file
+    FILE_BYTES_MIN = 20_480    # the size of an empty backend file
     RECORD_BYTES = 64          # the overhead of a record, beyond its key and value
     LEASE_COST_BYTES = 64      # the size that the quota check assumes for a lease grant
     PUT_COST_BYTES = 256       # the size that it assumes for a put, beyond its key and value

@@ -16,7 +16,7 @@ from kubesim._core.raft.messages import CONF_CHANGE, CONF_CHANGE_V2, NORMAL
 ENTRY_KINDS = (NORMAL, CONF_CHANGE, CONF_CHANGE_V2)  # by their number in the log
 
 cdef enum:
-    RECORD_BYTES_MAX = 1 << 30
+    RECORD_BYTES_MAX = 0x4000_0000  # 1 GiB
     RECORD_HEADER_BYTES = 12
     ENTRY_HEADER_BYTES = 17
 

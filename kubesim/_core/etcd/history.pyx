@@ -17,7 +17,7 @@ from kubesim._core.api.protobuf import Layout, encode_key_value
 SLICE_RECORDS = 1024
 
 cdef enum:
-    CHUNK_BYTES = 1 << 16
+    CHUNK_BYTES = 65_536
     BUCKET_REVISIONS = 64
 
 cdef object pack_revision = Struct(">QcQ").pack  # the main revision, "_", and the sub-revision

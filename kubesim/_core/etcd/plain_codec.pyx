@@ -3,6 +3,7 @@
 
 cimport cython
 from cpython.bytes cimport PyBytes_FromStringAndSize
+from cpython.ref cimport PyObject
 from libc.stdint cimport uint64_t
 from libc.stdlib cimport free
 
@@ -12,6 +13,9 @@ from kubesim._core.store.records cimport KeyValue, value_of
 
 from kubesim._core.api.protobuf import DecodeError
 from kubesim._core.store.records import record_of
+
+cdef extern from "Python.h":
+    bint is_bytes "PyBytes_CheckExact"(PyObject*)
 
 cdef extern from "sched.h" nogil:
     int sched_yield()
@@ -26,6 +30,7 @@ cdef enum:
     INTEGER_BITS_MAX = 448
     KEY_VALUE_FIELDS = 7
     STACK_BUFFER_BYTES = 4096
+    CHUNK_BYTES = 65_536
     ITEMS_PER_TURN = 4096  # a snapshot is packed in a thread, which lets the others run after this many items
 
 cdef object VARINT_MAX = 0xFFFF_FFFF_FFFF_FFFF
@@ -39,6 +44,10 @@ cdef inline int put_tagged(Writer* writer, int tag, uint64_t number) except -1:
 cdef inline int put_bytes(Writer* writer, int tag, bytes data) except -1:
     put_tagged(writer, tag, len(data))
     return put_raw(writer, data)
+
+
+cdef inline int put_borrowed(Writer* writer, PyObject* data) except -1:
+    return put_bytes(writer, BYTES, <bytes> data)
 
 
 cdef int put_integer(Writer* writer, number) except -1:
@@ -100,18 +109,21 @@ cdef class PlainCodec:
         self.numbers = {cls: number for number, cls in records.items()}
         self.request_class, self.api_class, self.decode_request = request_class, api_class, decode_request
 
-    def pack(self, value):
-        """Encode a value. Raises TypeError for an unsupported type."""
+    def pack(self, value, spill=None):
+        """Encode a value. Raises TypeError for an unsupported type.
+
+        If there is a function ``spill``, it gets the bytes of a large value in chunks, and only the rest is returned.
+        """
         cdef unsigned char[STACK_BUFFER_BYTES] stack_buffer
         cdef Writer writer = Writer(data=&stack_buffer[0], size=0, capacity=STACK_BUFFER_BYTES, is_owned=False)
         try:
-            self.put(&writer, value)
+            self.put(&writer, spill, value)
             return PyBytes_FromStringAndSize(<const char*> writer.data, writer.size)
         finally:
             if writer.is_owned:
                 free(writer.data)
 
-    cdef int put(self, Writer* writer, value) except -1:
+    cdef int put(self, Writer* writer, spill, value) except -1:
         kind = type(value)
         if kind is int:
             return put_integer(writer, value)
@@ -133,13 +145,16 @@ cdef class PlainCodec:
             put_varint(writer, LIST if kind is list else TUPLE)
         else:
             raise TypeError(f"{kind.__name__} cannot be encoded: {value!r}")
-        return self.put_items(writer, tuple(value) if kind is list else fields(value))
+        return self.put_items(writer, spill, tuple(value) if kind is list else fields(value))
 
-    cdef int put_items(self, Writer* writer, tuple items) except -1:
+    cdef int put_items(self, Writer* writer, spill, tuple items) except -1:
         cdef Py_ssize_t count
         put_varint(writer, len(items))
         for count, item in enumerate(items, 1):
-            self.put(writer, item)
+            self.put(writer, spill, item)
+            if spill is not None and writer.size >= CHUNK_BYTES:
+                spill(PyBytes_FromStringAndSize(<const char*> writer.data, writer.size))
+                writer.size = 0
             if count % ITEMS_PER_TURN == 0:
                 with nogil:
                     sched_yield()
@@ -148,7 +163,11 @@ cdef class PlainCodec:
     cdef int put_key_value(self, Writer* writer, KeyValue record) except -1:
         put_varint(writer, KEY_VALUE)
         put_bytes(writer, BYTES, record.key)
-        self.put(writer, value_of(record))
+        # A forked child writes snapshots. Counting a reference to each value would make it copy all pages of its parent.
+        if is_bytes(<PyObject*> record.stored_value):
+            put_borrowed(writer, <PyObject*> record.stored_value)
+        else:
+            self.put(writer, None, value_of(record))
         put_tagged(writer, POSITIVE, record.create_revision)
         put_tagged(writer, POSITIVE, record.mod_revision)
         put_tagged(writer, POSITIVE, record.version)

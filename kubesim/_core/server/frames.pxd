@@ -19,8 +19,8 @@ cpdef enum:
     CONNECTION_STREAM = 0  # the stream ID of the frames that apply to the whole connection
     WINDOW_DEFAULT = 65535
     WINDOW_MAX = 0x7FFFFFFF
-    STREAM_WINDOW = 4 << 20  # the receive window of a stream
-    CONNECTION_WINDOW = 64 << 20
+    STREAM_WINDOW = 0x40_0000  # 4 MiB; the receive window of a stream
+    CONNECTION_WINDOW = 0x400_0000
     FRAME_HEADER_BYTES = 9  # the length (3 bytes), the type, the flags and the stream ID (4 bytes)
     FRAME_BYTES_MAX = 16384
 

@@ -11,7 +11,7 @@ from kubesim._core.server.frames cimport (
 from collections import deque
 
 cdef enum:
-    QUEUE_BYTES_MAX = 1 << 20  # a stream with more queued bytes is full
+    QUEUE_BYTES_MAX = 0x10_0000  # 1 MiB; a stream with more queued bytes is full
 
 
 cdef class Sender:

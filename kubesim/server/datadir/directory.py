@@ -10,6 +10,8 @@ It contains these files::
 import fcntl
 import os
 import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from zlib import crc32
 
@@ -78,7 +80,23 @@ class Directory:
 
     def save_snapshot(self, index: int, data: bytes) -> None:
         """Write a snapshot atomically."""
-        self.files.write_atomically(self.snap / f"{index:016x}.snap", SNAPSHOT_MAGIC + crc32(data).to_bytes(4, "big") + data)
+        with self.writing_snapshot(index) as append:
+            append(data)
+
+    @contextmanager
+    def writing_snapshot(self, index: int) -> Iterator[Callable[[bytes], None]]:
+        """Like ``save_snapshot``, but yield a function that appends a chunk."""
+        offset, checksum = len(SNAPSHOT_MAGIC) + 4, 0
+
+        def append(chunk: bytes) -> None:
+            nonlocal offset, checksum
+            self.files.write_all(handle, chunk, offset)
+            offset += len(chunk)
+            checksum = crc32(chunk, checksum)
+
+        with self.files.writing_atomically(self.snap / f"{index:016x}.snap") as handle:
+            yield append
+            self.files.write_all(handle, SNAPSHOT_MAGIC + checksum.to_bytes(4, "big"))
 
     def read_snapshot(self, path: Path) -> bytes:
         """Return the payload of a snapshot. Raises BadDataDir."""

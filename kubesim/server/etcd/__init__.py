@@ -11,6 +11,6 @@ A real client's bytes cross the simulated network. ``server/etcd/simulated/`` pu
 server code of ``kubesim etcd``, so no fault needs a second implementation. Each client host has its own ports, so a partition can tell the
 clients apart. A spawned function takes turns with the kernel; for other clients a thread runs the kernel by the wall clock.
 
-The etcd server is the simulated member with a real clock, disk and network. Its API is tested without sockets. All proposals of one loop
-iteration share one Raft step and one log write. ``kubesim etcd`` and ``kubesim serve --data-dir`` share one log manager.
+The etcd server is the simulated member with a real clock, disk and network. Its API is tested without sockets. All calls of one loop
+iteration share one Raft step, one log write and one read barrier. ``kubesim etcd`` and ``kubesim serve --data-dir`` share a log manager.
 """

@@ -4,6 +4,7 @@ import gzip
 import json
 import socket
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any
 
 import pytest
@@ -77,7 +78,8 @@ class Connection:
     def goaway(self) -> int:
         """The code with which the connection is ended."""
         code = next(int.from_bytes(payload[4:8], "big") for kind, _, _, payload in self.frames() if kind == GOAWAY)
-        self.socket.close()
+        with self.socket, suppress(ConnectionResetError):
+            assert not self.rest()
         return code
 
     def rest(self) -> bytes:

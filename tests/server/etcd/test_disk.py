@@ -241,15 +241,15 @@ def test_a_saved_snapshot_releases_old_segments(bench, monkeypatch) -> None:
 def test_the_child_that_writes_a_snapshot_holds_nothing_of_the_member(bench, monkeypatch, tmp_path) -> None:
     """Else a member that is killed then could not start again: its lock and its addresses would be in use."""
     monkeypatch.setattr(disk_module, "LOG_BYTES_MIN", 1)
-    save = DataDir.save_snapshot
+    save = DataDir.writing_snapshot
 
-    def saved(directory: DataDir, index: int, data: bytes) -> None:
+    def saved(directory: DataDir, index: int):
         handles = [int(name) for name in os.listdir("/proc/self/fd")]
         links = [os.readlink(f"/proc/self/fd/{handle}") for handle in handles if os.path.exists(f"/proc/self/fd/{handle}") and handle > 2]
         (tmp_path / "links").write_text(" ".join(links))
-        save(directory, index, data)
+        return save(directory, index)
 
-    monkeypatch.setattr(DataDir, "save_snapshot", saved)
+    monkeypatch.setattr(DataDir, "writing_snapshot", saved)
     bench.write(entry(1, 500))
     bench.save_snapshot(1)
     assert [index for index, _ in bench.directory.snapshots()] == [1]
