@@ -56,7 +56,7 @@ def preflight(manifests: tuple[str, ...], accept: tuple[str, ...], accept_file: 
     Examples:
       kubesim preflight --from examples/whatif/cluster.json
       kubesim preflight --from examples/whatif/cluster.json --target-version 1.37
-      kubesim preflight examples/whatif/search.yaml --accept 'single:*'
+      kubesim preflight examples/whatif/search.yaml --accept 'colocated:*'
     """
     from kubesim import whatif
     from kubesim.api.files import read_text

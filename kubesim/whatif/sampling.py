@@ -92,7 +92,7 @@ class Sampler(NamedTuple):
 
     def _within_quotas(self, samples: Samples) -> Samples:
         """Drop the samples of the namespaces in which they would compete for a quota."""
-        by_namespace = defaultdict(list)
+        by_namespace: defaultdict[str, list[Object]] = defaultdict(list)
         for pods in samples.values():
             by_namespace[namespace_of(pods[0])] += pods
         roomy = {namespace for namespace, pods in by_namespace.items() if fits_quotas(self.cluster, namespace, pods)}
