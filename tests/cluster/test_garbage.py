@@ -89,4 +89,4 @@ def test_few_clusters_of_a_loop_reach_the_oldest_generation_and_few_pile_up() ->
         gc.set_threshold(*thresholds)
     del ballast, cluster
     assert 0 < kernel_count(2) <= 12
-    assert kernel_count(1) <= 18
+    assert kernel_count(1) <= 11

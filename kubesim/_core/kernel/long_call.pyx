@@ -25,7 +25,7 @@ HOLD_SECONDS = 2.0
 POSTPONED_OBJECTS_MAX = 2_000_000  # net allocations after which an older collection runs anyway, which bounds garbage in a long call
 cdef enum:  # see ``Postponement.catch_up``
     SURVIVORS_MAX = 1_000          # more objects than this are a simulation that is still held
-    DEFERRED_CREATIONS_MAX = 16
+    DEFERRED_CREATIONS_MAX = 9
     DEFERRED_COLLECTIONS_MAX = 60  # young ones, so about 40,000 objects
 
 cdef tuple DEFAULT_THRESHOLDS = ((700, 10, 10), (2000, 10, 10))  # CPython's defaults up to 3.12, and in 3.13
@@ -90,6 +90,7 @@ cdef class Postponement:
     cdef Py_ssize_t deferred_count  # earlier ones, for which ``catch_up`` has not collected yet
     cdef Py_ssize_t older_count    # the collector's count of collections of generation 1 when ``catch_up`` last collected
     cdef int deferrals_left
+    cdef bint had_survivors        # in the last collection of ``catch_up``
 
     cdef int begin(self, bint is_import) except -1:
         self.call_count += 1
@@ -123,7 +124,7 @@ cdef class Postponement:
         it exceeds its threshold of 10.
 
         In ``for seed in seeds: cluster = Cluster(seed=seed)``, the previous cluster is still held. A collection moves it to the oldest
-        generation, where only a scan of the whole heap frees it. After such a collection, several small simulations share the next one.
+        generation, where only a scan of the whole heap frees it. After two such collections, several small simulations share the next.
         """
         if not self.skipped_count or not gc.isenabled():
             return 0
@@ -136,8 +137,9 @@ cdef class Postponement:
         due_count = (self.deferred_count + 9) // 10 - done_count  # one for every 10 young collections
         self.deferred_count = self.young_count = 0
         object_count = len(gc.get_objects(1))
-        survivor_count = object_count - gc.collect(1)
-        self.deferrals_left = DEFERRED_CREATIONS_MAX if survivor_count > SURVIVORS_MAX else 0
+        has_survivors = object_count - gc.collect(1) > SURVIVORS_MAX
+        self.deferrals_left = DEFERRED_CREATIONS_MAX if has_survivors and self.had_survivors else 0
+        self.had_survivors = has_survivors
         for _ in range(1, min(due_count, 11)):
             gc.collect(1)
         self.older_count = gc.get_count()[2]
