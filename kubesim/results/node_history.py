@@ -67,9 +67,9 @@ class NodeHistory:
     def __init__(self, nodes: NodeVersions, pods: PodColumns, begin_ns: int, end_ns: int) -> None:
         self._nodes, self._pods = nodes, pods
         amount_RA = np.array(list(pods.amounts.values()), np.int64)
-        states = NodeStates(nodes, nodes.offer_VO(tuple(pods.amounts)), pods, amount_RA, pod_shapes(pods, amount_RA), begin_ns, end_ns)
-        self._states = states
-        self._offer_OT = np.broadcast_to(states.offer_OT, (len(states.offer_OT), len(states.time_ns_T)))
+        offer_VO = nodes.offer_VO(tuple(pods.amounts))
+        self._states = NodeStates(nodes, offer_VO, pods, amount_RA, pod_shapes(pods, amount_RA), begin_ns, end_ns)
+        self._offer_OT = self._states.offer_OT
 
     def _amounts(self, resource: int) -> tuple[Any, Any, Any]:
         """Return how much of a resource is allocatable, allocated and stranded at each time."""

@@ -21,7 +21,7 @@ from kubesim.observe.pod_outcome import PREEMPTED, pod_amounts
 from kubesim.observe.recorder import outcome
 from kubesim.results.attempts import STATES, SUSPENDED, TIMED_OUT, Attempts, State, Submitted
 from kubesim.results.columns import Column, DictEncoded
-from kubesim.workload.traces.trace import NEVER, Trace, constant
+from kubesim.workload.traces.trace import COMPACT_LENGTH_MIN, NEVER, Trace, constant
 
 TIMES = ("created_ns", "bound_ns", "ready_ns", "ended_ns")
 
@@ -136,8 +136,8 @@ def _resizes(records: Sequence[PodRecord], resources: Sequence[str], start_ns: i
 
 
 def as_index(rows: Any) -> Any:
-    """Return a slice if the rows are 0, 1, 2 and so on, so that indexing copies nothing. Otherwise return them."""
-    return rows if np.count_nonzero(rows != np.arange(len(rows))) else slice(len(rows))
+    """Return a slice if many rows are 0, 1, 2 and so on, so that indexing copies nothing. Otherwise return them."""
+    return slice(len(rows)) if len(rows) >= COMPACT_LENGTH_MIN and np.array_equal(rows, np.arange(len(rows))) else rows
 
 
 def trace_amounts(trace: Trace, pods: Any) -> dict[str, Any]:
@@ -145,7 +145,7 @@ def trace_amounts(trace: Trace, pods: Any) -> dict[str, Any]:
 
     Whole and shared GPUs are combined as "gpu", in thousandths. Except for cpu and memory, a resource that no Pod requests is left out.
     """
-    amounts = {name: trace.requests_PR[pods, index] for index, name in enumerate(trace.resources) if name != SHARE_RESOURCE}
+    amounts = {name: trace.requests_PR[:, index][pods] for index, name in enumerate(trace.resources) if name != SHARE_RESOURCE}
     shares = [share_of(template.labels) for template in trace.templates]
     if GPU in amounts or any(shares):
         amounts["gpu"] = amounts.pop(GPU, 0) * WHOLE + np.array(shares, np.int64)[trace.template_P[pods]]

@@ -578,7 +578,7 @@ class SchedulingEngine(EngineState):
             preempting += placer.compiled.preempting_count
             if placer.python_counts:
                 python += placer.python_counts
-        return Routes(placed=placed, rejected=rejected, preempting=preempting, python=dict(python.most_common()))
+        return Routes(placed=placed, rejected=rejected, preempting=preempting, python=dict(python.most_common()) if python else {})
 
     def _framework(self, info: PodInfo) -> Framework:
         framework = self.frameworks.get(info.facts.scheduler_name)

@@ -153,12 +153,12 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
 
     def step(self, action: Any) -> tuple[Observation, float, bool, bool, dict[str, Any]]:
         """Carry out an action, and run to the next decision."""
-        replay = self.replay
+        replay = self.replay  # its properties are bypassed here, to save their calls
         if replay._player is not self._encoded_player:  # the caller has reset the replay itself
             self._encode_episode()
-        choice, is_valid = self._encoder.decode(replay.decision, _action_number(action, self._encoding.action_count))
+        choice, is_valid = self._encoder.decode(replay._decisions.current, _action_number(action, self._encoding.action_count))
         decision = replay.step(choice)
-        before, self._waited_seconds = self._waited_seconds, replay.total_wait_seconds
+        before, self._waited_seconds = self._waited_seconds, replay._wait_tracker.total_seconds
         reward = float(self._reward(replay, self._waited_seconds - before))
         observation = self._encoder.observe(decision)
         if decision is not None:

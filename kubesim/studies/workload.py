@@ -11,7 +11,7 @@ cluster). Other inputs need cluster mode.
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import cache, partial
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -300,10 +300,15 @@ def read_workload(
 
 def _read_trace(source: Any, nodes: Any, **options: Any) -> Trace:
     """Call ``read_trace`` for a trace that is to run on ``nodes``. Raises ValueError."""
-    target = nodes
-    if nodes is not None and not isinstance(nodes, int):
-        # Pass a function, so that the nodes are built only if the trace's format needs their size. The lambda discards warnings.
-        target = cache(partial(make_nodes, nodes, lambda _: None))
+    built: list[Object] = []
+
+    def built_nodes() -> list[Object]:
+        """Build the nodes once, and only if the trace's format needs their size. The lambda discards warnings."""
+        if not built:
+            built.extend(make_nodes(nodes, lambda _: None))
+        return built
+
+    target = nodes if nodes is None or isinstance(nodes, int) else built_nodes
     try:
         return read_trace(source, target=target, **options)
     except ValueError as error:

@@ -5,26 +5,14 @@ tests/studies/test_episodes.py.
 """
 
 cimport cython
-from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from libc.stdint cimport int64_t, uint8_t
 from libc.string cimport memcpy
 
+from kubesim._core.replay.buffers cimport memory_of
 from kubesim._core.replay.feed cimport TraceFeed
 from kubesim._core.scheduler.placement cimport Rows
 
 cdef double HOUR_SECONDS = 3600
-
-
-cdef void *memory_of(array, Py_ssize_t size) except? NULL:
-    """Return the ``size`` bytes of a contiguous array that the caller keeps alive. A typed memoryview costs several times as much."""
-    cdef Py_buffer view
-    PyObject_GetBuffer(array, &view, PyBUF_SIMPLE)
-    cdef void *address = view.buf
-    cdef Py_ssize_t found = view.len
-    PyBuffer_Release(&view)
-    if found != size:
-        raise ValueError(f"the array has {found} bytes; expected {size}")
-    return address
 
 
 cdef inline float *floats_of(array, Py_ssize_t count) except? NULL:

@@ -37,7 +37,7 @@ cdef class PodInfoFactory:
         # Two jobs with equal templates and requests can share a parsed spec, with two exceptions. Time limits are part of the spec. And
         # where jobs can grow (``trace.inelastic`` is set), the same *spare* Pod index serves one job after another. In these cases the
         # cache has one slot, which only the Pods of one job share.
-        self.shares_between_jobs = trace.inelastic is None and trace.time_limit_ns_J.max(initial=-1) < 0
+        self.shares_between_jobs = trace.inelastic is None and not has_limits(np.asarray(trace.time_limit_ns_J, np.int64))
         self.recent_facts = [None] * (RECENT_FACTS if self.shares_between_jobs else 1)
         self.requests_PR = int64_array(trace.requests_PR)
         self.job_P = int64_array(trace.job_P)
@@ -80,3 +80,11 @@ cdef class PodInfoFactory:
         for resource in range(self.requests_PR.shape[1]):
             value = 31 * value + self.requests_PR[pod, resource]
         return value
+
+
+cdef bint has_limits(const int64_t[:] time_limit_ns_J) noexcept:
+    cdef Py_ssize_t job
+    for job in range(time_limit_ns_J.shape[0]):
+        if time_limit_ns_J[job] >= 0:
+            return True
+    return False

@@ -70,9 +70,9 @@ cdef class Progress(Actor):
         if self.unit_P == NULL or self.pod_P == NULL:
             raise MemoryError
         self.first_pod_J, self.nominal_size_J = (np.ascontiguousarray(each, np.int64) for each in (trace.first_pod_J, trace.nominal.size_J))
-        self.size_view_J = self.size_J = np.array(self.nominal_size_J)
+        self.size_view_J = self.size_J = np.array(trace.nominal.size_J, np.int64)
         self.correction_ns_JT = None
-        self.working_count_J, self.working_ns_J = np.zeros((2, trace.job_count), np.int64)
+        self.working_count_J, self.working_ns_J = np.zeros(trace.job_count, np.int64), np.zeros(trace.job_count, np.int64)
         columns = (trace.size_J, trace.gang_J, trace.duration_ns_J, trace.time_limit_ns_J)
         size_J, gang_J, duration_ns_J, limit_ns_J = (np.asarray(column_J, np.int64) for column_J in columns)
         fill_units(self, size_J, gang_J, duration_ns_J, limit_ns_J)
@@ -212,27 +212,27 @@ cdef class Progress(Actor):
                 out[RUNNING_TOTAL, pod] = self.weighted_ns(job, unit, RUNNING_TOTAL, now.clock_ns + self.unit_P[unit].lost_ns)
                 out[COST_TOTAL, pod] = self.weighted_ns(job, unit, COST_TOTAL, now.paid_ns)
                 out[LOST_TOTAL, pod] = self.weighted_ns(job, unit, LOST_TOTAL, self.unit_P[unit].lost_ns)
-        return tuple(totals)
+        return totals[RUNNING_TOTAL], totals[COST_TOTAL], totals[LOST_TOTAL]
 
     def job_totals(self, int64_t ago_ns=0):
         """Return three arrays with an entry per job: for how long some unit of it has run, its latest size, and its Pod-seconds of work."""
         cdef int64_t time_ns = self.kernel.now_ns - ago_ns
-        # This is the result for jobs of several units (see ``count_sibling``). The loop fills in the jobs of one unit.
-        running_ns_J = self.working_ns_J.base + (self.working_count_J.base > 0) * time_ns
-        done_ns_J = np.zeros(len(running_ns_J))
-        cdef int64_t[::1] running_view_J = running_ns_J
-        cdef double[::1] done_view_J = done_ns_J
+        cdef int64_t[::1] running_ns_J = np.empty(self.first_pod_J.shape[0], np.int64)
+        cdef double[::1] done_J = np.zeros(self.first_pod_J.shape[0])
         cdef Py_ssize_t job, pod
         cdef Unit *entry
         cdef Position now
-        for job in range(running_view_J.shape[0]):
+        for job in range(running_ns_J.shape[0]):
+            # This is the result for a job of several units (see ``count_sibling``). The loop replaces it for a job of one unit.
+            running_ns_J[job] = self.working_ns_J[job] + (time_ns if self.working_count_J[job] > 0 else 0)
             for pod in range(self.first_pod_J[job], self.first_pod_J[job] + self.nominal_size_J[job]):
                 entry = &self.unit_P[self.pod_P[pod].unit]
                 now = self.position_at(entry, time_ns)
-                done_view_J[job] += now.done_ns
+                done_J[job] += now.done_ns
                 if not self.pod_P[pod].has_siblings:
-                    running_view_J[job] = now.clock_ns + entry.lost_ns
-        return running_ns_J, self.size_J.copy(), done_ns_J / SECOND
+                    running_ns_J[job] = now.clock_ns + entry.lost_ns
+            done_J[job] /= SECOND
+        return running_ns_J.base, self.size_J.copy(), done_J.base
 
     # ---- writing -------------------------------------------------------------------------------------------------------------
 

@@ -21,6 +21,8 @@ from kubesim._core.tables.stranded cimport PodShapes
 
 import numpy as np
 
+cdef Py_ssize_t SHORT_LENGTH_MAX = 1024  # for so few instants, writing a constant each time is quicker than broadcasting it
+
 cpdef enum:  # the columns O; ALLOCATABLE is the first of one for each resource
     PRESENT, READY, PRICE, ALLOCATABLE
 
@@ -43,7 +45,7 @@ cdef class NodeStates:
 
     Attributes:
         time_ns_T, pending_T: The instants, and the number of pending Pods.
-        offer_OT, usage_UT: The sums over all nodes. ``offer_OT`` has a single column if no Node changes.
+        offer_OT, usage_UT: The sums over all nodes.
         offer_seconds_NO, usage_seconds_NU: Each node's integrals over time: of its price, its being in use, and its resources but Pods.
         offer_peak_NO, usage_peak_NU: Likewise its largest values.
     """
@@ -59,12 +61,15 @@ cdef class NodeStates:
         # Memory that is never written takes no room: the end of each row, and the row of prices if there are none.
         length = len(times) + len(creations)
         instants = np.empty((2, length), np.int64)
-        offers = np.empty((sweep.offer_count, length if nodes.last_change_ns > begin_ns else 1), np.int64)
+        is_constant = nodes.last_change_ns <= begin_ns and length > SHORT_LENGTH_MAX
+        offers = np.empty((sweep.offer_count, 1 if is_constant else length), np.int64)
         usages = np.zeros((sweep.usage_count - 1, length), np.int64)  # no Pod counts are stranded
         count = sweep.run(times, times.argsort(), creations, begin_ns, instants, offers, usages)
         sweep.finish(end_ns)
         self.time_ns_T, self.pending_T = instants[0, :count], instants[1, :count]
         self.offer_OT, self.usage_UT = offers[:, :count], usages[:, :count]
+        if is_constant:
+            self.offer_OT = np.broadcast_to(offers, (len(offers), count))
         self.offer_seconds_NO, self.usage_seconds_NU = sweep.offer_seconds_NO.base, sweep.usage_seconds_NU.base
         self.offer_peak_NO, self.usage_peak_NU = sweep.offer_peak_NO.base, sweep.usage_peak_NU.base
 

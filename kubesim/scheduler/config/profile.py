@@ -121,4 +121,4 @@ class SchedulerConfig:
 
     def enables(self, plugin: str) -> bool:
         """Whether any profile has this plugin."""
-        return any(config.name == plugin for profile in self.profiles for config in profile.plugins)
+        return plugin in [config.name for profile in self.profiles for config in profile.plugins]

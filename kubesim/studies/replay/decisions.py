@@ -8,23 +8,22 @@ Array shapes use N for the nodes, P for the Pods of the trace, Q for the waiting
 
 import operator
 from collections.abc import Callable
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any, Final
 
 import numpy as np
 
+from kubesim._core.replay.single_pods import SinglePods, feasible_index
 from kubesim.api.gpus import share_of
 from kubesim.api.plain import copy
 from kubesim.api.resources import PODS
 from kubesim.errors import PluginError
 from kubesim.kernel.time import SECOND
-from kubesim.scheduler import PodInfo
 from kubesim.scheduler.state import Ints
 from kubesim.studies.replay.amounts import read_only
 from kubesim.studies.replay.batch.allocation import AllocationDecision, Allocations
 from kubesim.studies.replay.batch.assembly import AttachedQueue
 from kubesim.studies.replay.batch.state import QueuedJobs
-from kubesim.studies.replay.offers import has_any
 from kubesim.studies.replay.player import Player
 from kubesim.types import Object
 
@@ -168,6 +167,7 @@ class DecisionLoop:
         self._offers_nodes = offers_nodes
         self._queue = queue
         self.current: AnyDecision | None = None
+        self._single_pods = None if _needs_offers(player) else SinglePods(player, Decision)
         if offers_nodes:
             self._offers.start_offering()
         if queue is not None:
@@ -186,6 +186,16 @@ class DecisionLoop:
             elif not player.run_to_stop():  # simulates until the next pause; False means that nothing is left to run
                 break
         return self.current
+
+    def step(self, choice: Any) -> AnyDecision | None:
+        """Call ``decide``, and return the result of ``advance``."""
+        current = self.current
+        if self._single_pods is None or type(current) is not Decision or (row := feasible_index(choice, current.feasible)) < 0:
+            self.decide(choice)
+            return self.advance()
+        self.current = None  # in case of an exception, as in ``decide``
+        self.current = self._single_pods.bind_and_advance(row)
+        return self.current or self.advance()
 
     def close(self) -> None:
         """Let the batch queue run on without pausing."""
@@ -223,7 +233,7 @@ class DecisionLoop:
             # Decide again at the next arrival. The queue would not wake by itself if that job still waits for one that it depends on.
             if player.arrived_count < player.trace.job_count:
                 dispatcher.wake(int(player.trace.arrival_ns_J[player.arrived_count]) - player.now_ns)
-        elif choice is None or _feasible_index(choice, current.feasible) >= 0:
+        elif choice is None or feasible_index(choice, current.feasible) >= 0:
             self.current = None
             dispatcher.resume(-1 if choice is None else current.jobs.index.item(operator.index(choice)))  # -1 lets the queue choose
         else:
@@ -242,7 +252,7 @@ def run_policy(player: Player, until_ns: int | None, policy: Policy, progress: C
         except ValueError as error:
             raise PluginError(f"the policy {getattr(policy, '__name__', policy)}: {error}") from None
 
-    if _needs_pauses(player):
+    if _needs_offers(player):
         loop = DecisionLoop(player, until_ns)
         while isinstance(decision := loop.advance(), Decision):
             loop.decide(choose(decision))
@@ -250,25 +260,20 @@ def run_policy(player: Player, until_ns: int | None, policy: Policy, progress: C
         _run_without_pauses(player, until_ns, choose)
 
 
-def _needs_pauses(player: Player) -> bool:
-    """Return whether more may follow from a policy's choice than that one Pod is bound at once."""
+def _needs_offers(player: Player) -> bool:
+    """Return whether more may follow from the choice of a node than that one Pod is bound at once."""
     has_queue = player.gate is not None  # it may limit a job's nodes
     is_plain_scheduler = player.has_indexed_infos and not (player.cycle_ns or player.engine.has_custom_plugins)
-    return has_queue or not is_plain_scheduler or player.trace.objects is not None or bool(np.count_nonzero(player.trace.gang_J))
+    trace = player.trace
+    is_plain_trace = trace.objects is None and trace.deletion_ns_P is None and not np.count_nonzero(trace.gang_J)
+    return has_queue or not (is_plain_scheduler and is_plain_trace)
 
 
 def _run_without_pauses(player: Player, until_ns: int | None, choose: Policy) -> None:
     """Let the scheduler's compiled loop call ``choose``."""
-    feasible_N, node_names = player.engine.filters.feasible_N, player.amounts.table.names
-
-    def node_of(info: PodInfo) -> str | None:
-        feasible = feasible_N(info)
-        row = choose(Decision(player, info.index, feasible)) if has_any(feasible) else None
-        return None if row is None else node_names[row]
-
-    player.scheduler.use_chosen_nodes(node_of)
-    player.scheduler.batches.lift_batch_limit()
     player.prepare_stops(until_ns)
+    player.scheduler.use_chosen_nodes(partial(SinglePods(player, Decision).chosen_node, choose))
+    player.scheduler.batches.lift_batch_limit()
     while player.run_to_stop():
         pass
     player.scheduler.use_chosen_nodes(None)
@@ -277,15 +282,6 @@ def _run_without_pauses(player: Player, until_ns: int | None, choose: Policy) ->
 def _checked_row(choice: Any, decision: Decision) -> int | None:
     if choice is None:
         return None
-    if (row := _feasible_index(choice, decision.feasible)) < 0:
+    if (row := feasible_index(choice, decision.feasible)) < 0:
         raise ValueError(f"{choice!r} is no feasible row for {decision}; expected an index at which feasible is true, or None")
     return row
-
-
-def _feasible_index(choice: Any, feasible: Any) -> int:
-    """Return a choice as an int if ``feasible`` is true there, and otherwise -1."""
-    try:
-        position = operator.index(choice)
-        return position if position >= 0 and feasible[position] and type(choice) is not bool else -1
-    except (TypeError, IndexError, OverflowError):
-        return -1

@@ -70,7 +70,7 @@ class PodOffers:
         while (paused := self._scheduler.paused_pod) is not None:
             if offer := self._offer_at(paused.info):
                 _, feasible_N = offer
-                if has_any(feasible_N):
+                if b"\1" in feasible_N.tobytes():  # the same as feasible_N.any(), but several times as fast
                     return offer
             self.choose(None)
         return None
@@ -140,8 +140,3 @@ class PodOffers:
             if self._placement is None and (pod := self._pod_of(paused.info)) is not None:
                 self._placement = self._begin_placement(pod)
             self.choose(None)
-
-
-def has_any(flags: Bools) -> bool:
-    """Return ``flags.any()``, which takes several times as long."""
-    return 1 in flags.tobytes()

@@ -255,7 +255,7 @@ class Player(TraceFeed):
 
     def prepare_stops(self, until_ns: int | None) -> None:
         """Prepare for calls of ``run_to_stop``, which go on until ``until_ns`` after the start of the trace."""
-        self._last_stop_ns = self.origin_ns + (TIMEOUT_NS if until_ns is None else until_ns)
+        self.last_stop_ns = self.origin_ns + (TIMEOUT_NS if until_ns is None else until_ns)
         self.stops_when_done = True
 
     def run_to_stop(self) -> bool:
@@ -264,7 +264,7 @@ class Player(TraceFeed):
             return False
         kernel = self.kernel
         kernel.stopped()  # reading the stop flag clears it
-        event_count = kernel.drain(self._last_stop_ns, -1, True)  # any number of events, until idle; keywords would slow each step
+        event_count = kernel.drain(self.last_stop_ns, -1, True)  # any number of events, until idle; keywords would slow each step
         kernel.stopped()
         return event_count > 0
 

@@ -13,11 +13,13 @@ from typing import Any
 import numpy as np
 
 from kubesim.api.memo import module_cache
+from kubesim.api.release import configure_release
 from kubesim.cluster.config import ClusterConfig
+from kubesim.scheduler import configure_scheduler
+from kubesim.studies import variant
 from kubesim.studies.prepared_run import Run
 from kubesim.studies.replay.direct.fixed_nodes import FixedNodes
 from kubesim.studies.workload import Workload
-from kubesim.workload.node_sources import GeneratedNodes
 
 NODES_MAX = 1000  # an engine of this size takes about 2 MB
 PODS_MAX = 20_000  # a longer run gains nothing, and leaves larger caches
@@ -55,14 +57,20 @@ def take_setup(workload: Workload, options: Mapping[str, Any]) -> Setup:
     if last is None or last.cluster_key != cluster_key:
         setup = Setup(workload.configure_cluster(options), cluster_key, scheduler_key)
     elif scheduler_key is None or last.scheduler_key != scheduler_key:
-        without_nodes = workload.configure_cluster({**options, "nodes": GeneratedNodes()})
-        config = replace(without_nodes, nodes=last.config.nodes, warnings=last.config.warnings)
-        setup = Setup(config, cluster_key, scheduler_key, last.spare)
+        setup = Setup(_with_scheduler(last.config, workload, options), cluster_key, scheduler_key, last.spare)
     else:
         return last
     if len(workload.warnings) > warning_count:  # about the scheduler's profiles; reading them again repeats the warnings
         setup.scheduler_key = None
     return setup
+
+
+def _with_scheduler(config: ClusterConfig, workload: Workload, options: Mapping[str, Any]) -> ClusterConfig:
+    """Return the configuration with the two fields that ``configure`` derives from the scheduler's."""
+    source = variant.scheduler_arguments(options, workload.trace, workload.warnings.append)[SCHEDULER]
+    scheduler = configure_scheduler(source, tie_break=options.get("tie_break"), backlog=options.get("backlog"))
+    release = configure_release(options.get("kubernetes_version"), options.get("feature_gates"), scheduler.release)
+    return replace(config, scheduler=scheduler, release=release)
 
 
 def _cluster_key(workload: Workload, options: Mapping[str, Any]) -> bytes | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations  # help() then shows the names of the types, not their expansions
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import nullcontext
 from functools import partial
 from inspect import signature
 from typing import TYPE_CHECKING, Any, Unpack, cast
@@ -113,7 +114,7 @@ def replay(
     workload_options = _given(arguments, WorkloadOptions.__annotations__)
     replay_options = _given(arguments, dispatch.OPTIONS)
     cluster_options = plain_numbers({"nodes": nodes, "overcommit": overcommit, **options})
-    with progress_display("reading", progress is True) as status:
+    with progress_display("reading", True) if progress is True else nullcontext() as status:
         workload = read_workload(trace, nodes=cluster_options["nodes"], status=status, **workload_options)
     if workload.trace is None:
         raise ValueError("trace is None; expected a file, a table or a Trace")
@@ -133,7 +134,7 @@ def _given(arguments: Mapping[str, Any], names: Iterable[str]) -> dict[str, Any]
 
 
 def _play(run: Run, setup: Setup, progress: Any) -> PendingResults:
-    with progress_display("jobs", progress) as show:
+    with progress_display("jobs", progress) if progress else nullcontext() as show:
         player = run.player
         pending = run.play() if show is None or player is None else run.play(lambda: show(player.ended_count, player.trace.job_count))
     setup.keep(run)

@@ -212,7 +212,9 @@ class SteppedReplay(Branching, Generic[Asked]):
         self._workload, self._seed = workload, seed
         self._follow(run)
         self._has_begun = True
-        return self._advance()
+        if self._decisions.advance() is None:
+            self._end()
+        return self.decision
 
     def step(self, row: SupportsIndex | Literal["wait"] | Answer = None) -> Asked | None:
         """Make the current decision, and return the next one, or None at the end.
@@ -226,18 +228,18 @@ class SteppedReplay(Branching, Generic[Asked]):
             ValueError: The choice is not feasible. The decision can be made again.
             RuntimeError: There is no current decision.
         """
-        self._decisions.decide(row)
-        return self._advance()
+        decision = self._decisions.step(row)
+        if decision is None:
+            self._end()
+        return decision  # type: ignore[return-value]
 
-    def _advance(self) -> Asked | None:
-        decision = self._decisions.advance()
-        # After the last decision, run on to the time limit, so that the results cover the same span as those of ``replay``.
-        if decision is None and self._run.until_ns is not None:
+    def _end(self) -> None:
+        """After the last decision, run on to the time limit, so that the results cover the same span as those of ``replay``."""
+        if self._run.until_ns is not None:
             self._is_truncated = not self._player.done and not self._player.kernel.is_idle
             self._decisions.close()
             self._player.run(self._run.until_ns)
-        self._has_ended = decision is None
-        return decision  # type: ignore[return-value]
+        self._has_ended = True
 
     def results(self) -> Results:
         """Return the results of the run so far."""

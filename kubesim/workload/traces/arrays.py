@@ -1,4 +1,4 @@
-"""Make a ``Trace`` straight from numeric arrays, which takes a tenth of the table reader's time for a hundred jobs.
+"""Make a ``Trace`` straight from numeric arrays. The table reader takes as long for a hundred jobs as their replay does.
 
 The table reader stays the definition. It reads one sample row for each set of headers, which shows their fields and units. It also gets
 every table with a value that it may have something to say about. Arrays with the suffix ``_FJ`` have a row per field.
@@ -10,19 +10,19 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from kubesim.api.gpus import GPU, WHOLE
+from kubesim._core.tables.job_arrays import ARRIVAL, CPU, DURATION, is_ordinary, summarize
+from kubesim.api.gpus import GPU
 from kubesim.kernel.time import SECOND
-from kubesim.workload.traces.accounting import Work
+from kubesim.workload.traces.accounting import WorkTotals
 from kubesim.workload.traces.csv_rows import Source, Warn
 from kubesim.workload.traces.job_columns import DAY_NUMBERS
 from kubesim.workload.traces.rows import GPUS_MAX, POD_COLUMNS
 from kubesim.workload.traces.tables.guesses.units import WEEK_SECONDS
 from kubesim.workload.traces.tables.values import rounded_up, to_nanoseconds
-from kubesim.workload.traces.trace import NEVER, Template, Trace
+from kubesim.workload.traces.trace import NEVER, Template, Trace, constant
 
 ROWS_MAX = 30_000  # in a longer table, the reader's fixed cost does not matter
 FIELDS = ("arrival", "duration", "cpu", "memory", "gpu")
-ARRIVAL, DURATION, CPU, MEMORY, GPUS = range(len(FIELDS))
 # Amounts from these on, in nanoseconds, millicores, bytes and GPUs, may be in another unit than their header says.
 LIMITS = (52 * WEEK_SECONDS * SECOND, WEEK_SECONDS * SECOND, 500_000, 2**46, GPUS_MAX)
 TableReader = Callable[[Source, Warn], Trace]
@@ -40,14 +40,18 @@ def trace_of_arrays(table: Any, read: TableReader) -> Trace | None:
     is_frame = hasattr(table, "iloc") and hasattr(table, "columns") and table.index.name is None
     if not is_frame and type(table) is not dict:
         return None
-    layout = _layout(tuple(table.columns.array if is_frame else table), read)
+    layout = _layout(tuple(np.asarray(table.columns) if is_frame else table), read)
     if layout is None or (columns := _frame_columns(table) if is_frame else _dict_columns(table)) is None:
         return None
-    given_FJ = np.zeros((len(FIELDS), columns.shape[1]), float if columns.dtype.kind == "f" else np.int64)
-    given_FJ[layout.fields] = columns
-    if np.count_nonzero((given_FJ >= 0) & (given_FJ < layout.limit_F1)) < given_FJ.size or _is_doubtful(given_FJ):
+    given_FJ = np.zeros((len(FIELDS), len(columns[0])))
+    for field, column in zip(layout.fields, columns):
+        given_FJ[field] = column
+    if not is_ordinary(given_FJ, layout.limit_F1):
         return None
-    return _trace(layout.sample, _in_base_units(given_FJ, layout.unit_F1))
+    if all(column.dtype.kind == "i" for column in columns):
+        return _trace(layout.sample, given_FJ.astype(np.int64) * layout.unit_F1)
+    may_be_dates = DAY_NUMBERS[0] <= given_FJ[ARRIVAL, 0] < DAY_NUMBERS[1]  # as a spreadsheet stores them
+    return None if may_be_dates else _trace(layout.sample, _in_base_units(given_FJ, layout.unit_F1))
 
 
 @lru_cache(32)
@@ -69,19 +73,16 @@ def _frame_columns(frame: Any) -> Any:
     if not 0 < len(frame) <= ROWS_MAX:
         return None
     columns = frame.to_numpy().T
-    return columns if columns.dtype.kind == "i" or all(map(_is_exact, frame.dtypes)) else None
+    return list(columns) if columns.dtype.kind == "i" or all(map(_is_exact, frame.dtypes)) else None
 
 
 def _dict_columns(table: dict[str, Any]) -> Any:
-    columns = list(table.values())
+    columns = [np.array(each) if type(each) is list and {*map(type, each)} <= {int, float} else each for each in table.values()]
     for column in columns:
-        is_array = type(column) is np.ndarray and column.ndim == 1 and _is_exact(column.dtype)
-        if not (is_array or type(column) is list) or not 0 < len(column) == len(columns[0]) <= ROWS_MAX:
+        is_numeric = type(column) is np.ndarray and column.ndim == 1 and _is_exact(column.dtype)
+        if not is_numeric or not 0 < len(column) == len(columns[0]) <= ROWS_MAX:
             return None
-        if not is_array and not {*map(type, column)} <= {int, float}:
-            return None
-    stacked = np.array(columns)
-    return stacked if _is_exact(stacked.dtype) else None
+    return columns
 
 
 def _is_exact(dtype: Any) -> bool:
@@ -89,46 +90,36 @@ def _is_exact(dtype: Any) -> bool:
     return isinstance(dtype, np.dtype) and (dtype.kind == "i" or dtype.char == "d")
 
 
-def _is_doubtful(given_FJ: Any) -> bool:
-    """Return whether the table may have a row of totals, durations in milliseconds, a spreadsheet's dates, or fractions of a GPU."""
-    duration_J = given_FJ[DURATION]
-    last = duration_J.item(-1)
-    if not last or abs(duration_J.sum() - 2 * last) < 1e-6 * last or not np.count_nonzero(duration_J[:100] % 1000):
-        return True
-    has_floats = given_FJ.dtype.kind == "f"
-    return has_floats and bool(DAY_NUMBERS[0] <= given_FJ[ARRIVAL, 0] < DAY_NUMBERS[1] or np.count_nonzero(given_FJ[GPUS] % 1))
-
-
 def _in_base_units(given_FJ: Any, unit_F1: Any) -> Any:
-    if given_FJ.dtype.kind == "i":
-        return given_FJ * unit_F1
     times = [to_nanoseconds(given_FJ[field], unit_F1.item(field)) for field in (ARRIVAL, DURATION)]
     return np.concatenate((times, rounded_up(given_FJ[CPU:] * unit_F1[CPU:])))
 
 
 def _trace(sample: Trace, amount_FJ: Any) -> Trace:
-    totals = Work(amount_FJ[CPU], amount_FJ[GPUS] * WHOLE, amount_FJ[DURATION]).totals(reason="")
-    order = amount_FJ[ARRIVAL].argsort(kind="stable")
-    amount_FJ = amount_FJ.take(order, axis=1)
-    resources = ("cpu", "memory", GPU) if np.count_nonzero(amount_FJ[GPUS]) else ("cpu", "memory")
-    zero_J = np.zeros(len(order), np.int64)
+    is_sorted, has_gpus, core_hours, gpu_hours = summarize(amount_FJ)
+    count = amount_FJ.shape[1]
+    line_J = np.arange(1, count + 1)
+    if not is_sorted:
+        order = amount_FJ[ARRIVAL].argsort(kind="stable")
+        amount_FJ, line_J = amount_FJ.take(order, axis=1), line_J[order]
+    resources = ("cpu", "memory", GPU) if has_gpus else ("cpu", "memory")
     (template,) = sample.templates
     return Trace.from_columns(
         nodes=[],
         source=sample.source,
         reading=sample.reading,
-        read=totals,
+        read=WorkTotals("", count, core_hours, gpu_hours),
         templates=[Template(template.namespace, {}, dict(template.spec))],
         owners=[""],
         resources=resources,
         requests_PR=amount_FJ[CPU : CPU + len(resources)].T.copy(),
         arrival_ns_J=amount_FJ[ARRIVAL],
         duration_ns_J=amount_FJ[DURATION],
-        time_limit_ns_J=zero_J + NEVER,
-        size_J=zero_J + 1,
-        gang_J=np.zeros(len(order), bool),
-        template_J=zero_J,
-        owner_J=zero_J.copy(),
-        line_J=order + 1,
-        name_J=order + 1,
+        time_limit_ns_J=constant(NEVER, count).copy(),
+        size_J=constant(1, count).copy(),
+        gang_J=np.zeros(count, bool),
+        template_J=np.zeros(count, np.int64),
+        owner_J=np.zeros(count, np.int64),
+        line_J=line_J,
+        name_J=line_J.copy(),
     )

@@ -297,17 +297,22 @@ class Trace:
     def _subset(self, jobs: Any) -> Self:
         """Return the jobs with these indices, unchanged."""
         trace = self._copy_with(**{name: getattr(self, name)[jobs] for name in JOB_FIELDS})
-        size_J = trace.size_J
-        # The old index of each selected Pod is its new index plus the distance by which the first Pod of its job has moved.
-        moved_J = self.first_pod_J[jobs] - (size_J.cumsum() - size_J)
-        pods = np.repeat(moved_J, size_J) + np.arange(size_J.sum())
-        trace.requests_PR = self.requests_PR[pods]
+        pods = self._pods_of(jobs)
+        trace.requests_PR = self.requests_PR.take(pods, axis=0)
         trace.after_E2 = edges_among(self.after_E2, jobs, self.job_count)
         if self.deletion_ns_P is not None:
             trace.deletion_ns_P = self.deletion_ns_P[pods]
         if self.objects is not None:
             trace.objects = [self.objects[pod] for pod in pods.tolist()]
         return trace
+
+    def _pods_of(self, jobs: Any) -> Any:
+        if self.pod_count == self.job_count:
+            return jobs
+        # The old index of each selected Pod is its new index plus the distance by which the first Pod of its job has moved.
+        size_J = self.size_J[jobs]
+        moved_J = self.first_pod_J[jobs] - (size_J.cumsum() - size_J)
+        return np.repeat(moved_J, size_J) + np.arange(size_J.sum())
 
     def _set_durations(self, duration_ns: Any) -> None:
         self.duration_ns_J = np.full(self.job_count, duration_ns, np.int64)

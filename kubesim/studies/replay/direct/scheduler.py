@@ -6,7 +6,7 @@ informers, and writes its bindings to that store. Pods are identified by their i
 
 from collections.abc import Callable
 from dataclasses import replace
-from functools import lru_cache, partial
+from functools import partial
 from typing import Any
 
 from kubesim._core.replay.infos import PodInfoFactory
@@ -31,6 +31,19 @@ from kubesim.workload.traces.trace import RUN_FOR, Trace
 MESSAGES_CACHED = 4096
 
 
+class _WaitReasonNumbers(dict[str, int]):
+    """A cache from the message of a failure to the number of its cause in ``wait_reasons``, to which it adds new causes."""
+
+    def __init__(self, wait_reasons: dict[str, int]) -> None:
+        self._wait_reasons = wait_reasons
+
+    def __missing__(self, message: str) -> int:
+        if len(self) == MESSAGES_CACHED:
+            self.clear()
+        self[message] = self._wait_reasons.setdefault(cause(message), len(self._wait_reasons))  # ``cause`` strips the node counts
+        return self[message]
+
+
 class DirectScheduler(SchedulingLoop):
     """The scheduling loop, connected to a ``DirectPodStore``. It serves as its own API client (see ``send``).
 
@@ -48,7 +61,7 @@ class DirectScheduler(SchedulingLoop):
     ) -> None:
         assert config.scheduler is not None
         self.wait_reasons: dict[str, int] = {"": 0}
-        publisher = DirectPublisher(store, lru_cache(MESSAGES_CACHED)(self._wait_reason_number))
+        publisher = DirectPublisher(store, _WaitReasonNumbers(self.wait_reasons).__getitem__)
         self.templates: ParsedTemplates = {} if spare is None else spare.templates
         if spare is not None and spare.scheduler is not config.scheduler:
             spare.engine.set_profiles(_without_gang_plugin(config.scheduler))
@@ -92,9 +105,6 @@ class DirectScheduler(SchedulingLoop):
         """Show the trace's namespaces to the scheduler, since a Pod that is given as an object may have a namespaceSelector."""
         for name in dict.fromkeys(template.namespace for template in trace.templates):
             self.engine.set_object("namespaces", {"metadata": {"name": name, "labels": {"kubernetes.io/metadata.name": name}}})
-
-    def _wait_reason_number(self, message: str) -> int:
-        return self.wait_reasons.setdefault(cause(message), len(self.wait_reasons))  # ``cause`` strips the node counts
 
     # ---- called by ``SchedulerWatcher``, which handles Pod changes -----------------------------------------------------------
 
