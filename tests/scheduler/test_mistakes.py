@@ -95,6 +95,25 @@ def test_arithmetic_in_place_cannot_shrink_the_nodes():
         nodes_of(engine_of(2, MostFree), 1)
 
 
+def test_a_plugin_that_forgets_its_base_is_told_so():
+    class Counting(Pinned):
+        def __init__(self, arguments, handle):
+            self.count = 0
+
+    with pytest.raises(ValueError, match=r"Pinned: .*super\(\).__init__"):
+        engine_of(1, Counting)
+
+
+def test_compiled_code_refuses_none_as_a_pod():
+    engine = engine_of(1)
+    for method in (engine.table.gpus.need, engine.table.gpus.share, engine.table.gpus.reserve, engine.cache.forget):
+        with pytest.raises(TypeError, match="None"):
+            method(None)
+    for method in (engine.reserve, engine.nominator.add, engine.cache.assume):
+        with pytest.raises(TypeError, match="None"):
+            method(None, "n0")
+
+
 def test_a_trial_is_undone_although_unreserve_raises():
     class Forgetful(ScalarPlugin):
         name = "Forgetful"

@@ -33,6 +33,44 @@ def test_nodes_may_be_columns(column):
     assert kubesim.replay(JOBS, {"cpu": column([8, 16]), "memory_gib": column([32, 64])}).nodes["cpu"] == [8, 16]
 
 
+def test_numpy_values_work_inside_options():
+    expected = kubesim.replay(JOBS, NODES, window=(10, 200), quotas={"*": {"cpu": 6}})
+    assert kubesim.replay(JOBS, NODES, window=np.array([10, 200]), quotas={"*": {"cpu": np.int64(6)}}) == expected
+    assert kubesim.read_trace(JOBS, load=np.float32(2)) == kubesim.read_trace(JOBS, load=2)
+
+
+def test_a_table_may_be_a_record_array_or_have_one_value_for_all_rows():
+    assert kubesim.read_trace(np.rec.fromarrays(list(JOBS.values()), names=list(JOBS))) == kubesim.read_trace(JOBS)
+    results = kubesim.replay(JOBS | {"cpu": 2}, {"cpu": np.array([8, 16]), "memory": "1Gi"})
+    assert results.jobs["cpu"] == [2] * 30 and results.nodes["memory"] == [2**30] * 2
+
+
+def test_wrong_indexes_of_jobs_do_not_reach_compiled_code():
+    stepped = kubesim.SteppedReplay(JOBS, NODES, decisions="job")
+    jobs = stepped.reset().jobs
+    with pytest.raises(ValueError, match="read-only"):
+        jobs.index += 10**7
+    jobs.index = jobs.index + 10**7
+    for call in (lambda: jobs.remaining, lambda: stepped.step(0)):
+        with pytest.raises(IndexError, match="no job"):
+            call()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("priorities", [1, 3])
+def test_compiled_steps_and_policies_choose_as_the_general_loop_does(priorities):
+    def policy(decision):
+        return np.where(decision.feasible, decision.free("cpu"), np.inf).argmin() if decision.index % 5 else None
+
+    jobs = JOBS | {"arrival": JOBS["arrival"] // 40 * 40, "priority": np.arange(30) % priorities}
+    stepped = kubesim.SteppedReplay(jobs, NODES)
+    decision = stepped.reset()
+    while decision is not None:
+        decision = stepped.step(policy(decision))
+    assert stepped.results() == kubesim.replay(jobs, NODES, policy=policy)
+    assert stepped.results().pods == kubesim.replay(jobs, NODES, policy=policy, mode="cluster").pods
+
+
 @pytest.mark.parametrize("gpus", [2, 0.5])
 @pytest.mark.parametrize("resource", ["cpu", "memory", "gpu", "nvidia.com/gpu", "pods", "example.com/fpga"])
 def test_a_resource_has_one_name_in_both_kinds_of_decision(resource, gpus):

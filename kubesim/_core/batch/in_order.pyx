@@ -79,6 +79,8 @@ cdef class InOrderStrategy(Strategy):
 
     cdef int choose(self, Py_ssize_t job) except -1:
         """After ``begin``, make the decision start only this job. With -1, it goes through the queue from the front."""
+        if job >= self.jobs.started_ns_J.shape[0]:
+            raise IndexError(f"there is no job {job}")
         self.phase = SCANNING if job < 0 else TRYING_CHOICE
         self.job = job
         self.next_pod = 0

@@ -111,6 +111,8 @@ cdef class Jobs:
         cdef Py_ssize_t position
         cdef int64_t time_ns
         for position in range(jobs_Q.shape[0]):
+            if not 0 <= jobs_Q[position] < self.started_ns_J.shape[0]:
+                raise IndexError(f"there is no job {jobs_Q[position]}")
             if measure == STARTED or measure == ENDED:
                 time_ns = self.started_ns_J[jobs_Q[position]] if measure == STARTED else self.ended_ns_J[jobs_Q[position]]
                 out_Q[position] = NAN if time_ns < 0 else time_ns / 1e9

@@ -42,6 +42,8 @@ cdef class Cache:
 
     cpdef int assume(self, PodInfo info, node_name) except -1:
         """Count a Pod on a node before it is bound. Raises AssertionError if the cache has it already."""
+        if info is None:
+            raise TypeError("expected a PodInfo, got None")
         if info.uid in self.pods:
             raise AssertionError(f"pod {info.key} ({info.uid}) is in the cache already, it cannot be assumed")
         info.node_name = node_name
@@ -50,6 +52,8 @@ cdef class Cache:
 
     cpdef int forget(self, PodInfo info) except -1:
         """Undo an assumption, unless the watch has confirmed or removed the Pod meanwhile."""
+        if info is None:
+            raise TypeError("expected a PodInfo, got None")
         if self.is_assumed(info.uid):
             self.remove(info.uid).node_name = ""
         return 0

@@ -53,12 +53,16 @@ cdef class GpuColumns:
 
     cpdef int64_t share(self, PodInfo info) except -1:
         """Return the thousandths of one GPU that a Pod requests. Its label is parsed once, or once for its template."""
+        if info is None:
+            raise TypeError("expected a PodInfo, got None")
         if info.gpu_share < 0:  # not parsed yet
             info.gpu_share = self.share_of(info.labels) if info.template is None else self.share(info.template)
         return info.gpu_share
 
     cpdef int64_t need(self, PodInfo info) except -1:
         """Return a Pod's GPU request in thousandths: its whole GPUs if it requests any, and otherwise its share of one GPU."""
+        if info is None:
+            raise TypeError("expected a PodInfo, got None")
         return self.whole_count(info) * WHOLE_GPU or self.share(info)
 
     def request(self, PodInfo info not None):
@@ -143,6 +147,8 @@ cdef class GpuColumns:
 
         Whole GPUs are the first unused ones. A share goes to the fullest GPU on which it fits.
         """
+        if info is None:
+            raise TypeError("expected a PodInfo, got None")
         cdef int64_t need = self.need(info)
         if not need:
             return True

@@ -22,6 +22,8 @@ cdef class Nominator(dict):
 
     cpdef int add(self, PodInfo info, node_name) except -1:
         """Nominate a Pod to a node, in place of its earlier nomination."""
+        if info is None:
+            raise TypeError("expected a PodInfo, got None")
         self.remove(info.uid)
         if info.facts.demand is None and self.table is not None:  # the table has not seen this spec's resource requests yet
             self.table.demand(info.facts)  # makes the table add a column for each resource that the Pod requests

@@ -69,6 +69,8 @@ class PluginChecks:
     """
 
     def __init__(self, plugin: Plugin) -> None:
+        if not hasattr(plugin, "table") and {"filter", "score"}.intersection(plugin.extends):
+            raise PluginError(f"the plugin {plugin.name}: its __init__ must call super().__init__(arguments, handle)")
         self._plugin = plugin
         self.saw_out_of_range = False
         self.warning = ""

@@ -48,7 +48,7 @@ def expand(grid: Grid, seeds: Seeds) -> tuple[list[Point], list[int]]:
 
 def seed_list(seeds: Seeds) -> list[int]:
     """Return the seeds in ascending order; a count n means 0 to n - 1."""
-    numbers = list(islice(range(seeds) if isinstance(seeds, int) else seeds, RUNS_MAX + 1))
+    numbers = list(islice(seeds if isinstance(seeds, Iterable) else range(seeds), RUNS_MAX + 1))
     are_valid = all(hasattr(seed, "__index__") and 0 <= seed <= SEED_MAX for seed in numbers)
     if not numbers or not are_valid or len(set(numbers)) < len(numbers):
         raise ValueError(f"seeds is {seeds!r:.60}; expected a count of 1 or more, or different whole numbers from 0 on")

@@ -8,6 +8,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from math import isfinite
+from numbers import Real
 from typing import Any
 
 from kubesim.api import quantity
@@ -152,7 +153,7 @@ def read_machine(machine: Pairs) -> dict[str, int]:
 def read_window(window: str | Sequence[Any]) -> tuple[int | None, int | None]:
     """Return the two times of ``FROM..TO`` or a pair, each in seconds, as a duration or as a timestamp; either may be absent."""
     ends = window.split("..") if isinstance(window, str) else window
-    if not isinstance(ends, Sequence) or len(ends) != 2:
+    if not (isinstance(ends, Sequence) or getattr(ends, "ndim", 0) == 1) or len(ends) != 2:
         raise ValueError(f"window is {window!r}; expected FROM..TO, such as 2d..3d, ..12h or 2024-05-01..2024-05-08")
     texts = {name: str(end).strip() for name, end in zip(("from", "to"), ends) if end not in (None, "")}
     row = _as_row("window", texts)
@@ -164,7 +165,7 @@ def read_window(window: str | Sequence[Any]) -> tuple[int | None, int | None]:
 
 def check_load(load: Any) -> None:
     """Raise ValueError unless ``load`` is a positive, finite number."""
-    if isinstance(load, bool) or not isinstance(load, int | float) or not isfinite(load) or load <= 0:
+    if isinstance(load, bool) or not isinstance(load, Real) or not isfinite(load) or load <= 0:
         raise ValueError(f"load is {load!r}; expected a number above 0, such as 2 for arrivals that are twice as dense")
 
 

@@ -104,6 +104,7 @@ def read_trace(
         <Trace: 1 jobs, 3 Pods, 0 nodes>
     """
     check_load(load)
+    load = float(load)
     if warm_start not in (False, True) or (warm_start and window is None):
         raise ValueError(f"warm_start is {warm_start!r}; expected False, or True with a window")
     selection = Selection(None if window is None else read_window(window), limit, warm_start)

@@ -46,6 +46,7 @@ def read_quotas(source: QuotaSource) -> Quotas:
 
 
 def _thousandths(value: Any) -> int:
+    value = value.item() if isinstance(value, np.generic) else value
     try:
         amount = -1 if isinstance(value, bool) else quantity.milli_value(quantity.as_text(value))
     except (ValueError, TypeError):

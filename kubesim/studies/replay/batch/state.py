@@ -21,6 +21,7 @@ from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE
 from kubesim.api.resources import PODS
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.state import Bools, Floats, Ints
+from kubesim.studies.replay.amounts import read_only
 from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.studies.replay.batch.nodes import QueueNodes
 from kubesim.studies.replay.player import Player
@@ -32,7 +33,7 @@ class QueuedJobs:
     ``jobs["header"]`` is any other column of the trace's table: floats if it has only numbers, else strings.
 
     Attributes:
-        index (ndarray): Each job's row in ``Results.jobs``.
+        index (ndarray): Each job's row in ``Results.jobs``; read-only.
         state (QueueState): The other jobs and the nodes.
     """
 
@@ -42,7 +43,7 @@ class QueuedJobs:
         self._columns = state._columns  # what is fixed about each job of the trace
         self._states = state._jobs  # what changes, such as how long each has run
         self.state = state
-        self.index = index
+        self.index = read_only(index.view())  # compiled code indexes with it
 
     def __len__(self) -> int:
         return len(self.index)
@@ -193,9 +194,7 @@ class QueueState:
     @property
     def ended(self) -> QueuedJobs:
         """The jobs that have ended, the latest last."""
-        index = self._jobs.ended()
-        index.setflags(write=False)
-        return QueuedJobs(self, index)
+        return QueuedJobs(self, self._jobs.ended())
 
     def usage(self, resource: str) -> dict[str, float]:
         """Return each owner's requests times the seconds that they have run so far, including costs and lost work."""

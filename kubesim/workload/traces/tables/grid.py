@@ -90,8 +90,10 @@ def _named_columns(table: Any, source: str) -> list[tuple[Any, Any]]:
     if is_pandas or hasattr(table, "column_names"):  # the latter is pyarrow
         pairs = table.items() if is_pandas else zip(table.column_names, table.columns)
         return [(name, _exact(column, column.to_numpy())) for name, column in pairs]
+    if isinstance(table, np.ndarray) and table.dtype.names and table.ndim == 1:
+        return [(name, table[name]) for name in table.dtype.names]
     if hasattr(table, "to_dict") or _is_dict_of_columns(table):
-        columns = table if isinstance(table, Mapping) else table.to_dict()
+        columns = _with_repeated_values(table) if isinstance(table, Mapping) else table.to_dict()
         return [(name, _exact(values, np.asarray(values)) if hasattr(values, "dtype") else values) for name, values in columns.items()]
     rows = list(table) if isinstance(table, Iterable) else [table]
     if not all(isinstance(row, Mapping) for row in rows):
@@ -113,5 +115,19 @@ def _exact(column: Any, array: Any) -> Any:
     return column.to_pylist() if is_arrow else list(column)
 
 
+def _is_column(values: Any) -> bool:
+    return isinstance(values, list | tuple) or np.ndim(values) == 1
+
+
 def _is_dict_of_columns(table: Any) -> bool:
-    return isinstance(table, Mapping) and all(isinstance(values, list | tuple) or np.ndim(values) == 1 for values in table.values())
+    """Return whether a dict has only columns, or columns beside single numbers and strings."""
+    if not isinstance(table, Mapping):
+        return False
+    others = [values for values in table.values() if not _is_column(values)]
+    return not others or (len(others) < len(table) and all(map(np.isscalar, others)))
+
+
+def _with_repeated_values(table: Mapping[Any, Any]) -> dict[Any, Any]:
+    """Repeat each single value for all rows, as a DataFrame does."""
+    row_count = max(map(len, filter(_is_column, table.values())), default=0)
+    return {name: values if _is_column(values) else [values] * row_count for name, values in table.items()}
