@@ -1,24 +1,24 @@
-"""Tune the scheduler's scoring over 3,000 short episodes, and judge the result on workloads that it was not tuned on.
+"""Tune the scheduler's scoring over 2,000 short episodes, and judge the result on workloads that it was not tuned on.
 
-Each episode has 60 jobs, of which some need GPUs, on eight nodes of three kinds. The aim is a short mean wait.
+Each episode has 50 jobs on six GPU nodes, and a few of the jobs need a whole node. The aim is a short mean wait.
 """
 
 import numpy as np
 
 import kubesim
 
-NODES = {"cpu": [32] * 8, "memory_gib": [64, 64, 64, 256, 256, 128, 128, 128], "gpu": [0, 0, 0, 0, 0, 8, 8, 8]}
+NODES = {"cpu": [64] * 6, "memory_gib": [256] * 6, "gpu": [8] * 6}
 RESOURCES = ("cpu", "memory", "nvidia.com/gpu")
 
 
-def draw_jobs(rng, count=60):
+def draw_jobs(rng, count=50):
     """Return one workload, as arrays by column name."""
     return {
         "arrival": rng.exponential(45, count).cumsum(),
         "duration": rng.uniform(60, 1200, count),
         "cpu": rng.choice([1, 2, 4, 8, 24], count),
         "memory_gib": rng.choice([2, 8, 16, 48], count),
-        "gpu": rng.choice([0, 1, 2, 8], count, p=[0.6, 0.25, 0.1, 0.05]),
+        "gpu": rng.choice([0, 1, 2, 8], count, p=[0.2, 0.45, 0.25, 0.1]),
     }
 
 
@@ -34,7 +34,7 @@ def mean_waits(workloads, scoring=None):
     return np.array([kubesim.replay(jobs, NODES, scheduler_config=config).jobs.array("wait").mean() for jobs in workloads])
 
 
-def main(candidate_count=50, training_count=60, test_count=300):
+def main(candidate_count=50, training_count=40, test_count=300):
     """Search at random, and print the best strategy's gain with its 95 % confidence interval."""
     rng = np.random.default_rng(0)
     training = [draw_jobs(rng) for _ in range(training_count)]
