@@ -327,7 +327,7 @@ class SchedulingLoop:
         activation = (gang, self.failed_count)
         if activation != self._last_activation:
             self._last_activation = activation
-            self.queue.activate([uid for uid in gang.members if uid not in gang.placed])
+            self.queue.activate(gang.unplaced())
 
     def _resume_gang(self, popped: QueuedPod, required_count: int, node_names: Sequence[str] | None) -> None:
         infos = self.paused_pods()
@@ -342,7 +342,7 @@ class SchedulingLoop:
 
     def _attempt_gang(self, popped: QueuedPod, required_count: int) -> int:
         """Schedule all pending Pods of a gang in one cycle, and return their number. At least ``required_count`` get a node, or none."""
-        uids = self.engine.gangs.members(popped.info.namespace, popped.info.facts.group)
+        uids = self.engine.gangs.of(popped.info).unplaced()
         taken = [popped if uid == popped.info.uid else self.queue.take(uid) for uid in uids]
         members = [queued for queued in taken if queued is not None]
         if self._preempts_as_group and (message := priority_conflict(self.engine, members)):

@@ -237,6 +237,8 @@ class DynamicResources(Plugin):
         plugin_bits_K = np.zeros(len(index), np.int64)
         for bit, name in enumerate(state.classes):
             plugin_bits_K |= (self._allocatable_N(name)[index] > 0) << bit
+        if state.classes and len(index) and not plugin_bits_K.any():
+            return np.take(self._inventory.scores(self._claims_to_allocate(state, index[0])), index)
         scores_K = np.zeros(len(index), np.int64)
         for bits in set(plugin_bits_K.tolist()):  # np.unique would import numpy.ma, which takes 20 ms
             is_alike_K = plugin_bits_K == bits
@@ -262,20 +264,25 @@ class DynamicResources(Plugin):
         return codes_K
 
     def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step] | None:
-        """Return the mask of the nodes without free devices as a step, or None if more than the claims' specs decides."""
-        claims = self.unallocated_claims(pod)
-        if not claims:
-            return None
-        self._failed_uids.discard(pod.uid)
-        return (Reject(grown(~self.may_allocate(claims), self.table.capacity)),)
+        """Return the mask of the nodes without the devices as a step, or None if PreFilter rejects the Pod or a search fails."""
+        outcome = self.pre_filter(pod)
+        if not isinstance(outcome, Prepared):
+            return () if isinstance(outcome, Skip) else None
+        rejected_N = self.filter(outcome.state, None) != 0
+        return None if outcome.state.errors else (Reject(grown(rejected_N, self.table.capacity)),)
 
     def filter_row(self, state: ClaimState, row: int) -> int:
         if self.table.nodes[row] is None:
             return NO_DEVICES
-        labels, name = self.table.labels[row], self.table.names[row] or ""
-        if not all(any(term_matches(term, labels, name) for term in terms) for terms in state.node_terms):
+        if not self._can_use_allocated(state, row):
             return ALLOCATED_ELSEWHERE
         return self._allocation_code(state, self._allocate_uncached, row)
+
+    def _can_use_allocated(self, state: ClaimState, row: int) -> bool:
+        """Return whether a row has a node that can use the devices which the Pod's claims have already."""
+        labels, name = self.table.labels[row], self.table.names[row] or ""
+        is_selected = all(any(term_matches(term, labels, name) for term in terms) for terms in state.node_terms)
+        return is_selected and self.table.nodes[row] is not None
 
     def _allocate_uncached(self, claims: Sequence[Object], row: int) -> list[Object] | None:
         from kubesim.scheduler.plugins.devices.allocation import Allocator, devices_in_use
@@ -366,9 +373,9 @@ class DynamicResources(Plugin):
         if not isinstance(prepared, Prepared):
             return prepared if isinstance(prepared, Rejection) else None
         state: ClaimState = prepared.state
-        if self.filter(state, np.array([row], np.int64))[0]:
-            return Rejection(ERROR, ("claim allocation not found for node",))
         to_allocate = self._claims_to_allocate(state, row)
+        if not self._can_use_allocated(state, row) or (to_allocate and self._inventory.scores(to_allocate)[row] < 0):
+            return Rejection(ERROR, ("claim allocation not found for node",))
         allocations = dict(zip(map(id, to_allocate), self._inventory.allocate(to_allocate, row) or ()))
         pairs = tuple((claim, allocations.get(id(claim))) for claim in state.claims)
         assumed = []

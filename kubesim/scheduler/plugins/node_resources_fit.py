@@ -113,9 +113,16 @@ class NodeResourcesFit(Plugin):
     def filter(self, state: Demand, rows: RowsOrAll) -> Ints:
         index = self.table.index(rows)
         codes_K = FitKernel(self.table.rows, state).codes(index)
-        if self._may_use_devices(state):
-            for position in np.flatnonzero(codes_K).tolist():
-                codes_K[position] = self.filter_row(state, index[position])
+        return self._without_device_shortages(codes_K, state, index) if self._may_use_devices(state) else codes_K
+
+    def _without_device_shortages(self, codes_K: Ints, state: Demand, rows: Ints) -> Ints:
+        """Clear the shortage of each resource that a node lacks and that DynamicResources looks for among its devices."""
+        codes_K &= ~(1 << UNRESOLVABLE_BIT)
+        for position, (column, amount) in enumerate(state.items()):
+            allocatable_K = self.table.allocatable_NR[rows, column]
+            uses_devices_K = (allocatable_K == 0) & (self.table.columns[column] in self.objects.device_classes)
+            codes_K[uses_devices_K] &= ~(1 << (SHORTAGE_BIT + position))
+            codes_K[~uses_devices_K & (amount > allocatable_K)] |= 1 << UNRESOLVABLE_BIT
         return codes_K
 
     def filter_kernel(self, state: Demand) -> FitKernel | None:

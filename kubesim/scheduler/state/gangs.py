@@ -8,6 +8,7 @@ Upstream: pkg/scheduler/backend/podgroupmanager.
 
 from collections.abc import Callable, Iterable
 from copy import deepcopy
+from itertools import islice
 
 from kubesim.scheduler.state.pod_facts import PodInfo
 
@@ -22,6 +23,11 @@ class Gang:
     def __init__(self) -> None:
         self.members: dict[str, None] = {}
         self.placed: dict[str, None] = {}
+
+    def unplaced(self) -> list[str]:
+        """Return the members that have no node. They are usually the newest, so the search starts there and ends with the last one."""
+        newest_first = (uid for uid in reversed(self.members) if uid not in self.placed)
+        return list(islice(newest_first, len(self.members) - len(self.placed)))[::-1]
 
 
 class Gangs:

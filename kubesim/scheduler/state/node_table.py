@@ -322,7 +322,9 @@ class NodeTable:
         if size is None or size[0] is not allocatable or len(size[1]) != self.allocatable_NR.shape[1]:
             amounts = node_amounts(allocatable)
             columns = {self.exact_column(name): amount for name, amount in amounts.items() if name != PODS}  # it may widen the arrays
-            size_R = np.array([columns.get(column, 0) for column in range(self.allocatable_NR.shape[1])], np.int64)
+            size_R = np.zeros(self.allocatable_NR.shape[1], np.int64)
+            for column, amount in columns.items():
+                size_R[column] = amount
             evict_if_full(self._sizes, SIZES_MAX)
             size = self._sizes[id(allocatable)] = (allocatable, size_R, amounts.get(PODS, 0))
         _, self._writable.allocatable_NR[row], self._writable.pod_count_max_N[row] = size

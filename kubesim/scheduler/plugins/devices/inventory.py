@@ -46,6 +46,8 @@ class DeviceInventory:
         self._pools: dict[int, Sequence[Pool]] = {}  # by row
         self._equal_pools: dict[Hashable, Sequence[Pool]] = {}  # nodes that see the same devices share one list, and one search
         self._scores_by_claims: dict[str, CachedScores] = {}
+        self._search_keys: dict[str, str] = {}  # ``claims_key`` -> the key in ``_scores_by_claims``
+        self._classes = classes_of(objects)
         self._changed_rows = ChangeLog()
         self.version = 0  # grows whenever a score may have changed
         self._node_position = table.node_log.end  # how far the table's log of changed nodes has been applied
@@ -58,11 +60,13 @@ class DeviceInventory:
     def scores(self, claims: Sequence[Object]) -> Any:
         """Return each row's ``allocation_score`` for these claims, or ``NO_SOLUTION`` or ``FAILED``: int64 (row_count,)."""
         self._apply_node_changes()
-        key = claims_key(claims)
+        key = self._search_key(claims)
         if key not in self._scores_by_claims:
             evict_if_full(self._scores_by_claims, CACHE_ENTRIES_MAX)
-        cached = self._scores_by_claims.setdefault(key, CachedScores())
-        count = self._table.row_count
+            self._scores_by_claims[key] = CachedScores()
+        cached, count = self._scores_by_claims[key], self._table.row_count
+        if cached.position == self._changed_rows.end and len(cached.scores_N) == count:
+            return cached.scores_N
         changed = self._changed_rows.since(cached.position)  # None if the log does not reach back that far
         valid_count = 0 if changed is None else min(count, len(cached.scores_N))
         if len(cached.scores_N) != count:
@@ -77,12 +81,31 @@ class DeviceInventory:
             cached.scores_N[row] = score_by_pools[id(pools)]
         return cached.scores_N
 
+    def _search_key(self, claims: Sequence[Object]) -> str:
+        """Return a key that is equal for claims that ask for the same devices, also through different classes."""
+        key = claims_key(claims)
+        if key not in self._search_keys:
+            evict_if_full(self._search_keys, CACHE_ENTRIES_MAX)
+            self._search_keys[key] = repr([self._with_class_selectors(claim.get("spec")) for claim in claims])
+        return self._search_keys[key]
+
+    def _with_class_selectors(self, part: Any) -> Any:
+        """Return a copy of a part of a claim, with the selectors of each DeviceClass in place of its name."""
+        if isinstance(part, list):
+            return list(map(self._with_class_selectors, part))
+        if not isinstance(part, dict):
+            return part
+        copy = {name: self._with_class_selectors(value) for name, value in part.items() if name != "config"}
+        if device_class := self._classes.get(part.get("deviceClassName", "")):
+            copy["deviceClassName"] = (device_class.get("spec") or {}).get("selectors") or []
+        return copy
+
     def allocate(self, claims: Sequence[Object], row: int) -> list[Object] | None:
         """Return an allocation per claim on one node, or None. Raises DeviceError."""
         self._apply_node_changes()
         pools = self._pools_at(row)
         allocated_claims = {key: claim for pool in pools for key, claim in self._claims_by_pool.get(pool.id, {}).items()}
-        return Allocator(pools, devices_in_use(allocated_claims.values()), classes_of(self._objects)).allocate(claims)
+        return Allocator(pools, devices_in_use(allocated_claims.values()), self._classes).allocate(claims)
 
     def _score(self, claims: Sequence[Object], row: int) -> int:
         try:
@@ -111,6 +134,8 @@ class DeviceInventory:
             self._node_position = log.end
 
     def _class_changed(self, old: Object | None, new: Object | None) -> None:
+        self._classes = classes_of(self._objects)
+        self._search_keys.clear()
         self._invalidate(None)
 
     def _rule_changed(self, old: Object | None, new: Object | None) -> None:
