@@ -80,6 +80,7 @@ soak: $(STAMPS)/dev   ## the long tests, SOAK seconds each: fault schedules, pro
 	@$(BIN)/python -m tools.soak --seconds $(SOAK)
 	@$(BIN)/python -m tools.soak_properties --seconds $(SOAK)
 	@$(BIN)/python -m tools.soak --seconds 60 --bugs
+	@$(BIN)/python -m bench growth --seed $$(date +%s)
 	@$(BIN)/python -m kubesim.selftest.failover
 	@$(BIN)/python examples/availability.py
 	@KUBESIM_RAFT_RUNS=4000 KUBESIM_IDLE_RUNS=1500 KUBESIM_IDLE_PLANE_RUNS=150 $(BIN)/pytest tests/etcd/raft/test_reference.py \

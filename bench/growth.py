@@ -1,0 +1,202 @@
+"""Find the lines whose work grows with the square of a cluster's size, in drawn loads.
+
+A draw runs at a quarter, a half and all of ``--pods``, on nodes in proportion, and counts how often each Python line runs in each event.
+A line is quadratic if its count grows eightfold, and three times as much in the second step as in the first. An event fails if such lines
+would double its cost by 10,000 Pods, or if it raises or does not converge.
+"""
+
+import gc
+import linecache
+import math
+import re
+import signal
+import sys
+import time
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ProcessPoolExecutor
+from functools import partial
+from itertools import pairwise
+from multiprocessing import get_context
+from random import Random
+from types import CodeType, FrameType
+from typing import Any, NamedTuple
+
+import click
+
+from bench.growth_loads import CHEAP_FEATURES, EVENTS, FEATURES, SHAPES, Load, draws, events_of
+
+DOUBLING_PODS_MIN = 10_000
+CHANCE_LINES_PER_POD = 6  # a line that runs less often may seem quadratic by chance
+CHANCE_MICROSECONDS = 60_000
+CPU_SECONDS_MAX = 300  # for one size of a draw
+# The functions whose growth ends at a larger size. README.md says where.
+BOUNDED = {
+    "FamilyEndpoints._apply_difference", "_drop_deprecated_topology", "with_defaults", "with_item_defaults", "without_key", "map_items",
+    "SchedulingLoop._schedule_identical_pods",
+}  # fmt: skip
+
+
+class Place(NamedTuple):
+    """A line of code."""
+
+    file: str
+    line: int
+    function: str
+
+
+Work = Counter[Place]  # executions, or microseconds
+Meter = Callable[[Callable[[], None]], Work]
+
+
+class Verdict(NamedTuple):
+    """The outcome of one event of a draw."""
+
+    has_passed: bool
+    text: str
+
+
+def _place(code: CodeType, line: int | None) -> Place:
+    return Place(code.co_filename, line or 0, code.co_qualname.partition(".<locals>")[0])
+
+
+def count_lines(play: Callable[[], None]) -> Work:
+    """Return how often each line runs."""
+    tracers: dict[int, tuple[Any, CodeType, dict[int, int]]] = {}
+
+    def on_call(frame: FrameType, _kind: str, _argument: object) -> Any:
+        return (tracers.get(id(frame.f_code)) or new_tracer(frame.f_code))[0]
+
+    def new_tracer(code: CodeType) -> Any:
+        counts: dict[int, int] = defaultdict(int)
+
+        def on_line(frame: FrameType, _kind: str, _argument: object) -> None:
+            counts[frame.f_lineno] += 1
+
+        return tracers.setdefault(id(code), (on_line, code, counts))
+
+    sys.settrace(on_call)
+    try:
+        play()
+    finally:
+        sys.settrace(None)
+    work: Work = Counter()
+    for _, code, counts in tracers.values():
+        work.update({_place(code, line): count for line, count in counts.items()})
+    return work
+
+
+def sample_cpu(play: Callable[[], None]) -> Work:
+    """Return the microseconds in each Python function, including the compiled code that it calls."""
+    ticks = [(sample_cpu.__code__, time.thread_time())]
+
+    def on_tick(_number: int, frame: Any) -> None:
+        ticks.append((frame.f_code, time.thread_time()))
+
+    signal.signal(signal.SIGPROF, on_tick)
+    signal.setitimer(signal.ITIMER_PROF, 0.001, 0.001)
+    play()
+    signal.setitimer(signal.ITIMER_PROF, 0)
+    work: Work = Counter()
+    for (_, before), (code, now) in pairwise(ticks):
+        work[_place(code, code.co_firstlineno)] += round(1e6 * (now - before))
+    return work
+
+
+def _play_all(words: Sequence[str], pod_count: int, seed: int, meter: Meter) -> tuple[list[Work], str]:
+    """Return the work of each event up to the first error, and that error."""
+    signal.signal(signal.SIGVTALRM, lambda *_: sys.exit("out of CPU time"))
+    signal.setitimer(signal.ITIMER_VIRTUAL, CPU_SECONDS_MAX)
+    gc.disable()
+    works: list[Work] = []
+    try:
+        load = Load(words, pod_count, seed)
+        works.extend(meter(partial(load.play, event)) for event in events_of(words))
+    except (Exception, SystemExit) as error:
+        return works, f"{events_of(words)[len(works)]}: error at {pod_count} Pods: {error!r:.400}"
+    return works, ""
+
+
+def _play_in_child(words: Sequence[str], pod_count: int, seed: int, meter: Meter) -> tuple[list[Work], str]:
+    with ProcessPoolExecutor(1, get_context("fork")) as child:  # so that each size starts with the same caches
+        return child.submit(_play_all, words, pod_count, seed, meter).result()
+
+
+def _is_quadratic(amounts: list[int], is_cpu: bool) -> bool:
+    if is_cpu:
+        return amounts[-1] >= 8 * amounts[0] + CHANCE_MICROSECONDS
+    small, middle, large = amounts
+    return large >= 8 * small > 0 and large - middle >= 3 * (middle - small) >= 3 * small
+
+
+def quadratic_terms(works: Sequence[Work], is_cpu: bool) -> Work:
+    """Return, by place, the term b * size**2 at the largest size, from a fit of a * size + b * size**2."""
+    small, large = works[0], works[-1]
+    places = [each for each in large if each.function not in BOUNDED and _is_quadratic([work[each] for work in works], is_cpu)]
+    return Counter({each: min(large[each], (large[each] - 4 * small[each]) * 4 // 3) for each in places})
+
+
+def _culprits(terms: Work, is_cpu: bool) -> list[Place]:
+    """Return the worst place in each of a few files. Loops are preferred to the helpers that they call."""
+    places = [each for each, _ in terms.most_common()]
+    loops = [each for each in places if is_cpu or re.search(r"\b(for|while) ", linecache.getline(each.file, each.line))]
+    by_file: dict[str, Place] = {}
+    for each in loops or places:
+        by_file.setdefault(each.file, each)
+    return list(by_file.values())[:5]
+
+
+def judge(event: str, works: Sequence[Work], pod_count: int, is_cpu: bool = False) -> Verdict:
+    """Judge an event by its work at each size, the smallest first."""
+    small, large = works[0], works[-1]
+    terms = quadratic_terms(works, is_cpu)
+    if all(large[each] < CHANCE_LINES_PER_POD * pod_count for each in terms):
+        terms.clear()
+    doubling = pod_count * (large.total() - terms.total()) / terms.total() if terms else math.inf
+    costs = f"{4 * small.total() / pod_count:,.0f} -> {large.total() / pod_count:,.0f} {'us' if is_cpu else 'lines'} a Pod"
+    lines = [f"{event}: {costs}; doubles at {doubling:,.0f} Pods" if terms else f"{event}: {costs}"]
+    for each in _culprits(terms, is_cpu):
+        lines.append(f"    {each.file.rpartition('/kubesim/')[2]}:{each.line} {each.function}: {small[each]:,} -> {large[each]:,}")
+    return Verdict(doubling >= DOUBLING_PODS_MIN, "\n".join(lines))
+
+
+def verdicts(words: Sequence[str], pod_count: int, seed: int, is_cpu: bool = False) -> Iterator[Verdict]:
+    """Play a draw at each size, and judge each of its events."""
+    meter, divisors = (sample_cpu, (4, 1)) if is_cpu else (count_lines, (4, 2, 1))
+    runs, errors = zip(*(_play_in_child(words, pod_count // divisor, seed, meter) for divisor in divisors))
+    for event, *works in zip(events_of(words), *runs):
+        yield judge(event, works, pod_count, is_cpu)
+    if any(errors):
+        yield Verdict(False, next(filter(None, errors)))
+
+
+def import_everything() -> None:
+    """Play a small load, so that no child counts the lines of an import."""
+    load = Load(["statefulsets", *CHEAP_FEATURES], pod_count=12, seed=0)
+    load.start()
+    load.reads()
+
+
+@click.command(epilog=f"Shapes: {', '.join(SHAPES)}.\n\nFeatures: {', '.join(FEATURES)}.\n\nEvents: {', '.join(EVENTS)}.")
+@click.argument("words", nargs=-1, type=click.Choice([*SHAPES, *FEATURES, *EVENTS]), metavar="[SHAPE FEATURE... EVENT...]")
+@click.option("--seed", default=1, help="Seed of the draws and of the clusters.")
+@click.option("--draws", "draw_count", type=click.IntRange(1), default=30, help="How many loads to draw.")
+@click.option("--pods", type=click.IntRange(36), help="The largest size, best a multiple of 72. Default: 72, or 1,440 with --cpu.")
+@click.option("--cpu", "is_cpu", is_flag=True, help="Sample CPU time, which also shows loops in compiled code. It is slow and noisy.")
+def main(words: tuple[str, ...], seed: int, draw_count: int, pods: int | None, is_cpu: bool) -> None:
+    """Print each draw, and the quadratic lines of its events. To repeat one, pass its words and the seed.
+
+    Example: python -m bench growth deployments gates budgets drain --pods 576
+    """
+    if words and [each for each in words if each in SHAPES] != [words[0]]:
+        raise click.UsageError("name one shape, then features and events")
+    import_everything()
+    outcomes: Counter[bool] = Counter()
+    for draw in [list(words)] if words else draws(Random(seed), draw_count):
+        click.echo(" ".join(draw))
+        for verdict in verdicts(draw, pods or (1440 if is_cpu else 72), seed, is_cpu):
+            outcomes[verdict.has_passed] += 1
+            if words or not verdict.has_passed:
+                click.echo(f"  {verdict.text}")
+    click.echo(f"{outcomes[True]} passed, {outcomes[False]} failed, with seed {seed}")
+    sys.exit(1 if outcomes[False] else 0)

@@ -1,0 +1,37 @@
+"""The search for growth passes on a few seeded draws, and names a quadratic loop that is planted."""
+
+import subprocess
+import sys
+from functools import partial
+from random import Random
+
+import pytest
+
+from bench.figures import ROOT
+from bench.growth import count_lines, judge
+from bench.growth_loads import EVENTS, FEATURES, SHAPES, draws
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("arguments", ["--draws 2", "large-statefulset gates gangs devices local_volumes edits --pods 36"])
+def test_no_line_grows_quadratically(arguments):
+    command = [sys.executable, "-m", "bench", "growth", *arguments.split()]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert done.returncode == 0 and " 0 failed" in done.stdout, done.stdout + done.stderr
+
+
+def test_ten_draws_have_every_word():
+    assert {word for words in draws(Random(1), 10) for word in words} == {*SHAPES, *FEATURES, *EVENTS}
+
+
+def visit(pod_count, others_count):
+    for _ in range(pod_count):
+        for _ in range(others_count):
+            pass
+
+
+def test_a_loop_over_all_pods_for_each_pod_is_named():
+    linear = judge("start", [count_lines(partial(visit, size, 50)) for size in (18, 36, 72)], 72)
+    quadratic = judge("start", [count_lines(partial(visit, size, size)) for size in (18, 36, 72)], 72)
+    assert linear.has_passed and not quadratic.has_passed
+    assert "test_growth.py" in quadratic.text and " visit: " in quadratic.text
