@@ -7,6 +7,7 @@ import pytest
 from kubesim import Cluster
 from kubesim.apiserver.verbs import create, patch
 from kubesim.testing import builders
+from tests.api.specimens import JOB_TEMPLATE
 from tests.apiserver.test_routes import policy
 from tests.controllers.refusal_scenarios import make
 
@@ -17,6 +18,14 @@ def test_a_deployment_and_its_pods_are_validated_once_each(monkeypatch):
     cluster.apply(builders.deployment("web", 5))
     assert len(cluster.run_until_converged().list("Pod")) == 5
     assert (kinds["Deployment"], kinds["ReplicaSet"], kinds["Pod"]) == (1, 0, 1)
+
+
+def test_the_pods_of_a_job_are_validated_once(monkeypatch):
+    cluster, kinds = Cluster(nodes=1), Counter()
+    monkeypatch.setattr(create, "create_errors", lambda kind, obj: kinds.update([kind.kind]))
+    cluster.apply(make("batch/v1", "Job", "batch", spec={"completions": 4, "parallelism": 2, "template": JOB_TEMPLATE}))
+    assert cluster.run_until_converged().get("Job", "batch")["status"]["succeeded"] == 4
+    assert (kinds["Job"], kinds["Pod"]) == (1, 1)
 
 
 def test_a_patch_is_computed_again_only_if_its_object_has_changed(monkeypatch):

@@ -136,8 +136,7 @@ class JobController(ControllerBase):
         job = view.get(RESOURCE, key)
         if job is None or not is_managed_here(job) or finished_type(job):
             self._backoff_states.pop(key, None)
-            if job is None:
-                self._pod_builders.pop(key, None)
+            self._pod_builders.pop(key, None)
             return DONE
         pod_index = _pod_index_of(job, view)
         ownership_changes = _adopt_and_release(job, pod_index, view)

@@ -6,6 +6,7 @@ Upstream: pkg/controller/job (job_controller.go, backoff_utils.go, indexed_job_u
 from collections.abc import Sequence
 
 from kubesim.api.meta import annotations_of, finalizers_of, phase_of
+from kubesim.apiserver.requests import create
 from kubesim.controllers.job.indexes import INDEX
 from kubesim.controllers.owned_pods import ready_condition
 from kubesim.controllers.ownership import pod_metadata
@@ -100,7 +101,7 @@ def restarts_of(pod: Object) -> int:
 class PodBuilder:
     """Builds the Pods of one Job, sharing the parts that are identical."""
 
-    __slots__ = ("_indexed", "_job", "_metadata", "_spec")
+    __slots__ = ("_indexed", "_job", "_metadata", "_spec", "shared_request")
 
     def __init__(self, job: Object) -> None:
         template = job["spec"]["template"]
@@ -111,6 +112,8 @@ class PodBuilder:
         self._metadata = pod_metadata(job, template_metadata, "labels", "annotations")
         self._metadata["finalizers"] = finalizers if FINALIZER in finalizers else [*finalizers, FINALIZER]
         self._spec = _with_index_variable(template["spec"]) if self._indexed else template["spec"]
+        # Without indexes, one request creates every Pod, so the apiserver validates its body once.
+        self.shared_request = None if self._indexed else create("pods", job["metadata"]["namespace"], self.build(index=0))
 
     def build(self, index: int, failures: int | None = None, ignored: int = 0) -> Object:
         """Build a Pod, for ``index`` if the Job is indexed. ``failures`` is given when ``backoffLimitPerIndex`` is set."""

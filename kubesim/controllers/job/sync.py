@@ -326,7 +326,7 @@ class Sync(Accounting):
             if replaces_only_failed(self.job):
                 unavailable_indexes |= {index_of(pod) for pod in self.terminating_or_uncounted if is_terminating(pod)}
             indexes = self.indexes_past_backoff(index_sets.first_missing(unavailable_indexes, count, self.completions or 0))
-        requests = [create("pods", self.namespace, self.build_pod(index)) for index in indexes]
+        requests = [self.pod_builder.shared_request or create("pods", self.namespace, self.build_pod(index)) for index in indexes]
         if not requests:
             return
         self.active_count += len(requests)
