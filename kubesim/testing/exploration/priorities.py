@@ -22,9 +22,9 @@ from kubesim.testing.exploration.trace import Trace
 from kubesim.testing.search.plan import CHILD_KINDS, EARLY_CHANGE, Injection, Plan
 
 LIKELY, PLAUSIBLE, UNLIKELY, LAST = range(4)
-CRASHES_PER_TURN = 2  # crashes get two plans a turn, since there are more of them than of the other likely faults
+PLANS_PER_TURN = {api.CRASH_AFTER: 2, "stale-restart": 2}  # there are more of these than of the other likely faults
 DOWNTIME = "change-in-downtime"  # the family of the crashes that last until the next step
-FIRST_TURNS = {api.INTERNAL: 2, EARLY_CHANGE: 2, DOWNTIME: 2}  # these families leave the very first runs to the others
+FIRST_TURNS = {api.INTERNAL: 2, EARLY_CHANGE: 6, DOWNTIME: 6}  # these families leave the first runs to the others
 
 
 def without_repeats(plans: Sequence[Plan], trace: Trace) -> list[Plan]:
@@ -55,7 +55,7 @@ def likeliest_first(plans: Sequence[Plan], trace: Trace) -> list[Plan]:
         if topic is not None and tier == PLAUSIBLE and topic not in tried_topics:
             tried_topics.add(topic)
             tier = LIKELY
-        plans_per_turn = CRASHES_PER_TURN if family == api.CRASH_AFTER else 1
+        plans_per_turn = PLANS_PER_TURN.get(family, 1)
         ranks[plan] = tier, FIRST_TURNS.get(family, 0) + turns[tier, family] // plans_per_turn
         turns[tier, family] += 1
     return sorted(ranks, key=ranks.__getitem__)

@@ -42,7 +42,7 @@ class Recovery:
         [first] = run.plan
         if first.through or first.lag:  # the controller then does the usual work of other steps
             return []
-        state = run.step_states[run.trace.step - 1]
+        state = run.state()
         faults = (*self._faults_at_retry(first, state), *self._faults_at_new_actions(state))
         return [(key, (first, fault)) for key, fault in faults if run.setup.selection.allows((fault,))]
 

@@ -4,12 +4,12 @@ from hypothesis import strategies as st
 
 from kubesim.api import meta
 from kubesim.testing import builders
-from kubesim.testing.generate.objects import NAMES, SOMETIMES, Names, add_gpu, add_mount, daemon_sets, deployments, stateful_sets
+from kubesim.testing.generate.objects import NAMES, SOMETIMES, Names, Objects, add_gpu, add_mount, daemon_sets, deployments, stateful_sets
 from kubesim.types import Object
 
 NAMESPACES = st.sampled_from(("default", "team"))
 PRIORITIES = st.sampled_from((0, 1_000, -10))
-BUDGETS = st.sampled_from(({}, {"maxUnavailable": 1}, {"minAvailable": 1}, {"minAvailable": "100%"}))
+BUDGETS: Objects = st.sampled_from(({}, {"maxUnavailable": 1}, {"minAvailable": 1}, {"minAvailable": "100%"}))
 
 
 @st.composite

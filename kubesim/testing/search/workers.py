@@ -62,7 +62,8 @@ class _ParallelRunner:
     """Tries plans in the workers of an executor."""
 
     def __init__(self, executor: Executor, packed_setup: bytes, in_flight_max: int) -> None:
-        self._submit = partial(executor.submit, _try_plans, VERSION, packed_setup)
+        self._executor = executor
+        self._packed_setup = packed_setup
         self._in_flight_max = in_flight_max
         self._unread: set[Task] = set()  # of all calls
 
@@ -71,7 +72,7 @@ class _ParallelRunner:
         plans_per_task = min(max(len(plans) // CHUNKS_MIN, 1), CHUNK_PLANS_MAX)
         tasks: deque[Task] = deque()
         for start in range(0, len(plans), plans_per_task):
-            task = self._submit(plans[start : start + plans_per_task])
+            task = self._executor.submit(_try_plans, VERSION, self._packed_setup, plans[start : start + plans_per_task])
             tasks.append(task)
             self._unread.add(task)
             while len(tasks) > self._in_flight_max or (tasks and tasks[0].done()):
