@@ -1,6 +1,7 @@
 """Short replays from arrays, against a plain numpy loop that makes the same choices; and the memory of many episodes."""
 
 import heapq
+import os
 import time
 from collections.abc import Callable
 from functools import partial
@@ -84,7 +85,7 @@ def main(rounds: int, episodes: int) -> None:
     for number in range(1, episodes + 1):
         replayed(draw_jobs(rng, 100), reads_metrics=True)
         if 5 * number % episodes == 0:
-            click.echo(f"{number:,} episodes: {peak_memory_bytes() / 1e6:.1f} MB")
+            click.echo(f"{number:,} episodes: {peak_memory_bytes(os.getpid()) / 1e6:.1f} MB")
     click.echo(f"| Jobs | {' | '.join(WAYS)} |")
     for count in (100, 1000, 10_000):
         times = [milliseconds([draw_jobs(rng, count) for _ in range(10_000 // count)]) for _ in range(rounds)]

@@ -4,6 +4,7 @@ It works like the function ``kubesim.replay``, but has the ``reset`` and ``step`
 Internally, a *player* submits the jobs as virtual time passes, and a ``DecisionLoop`` runs the player until the next decision.
 """
 
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from typing import Any, Generic, Literal, SupportsIndex, TypeVar, Unpack, overload
@@ -100,7 +101,7 @@ class SteppedReplay(Branching, Generic[Asked]):
         settings = plain_numbers({"nodes": nodes, **options})
         _complete_queue(settings, decisions)
         workload_options = {name: settings.pop(name) for name in WORKLOAD_OPTIONS & settings.keys()}
-        self._read = partial(read_workload, nodes=settings["nodes"], **workload_options)
+        self._read: Callable[..., Workload] = partial(read_workload, nodes=settings["nodes"], **workload_options)
         self._settings = settings
         self._workload = self._read(trace)
         self._configure(self._workload)
