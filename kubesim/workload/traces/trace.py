@@ -117,7 +117,9 @@ class Trace:
         return trace
 
     def _copy_with(self, **changes: Any) -> Self:
-        return self.from_columns(**{name: getattr(self, name) for name in self.__dataclass_fields__} | changes)
+        trace = object.__new__(type(self))
+        trace.__dict__ = {name: getattr(self, name) for name in self.__dataclass_fields__} | changes
+        return trace
 
     def __getstate__(self) -> dict[str, Any]:
         return vars(self._copy_with())  # only the fields, without cached properties
@@ -341,7 +343,7 @@ class Trace:
         """Return a trace of consecutive jobs, shifted so that the first arrives at time 0. Raises ValueError if the slice is empty."""
         if not isinstance(jobs, slice) or jobs.step not in (None, 1) or not (rows := range(self.job_count)[jobs]):
             raise ValueError(f"jobs is {jobs!r}; expected a slice of consecutive jobs among {self.job_count:,}, such as slice(0, 256)")
-        trace = self.take(np.arange(rows.start, rows.stop))
+        trace = self._subset(np.arange(rows.start, rows.stop))
         trace.read = None
         trace.left_out = ()
         return trace.with_times(arrival_ns_J=trace.arrival_ns_J - trace.arrival_ns_J[0])
