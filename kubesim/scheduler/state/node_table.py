@@ -156,7 +156,8 @@ class NodeTable:
         if positions != self._last_positions:  # a plugin's filter and score pass the same positions
             nodes, pods = self.node_log.since(node_position), self.pod_log.since(pod_position)
             self._last_positions = positions
-            if nodes is None or pods is None or self.are_many(len({*pods[-RECENT_CHANGES:]})):  # which spares reading a long log
+            # The end of a long log may show that many rows changed, which spares reading all of it.
+            if nodes is None or pods is None or (len(pods) > RECENT_CHANGES and self.are_many(len({*pods[-RECENT_CHANGES:]}))):
                 self._last_changed_rows = None
             else:
                 self._last_changed_rows = list(dict.fromkeys(nodes + pods))
