@@ -6,6 +6,8 @@ from kubesim._core.store.revision_store import Compacted, FutureRevision
 from kubesim.etcd.errors import DuplicateKey, InvalidSortOption, KeyNotFound, KeyNotProvided, LeaseNotFound, TooManyOperations
 from kubesim.etcd.kv import DeleteRequest, PutRequest, RangeRequest
 from kubesim.etcd.local import LocalEtcd
+from kubesim.etcd.requests import Txn
+from kubesim.etcd.state import State
 from kubesim.etcd.txn import Compare, TxnRequest
 from kubesim.kernel.loop import Kernel
 
@@ -136,3 +138,12 @@ def test_what_a_put_keeps(etcd: LocalEtcd, name: str, request_: PutRequest, valu
     record = etcd.store.get(b"k")
     assert (record.value, record.lease, record.version) == (value, lease, 2), name
     assert [etcd.leases.keys(number) for number in (7, 8)] == [[b"k"] if lease == number else [] for number in (7, 8)]
+
+
+def test_a_put_that_keeps_the_value_of_a_key_that_its_transaction_has_deleted_leaves_the_store_usable():
+    """The check for duplicate keys misses a delete with an open end."""
+    state = State()
+    state.put(b"b", b"old")
+    txn = TxnRequest(success=(DeleteRequest(b"a", b"\0"), PutRequest(b"b", ignore_value=True)))
+    assert Txn(txn).execute(state, 0).revision == 3
+    assert (state.store.get(b"b").value, state.put(b"c", b"")) == (b"", 4)

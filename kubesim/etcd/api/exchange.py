@@ -7,7 +7,7 @@ exchange, which sends the responses to the sink. The transports therefore differ
 """
 
 from functools import partial
-from typing import Any
+from typing import Any, cast
 
 from kubesim._core.etcd.calls import KvCall
 from kubesim.etcd.api import concurrency
@@ -69,7 +69,8 @@ class ObserveExchange(UnaryExchange):
 def opener_of(context: Context, method: Method) -> Opener:
     """Return the function that begins a call of a method. That raises NotSupportedForLearner, NoLeader, or an authentication error."""
     if method.path in KIND_BY_PATH:
-        return context.tap(method, partial(KvCall, context, KIND_BY_PATH[method.path]))
+        opener = partial(KvCall, context, KIND_BY_PATH[method.path])
+        return context.tap(method, cast(Opener, opener))  # a compiled class cannot derive from ``Exchange``
     return context.tap(method, partial(_open_call, context, method))
 
 

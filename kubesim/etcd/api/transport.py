@@ -18,7 +18,7 @@ class Sink(Protocol):
         """Whether the send buffer is full. The transport calls ``Exchange.resume`` once the buffer has drained."""
 
 
-class Exchange(Protocol):
+class Exchange:
     """A call in progress. The transport calls its methods."""
 
     def receive(self, message: Fields) -> None:
