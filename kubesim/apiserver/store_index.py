@@ -59,6 +59,7 @@ class ByLabel(TermIndex):
     """Objects by each (label, value)."""
 
     def terms(self, obj: Object) -> Iterable[Hashable]:
+        """Return its labels."""
         return labels_of(obj).items()
 
 
@@ -66,6 +67,7 @@ class ByNode(TermIndex):
     """Pods by the name of their node."""
 
     def terms(self, obj: Object) -> Iterable[Hashable]:
+        """Return its node, or None for a pending Pod."""
         return (obj["spec"].get("nodeName"),)
 
 
@@ -73,6 +75,7 @@ class ByInvolvedName(TermIndex):
     """Events by the name of their object."""
 
     def terms(self, obj: Object) -> Iterable[Hashable]:
+        """Return the name of the object that it reports on."""
         return (obj["involvedObject"].get("name"),)
 
 
