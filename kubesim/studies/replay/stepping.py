@@ -103,7 +103,7 @@ class SteppedReplay(Branching, Generic[Asked]):
         workload_options = {name: settings.pop(name) for name in WORKLOAD_OPTIONS & settings.keys()}
         self._read: Callable[..., Workload] = partial(read_workload, nodes=settings["nodes"], **workload_options)
         self._settings = settings
-        self._workload = self._read(trace)
+        self._workload = self._read(trace=trace)
         self._configure(self._workload)
         self._decision_kind = decisions
         self._seed = seed
@@ -125,7 +125,7 @@ class SteppedReplay(Branching, Generic[Asked]):
 
     def _load(self, trace: Trace | Source) -> None:
         """Read the trace of the next ``reset``, for an environment, which needs its length first."""
-        self._workload = self._read(trace)
+        self._workload = self._read(trace=trace)
 
     def _new_run(self, workload: Workload, seed: int, jobs: slice | None) -> Run:
         """Prepare a run beside the current one, which an error leaves as it is. So two engines take turns."""
@@ -204,7 +204,7 @@ class SteppedReplay(Branching, Generic[Asked]):
         Raises:
             ValueError: For bad input. The current run can go on.
         """
-        workload = self._workload if trace is None else self._read(trace)
+        workload = self._workload if trace is None else self._read(trace=trace)
         seed = self._seed if seed is None else seed
         run = self._new_run(workload, seed, jobs)
         was_interrupted = self._has_begun and not self._has_ended and self.decision is None
