@@ -2,7 +2,8 @@
 
 Charging is the last step of admission. It raises ``status.used`` of each matching quota by compare-and-put, so concurrent creates cannot
 exceed a quota. If the create then fails, the charge stays until the quota controller recalculates. As upstream, an apiserver charges the
-concurrent requests of a namespace in order, with one write for each quota.
+concurrent requests of a namespace in order, with one write for each quota. After a conflict with another apiserver, a later quota may
+refuse what an earlier one has counted; upstream does not undo that charge either.
 
 The generators here yield etcd requests, such as ``("get", key)``, and the apiserver resumes them with each response.
 

@@ -25,6 +25,16 @@ def test_concurrent_pods_are_charged_once_to_each_quota(limit, admitted):
     assert [each["status"]["used"]["pods"] for each in cluster.list("ResourceQuota")] == [str(admitted)] * 2
 
 
+def test_a_charge_that_a_later_quota_refuses_ends_with_the_recount():
+    cluster = Cluster(nodes=4, control_planes=3, seed=1)
+    for name, hard in (("project", "45"), ("team", "25")):
+        cluster.apply({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": name}, "spec": {"hard": {"pods": hard}}})
+    cluster.run_until_converged().apply(deployment("web", 40, "10m"))
+    cluster.run_for("6m")
+    assert len(cluster.list("Pod")) == 25
+    assert [each["status"]["used"]["pods"] for each in cluster.list("ResourceQuota")] == ["25", "25"]
+
+
 def preempting_attempts_of_a_handover(count, backlog, cpu, **spec):
     """Urgent Pods arrive while the Pods that fill the nodes leave, one each second."""
     cluster = Cluster(count, backlog=backlog)

@@ -11,10 +11,27 @@ from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
 
 
+def unbatched(verb):
+    """Run each batch of a verb as further steps of it, as if every request had an apiserver of its own."""
+    resume, answer = verb.send, None
+    while True:
+        try:
+            asked = resume(answer)
+        except StopIteration as stop:
+            return stop.value
+        if asked[0] == "batch":
+            _, _, function, item = asked
+            (answer,) = yield from function([item])
+            resume = verb.throw if isinstance(answer, ApiError) else verb.send
+        else:
+            answer = yield asked
+            resume = verb.send
+
+
 def at_once(server: ApiServer, requests: Sequence[Request], choose: Callable[[int], int], between: Callable[[], object]) -> list[Any]:
     """The outcomes: objects and ApiErrors. ``choose(count)`` picks who goes on; ``between`` is called after every step."""
     outcomes: list[Any] = [None] * len(requests)
-    verbs = [(place, server.handle(request), None) for place, request in enumerate(requests)]
+    verbs = [(place, unbatched(server.handle(request)), None) for place, request in enumerate(requests)]
     while verbs:
         place, verb, answer = verbs.pop(choose(len(verbs)))
         try:

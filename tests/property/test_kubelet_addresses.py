@@ -43,7 +43,9 @@ def test_never_twice(cidr: str, steps: list[tuple[bool, str]]) -> None:
 def test_nodes_do_not_overlap(indexes: list[int]) -> None:
     ranges = [ipaddress.ip_network(pod_cidr(index)) for index in indexes]
     assert len(set(ranges)) == len(indexes)
-    assert all(network.prefixlen == 24 and network.subnet_of(ipaddress.ip_network("10.0.0.0/8")) for network in ranges)
+    for index, network in zip(indexes, ranges):
+        block = "10.0.0.0/8" if index < 32_768 else "240.0.0.0/6"
+        assert network.prefixlen == 24 and network.subnet_of(ipaddress.ip_network(block))
     assert not any(network.overlaps(ipaddress.ip_network("10.96.0.0/12")) for network in ranges), "the Services' range is another one"
     addresses = {node_address(index) for index in indexes}
     assert len(addresses) == len(indexes)

@@ -35,6 +35,8 @@ def random_pod(name, rng):
         of["spec"]["affinity"] = {rng.choice(["podAffinity", "podAntiAffinity"]): {shapes.REQUIRED: [term]}}
     if rng.random() < 0.15:
         of["spec"]["containers"][0]["ports"] = [{"containerPort": 80, "hostPort": 80}]
+    resources = of["spec"]["containers"][0]["resources"]
+    resources["requests"] |= resources.get("limits", {})  # a bare engine applies no defaults
     return shapes.pod(name, of)
 
 
