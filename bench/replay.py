@@ -43,8 +43,8 @@ def beside_simpy(folder: Path) -> None:
 @click.command()
 @click.option("--pods", default=1_000_000, show_default=True, help="The size of the generated trace.")
 @click.option("--openb", type=click.Path(exists=True, path_type=Path), help="The folder of the openb trace.")
-@click.option("--alibaba", type=click.Path(exists=True), help="Alibaba's batch tasks with their instances.")
-@click.option("--alibaba-nodes", default=1313, show_default=True, help="Machines of 64 cores for those; the real cluster had 1,313.")
+@click.option("--alibaba", type=click.Path(exists=True), help="CloudSimPy's jobs.csv, which has the fields of Alibaba's batch tasks.")
+@click.option("--alibaba-nodes", default=1313, show_default=True, help="Machines of 64 cores for those; Alibaba had 1,313 in 2017.")
 def main(pods: int, openb: Path | None, alibaba: str | None, alibaba_nodes: int) -> None:
     """Measure CPU time from the input to the metrics."""
     kubesim.replay(generate_trace(50))
@@ -53,5 +53,5 @@ def main(pods: int, openb: Path | None, alibaba: str | None, alibaba_nodes: int)
         beside_simpy(openb)
     if alibaba is not None:
         nodes = [{**ALIBABA_MACHINE, "count": alibaba_nodes}]
-        cost = replayed("alibaba-batch-tasks", lambda: kubesim.replay(alibaba, nodes, machine=ALIBABA_MACHINE))
+        cost = replayed("cloudsimpy-jobs", lambda: kubesim.replay(alibaba, nodes, machine=ALIBABA_MACHINE))
         click.echo(f"an instance costs {cost / queue:.2f} times a generated Pod")
