@@ -39,7 +39,9 @@ def missing_binaries() -> list[str]:
     return [name for name in BINARIES if not shutil.which(name)]
 
 
-def run(nodes: list[Object], objects: list[Object], updates: Sequence[Object] = (), extensions: Sequence[Object] = ()) -> Object:
+def run(
+    nodes: list[Object], objects: list[Object], updates: Sequence[Object] = (), extensions: Sequence[Object] = (), with_start: bool = False
+) -> Object:
     """The CPU time of the four processes to install ``extensions``, make Deployments and Services available, and roll out ``updates``."""
     with ExitStack() as stack:
         plane = ControlPlane(stack)
@@ -47,7 +49,7 @@ def run(nodes: list[Object], objects: list[Object], updates: Sequence[Object] = 
             plane.call("POST", "/api/v1/nodes", node)
         plane.start_clients()
         count = pod_count(objects)
-        before = [cpu_seconds(process.pid) for process in plane.processes]
+        before = [0 if with_start else cpu_seconds(process.pid) for process in plane.processes]
         if extensions:
             plane.install(extensions)
         for obj in objects:

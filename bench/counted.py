@@ -20,7 +20,6 @@ from bench import quorum
 from bench.workloads import measure
 from kubesim.etcd import Key, Put
 from kubesim.studies.replay.synthetic import generate_trace
-from kubesim.testing.builders import deployment
 
 SEED = 1
 WARM_UP_SCALE = 0.05
@@ -29,17 +28,6 @@ WARM_UP_SCALE = 0.05
 def scaled_down(name: str, fraction: float, scale: float) -> float:
     """Run a fraction of a workload of ``python -m bench``."""
     return measure(name, SEED, fraction * scale)["seconds"]
-
-
-def small_clusters(scale: float) -> float:
-    """The loop of a property test: a new cluster with one Deployment for each example."""
-    start = time.process_time()
-    for seed in range(round(20 * scale)):
-        cluster = kubesim.Cluster(nodes=3, seed=seed)
-        cluster.apply(deployment("web", 3))
-        cluster.run_until_converged()
-        assert cluster.get("Deployment", "web")["status"]["availableReplicas"] == 3
-    return time.process_time() - start
 
 
 def replay(scale: float) -> float:
@@ -75,7 +63,7 @@ def quorum_puts(scale: float) -> float:
 COUNTED: dict[str, Callable[[float], float]] = {
     "rollout": partial(scaled_down, "simulated-rollout", 0.08),
     "jobs": partial(scaled_down, "backlog", 0.25),
-    "small-clusters": small_clusters,
+    "small-clusters": partial(scaled_down, "simulated-new", 0.1),
     "engine": partial(scaled_down, "engine-apps", 0.2),
     "replay": replay,
     "store": store,

@@ -16,6 +16,7 @@ from kubesim.scheduler import SchedulingEngine
 from kubesim.workload import manifests
 
 DEFINITIONS = "KUBESIM_BENCH_DEFINITIONS"  # the environment variable that hands ``--definitions`` to a child process
+EXAMPLE_REPLICAS = 3
 
 
 class Workload(NamedTuple):
@@ -127,6 +128,31 @@ def with_extensions(on: Callable[..., Object]) -> Callable[[int, int, int], Obje
     return placing(on_extended, applications)
 
 
+def new_clusters(seed: int, count: int, node_count: int) -> Object:
+    """The loop of a property test: a new cluster with one Deployment for each example. The first loads modules, and does not count."""
+
+    def example(number: int) -> None:
+        cluster = Cluster(node_count, seed=seed + number)
+        cluster.apply(_small_deployment(seed + number))
+        cluster.run_until_converged()
+        assert cluster.get("Deployment", "web")["status"]["availableReplicas"] == EXAMPLE_REPLICAS
+
+    example(count)
+    start = time.process_time()
+    for number in range(count):
+        example(number)
+    return {"pods": EXAMPLE_REPLICAS * count, "seconds": time.process_time() - start}
+
+
+def new_real_cluster(seed: int, _count: int, node_count: int) -> Object:
+    """One such example on the real control plane, including its start."""
+    return control_plane.run(shapes.nodes(node_count, Random(seed)), [_small_deployment(seed)], with_start=True)
+
+
+def _small_deployment(seed: int) -> Object:
+    return shapes.deployment(shapes.template("web", Random(seed)), EXAMPLE_REPLICAS)
+
+
 def queue(seed: int, count: int, node_count: int, features: Collection[str] = (), **options: Any) -> Object:
     """Run queued Jobs to completion. The time includes making the cluster and the Jobs."""
     start = time.process_time()
@@ -179,10 +205,12 @@ WORKLOADS = {
     "real-rollout": Alone("the same on the real control plane", rolling_out(control_plane.run), 500, 500, "simulated-rollout"),
     "simulated-extended": Workload("{:,} such applications, after a policy and definitions", with_extensions(on_cluster), 200, 200),
     "real-extended": Alone("the same on the real control plane", with_extensions(control_plane.run), 200, 200, "simulated-extended"),
+    "simulated-new": Workload("{:,} new clusters in a row, each with one Deployment", new_clusters, 200, 3),
+    "real-new": Alone("one such cluster on the real control plane", new_real_cluster, 1, 3, "simulated-new"),
     "served-writes": Workload("{:,} Deployments over HTTPS; a write counts as a Pod", placing(writes.on_serve, applications), 300, 0),
     "real-writes": Alone("the same on the real apiserver", placing(writes.on_real, applications), 300, 0, "served-writes"),
 }
-REAL = {"real", "real-rollout", "real-extended", "real-writes"}  # need the programs of a real control plane
+REAL = {"real", "real-rollout", "real-extended", "real-new", "real-writes"}  # need the programs of a real control plane
 EXTENDED = {"simulated-extended", "real-extended"}  # need ``--definitions``
 NODE_COUNT_MIN = 60  # when scaled down: eight replicas that keep apart still find spot nodes in every zone
 
