@@ -93,18 +93,22 @@ def from_records(records: Sequence[PodRecord], node_names: Sequence[str], start_
     trace_names, failed_by_fault = ([], ()) if replay is None else (replay.trace.pod_names(), replay.failed_by_fault)
     texts = {name: DictEncoded.of(getattr(pod, name) for pod in pods) for name in ("namespace", "owner", "phase", "reason", "wait_reason")}
     times = {f"{name}_A": _times((getattr(each, name) for each in records), start_ns) for name in TIMES}
+    names = [pod.name if index < 0 else trace_names[index] for pod, index in zip(pods, trace_pods)]
+    finished = [pod.finished and (pod.namespace, pod.name) not in failed_by_fault for pod in pods]
+    shared_gpus = [-1 if pod.shared_gpu is None else pod.shared_gpu for pod in pods]
+    amount_AR = matrix([pod.amounts for pod in pods], resources)
     return PodColumns(
         **texts,
         **times,
-        name=[pod.name if index < 0 else trace_names[index] for pod, index in zip(pods, trace_pods)],
+        name=names,
         priority=np.array([pod.priority for pod in pods], np.int64),
         node=DictEncoded(nodes.codes[len(node_names) :], nodes.values),
-        finished_A=np.array([pod.finished and (pod.namespace, pod.name) not in failed_by_fault for pod in pods], bool),
+        finished_A=np.array(finished, bool),
         batch_A=np.array([pod.is_batch for pod in pods], bool),
         initial_A=np.array([record.initial for record in records], bool),
         daemon_A=np.array([pod.is_daemon for pod in pods], bool),
-        shared_gpu_A=np.array([-1 if pod.shared_gpu is None else pod.shared_gpu for pod in pods], np.int64),
-        amounts=dict(zip(resources, matrix([pod.amounts for pod in pods], resources).T)),
+        shared_gpu_A=np.array(shared_gpus, np.int64),
+        amounts=dict(zip(resources, amount_AR.T)),
         trace_pod_A=np.array(trace_pods, np.int64),
         resizes=_resizes(records, resources, start_ns),
     )
@@ -161,11 +165,15 @@ def from_attempts(trace: Trace, attempts: Attempts, node_names: Sequence[str]) -
     template_A = trace.template_P[pods]
     phase_A = np.where(attempts.ready_ns_A == NEVER, _PHASE_IF_NEVER_READY[state_A], state_A.astype(np.int8))
     count = len(pod_A)
+    namespaces = [template.namespace for template in trace.templates]
+    priority_by_template = np.array([spec.get("priority", 0) for spec in specs], np.int64)
+    is_batch_by_template = np.array([spec.get("restartPolicy", "Always") != "Always" for spec in specs], bool)
+    shared_gpu_A = constant(-1, count) if attempts.shared_gpu_A is None else attempts.shared_gpu_A
     return PodColumns(
-        namespace=DictEncoded(template_A, [template.namespace for template in trace.templates]),
+        namespace=DictEncoded(template_A, namespaces),
         name=lambda: DictEncoded(pod_A, trace.pod_names()),
         owner=DictEncoded(constant(0, count), [""]),
-        priority=partial(np.take, np.array([spec.get("priority", 0) for spec in specs], np.int64), template_A),
+        priority=partial(priority_by_template.take, template_A),
         created_ns_A=attempts.created_ns_A,
         bound_ns_A=attempts.bound_ns_A,
         ready_ns_A=attempts.ready_ns_A,
@@ -175,10 +183,10 @@ def from_attempts(trace: Trace, attempts: Attempts, node_names: Sequence[str]) -
         reason=DictEncoded(state_A, _REASONS),
         wait_reason=DictEncoded(attempts.wait_reason_A, attempts.wait_reasons),
         finished_A=_HAS_FINISHED[state_A],
-        batch_A=np.array([spec.get("restartPolicy", "Always") != "Always" for spec in specs], bool)[template_A],
+        batch_A=is_batch_by_template[template_A],
         initial_A=constant(False, count),
         daemon_A=constant(False, count),
-        shared_gpu_A=constant(-1, count) if attempts.shared_gpu_A is None else attempts.shared_gpu_A,
+        shared_gpu_A=shared_gpu_A,
         amounts={**trace_amounts(trace, pods), PODS: constant(1, count)},
         trace_pod_A=pod_A,
     )

@@ -84,11 +84,11 @@ def contents(engine):
 
 
 class Mistakes(RuleBasedStateMachine):
-    """``engine`` gets every call, and ``twin`` only the right ones."""
+    """``engine`` gets every call, and ``reference`` only the right ones."""
 
     def __init__(self, plugins):
         super().__init__()
-        self.engine, self.twin = self.both = [SchedulingEngine(scheduler_plugins=plugins) for _ in range(2)]
+        self.engine, self.reference = self.both = [SchedulingEngine(scheduler_plugins=plugins) for _ in range(2)]
         self.trials = []
         self.pod_count = 0
         for name in ("a", "b"):
@@ -164,8 +164,8 @@ class Mistakes(RuleBasedStateMachine):
                 self.engine.schedule(failing)
 
     @invariant()
-    def is_like_its_twin(self):
-        assert contents(self.engine) == contents(self.twin)
+    def is_like_its_reference(self):
+        assert contents(self.engine) == contents(self.reference)
         self.engine.check()
 
 

@@ -22,7 +22,7 @@ from kubesim._core.scheduler.waiting import GONE, QueuedPod
 from kubesim.kernel.loop import Kernel
 from kubesim.scheduler.backlog import BacklogScreen
 from kubesim.scheduler.config.profile import SCREENED, SchedulerConfig
-from kubesim.scheduler.engine import FAILED, SCHEDULED, ScheduleResult, SchedulingEngine
+from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.framework.contract import ASSIGNED_POD_DELETE, NODE_ADD, NODE_DELETE, ClusterEvent, Plugin
 from kubesim.scheduler.framework.extender import Transport, no_transport
 from kubesim.scheduler.loop.binding_cycle import BindingCycles, Sender
@@ -31,6 +31,7 @@ from kubesim.scheduler.loop.gang_cycle import GangTrial, missing_member_count, p
 from kubesim.scheduler.plugins.priority_sort import PrioritySort
 from kubesim.scheduler.queue.hints import Hints
 from kubesim.scheduler.queue.scheduling_queue import SchedulingQueue
+from kubesim.scheduler.runtime.decision import FAILED, SCHEDULED, ScheduleResult
 from kubesim.scheduler.state import PodInfo
 from kubesim.scheduler.state.gangs import Gang
 from kubesim.types import Object

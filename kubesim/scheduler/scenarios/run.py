@@ -20,10 +20,11 @@ from kubesim.api.release import DEFAULT_RELEASE, Release
 from kubesim.scheduler.config.configuration import read_configuration
 from kubesim.scheduler.config.profile import FIRST, SchedulerConfig
 from kubesim.scheduler.config.settings import with_release
-from kubesim.scheduler.engine import FAILED, GATED, IGNORED, SCHEDULED, ScheduleResult, SchedulingEngine
+from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.framework.contract import Plugin
 from kubesim.scheduler.preemption.candidates import Candidate
 from kubesim.scheduler.queue.scheduling_queue import SchedulingQueue
+from kubesim.scheduler.runtime.decision import FAILED, GATED, IGNORED, SCHEDULED, ScheduleResult
 from kubesim.scheduler.scenarios.checks import POD_LISTS, RESOURCE_OF_LIST, pod_problems, problems
 from kubesim.scheduler.scenarios.volumes import ScenarioVolumes
 from kubesim.scheduler.state import NAMESPACE_LABEL, PodInfo
