@@ -3,7 +3,6 @@
 import gc
 from collections.abc import Iterator
 from contextlib import contextmanager
-from traceback import walk_tb
 
 from kubesim._core.kernel.long_call import CREATION, RUN, LongCall
 from kubesim.errors import BrokenSimulation
@@ -13,7 +12,6 @@ QUIET = "quiet"  # nothing is left to do
 DEADLINE = "deadline"  # the requested time was reached
 PREDICATE = "predicate"  # the caller's predicate became true
 STOPPED = "stopped"  # an event handler called kernel.stop()
-SCHEDULER_MODULES = ("kubesim.scheduler.loop.", "kubesim.scheduler.scheduler", "kubesim._core.scheduler.batches")
 
 # The thresholds of ``infrequent_gc``. A run creates almost no cyclic garbage, so frequent collections only rescan live objects.
 GC_THRESHOLDS = (100_000, 50, 10)
@@ -25,16 +23,6 @@ def session(kernel: Kernel) -> LongCall:
         return LongCall()
     kernel.stopped()  # clear a stop() left over from before this run
     return LongCall(kernel, RUN if kernel.dispatched_count else CREATION)
-
-
-def note_failure(kernel: Kernel, error: BaseException) -> None:
-    """Mark the simulation as broken if an exception has left an event through the scheduler, which has then lost the Pod in hand.
-
-    After any other exception, such as that of a user's callback, the simulation can go on.
-    """
-    modules = (frame.f_globals.get("__name__") or "" for frame, _ in walk_tb(error.__traceback__))
-    if not kernel.interruption and any(module.startswith(SCHEDULER_MODULES) for module in modules):
-        kernel.interruption = f"{type(error).__name__} ({error}) interrupted the scheduler"
 
 
 def check_intact(kernel: Kernel) -> None:

@@ -7,7 +7,7 @@ less often during a simulation.
 from collections.abc import Callable
 
 from kubesim._core.kernel.event_queue import TIME_NS_MAX
-from kubesim.drive.session import DEADLINE, PREDICATE, QUIET, STOPPED, infrequent_gc, note_failure, session
+from kubesim.drive.session import DEADLINE, PREDICATE, QUIET, STOPPED, infrequent_gc, session
 from kubesim.kernel.loop import Kernel
 
 __all__ = ["BATCH_EVENTS", "DEADLINE", "PREDICATE", "QUIET", "STOPPED", "infrequent_gc", "run", "session"]
@@ -39,11 +39,7 @@ def run(
     if until_ns is not None and until_ns < kernel.now_ns:
         raise ValueError(f"until_ns is {until_ns}; expected at least the present time, {kernel.now_ns}")
     with session(kernel):
-        try:
-            return _run(kernel, until_ns, predicate, progress, until_idle)
-        except BaseException as error:
-            note_failure(kernel, error)
-            raise
+        return _run(kernel, until_ns, predicate, progress, until_idle)
 
 
 def _run(

@@ -347,9 +347,15 @@ cdef class EventQueue:
                     function(*<tuple>arguments)
                 if count % SIGNAL_INTERVAL == 0:
                     PyErr_CheckSignals()
+        except BaseException as error:
+            self.note_failure(error)
+            raise
         finally:
             self.is_running = False
         return count
+
+    def note_failure(self, error):
+        """Called with an exception that ends a run, before it propagates. Subclasses override this."""
 
     def check(self):
         """Verify every invariant; raises AssertionError with the state. O(n)."""
