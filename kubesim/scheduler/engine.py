@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from functools import cached_property, partial
 from numbers import Integral
-from typing import Any
+from typing import Any, SupportsIndex
 from warnings import warn
 
 from kubesim._core.scheduler.assumptions import Assumptions
@@ -79,7 +79,7 @@ class SchedulingEngine(EngineState, Decider):
         self,
         config: SchedulerSource | None = None,
         *,
-        seed: int = 0,
+        seed: SupportsIndex = 0,
         tie_break: str | None = None,
         kubernetes_version: str | None = None,
         feature_gates: FeatureGates | None = None,
@@ -113,8 +113,8 @@ class SchedulingEngine(EngineState, Decider):
         super().__init__(copies_input, _samples_nodes(self.config), self.config.release)
         self._ignored_fields = IgnoredFields(self.warnings) if copies_input else None
         self._may_raise = bool(plugins or self.config.extenders)  # whether user code runs during a decision
-        seed = int(seed) if isinstance(seed, Integral) else seed
-        self._stream = (stream or Stream(seed, "scheduler")) if self.config.tie_break == SEEDED else None
+        plain_seed: Any = int(seed) if isinstance(seed, Integral) else seed
+        self._stream = (stream or Stream(plain_seed, "scheduler")) if self.config.tie_break == SEEDED else None
         self._random_below: Callable[[int], int] | None = None if self._stream is None else self._stream.below
         self._create_profiles()
 
@@ -185,7 +185,7 @@ class SchedulingEngine(EngineState, Decider):
     def plugin_warnings(self) -> list[str]:
         """Return the distinct warnings about what custom plugins have done so far."""
         checks = [plugin.checks for framework in self.frameworks.values() for plugin in framework.custom if plugin.checks]
-        return list(dict.fromkeys(text for each in checks for text in (each.warning, each.audit.warning) if text))
+        return list(dict.fromkeys(text for each in checks for text in each.all_warnings()))
 
     # ---- serving one replay after another; only with built-in plugins ---------------------------------------------------------
 

@@ -1,8 +1,14 @@
 """An ordinary mistake in a plugin or a Pod gives the right answer or a clear complaint."""
 
+import asyncio
+
+import numpy as np
 import pytest
 
 from kubesim import BrokenSimulation, Cluster, SchedulingEngine
+from kubesim._core.scheduler.score_range import are_scores
+from kubesim.drive.stepped import run_ahead
+from kubesim.kernel.time import MINUTE
 from kubesim.scheduler import Plugin, Prepared, Rejection, ScalarPlugin, Scope
 from kubesim.testing import builders
 
@@ -93,6 +99,73 @@ def test_arithmetic_in_place_cannot_shrink_the_nodes():
 
     with pytest.raises(ValueError, match="read-only"):
         nodes_of(engine_of(2, MostFree), 1)
+
+
+def scalar_plugin(**members):
+    return type("Mine", (ScalarPlugin,), {"name": "Mine", "score_node": lambda self, pod, node: 7, **members})
+
+
+def test_a_plugin_cannot_change_a_node():
+    engine = engine_of(2, scalar_plugin(filter_node=lambda self, pod, node: node.object["status"].clear()))
+    before = engine.nodes()
+    assert all(nodes_of(engine, 2))
+    assert engine.nodes() == before
+    with pytest.raises(ValueError, match="read-only"):
+        engine.table.label_column("zone").ids_N[0] = 1
+
+
+def stamp(objects):
+    for each in objects:
+        each["seen"] = True
+
+
+@pytest.mark.parametrize(
+    ("name", "method"),
+    [
+        ("filter_node", lambda self, pod, node: stamp(node.pods)),
+        ("filter_node", lambda self, pod, node: stamp(pod["spec"]["containers"])),
+        ("reserve", lambda self, pod, row: stamp([pod.obj])),
+    ],
+)
+def test_a_plugin_that_changes_a_pod_is_told_so(name, method):
+    engine = engine_of(30, scalar_plugin(**{name: method}))
+    with pytest.warns(RuntimeWarning, match=f"Mine: {name} changed a Pod"):
+        nodes_of(engine, 10)
+    assert len(engine.plugin_warnings()) == 1
+
+
+@pytest.mark.parametrize(("name", "text"), [("normalization", "reversed"), ("score_scope", "cluster"), ("filter_scope", "row")])
+def test_a_string_is_refused_in_place_of_an_enum(name, text):
+    with pytest.raises(ValueError, match=f"Mine: {name} is '{text}'.*{text.upper()}"):
+        engine_of(1, scalar_plugin(**{name: text}))
+
+
+def test_a_weight_of_zero_is_named():
+    with pytest.warns(UserWarning, match="weight of 0 counts as 1"):
+        engine_of(1, scalar_plugin(weight=0))
+
+
+@pytest.mark.parametrize(("entry", "weight"), [({}, 10), ({"weight": 3}, 3)])
+def test_a_plugin_keeps_its_weight_unless_the_configuration_gives_one(entry, weight):
+    config = {"profiles": [{"plugins": {"multiPoint": {"enabled": [{"name": "Mine", **entry}]}}}]}
+    engine = SchedulingEngine(config, scheduler_plugins=[scalar_plugin(weight=10)])
+    assert engine.frameworks["default-scheduler"].weights["Mine"] == weight
+
+
+def test_the_compiled_check_of_scores_agrees_with_numpy():
+    for square in np.random.default_rng(0).integers(-1, 7, (100, 3, 3)):
+        for values in (square, square[0], square[::-1, 1], square[0, :2], square[0] / 1, square[0].astype(">i8")):
+            is_in_range = values.min() >= 0 and values.max() <= 5
+            assert are_scores(values, 3, 5) == (values.shape == (3,) and values.dtype == np.int64 and is_in_range)
+
+
+def test_a_cluster_is_also_broken_if_a_server_has_run_it():
+    cluster = Cluster(nodes=2, scheduler_plugins=[scalar_plugin(score_node=lambda self, pod, node: node.labels["price"])])
+    cluster.apply(builders.pod("web"))
+    with pytest.raises(KeyError):
+        asyncio.run(run_ahead(cluster.kernel, cluster.kernel.now_ns + MINUTE, None, lambda: False))
+    with pytest.raises(BrokenSimulation, match="interrupted the scheduler"):
+        cluster.run_for("1m")
 
 
 def test_a_plugin_that_forgets_its_base_is_told_so():

@@ -1,9 +1,36 @@
-"""The step that checks a custom plugin's scores. A score may be out of range on a node where the Pod does not fit."""
+"""The checks of a custom plugin's scores. A score may be out of range on a node where the Pod does not fit."""
 
 cimport cython
+from cpython.buffer cimport PyBUF_STRIDES, PyBuffer_Release, PyObject_GetBuffer
 from libc.math cimport INFINITY
+from libc.stdint cimport int64_t
+from libc.string cimport memcpy
 
 from kubesim._core.scheduler.scan cimport Scan, Step
+
+import numpy as np
+
+cdef object ARRAY = np.ndarray, INT64 = np.dtype(np.int64)
+
+
+def are_scores(values, Py_ssize_t count, double highest):
+    """Return whether ``values`` is an int64 array of ``count`` items from 0 to ``highest``."""
+    cdef Py_buffer view
+    cdef Py_ssize_t index
+    cdef int64_t value
+    if type(values) is not ARRAY or values.dtype != INT64:
+        return False
+    PyObject_GetBuffer(values, &view, PyBUF_STRIDES)
+    try:
+        if view.ndim != 1 or view.shape[0] != count:
+            return False
+        for index in range(count):
+            memcpy(&value, <char *> view.buf + index * view.strides[0], sizeof(value))  # a field of a record array may be unaligned
+            if not 0 <= value <= highest:
+                return False
+        return True
+    finally:
+        PyBuffer_Release(&view)
 
 
 @cython.final

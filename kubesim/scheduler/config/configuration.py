@@ -93,7 +93,7 @@ def _profile(profile: ReadOnlyObject, plugin_classes: PluginClasses, ignored: Se
         arguments["NodeResourcesFit"] = {**fit, "ignoredResources": [*(fit.get("ignoredResources") or ()), *ignored]}
     multi_point = merge_multi_point(by_point.get("multiPoint") or {})
     points = _plugins_by_point(multi_point, by_point, plugin_classes)
-    weights = _weights([*((by_point.get("score") or {}).get("enabled") or ()), *multi_point])
+    weights = _weights([*((by_point.get("score") or {}).get("enabled") or ()), *multi_point], plugin_classes)
     names = dict.fromkeys(entry["name"] for entry in multi_point)
     names.update(dict.fromkeys(name for enabled in points.values() for name in enabled))
     implemented_names = [name for name in names if name not in NO_OP_PLUGINS]
@@ -143,11 +143,12 @@ def expand_multi_point(multi_point: Sequence[ReadOnlyObject], point: ReadOnlyObj
     return (*first, *[name for name in from_multi_point if name not in explicit], *[name for name in explicit if name not in first])
 
 
-def _weights(entries: Iterable[ReadOnlyObject]) -> dict[str, int]:
-    """Return each plugin's weight, from its first entry. A weight of 0 means 1."""
+def _weights(entries: Iterable[ReadOnlyObject], classes: PluginClasses) -> dict[str, int]:
+    """Return each plugin's weight, from its first entry or else its class, which has 1 if it is built in. A weight of 0 means 1."""
     weights: dict[str, int] = {}
     for entry in entries:
-        weights.setdefault(entry["name"], entry.get("weight") or 1)
+        name = entry["name"]
+        weights.setdefault(name, entry.get("weight", classes[name].weight) or 1)
     return weights
 
 

@@ -5,8 +5,8 @@ its results is cached any more. Audits are due by counts and not by time, so a r
 """
 
 import warnings
-from collections import defaultdict
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Iterable, Iterator
+from itertools import chain, repeat
 from typing import Any
 
 import numpy as np
@@ -18,21 +18,21 @@ from kubesim.scheduler.state import RowsOrAll
 GAP_DIVISOR = 4  # after n uses, the next n / 4 are not audited: 24 audits in 1,000 uses, and 55 in a million
 SAMPLED_ROWS = 3  # a ``ScalarPlugin`` costs a call per node, so it is audited on a sample
 WHOLE_ROWS_MAX = 12  # unless there are only this many
+SEARCHED_ROWS_MAX = 16  # of the rows that were computed again, for a rejection
 
 
-class _Schedule:
-    __slots__ = ("count", "due_count")
+def audit_schedule(gap_divisor: int = GAP_DIVISOR) -> Iterator[bool]:
+    """Return an endless iterator that says for each use whether to audit it. Between two audits it runs no Python code."""
 
-    def __init__(self) -> None:
-        self.count = self.due_count = 0
+    def stretches() -> Iterator[Iterable[bool]]:
+        count = 1
+        while True:
+            gap = count // gap_divisor
+            yield (True,)
+            yield repeat(False, gap)
+            count += gap + 1
 
-    def is_due(self) -> bool:
-        """Count a use, and return whether to audit it."""
-        self.count += 1
-        if self.count <= self.due_count:
-            return False
-        self.due_count = self.count + self.count // GAP_DIVISOR
-        return True
+    return chain.from_iterable(stretches())
 
 
 class CacheAudit:
@@ -40,17 +40,22 @@ class CacheAudit:
 
     def __init__(self, plugin: Plugin) -> None:
         self._plugin = plugin
-        self._schedules: defaultdict[Hashable, _Schedule] = defaultdict(_Schedule)
+        self.score_schedule = audit_schedule()
+        self._filter_schedule = audit_schedule()
+        self._rejection_schedule = audit_schedule()
         self._audit_count = 0
         self.warning = ""
 
-    def holds(self, point: str, cached_N: Any, has_new_rejection: bool, compute: Callable[[Any, Any], Any], state: Any) -> bool:
-        """Count a use of cached results at "filter" or "score". Return False if it is audited, and ``compute(state, rows)`` differs.
+    def is_filter_due(self, new_codes_K: Any) -> bool:
+        """Count a use of cached filter results, given the codes that were just computed or None. Return whether to audit it.
 
         Uses after a new rejection have their own schedule: a limit that a plugin counts by itself shows first when it is reached.
         """
-        if not self._schedules[point, has_new_rejection].is_due():
-            return True
+        has_new_rejection = new_codes_K is not None and any(new_codes_K[:SEARCHED_ROWS_MAX].tolist())
+        return next(self._rejection_schedule if has_new_rejection else self._filter_schedule)
+
+    def holds(self, point: str, cached_N: Any, compute: Callable[[Any, Any], Any], state: Any) -> bool:
+        """Return whether the cached results at "filter" or "score" equal ``compute(state, rows)``."""
         table, rows = self._plugin.table, self._next_rows()
         cached_K, fresh_K = table.take(cached_N, rows), compute(state, rows)
         if point == "filter":  # a plugin may number its reasons anew in each state

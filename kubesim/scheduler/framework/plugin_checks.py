@@ -17,12 +17,13 @@ from typing import Any
 
 import numpy as np
 
-from kubesim._core.scheduler.score_range import CheckRange
+from kubesim._core.scheduler.score_range import CheckRange, are_scores
 from kubesim.api.checker import choices
 from kubesim.apiserver.requests import Request
 from kubesim.errors import PluginError
 from kubesim.scheduler.framework.cache_audit import CacheAudit, share_nothing
-from kubesim.scheduler.framework.contract import SCORE_MAX, Normalization, Plugin, PostFilterResult, Prepared, Rejection, Skip, Wait
+from kubesim.scheduler.framework.change_audit import ChangeAudit
+from kubesim.scheduler.framework.contract import SCORE_MAX, Normalization, Plugin, PostFilterResult, Prepared, Rejection, Scope, Skip, Wait
 from kubesim.scheduler.framework.scalar_plugin import ScalarPlugin
 from kubesim.scheduler.state import Ints, RowsOrAll
 
@@ -53,6 +54,8 @@ EXTENSION_POINT_OF = {
     "bind": "bind",
     "post_bind": "postBind",
 }
+POD_METHODS = ("pre_enqueue", "sort_key", "pre_filter", "post_filter", "pre_score", "reserve", "unreserve", "permit", "bind", "post_bind")
+SETTING_TYPES = {"filter_scope": Scope, "score_scope": Scope, "normalization": Normalization}
 # kubesim's name for the method, followed by the names that code ported from Go may use.
 NORMALIZE_METHOD_NAMES = ("normalize", "normalize_score", "normalize_scores", "NormalizeScore")
 NOT_FINITE = -(2**62)  # replaces a NaN or infinite score; float64, in which scores are cached, represents it exactly
@@ -71,6 +74,7 @@ class PluginChecks:
     def __init__(self, plugin: Plugin) -> None:
         if not hasattr(plugin, "table") and {"filter", "score"}.intersection(plugin.extends):
             raise PluginError(f"the plugin {plugin.name}: its __init__ must call super().__init__(arguments, handle)")
+        _check_settings(plugin)
         self._plugin = plugin
         self.saw_out_of_range = False
         self.warning = ""
@@ -87,9 +91,22 @@ class PluginChecks:
                 overrides["rejection"] = self._raise_missing_rejection
         overrides["score"] = self._with_score_check(plugin.score)
         self.audit = CacheAudit(plugin)
+        self._change_audit = ChangeAudit(plugin)
+        self._audit_changes()
         gets_pods = _is_user_defined(type(plugin), "pre_filter") or _is_user_defined(type(plugin), "pre_score")
         if gets_pods and type(plugin).signature is Plugin.signature:  # it does not say what it reads of them
             share_nothing(plugin)
+
+    def all_warnings(self) -> list[str]:
+        """Return the warnings about what the plugin has done so far."""
+        return list(filter(None, (self.warning, self.audit.warning, self._change_audit.warning)))
+
+    def _audit_changes(self) -> None:
+        plugin = self._plugin
+        for name in (*POD_METHODS, "filter_node", "score_node"):
+            if _is_user_defined(type(plugin), name):
+                outer_name = name.removesuffix("_node")  # one call for all nodes
+                vars(plugin)[outer_name] = self._change_audit.wrap(name, getattr(plugin, outer_name))
 
     def _error(self, method: str, found: str, expected: str) -> PluginError:
         return PluginError(f"the plugin {self._plugin.name}: {method} returned {found}; expected {expected}")
@@ -136,12 +153,13 @@ class PluginChecks:
 
     def _with_score_check(self, method: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
         def checked(state: Any, rows: RowsOrAll) -> Any:
-            scores_K = self._as_row_array("score", method(state, rows), rows, "iubf", "numbers")
-            if scores_K.dtype.kind == "f":
-                scores_K = self._truncated(scores_K)
-            if not self.saw_out_of_range and len(scores_K):
-                values = scores_K.tolist() if len(scores_K) < 16 else (scores_K.min(), scores_K.max())  # a list is quicker for a few
-                self.saw_out_of_range = min(values) < 0 or max(values) > self._raw_score_max
+            scores_K = method(state, rows)
+            count = self._plugin.table.row_count if rows is None else len(rows)
+            if are_scores(scores_K, count, self._raw_score_max):
+                return scores_K
+            scores_K = self._as_row_array("score", scores_K, rows, "iubf", "numbers")
+            scores_K = self._truncated(scores_K) if scores_K.dtype.kind == "f" else np.asarray(scores_K, np.int64)
+            self.saw_out_of_range = self.saw_out_of_range or not are_scores(scores_K, count, self._raw_score_max)
             return scores_K
 
         return checked
@@ -191,12 +209,22 @@ class PluginChecks:
             raise self._error("normalize" if is_custom else "score", f"{wrong[0]} for a feasible node", expected)
 
 
+def _check_settings(plugin: Plugin) -> None:
+    """Raise PluginError for a string in place of an enum's member, which would act as another member."""
+    for name, kind in SETTING_TYPES.items():
+        value = getattr(plugin, name)
+        if not isinstance(value, kind):
+            raise PluginError(f"the plugin {plugin.name}: {name} is {value!r}; expected one of {', '.join(map(str, kind))}")
+
+
 def never_called_warnings(plugin: type[Plugin]) -> Iterator[str]:
-    """Yield a message for each part of a plugin's class that the scheduler will never call."""
+    """Yield a message for each part of a plugin's class that the scheduler will never call or use."""
     is_scalar = issubclass(plugin, ScalarPlugin)
     if not plugin.extends:
         yield "does not run; " + ("define filter_node or score_node" if is_scalar else "name its extension points in `extends`")
         return
+    if "score" in plugin.extends and plugin.weight == 0:
+        yield "a weight of 0 counts as 1, as in Kubernetes; to turn the score off, leave the plugin out"
     for point in sorted({*plugin.extends} - {*EXTENSION_POINT_OF.values()}):
         # ``choices`` lists the valid names, and puts first the one that resembles the unknown name.
         yield f"`extends` has {point!r}; expected {choices(point, list(EXTENSION_POINT_OF.values()))}"

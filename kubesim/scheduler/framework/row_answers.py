@@ -9,6 +9,7 @@ on: the Node (``NODE``), the Node and its Pods (``ROW``), or anything (``CLUSTER
 """
 
 from collections.abc import Callable, Hashable
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -18,7 +19,6 @@ from kubesim.scheduler.framework.contract import UNSIGNABLE, Plugin, Scope
 from kubesim.scheduler.state import Ints, NodeTable, PodInfo, RowsOrAll
 
 CACHED_ARRAYS_MAX = 256
-SEARCHED_ROWS_MAX = 16  # of the rows that were computed again, for a rejection
 
 
 class CachedRowResults:
@@ -68,11 +68,8 @@ class RowResultCache:
 
     def scores(self, plugin: Plugin, pod: PodInfo, state: Any) -> CachedRowResults:
         """Return a Score plugin's up-to-date score for each node, before normalization. The scores are whole numbers in float64."""
-
-        def integer_scores(state: Any, rows: RowsOrAll) -> Ints:
-            return np.asarray(plugin.score(state, rows), np.int64)
-
-        return self._get(plugin, pod, state, integer_scores, plugin.score_scope, np.float64)
+        compute = plugin.score if plugin.checks else partial(_integer_scores, plugin)  # the checks cut scores to integers
+        return self._get(plugin, pod, state, compute, plugin.score_scope, np.float64)
 
     def _get(
         self, plugin: Plugin, pod: PodInfo, state: Any, compute: Callable[[Any, Any], Any], scope: Scope, dtype: type
@@ -102,7 +99,11 @@ class RowResultCache:
             return self._get(plugin, pod, state, compute, scope, dtype)
         if audit:
             is_filter = dtype is np.int64
-            has_new_rejection = is_filter and refreshed_K is not None and any(refreshed_K[:SEARCHED_ROWS_MAX].tolist())
-            if not audit.holds("filter" if is_filter else "score", entry.values_N, has_new_rejection, compute, state):
+            is_due = audit.is_filter_due(refreshed_K) if is_filter else next(audit.score_schedule)
+            if is_due and not audit.holds("filter" if is_filter else "score", entry.values_N, compute, state):
                 return self._get(plugin, pod, state, compute, scope, dtype)
         return entry
+
+
+def _integer_scores(plugin: Plugin, state: Any, rows: RowsOrAll) -> Ints:
+    return np.asarray(plugin.score(state, rows), np.int64)

@@ -10,6 +10,7 @@ from typing import Any
 import numpy as np
 import orjson
 
+from kubesim.api.plain import copy
 from kubesim.api.resources import PODS
 from kubesim.errors import PluginError
 from kubesim.scheduler.framework.contract import (
@@ -65,8 +66,8 @@ class NodeView:
 
     @property
     def object(self) -> Object:
-        """The Node."""
-        return self._table.nodes[self._row] or {}
+        """A copy of the Node."""
+        return copy(self._table.nodes[self._row] or {})
 
     @property
     def name(self) -> str:
@@ -80,7 +81,7 @@ class NodeView:
 
     @property
     def pods(self) -> list[Object]:
-        """The bound and assumed Pods on the node, in the order they were added."""
+        """The bound and assumed Pods on the node, in the order they were added. Do not change them."""
         return [info.obj for info in self._table.pods[self._row].values()]
 
     def allocatable(self, resource: str) -> int:

@@ -1,4 +1,4 @@
-"""The numpy array types of the scheduler, and a helper that enlarges an array.
+"""The numpy array types of the scheduler, and helpers that enlarge and protect an array.
 
 The scheduler keeps its nodes in a table of arrays, with one row per node. A name that ends in ``_N`` is an array with one entry per row.
 """
@@ -23,3 +23,10 @@ def grown(array: NDArray[Scalar], size: int) -> NDArray[Scalar]:
     larger = np.zeros((size, *array.shape[1:]), array.dtype)
     larger[: len(array)] = array
     return larger
+
+
+def read_only_view(array: NDArray[Scalar]) -> NDArray[Scalar]:
+    """Return a view through which an array cannot be changed."""
+    view = array.view()
+    view.setflags(write=False)
+    return view

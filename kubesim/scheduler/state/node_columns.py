@@ -10,7 +10,7 @@ from typing import Any
 import numpy as np
 
 from kubesim._core.scheduler.counts import Counts
-from kubesim.scheduler.state.arrays import grown
+from kubesim.scheduler.state.arrays import grown, read_only_view
 from kubesim.scheduler.state.intern import Interner
 from kubesim.scheduler.state.pod_facts import ANY_ADDRESS, PortKey
 
@@ -20,16 +20,23 @@ ABSENT = 0  # the entry of ``LabelColumn.ids_N`` for a node that lacks the label
 class LabelColumn:
     """The values of one label key. ``ids_N`` (int32) has each row's index into ``values``; index 0 means that the label is absent."""
 
-    __slots__ = ("ids_N", "key", "values")
+    __slots__ = ("_writable_N", "ids_N", "key", "values")
 
-    def __init__(self, key: str, capacity: int) -> None:
+    def __init__(self, key: str, labels_by_row: list[Mapping[str, str]], capacity: int) -> None:
         self.key = key
-        self.ids_N = np.zeros(capacity, np.int32)
-        self.values: Interner[str | None] = Interner([None])
+        values = [labels.get(key) for labels in labels_by_row]
+        self.values: Interner[str | None] = Interner([None, *values])
+        self._writable_N = np.array(self.values.find_all(values), np.int32)
+        self.grow(capacity)
+
+    def grow(self, capacity: int) -> None:
+        """Enlarge the column to ``capacity`` rows."""
+        self._writable_N = grown(self._writable_N, capacity)
+        self.ids_N = read_only_view(self._writable_N)
 
     def set(self, row: int, labels: Mapping[str, str]) -> None:
         """Store a row's value of this label."""
-        self.ids_N[row] = self.values.intern(labels.get(self.key))
+        self._writable_N[row] = self.values.intern(labels.get(self.key))
 
 
 class LabelColumns:
@@ -44,10 +51,7 @@ class LabelColumns:
         """The column of a key; O(N) when it is new, else O(1)."""
         column = self._columns.get(key)
         if column is None:
-            column = self._columns[key] = LabelColumn(key, capacity)
-            values = [labels.get(key) for labels in labels_by_row]
-            column.values = Interner([None, *values])
-            column.ids_N[: len(values)] = column.values.find_all(values)
+            column = self._columns[key] = LabelColumn(key, labels_by_row, capacity)
         return column
 
     def set(self, row: int, labels: Mapping[str, str]) -> None:
@@ -58,7 +62,7 @@ class LabelColumns:
     def grow(self, capacity: int) -> None:
         """Enlarge every column to ``capacity`` rows."""
         for column in self._columns.values():
-            column.ids_N = grown(column.ids_N, capacity)
+            column.grow(capacity)
 
     def check(self, labels_by_row: list[Mapping[str, str]]) -> None:
         """Verify every column against the labels. Raises AssertionError."""

@@ -31,7 +31,7 @@ from kubesim.api.gpus import GPU, devices_of, share_of
 from kubesim.api.memo import evict_if_full
 from kubesim.api.resources import CPU, EPHEMERAL_STORAGE, MEMORY, PODS, node_amounts
 from kubesim.scheduler.state.affinity_terms import NO_TERMS
-from kubesim.scheduler.state.arrays import Bools, Ints, RowsOrAll, Scalar, grown
+from kubesim.scheduler.state.arrays import Bools, Ints, RowsOrAll, Scalar, grown, read_only_view
 from kubesim.scheduler.state.intern import Interner
 from kubesim.scheduler.state.node_columns import ClaimTable, ImageTable, LabelColumn, LabelColumns, PortTable
 from kubesim.scheduler.state.pod_facts import PodFacts, PodInfo
@@ -176,7 +176,7 @@ class NodeTable:
         if rows is not None:
             return rows
         if len(self._index) != self.row_count:
-            self._index = _read_only(np.arange(self.row_count, dtype=np.int64))
+            self._index = read_only_view(np.arange(self.row_count, dtype=np.int64))
         return self._index
 
     def zeros(self, rows: RowsOrAll, dtype: type = np.int64) -> NDArray[Any]:
@@ -185,7 +185,7 @@ class NodeTable:
 
     def gpu_free(self, rows: RowsOrAll = None) -> Ints:
         """Return the free thousandths of each GPU of these K rows: (K, G), with 0 where a node has fewer than G GPUs."""
-        return self.take(_read_only(self.gpus.free()), rows)
+        return self.take(read_only_view(self.gpus.free()), rows)
 
     def gpu_largest(self, rows: RowsOrAll = None) -> Ints:
         """Return the largest request that fits on each row, in thousandths: all unused GPUs, or else the largest remainder of one."""
@@ -480,7 +480,7 @@ class NodeTable:
 
     def _show_arrays(self) -> None:
         """Set the public arrays. They are read-only, so that a plugin's arithmetic in place cannot change the nodes."""
-        views = _NodeArrays._make(map(_read_only, self._writable))
+        views = _NodeArrays._make(map(read_only_view, self._writable))
         self.allocatable_NR, self.used_NR, self.nonzero_used_N2 = views.allocatable_NR, views.used_NR, views.nonzero_used_N2
         self.pod_count_N, self.pod_count_max_N, self.volume_count_N = views.pod_count_N, views.pod_count_max_N, views.volume_count_N
         self.alive_N, self.unschedulable_N, self.taint_set_N = views.alive_N, views.unschedulable_N, views.taint_set_N
@@ -496,12 +496,6 @@ class NodeTable:
 def is_resource_name(name: object) -> bool:
     """Return whether Kubernetes has a resource of this name that a Pod can use, or could have it as an extended resource."""
     return name in FIXED_COLUMNS or (isinstance(name, str) and ("/" in name or name.startswith(("hugepages-", "attachable-volumes-"))))
-
-
-def _read_only(array: Any) -> Any:
-    view = array.view()
-    view.setflags(write=False)
-    return view
 
 
 def _whole_blocks(row_count: int) -> int:
