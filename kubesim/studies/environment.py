@@ -6,7 +6,7 @@ It wraps a ``SteppedReplay``, which replays a trace of jobs and pauses at each s
 import operator
 import warnings
 from collections.abc import Callable, Sequence
-from typing import Any, Literal, Unpack
+from typing import Any, Literal, SupportsIndex, Unpack
 
 import numpy as np
 
@@ -70,7 +70,7 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
         nodes: Nodes | None = None,
         *,
         reward: Reward = waiting_reward,
-        seed: int | None = None,
+        seed: SupportsIndex | None = None,
         render_mode: None = None,
         decisions: Literal["node", "job"] = "node",
         slots: int = 32,
@@ -137,7 +137,7 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
         self._encoded_player = player
         self._waited_seconds = 0.0  # the total wait that earlier steps have already been charged for
 
-    def reset(self, *, seed: int | None = None, options: dict[str, Any] | None = None) -> tuple[Observation, dict[str, Any]]:
+    def reset(self, *, seed: SupportsIndex | None = None, options: dict[str, Any] | None = None) -> tuple[Observation, dict[str, Any]]:
         """Start an episode. The seed decides its jobs (``info["jobs"]``) and the scheduler's ties.
 
         It also decides the order of Pods if the option ``saturate`` is set, which ignores the trace's times and submits Pods in random
@@ -145,10 +145,10 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
         """
         if options:
             warnings.warn(f"the options of reset have no effect: {', '.join(options)}; pass them to SchedulingEnv", stacklevel=2)
-        seed = plain_number(self._first_seed if seed is None else seed)
+        number = plain_number(self._first_seed if seed is None else seed)
         self._first_seed = None  # the constructor's seed applies only to the first reset
-        super().reset(seed=seed)
-        jobs = self._start_episode(int(self.np_random.integers(2**31)) if seed is None else seed)
+        super().reset(seed=number)
+        jobs = self._start_episode(int(self.np_random.integers(2**31)) if number is None else number)
         return self._encoder.observe(self.replay.decision), {} if jobs is None else {"jobs": (jobs.start, jobs.stop)}
 
     def step(self, action: Any) -> tuple[Observation, float, bool, bool, dict[str, Any]]:
@@ -159,7 +159,10 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
         choice, is_valid = self._encoder.decode(replay._decisions.current, _action_number(action, self._encoding.action_count))
         decision = replay.step(choice)
         before, self._waited_seconds = self._waited_seconds, replay._wait_tracker.total_seconds
-        reward = float(self._reward(replay, self._waited_seconds - before))
+        reward = self._reward(replay, self._waited_seconds - before)
+        if reward is None:
+            raise TypeError("the function given as reward returned None; expected a number, also at the last step")
+        reward = float(reward)
         observation = self._encoder.observe(decision)
         if decision is not None:
             return observation, reward, False, False, {"invalid_action": not is_valid}

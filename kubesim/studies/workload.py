@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, SupportsIndex
 
 import numpy as np
 
@@ -159,7 +159,13 @@ class Workload(ClusterContents):
         return next(cluster_requirements(config, self.trace, self.faults), "")
 
     def start(
-        self, config: ClusterConfig, seed: int, reference_nodes: Sequence[Object] = (), *, need: str = "", spare: FixedNodes | None = None
+        self,
+        config: ClusterConfig,
+        seed: SupportsIndex,
+        reference_nodes: Sequence[Object] = (),
+        *,
+        need: str = "",
+        spare: FixedNodes | None = None,
     ) -> Run:
         """Prepare a run. Raises ValueError.
 

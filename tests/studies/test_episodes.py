@@ -193,3 +193,40 @@ def test_a_trace_whose_arrays_do_not_fit_together_is_refused(field, change):
     setattr(trace, field, change(getattr(trace, field)))
     with pytest.raises(ValueError, match=field):
         kubesim.replay(trace, NODES)
+
+
+def test_a_trace_from_arrays_says_how_it_was_read():
+    assert "cpu: cpu, cores" in str(kubesim.replay(JOBS, NODES).reading)
+
+
+@pytest.mark.parametrize("duration", [90, np.array(90), np.float32(90), np.timedelta64(90, "s")])
+def test_a_single_value_holds_for_all_jobs(duration):
+    assert kubesim.replay(JOBS | {"duration": duration}, NODES).jobs["duration"] == [90] * 30
+
+
+@pytest.mark.parametrize(("cpu", "text"), [(np.ones((30, 1)), "'cpu' has the shape"), (None, "'cpu' is None"), ([1, 2], "cpu has 2")])
+def test_a_column_of_the_wrong_shape_is_named(cpu, text):
+    with pytest.raises(ValueError, match=text):
+        kubesim.replay(JOBS | {"cpu": cpu}, NODES)
+
+
+def test_a_masked_value_is_missing():
+    results = kubesim.replay({"arrival": 0, "duration": 9, "cpu": np.ma.masked_equal([1, 999], 999)}, NODES)
+    assert results.metrics["pods_unscheduled"] == 0
+    assert "no cpu" in results.warnings[0]
+
+
+@pytest.mark.parametrize("decisions", ["node", "job"])
+def test_a_replaced_mask_cannot_overfill_a_node(decisions):
+    stepped = kubesim.SteppedReplay({"arrival": 0, "duration": 9, "cpu": [8, 8, 1]}, {"cpu": [8, 1], "memory_gib": 1}, decisions=decisions)
+    stepped.reset()
+    stepped.step(0).feasible = np.ones(2, bool)
+    with pytest.raises(ValueError, match="no feasible"):
+        stepped.step(0)
+
+
+def test_a_reward_of_none_is_named():
+    env = SchedulingEnv(JOBS, NODES, reward=lambda replay, waited_seconds: None)
+    env.reset()
+    with pytest.raises(TypeError, match="reward returned None"):
+        env.step(0)

@@ -42,6 +42,8 @@ def draw_table(seed):
         if seed % 10 == 0:
             column = np.append(column, column.sum())
         table[header] = rng.choice(ODDITIES)(column) if rng.random() < 0.15 else column
+    if seed % 4 == 1:
+        table[header] = table[header][0]  # a single value beside columns
     return pd.DataFrame(table) if seed % 3 == 0 else table
 
 

@@ -53,7 +53,8 @@ cdef class SinglePods:
             return None
         feasible.setflags(False)
         decision = new_object(self.kind)  # as its constructor would, without a call into Python
-        decision._player, decision.index, decision.feasible = self.feed, info.index, feasible
+        decision._player, decision.index = self.feed, info.index
+        decision.feasible = decision._feasible = feasible
         return decision
 
     def chosen_node(self, choose, PodInfo info not None):

@@ -44,10 +44,10 @@ class Decision:
     def __init__(self, player: Player, index: int, feasible: Any) -> None:
         self._player = player
         self.index = index
-        self.feasible = read_only(feasible)
+        self.feasible = self._feasible = read_only(feasible)  # a choice is checked against the second, in case the first is replaced
 
     def __repr__(self) -> str:
-        return f"<Decision: {self._player.trace.pod_name(self.index)} at {self.time:g} s, {self.feasible.sum()} feasible nodes>"
+        return f"<Decision: {self._player.trace.pod_name(self.index)} at {self.time:g} s, {self._feasible.sum()} feasible nodes>"
 
     @property
     def time(self) -> float:
@@ -129,12 +129,12 @@ class JobDecision:
         self.state = queue.state
         jobs_Q, feasible_Q = queue.dispatcher.choices()
         self.jobs = QueuedJobs(queue.state, jobs_Q)
-        self.feasible = read_only(feasible_Q)
+        self.feasible = self._feasible = read_only(feasible_Q)
         # ``ending_count`` counts the running jobs that will end; some jobs run forever.
         self.can_wait = player.arrived_count < player.trace.job_count or queue.dispatcher.jobs.ending_count > 0
 
     def __repr__(self) -> str:
-        return f"<JobDecision at {self.time:g} s: {self.feasible.sum()} of {len(self.jobs)} waiting jobs can start>"
+        return f"<JobDecision at {self.time:g} s: {self._feasible.sum()} of {len(self.jobs)} waiting jobs can start>"
 
     @property
     def time(self) -> float:
@@ -190,7 +190,7 @@ class DecisionLoop:
     def step(self, choice: Any) -> AnyDecision | None:
         """Call ``decide``, and return the result of ``advance``."""
         current = self.current
-        if self._single_pods is None or type(current) is not Decision or (row := feasible_index(choice, current.feasible)) < 0:
+        if self._single_pods is None or type(current) is not Decision or (row := feasible_index(choice, current._feasible)) < 0:
             self.decide(choice)
             return self.advance()
         self.current = None  # in case of an exception, as in ``decide``
@@ -233,7 +233,7 @@ class DecisionLoop:
             # Decide again at the next arrival. The queue would not wake by itself if that job still waits for one that it depends on.
             if player.arrived_count < player.trace.job_count:
                 dispatcher.wake(int(player.trace.arrival_ns_J[player.arrived_count]) - player.now_ns)
-        elif choice is None or feasible_index(choice, current.feasible) >= 0:
+        elif choice is None or feasible_index(choice, current._feasible) >= 0:
             self.current = None
             dispatcher.resume(-1 if choice is None else current.jobs.index.item(operator.index(choice)))  # -1 lets the queue choose
         else:
@@ -282,6 +282,6 @@ def _run_without_pauses(player: Player, until_ns: int | None, choose: Policy) ->
 def _checked_row(choice: Any, decision: Decision) -> int | None:
     if choice is None:
         return None
-    if (row := feasible_index(choice, decision.feasible)) < 0:
+    if (row := feasible_index(choice, decision._feasible)) < 0:
         raise ValueError(f"{choice!r} is no feasible row for {decision}; expected an index at which feasible is true, or None")
     return row

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import nullcontext
 from functools import partial
 from inspect import signature
-from typing import TYPE_CHECKING, Any, Unpack, cast
+from typing import TYPE_CHECKING, Any, SupportsIndex, Unpack, cast
 
 from kubesim.cluster.config import Duration
 from kubesim.cluster.options import ClusterSettings
@@ -39,7 +39,7 @@ else:
 def replay(
     trace: Trace | Source,
     nodes: Any = None,
-    seed: int = 0,
+    seed: SupportsIndex = 0,
     *,
     trace_format: str | None = None,
     columns: Pairs = (),

@@ -61,25 +61,25 @@ class SteppedReplay(Branching, Generic[Asked]):
 
     @overload
     def __init__(
-        self: "SteppedReplay[Decision]", trace: Trace | Source, nodes: Nodes | None = ..., seed: int = ..., *,
+        self: "SteppedReplay[Decision]", trace: Trace | Source, nodes: Nodes | None = ..., seed: SupportsIndex = ..., *,
         decisions: Literal["node"] = ..., **options: Unpack[SteppingOptions],
     ) -> None: ...  # fmt: skip
 
     @overload
     def __init__(
-        self: "SteppedReplay[JobDecision]", trace: Trace | Source, nodes: Nodes | None = ..., seed: int = ..., *,
+        self: "SteppedReplay[JobDecision]", trace: Trace | Source, nodes: Nodes | None = ..., seed: SupportsIndex = ..., *,
         decisions: Literal["job"], **options: Unpack[SteppingOptions],
     ) -> None: ...  # fmt: skip
 
     @overload
     def __init__(
-        self: "SteppedReplay[AllocationDecision]", trace: Trace | Source, nodes: Nodes | None = ..., seed: int = ..., *,
+        self: "SteppedReplay[AllocationDecision]", trace: Trace | Source, nodes: Nodes | None = ..., seed: SupportsIndex = ..., *,
         decisions: Literal["allocation"], **options: Unpack[SteppingOptions],
     ) -> None: ...  # fmt: skip
 
     @overload
     def __init__(
-        self: "SteppedReplay[Any]", trace: Trace | Source, nodes: Nodes | None = ..., seed: int = ..., *,
+        self: "SteppedReplay[Any]", trace: Trace | Source, nodes: Nodes | None = ..., seed: SupportsIndex = ..., *,
         decisions: str, **options: Unpack[SteppingOptions],
     ) -> None: ...  # fmt: skip
 
@@ -87,7 +87,7 @@ class SteppedReplay(Branching, Generic[Asked]):
         self,
         trace: Trace | Source,
         nodes: Nodes | None = None,
-        seed: int = 0,
+        seed: SupportsIndex = 0,
         *,
         decisions: str = "node",
         **options: Unpack[SteppingOptions],
@@ -127,7 +127,7 @@ class SteppedReplay(Branching, Generic[Asked]):
         """Read the trace of the next ``reset``, for an environment, which needs its length first."""
         self._workload = self._read(trace=trace)
 
-    def _new_run(self, workload: Workload, seed: int, jobs: slice | None) -> Run:
+    def _new_run(self, workload: Workload, seed: SupportsIndex, jobs: slice | None) -> Run:
         """Prepare a run beside the current one, which an error leaves as it is. So two engines take turns."""
         assert workload.trace is not None
         if workload.trace_needs() != self._configured_for:
@@ -193,7 +193,7 @@ class SteppedReplay(Branching, Generic[Asked]):
         """The decision that ``step`` will make; None before ``reset`` and at the end."""
         return self._decisions.current  # type: ignore[return-value]
 
-    def reset(self, seed: int | None = None, jobs: slice | None = None, trace: Trace | Source | None = None) -> Asked | None:
+    def reset(self, seed: SupportsIndex | None = None, jobs: slice | None = None, trace: Trace | Source | None = None) -> Asked | None:
         """Start again, and return the first decision.
 
         Args:

@@ -78,9 +78,11 @@ def _frame_columns(frame: Any) -> Any:
 
 def _dict_columns(table: dict[str, Any]) -> Any:
     columns = [np.array(each) if type(each) is list and {*map(type, each)} <= {int, float} else each for each in table.values()]
+    count = next((each.size for each in columns if type(each) is np.ndarray), 0)
+    columns = [np.full(count, each) if type(each) in (int, float, np.int64, np.float64) else each for each in columns]
     for column in columns:
         is_numeric = type(column) is np.ndarray and column.ndim == 1 and _is_exact(column.dtype)
-        if not is_numeric or not 0 < len(column) == len(columns[0]) <= ROWS_MAX:
+        if not is_numeric or not 0 < len(column) == count <= ROWS_MAX:
             return None
     return columns
 

@@ -74,7 +74,8 @@ def from_memory(table: Any, source: str = "<rows>", piece: Piece = WHOLE_TABLE) 
     named_columns = _named_columns(table, source)
     lengths = {len(values) for _, values in named_columns}
     if len(lengths) > 1:
-        raise ValueError(f"{source}: the columns have from {min(lengths):,} to {max(lengths):,} values; expected equally many")
+        counts = ", ".join(f"{name} has {len(values):,}" for name, values in named_columns)
+        raise ValueError(f"{source}: the columns have from {min(lengths):,} to {max(lengths):,} values; expected equally many: {counts}")
     header = [str(name) for name, _ in named_columns]
     columns = [Cells.of(values) for _, values in named_columns]
     row_count = max(lengths, default=0)
@@ -93,7 +94,7 @@ def _named_columns(table: Any, source: str) -> list[tuple[Any, Any]]:
     if isinstance(table, np.ndarray) and table.dtype.names and table.ndim == 1:
         return [(name, table[name]) for name in table.dtype.names]
     if hasattr(table, "to_dict") or _is_dict_of_columns(table):
-        columns = _with_repeated_values(table) if isinstance(table, Mapping) else table.to_dict()
+        columns = _with_repeated_values(table, source) if isinstance(table, Mapping) else table.to_dict()
         return [(name, _exact(values, np.asarray(values)) if hasattr(values, "dtype") else values) for name, values in columns.items()]
     rows = list(table) if isinstance(table, Iterable) else [table]
     if not all(isinstance(row, Mapping) for row in rows):
@@ -106,8 +107,10 @@ def _exact(column: Any, array: Any) -> Any:
     """Return the values of a column without loss of precision.
 
     ``array`` is the column as numpy has it. If an integer column has a null, that is an array of floats, which rounds integers from 2^53
-    on. In that case, return the column's own values.
+    on. In that case, return the column's own values. A masked value becomes an empty cell.
     """
+    if isinstance(column, np.ndarray) and np.any(getattr(column, "mask", False)):
+        return [None if is_masked else value for value, is_masked in zip(array, np.ma.getmaskarray(column))]
     is_arrow = hasattr(column, "to_pylist")
     is_integer = "int" in str(column.type if is_arrow else column.dtype).lower()
     if not is_integer or array.dtype.kind != "f" or not (np.abs(array) >= 2**53).any():
@@ -120,14 +123,21 @@ def _is_column(values: Any) -> bool:
 
 
 def _is_dict_of_columns(table: Any) -> bool:
-    """Return whether a dict has only columns, or columns beside single numbers and strings."""
-    if not isinstance(table, Mapping):
-        return False
-    others = [values for values in table.values() if not _is_column(values)]
-    return not others or (len(others) < len(table) and all(map(np.isscalar, others)))
+    return isinstance(table, Mapping) and (not table or any(map(_is_column, table.values())))
 
 
-def _with_repeated_values(table: Mapping[Any, Any]) -> dict[Any, Any]:
-    """Repeat each single value for all rows, as a DataFrame does."""
+def _with_repeated_values(table: Mapping[Any, Any], source: str) -> dict[Any, Any]:
+    """Repeat each single value for all rows, as a DataFrame does. Raises ValueError for what is neither that nor a column."""
     row_count = max(map(len, filter(_is_column, table.values())), default=0)
-    return {name: values if _is_column(values) else [values] * row_count for name, values in table.items()}
+    columns = {}
+    for name, values in table.items():
+        if _is_column(values):
+            columns[name] = values
+        elif getattr(values, "shape", None) == ():
+            columns[name] = np.full(row_count, values)
+        elif np.isscalar(values):
+            columns[name] = [values] * row_count
+        else:
+            found = f"has the shape {values.shape}" if hasattr(values, "shape") else f"is {values!r:.40}"
+            raise ValueError(f"{source}: the column {name!r} {found}; expected a list, an array of one dimension, or a single value")
+    return columns
