@@ -173,7 +173,7 @@ def from_attempts(trace: Trace, attempts: Attempts, node_names: Sequence[str]) -
         namespace=DictEncoded(template_A, namespaces),
         name=lambda: DictEncoded(pod_A, trace.pod_names()),
         owner=DictEncoded(constant(0, count), [""]),
-        priority=partial(priority_by_template.take, template_A),
+        priority=partial(np.take, priority_by_template, template_A),
         created_ns_A=attempts.created_ns_A,
         bound_ns_A=attempts.bound_ns_A,
         ready_ns_A=attempts.ready_ns_A,

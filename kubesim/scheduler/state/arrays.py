@@ -3,7 +3,7 @@
 The scheduler keeps its nodes in a table of arrays, with one row per node. A name that ends in ``_N`` is an array with one entry per row.
 """
 
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -25,7 +25,7 @@ def grown(array: NDArray[Scalar], size: int) -> NDArray[Scalar]:
     return larger
 
 
-def read_only_view(array: NDArray[Scalar]) -> NDArray[Scalar]:
+def read_only_view(array: Any) -> Any:
     """Return a view through which an array cannot be changed."""
     view = array.view()
     view.setflags(write=False)
