@@ -66,7 +66,9 @@ def fitting_nodes(trace: Trace, warn: Warn) -> list[Object]:
     nodes: list[Object] = []
     for labels in label_sets.values():
         nodes += from_count(count, {"metadata": {"labels": labels}, "status": {"capacity": capacity}}, first=len(nodes) + 1)
-    warn(f"{trace.source}: size=fit makes {len(nodes):,} nodes with {capacity}; waits on the real nodes will differ")
+    shown = capacity | {"memory": memory_text(quantity.value(capacity.get("memory", CAPACITY["memory"])))}
+    size = ", ".join(f"{resource}={amount}" for resource, amount in shown.items())
+    warn(f"{trace.source}: size=fit makes {len(nodes):,} nodes with {size}; waits on the real nodes will differ")
     return nodes
 
 

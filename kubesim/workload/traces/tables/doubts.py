@@ -3,7 +3,7 @@
 ``found`` has the column of each field, and ``where`` is the file and line of the header, for messages.
 """
 
-from collections.abc import Iterator
+import re
 
 from kubesim.workload.traces.cells import EXPECTED_UNIT
 from kubesim.workload.traces.csv_rows import Warn
@@ -11,7 +11,7 @@ from kubesim.workload.traces.tables.content import header_key
 from kubesim.workload.traces.tables.frame import Frame
 from kubesim.workload.traces.tables.guesses import units
 from kubesim.workload.traces.tables.guesses.advice import advice
-from kubesim.workload.traces.tables.matching import ColumnMapping, Layout
+from kubesim.workload.traces.tables.matching import ColumnMapping, Layout, Match
 from kubesim.workload.traces.tables.titled import REQUEST_FIELDS, Found
 
 _EXPECTED_IN_DEFAULT_UNIT = {
@@ -19,29 +19,36 @@ _EXPECTED_IN_DEFAULT_UNIT = {
     "duration": "a run time from 0 to 10 years",
     "memory": EXPECTED_UNIT,
 }
+_AMOUNT = re.compile(r"\+?[\d.,]+(?:[eE][+-]?\d+)? ?m?$")
+_START_OF_AMOUNT = re.compile(r"[+.\d]")
 
 
-def spare_doubtful_fields(found: Found, layout: Layout, mapping: ColumnMapping) -> Iterator[str]:
-    """Yield the fields of doubtful columns that only a fallback header gives, and that the table can do without.
+def drop_doubtful_columns(match: Match, layout: Layout, mapping: ColumnMapping) -> None:
+    """Stop using the doubtful columns that only a fallback header gives, and that the table can do without.
 
     For example, a column "elapsed" in milliseconds is not needed beside a start and an end.
     """
     for field in ("arrival", "duration", "cpu", "gpu"):
-        column = found.get(field)
-        if column is None or layout.missing({*found, *mapping.constants} - {field}):
+        column = match.found.get(field)
+        other_fields = {*match.found, *mapping.constants} - {field}
+        if column is None or layout.missing(other_fields | match.percentage_fields):
             continue
         is_fallback = header_key(column.title) in map(header_key, layout.fallbacks)
-        if is_fallback and not (column.unit or mapping.title_of(field)) and _is_doubtful(found, field):
-            yield field
+        if is_fallback and not (column.unit or mapping.title_of(field)) and _is_doubtful(match, field):
+            match.unused.append(match.found.pop(field))
+            match.fall_back_on_percentages(layout, mapping)
 
 
-def _is_doubtful(found: Found, field: str) -> bool:
+def _is_doubtful(match: Match, field: str) -> bool:
+    found = match.found
     column = found[field]
     if field in REQUEST_FIELDS:  # with even one amount, any other cell is a bad cell
         if column.sample().size:
             return False
         texts = set(column.cells.factorized[1]) - {"", "0", "0.0"}
-        return bool(texts) and not any(text[0] in "+.0123456789" for text in texts)
+        # In the only column for a field, a cell such as "4 cores" is taken for a misspelt amount.
+        amount = _AMOUNT if field in match.percentage_fields else _START_OF_AMOUNT
+        return bool(texts) and not any(map(amount.match, texts))
     contradicts_spans = field == "duration" and units.has_spans(found) and field in units.doubtful_units(found)
     return contradicts_spans or not units.is_readable(column, field)
 

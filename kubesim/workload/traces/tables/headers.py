@@ -41,8 +41,7 @@ def to_frame(grid: Grid, layout: Layout, warn: Warn, mapping: ColumnMapping = Co
     match = Match(columns, layout, mapping, where)
     found = match.found
     if layout.is_any_table:
-        spare_fields = list(doubts.spare_doubtful_fields(found, layout, mapping))
-        match.unused += map(found.pop, spare_fields)
+        doubts.drop_doubtful_columns(match, layout, mapping)
     unknown = _unknown_columns(match.unused, layout)
     _check_columns(grid.header, layout, match, unknown, {*found, *mapping.constants}, warn, where)
     # A first column without a title is the index that pandas and R write.
@@ -96,7 +95,10 @@ def _check_columns(
     if missing:
         problems += _missing_columns(header, layout, missing)
     if not (missing and layout.can_map):  # otherwise the options name them, which is enough
-        problems += [_unknown_demand(column, field, layout) for column, field in demands.items() if requests.is_surely_demand(column)]
+        for column, field in demands.items():
+            # Beside a percentage of the same resource, such a column has loaded in earlier releases.
+            if requests.is_surely_demand(column) and field not in match.percentage_fields:
+                problems.append(_unknown_demand(column, field, layout))
     if layout.is_any_table:
         demands |= requests.demands_in_lists(unknown, {*supplied, *demands.values()})
     if problems and layout.can_map:

@@ -82,6 +82,7 @@ class Match:
         found: The column of each field.
         conflicts: A message for each further column that the layout has for one of those fields.
         unused: The other columns, but for those that the user ignores.
+        percentage_fields: The fields that have a column such as "%cpu", which is read only for lack of any request.
     """
 
     def __init__(self, columns: list[TitledColumn], layout: Layout, mapping: ColumnMapping, where: str) -> None:
@@ -97,10 +98,18 @@ class Match:
         free = [column for column in self.unused if "%" not in column.title]  # "%cpu" is measured use, not a request
         self._match_titles(free, layout.columns)
         self._match_fallbacks(free, layout.fallbacks)
-        if any(group[0] in REQUEST_FIELDS for group in layout.missing({*self.found, *mapping.constants})):
-            percentages = [column for column in self.unused if "%" in column.title and not column.cells.has("%")]
-            self._match_fallbacks(percentages, {**layout.columns, **layout.fallbacks})  # better than nothing, with a warning
         self.unused = [column for column in self.unused if column not in self.conflicts]
+        self._percentage_targets = _percentage_targets(self.unused, layout)
+        self.percentage_fields = {target.field for target in self._percentage_targets.values()}
+        self.fall_back_on_percentages(layout, mapping)
+
+    def fall_back_on_percentages(self, layout: Layout, mapping: ColumnMapping) -> None:
+        """Use the percentages if a required request has no column."""
+        if not any(group[0] in REQUEST_FIELDS for group in layout.missing({*self.found, *mapping.constants})):
+            return
+        for column, target in self._percentage_targets.items():
+            if target.field not in self.found:
+                self._use(column, target)
 
     def _match_titles(self, free: list[TitledColumn], known: Columns) -> None:
         """Use each column whose title is known, or is the name of an extended resource, unless the user has mapped its field."""
@@ -127,6 +136,15 @@ class Match:
         # If a request's column has lists such as "cpu=8,mem=4G", this picks out the field's amount. Other columns are unchanged.
         self.found[target.field] = listed_amounts(column, target.field)._replace(unit=target.unit, factor=target.factor)
         self.unused = [other for other in self.unused if other != column]
+
+
+def _percentage_targets(columns: list[TitledColumn], layout: Layout) -> dict[TitledColumn, Column]:
+    """Return the field of each column of bare numbers whose title is known apart from a percent sign."""
+    by_key = {header_key(column.title): column for column in columns if "%" in column.title and not column.cells.has("%")}
+    if not by_key:
+        return {}
+    targets = {header_key(title): target for title, target in {**layout.columns, **layout.fallbacks}.items()}
+    return {by_key[key]: target for key, target in targets.items() if target and key in by_key}
 
 
 def _named_column(columns: list[TitledColumn], name: str) -> TitledColumn | None:
