@@ -11,7 +11,8 @@ from itertools import filterfalse
 
 from kubesim.api.documents import value_at
 from kubesim.api.errors import ApiError
-from kubesim.api.meta import controller_of, name_of, namespace_of
+from kubesim.api.kinds.contract import Kind
+from kubesim.api.meta import controller_of, name_of, namespace_of, with_metadata
 from kubesim.api.release import Release
 from kubesim.apiserver.requests import create
 from kubesim.cluster.cluster import Cluster
@@ -27,6 +28,8 @@ from kubesim.workload.exported import SERVER_FIELDS, without
 from kubesim.workload.manifests import Manifest
 
 NOT_APPLIED = ("events", "nodes", "endpoints", "leases.coordination.k8s.io")  # components write these, and no user applies them again
+BUDGET = "PodDisruptionBudget"
+BUDGET_VERSION = "policy/v1"
 REFUSAL_CODES = (400, 404, 422)  # BadRequest, NotFound and Invalid; not 409, which only says that the object exists
 
 
@@ -44,27 +47,56 @@ def split_removed(cluster: Cluster, manifest: Manifest) -> tuple[Manifest, list[
 
     Those are the objects of a built-in group in an alpha or beta version that the cluster does not serve. If one is a
     CustomResourceDefinition, its custom resources are taken out too, unless the cluster has their definition already.
+    A budget is migrated instead. Without it, the answer would advise a second budget, and two block every eviction.
     """
     kinds = {each.kind.kind: each.kind for each in cluster.apiserver.registry.built_in.values()}
     groups = {"extensions", *(kind.group for kind in kinds.values())}  # "extensions" was built in, but has no kind any more
     versions = Versions(cluster.apiserver)
-    unserved = [item.object for item in manifest.items if not versions.of(item.object["apiVersion"], item.object["kind"])]
+    unserved = [item for item in manifest.items if not versions.of(item.object["apiVersion"], item.object["kind"])]
     removed = []
+    migrated = []
     findings = []
-    for obj in unserved:
+    for item in unserved:
+        obj = item.object
         group, _, version = obj["apiVersion"].partition("/")
         if group not in groups or not re.search("alpha|beta", version):
             continue
-        successor = kinds.get(obj["kind"])  # the same kind in the version that is served, if there is one
-        name = workload_key(obj) if successor and successor.namespaced else f"{obj['kind']}/{name_of(obj)}"
-        remedy = Remedy(name, "apiVersion", f"migrate it to {successor.api_version}" if successor else "remove the object")
-        advice = advise(Finding("refused", name, f"{obj['apiVersion']} is not served; the rest is checked without it"), remedy, APPLY)
-        custom_resources = [each for each in unserved if _is_defined_by(each, obj)]
+        if budget := _migrated_budget(obj):
+            migrated.append(replace(item, object=budget))
+        advice = _removal_advice(obj, kinds.get(obj["kind"]), is_migrated=budget is not None)
+        custom_resources = [each.object for each in unserved if _is_defined_by(each.object, obj)]
         advice.others = list(map(workload_key, custom_resources))
         findings.append(advice)
         removed += [obj, *custom_resources]
-    items = tuple(item for item in manifest.items if item.object not in removed)
-    return replace(manifest, items=items), findings
+    kept = [item for item in manifest.items if item.object not in removed]
+    return replace(manifest, items=(*migrated, *kept)), findings
+
+
+def _removal_advice(obj: Object, successor: Kind | None, is_migrated: bool) -> Advice:
+    """Return the finding for an object of a removed API version. ``successor`` is its kind in the version that is served."""
+    name = workload_key(obj) if successor and successor.namespaced else f"{obj['kind']}/{name_of(obj)}"
+    hint = f"migrate it to {successor.api_version}" if successor else "remove the object"
+    if obj["kind"] == BUDGET and not _has_selector(obj):
+        hint += " and give it a selector, since an empty one selects all Pods there"
+    treatment = f"it is checked as {BUDGET_VERSION}" if is_migrated else "the rest is checked without it"
+    finding = Finding("refused", name, f"{obj['apiVersion']} is not served; {treatment}")
+    return advise(finding, Remedy(name, "apiVersion", hint), APPLY)
+
+
+def _migrated_budget(obj: Object) -> Object | None:
+    """Return a budget in the version that is served, if it is valid and means the same there. Any other object gives None."""
+    if obj["kind"] != BUDGET or not _has_selector(obj):
+        return None
+    budget = {**obj, "apiVersion": BUDGET_VERSION}
+    try:
+        Cluster(0, record=False).apply(with_metadata(budget, namespace="default"))
+    except ValueError:
+        return None
+    return budget
+
+
+def _has_selector(budget: Object) -> bool:
+    return bool(value_at(budget, "spec.selector.matchLabels") or value_at(budget, "spec.selector.matchExpressions"))
 
 
 def _is_defined_by(obj: Object, definition: Object) -> bool:

@@ -194,6 +194,23 @@ def test_a_removed_api_version_is_a_finding_and_the_rest_is_checked():
         whatif.preflight([obj("apps/v1", "Deploymnt", "web")])
 
 
+@pytest.mark.parametrize(
+    ("fields", "kinds", "words"),
+    [
+        ({}, {"refused"}, "checked as policy/v1"),
+        ({"maxUnavailable": 0}, {"refused", "blocked"}, "checked as policy/v1"),
+        ({"selector": {}}, {"refused", "colocated"}, "give it a selector"),
+        ({"minAvailable": 1}, {"refused", "colocated"}, "checked without it"),
+    ],
+)
+def test_a_budget_of_a_removed_api_version_is_played_as_migrated(fields, kinds, words):
+    old = budget("web", maxUnavailable=1) | {"apiVersion": "policy/v1beta1"}
+    old["spec"] |= fields
+    findings = {each.kind: each for each in whatif.preflight(manifest("web", 2, spec()), old).findings}
+    assert findings.keys() == kinds
+    assert words in findings["refused"].message + findings["refused"].hint
+
+
 @pytest.mark.parametrize("target", [None, "1.37"])
 def test_custom_resources_of_a_refused_definition_are_part_of_its_finding(target):
     names = {"kind": "Widget", "plural": "widgets"}
