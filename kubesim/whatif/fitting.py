@@ -28,7 +28,7 @@ from kubesim.whatif.isolation import SETTLE_TIMEOUT, Progress, run_on_copy, run_
 from kubesim.whatif.outsiders import Outsiders
 from kubesim.whatif.pods import is_active, kind_of, node_of, workload_of
 from kubesim.whatif.shapes import WorkloadTemplate, prepare_templates, read_manifest
-from kubesim.whatif.upgrades import STALL_TIMEOUT_NS
+from kubesim.whatif.upgrades import STALL_TIMEOUT_NS, await_rollouts
 from kubesim.workload.manifests import Manifest
 
 PODS_MAX = 100_000
@@ -209,7 +209,7 @@ def _apply_and_compare(manifest: Manifest, demand: Demand, limit: int, cluster: 
         cluster.apply(replace(applied, items=updates))
     except ManifestError as error:
         return [Finding("refused", manifest.source, str(error))]
-    run_until_idle(cluster, STALL_TIMEOUT_NS)
+    await_rollouts(cluster, comparison, running)
 
     # Create the Pods of the others. No controller asks for these copies, so the comparison must be told to expect them.
     filler = Filler(cluster, lambda text: None)

@@ -20,7 +20,7 @@ from kubesim.whatif.pods import node_of
 from kubesim.whatif.roomy import roomy_nodes, storage_classes
 from kubesim.whatif.shapes import CLASSES, SELDOM_GIVEN, add_prerequisites
 from kubesim.whatif.steering import Steering
-from kubesim.whatif.upgrades import STALL_TIMEOUT_NS
+from kubesim.whatif.upgrades import await_rollouts
 from kubesim.workload.manifests import Item, Manifest
 from kubesim.workload.sources import is_installed
 
@@ -97,7 +97,7 @@ class Installation:
         if not self._manifest.items:
             return []
         comparison.start_over()
-        self._apply_and_wait()
+        self._apply_and_wait(comparison)
         readiness = comparison.result()
         findings = []
         for finding in shortfalls(readiness):
@@ -117,13 +117,13 @@ class Installation:
                 for pod in filter(node_of, pods):
                     self._cluster.delete("Pod", name_of(pod), namespace_of(pod), gracePeriodSeconds=0)
 
-    def _apply_and_wait(self) -> None:
+    def _apply_and_wait(self, comparison: Comparison) -> None:
         cluster = self._cluster
         add_prerequisites(cluster, self._manifest, (*SELDOM_GIVEN, *CLASSES))
         known_warnings = set(cluster.warnings)
         cluster.apply(self._manifest)
         scale_to_minimums(cluster)
-        run_until_idle(cluster, STALL_TIMEOUT_NS)
+        await_rollouts(cluster, comparison, comparison.workloads)
         # No dump shows that the scripts of these Pods succeed.
         self.warnings += [str(each) for each in cluster.warnings if each.code == "script-not-followed" and each not in known_warnings]
 

@@ -22,14 +22,14 @@ from kubesim.whatif.adviser import Adviser
 from kubesim.whatif.comparison import Comparison
 from kubesim.whatif.demand import workload_key
 from kubesim.whatif.images import untried_images
-from kubesim.whatif.isolation import Progress, run_until_idle
+from kubesim.whatif.isolation import Progress
 from kubesim.whatif.new_nodes import replacement_templates
 from kubesim.whatif.outsiders import Outsiders
 from kubesim.whatif.pods import is_movable, kind_of, node_of
 from kubesim.whatif.sampling import Sampler
 from kubesim.whatif.screen import Screen
 from kubesim.whatif.steering import Steering
-from kubesim.whatif.upgrades import NODE_TIME_NS, STALL_TIMEOUT_NS
+from kubesim.whatif.upgrades import NODE_TIME_NS
 
 RESTARTED = "kubesim.dev/restarted"  # the annotation whose change starts a rollout
 ROLLED_OUT = ("deployments.apps", "statefulsets.apps", "daemonsets.apps")
@@ -77,7 +77,7 @@ class Rehearsal:
             self._replace_all(batches)
         else:
             self._upgrade_in_place()
-        run_until_idle(self._cluster, STALL_TIMEOUT_NS)
+        upgrades.await_rollouts(self._cluster, self._comparison, self._comparison.workloads)
         self._adviser.note_unavailable(UPGRADE, self._comparison.result())
 
     def _new_screen(self, batches: list[list[str]]) -> Screen | None:
@@ -194,7 +194,7 @@ class Rehearsal:
             self._cluster.patch(workload["kind"], name_of(workload), body, namespace_of(workload), "merge")
         except ApiError:
             return False
-        run_until_idle(self._cluster, STALL_TIMEOUT_NS)
+        upgrades.await_rollouts(self._cluster, self._comparison, [workload_key(workload)])
         return True
 
     def _restore_placement(self, name: str, vacancies: Counter[str]) -> None:
@@ -209,4 +209,4 @@ class Rehearsal:
         for pod in strays:
             self._delete(pod)
         if strays:
-            run_until_idle(self._cluster, STALL_TIMEOUT_NS)
+            upgrades.await_rollouts(self._cluster, self._comparison, [name])

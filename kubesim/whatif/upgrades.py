@@ -4,6 +4,7 @@ An upgrade takes the nodes in *batches*. For each batch it adds as many fresh *s
 surge nodes, it drains one node at a time, waits while that node would be upgraded in place, and uncordons it.
 """
 
+import math
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import NamedTuple
@@ -17,7 +18,7 @@ from kubesim.kernel.time import HOUR, MINUTE, SECOND, parse_time
 from kubesim.snapshot.model import Snapshot
 from kubesim.types import Object
 from kubesim.whatif.comparison import Comparison
-from kubesim.whatif.isolation import Progress
+from kubesim.whatif.isolation import Progress, run_until_idle
 from kubesim.whatif.new_nodes import join, replacement_templates
 from kubesim.whatif.pods import is_movable, node_of
 
@@ -61,6 +62,28 @@ class Batch(NamedTuple):
         """Return the nodes that were emptied, but took longer than the timeout, with their seconds."""
         occupied = {node_of(self.pods[key]) for key in (*self.drained.blocked, *self.drained.terminating)}
         return {name: seconds for name, seconds in self.drained.seconds.items() if seconds * SECOND > timeout_ns and name not in occupied}
+
+
+def await_rollouts(cluster: Cluster, comparison: Comparison, workloads: Iterable[str]) -> None:
+    """Run until the cluster is idle, or none of the workloads gets any closer to having all its Pods new and ready.
+
+    There is no limit to the whole time: a DaemonSet that replaces one Pod at a time needs hours on some hundred nodes.
+    """
+    old_uids = {name: set(comparison.workloads[name].ready) for name in workloads}
+    fewest_lacking = dict.fromkeys(old_uids, math.inf)  # only a new low is progress, so Pods that keep crashing end the wait
+    is_advancing = True
+    while is_advancing:
+        run_until_idle(cluster, STALL_TIMEOUT_NS)
+        if cluster.converged:
+            return
+        is_advancing = False
+        for name, uids in old_uids.items():
+            workload = comparison.workloads[name]
+            new_count = len(workload.ready.keys() - uids)
+            lacking = workload.wanted() - new_count
+            if new_count and 0 < lacking < fewest_lacking[name]:
+                fewest_lacking[name] = lacking
+                is_advancing = True
 
 
 def drain_until_stalled(cluster: Cluster, names: Sequence[str], together: bool = False, bound: list[Object] | None = None) -> Drained:

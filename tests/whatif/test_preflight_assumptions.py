@@ -145,3 +145,22 @@ def test_what_was_not_played_is_named_and_fails_nothing():
     answer = whatif.preflight([hook, bare_set, obj("monitoring.coreos.com/v1", "ServiceMonitor", "web")])
     assert set(answer.not_played) == {"default/Job/migrate", "default/ReplicaSet/web", "default/ServiceMonitor/web"}
     assert not answer.harmful and "3 not played" in answer.summary and warns(answer, "wait-for-db")
+
+
+def slow_starters():
+    """Three Pods that start one after another."""
+    return starting_in(5400, stateful_set("web", 3))
+
+
+def test_an_installation_and_a_rollout_may_take_many_hours():
+    answer = whatif.preflight(slow_starters(), budget("web", maxUnavailable=1), timeout="24h")
+    assert (problems(answer), answer.rollouts) == ([], 1)
+
+
+@pytest.mark.parametrize(("image", "is_harmful"), [("web:2", False), ("web:3", True)])
+def test_capacity_waits_for_a_rollout_only_while_it_advances(image, is_harmful):
+    cluster = Cluster(1, images=["web:1", "web:2"])
+    cluster.apply(slow_starters())
+    cluster.run_for("5h")
+    update = with_container(slow_starters(), image=image)
+    assert whatif.capacity(cluster, update, limit=5).harmful == is_harmful
