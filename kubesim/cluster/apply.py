@@ -22,7 +22,7 @@ from kubesim.cluster import applied_devices, applied_nodes, applied_storage
 from kubesim.cluster.api_client import ApiClient
 from kubesim.cluster.bundled_crds import DEFINITIONS, await_served, install_bundled_crds
 from kubesim.cluster.decode import Decoded, Decoder, Key
-from kubesim.cluster.three_way import LastApplied
+from kubesim.cluster.three_way import LastApplied, with_null_entries
 from kubesim.hosting.process import sleep
 from kubesim.kernel.time import MILLISECOND
 from kubesim.kubelet.kubelets import Kubelets
@@ -104,7 +104,8 @@ class Applier:
             options["skipsConversion"] = True
         if live is None:
             return Request("create", *decoded.key, self._last_applied.create_body(decoded.object), options=options, user=USER)
-        body = self._last_applied.patch_body(decoded.object, live, "" if kind.is_custom else kind.schema)
+        applied = with_null_entries(decoded.object, decoded.item.object)
+        body = self._last_applied.patch_body(applied, live, "" if kind.is_custom else kind.schema)
         return Request("patch", *decoded.key, body, options={**options, "patchType": "merge" if kind.is_custom else "strategic"}, user=USER)
 
     def _dry_run(self, objects: Sequence[Decoded], requests: dict[int, Request], warnings: list[Problem]) -> list[Object]:

@@ -45,6 +45,29 @@ class LastApplied:
             self._too_large_to_annotate[stored["metadata"]["uid"]] = obj
 
 
+def with_null_entries(decoded: Object, written: Object) -> Object:
+    """Restore the nulls of a manifest's maps. Decoding makes them zero values, as for a create, but in a patch they remove the entry.
+
+    The object's own annotations stay as decoded, because kubectl reads them as strings to add its own.
+    """
+    restored = _restore_nulls(decoded, written)
+    return decoded if restored is decoded else with_metadata(restored, annotations=dict(annotations_of(decoded)))
+
+
+def _restore_nulls(decoded: Any, written: Any) -> Any:
+    if decoded is written or type(decoded) is not type(written) or decoded == written:
+        return decoded
+    if isinstance(decoded, list) and len(decoded) == len(written):
+        return list(map(_restore_nulls, decoded, written))
+    if not isinstance(decoded, dict):
+        return decoded
+    restored = dict(decoded)
+    for key, value in written.items():
+        if key in decoded:
+            restored[key] = None if value is None else _restore_nulls(decoded[key], value)
+    return restored
+
+
 def _without_server_fields(obj: Any) -> Any:
     return without(without(obj, "metadata", SERVER_FIELDS), "metadata.annotations", (LAST_APPLIED,))
 

@@ -24,6 +24,27 @@ def test_apply_returns_what_is_stored_with_its_defaults(cluster: Cluster) -> Non
     assert json.loads(stored["metadata"]["annotations"][LAST_APPLIED])["spec"]["replicas"] == 3
 
 
+def test_a_null_removes_an_entry_of_an_existing_map(cluster: Cluster) -> None:
+    web = deployment("web", 1)
+    container = web["spec"]["template"]["spec"]["containers"][0]
+    for tier, limit in (("front", "2"), (None, None)):
+        web["metadata"]["labels"] = {"app": "web", "tier": tier}
+        web["metadata"]["annotations"] = {"tier": tier}
+        container["resources"] = {"requests": {"cpu": "1"}, "limits": {"cpu": limit, "memory": "1024Mi"}}
+        (stored,) = cluster.apply(web)
+    assert stored["metadata"]["labels"] == {"app": "web"}
+    assert stored["metadata"]["annotations"]["tier"] == ""
+    assert stored["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"] == {"memory": "1Gi"}
+
+
+def test_a_null_entry_in_a_new_list_item_is_a_zero_value(cluster: Cluster) -> None:
+    web = deployment("web", 1)
+    cluster.apply(web)
+    web["spec"]["template"]["spec"]["containers"].append({"name": "side", "image": "side:1", "resources": {"limits": {"cpu": None}}})
+    (stored,) = cluster.apply(web)
+    assert stored["spec"]["template"]["spec"]["containers"][1]["resources"]["limits"] == {"cpu": "0"}
+
+
 def test_sources_may_be_mixed(cluster: Cluster, tmp_path) -> None:
     (tmp_path / "a.yaml").write_text(json.dumps(config_map("a")))
     (tmp_path / "b.json").write_text(json.dumps(config_map("b")))
