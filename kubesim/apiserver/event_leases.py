@@ -1,4 +1,4 @@
-"""The etcd leases through which Events expire after an hour. Many Events share one lease.
+"""The etcd leases through which Events expire an hour after their last write. Many Events share one lease.
 
 A lease is reused for 60 s or 1,000 Events. Its TTL is 5 % (at most 60 s) longer than an Event's, so that no Event expires early.
 
@@ -17,10 +17,11 @@ EVENT_TTL_SECONDS = 3_600
 REUSE_NS = 60 * SECOND
 REUSE_OBJECTS_MAX = 1_000
 LEASE_MARGIN_SECONDS = min(60, EVENT_TTL_SECONDS // 20)  # how much longer a lease lives than an Event
+LEASE_TTL_SECONDS = EVENT_TTL_SECONDS + LEASE_MARGIN_SECONDS
 
 
 class EventLeases(SharedLease):
-    """Tracks the lease that new Events are attached to.
+    """Tracks the lease that written Events are attached to.
 
     The inherited ``current()`` counts one more use of that lease and returns its ID. It returns 0 if the lease may not be reused any more,
     and the caller must then call ``grant``.
@@ -35,7 +36,11 @@ class EventLeases(SharedLease):
 
     def grant(self) -> Generator[Any, Any, int]:
         """Grant a lease that outlives an Event written now, and return its ID. Concurrent requests may get the same lease."""
-        lease: int = yield Grant(EVENT_TTL_SECONDS + LEASE_MARGIN_SECONDS)  # an etcd request, which the apiserver executes
+        lease: int = yield Grant(LEASE_TTL_SECONDS)  # an etcd request, which the apiserver executes
+        return self.use_granted(lease)
+
+    def use_granted(self, lease: int) -> int:
+        """Use a lease that etcd has just granted, and return its ID."""
         if lease == self._newest_lease_id:
             self.current()  # count one more use
         else:

@@ -272,7 +272,10 @@ class Pipeline:
             return with_version_of(obj, old) if revision else None
         if extension is not None:
             obj = yield from extension.before_update(self.storage, obj, old, dry_run=False)
-        stored = yield from self.storage.put(write.request, resource, record.key, obj, record.mod_revision, record.lease)
+        lease = record.lease
+        if lease:  # each update of an Event starts its hour again
+            lease = self.event_leases.current() or (yield from self.event_leases.grant())
+        stored = yield from self.storage.put(write.request, resource, record.key, obj, record.mod_revision, lease)
         if extension is not None:
             yield from (extension.after_failure(obj, old) if stored is None else extension.after_update(stored, old))
         return stored

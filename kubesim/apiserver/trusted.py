@@ -13,6 +13,7 @@ from kubesim._core.api.revised import equal_except
 from kubesim._core.apiserver.commit import TrustedCommits
 from kubesim.api.equality import unchanged_from
 from kubesim.apiserver.deletion import is_removable
+from kubesim.apiserver.event_leases import LEASE_TTL_SECONDS
 from kubesim.apiserver.metadata import for_update, is_next_generation
 from kubesim.apiserver.pipeline import FILLED_WHEN_READ, Pipeline
 from kubesim.apiserver.quota import CHARGED_UPDATES
@@ -22,6 +23,7 @@ from kubesim.apiserver.subresources.binding import SUCCESS, Binder
 from kubesim.apiserver.subresources.status import TIMESTAMP_SETTERS
 from kubesim.apiserver.verbs.patch import apply_patch
 from kubesim.etcd.local import LocalEtcd
+from kubesim.etcd.requests import Grant
 from kubesim.types import Object
 
 
@@ -35,6 +37,7 @@ class TrustedWrites(TrustedCommits):
         super().__init__(resources, pipeline.dynamic, etcd, pipeline.storage.log, SUCCESS)
         self._pipeline = pipeline
         self._binder = binder
+        self._etcd = etcd
 
     def result_of(self, resource: Resource, request: Request, old: Object) -> Object | None:
         """Return the object that a write stores: ``old`` itself if nothing changes, and None if it needs the pipeline."""
@@ -61,6 +64,11 @@ class TrustedWrites(TrustedCommits):
             if resource.kind.has_generation and is_next_generation(resource, new, old):
                 metadata["generation"] = stored.get("generation", 0) + 1
         return old if equal_except(new, old, "metadata") and equal_except(metadata, stored, "resourceVersion") else new
+
+    def event_lease(self) -> int:
+        """Return the ID of an etcd lease that outlives an Event written now."""
+        leases = self._pipeline.event_leases
+        return leases.current() or leases.use_granted(self._etcd.execute(Grant(LEASE_TTL_SECONDS)))
 
     def tracked(self, resource: Resource, request: Request, new: Object, old: Object) -> Object:
         """Return ``new`` with its ``managedFields`` adjusted for the write."""

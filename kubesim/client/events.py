@@ -4,7 +4,7 @@
 
 - A repeated Event increments ``count`` on the existing object.
 - From the 10th distinct message for one object, type and reason within 600 s, messages become "(combined from similar events): ...".
-- Each object has a burst of 25 Events, then one per 300 s.
+- Each object has a burst of 25 Events of each type, then one per 300 s.
 
 ``SeriesRecorder`` (events.k8s.io/v1, used by the scheduler): equal Events within 6 minutes form one series.
 

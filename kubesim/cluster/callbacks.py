@@ -1,7 +1,7 @@
 """Run the user callbacks registered with ``Cluster.at``, ``Cluster.every`` and ``Cluster.watch``.
 
 When a callback is due, the kernel (the simulation's event loop) stops and the callback runs outside of it. A callback may therefore use the
-whole ``Cluster`` API, including calls that advance time. A watch only listens to the apiserver's audit hook and schedules no events, so it
+whole ``Cluster`` API, including calls that advance time. A watch only listens to the apiserver's writes and schedules no events, so it
 does not change the simulation's history.
 """
 
@@ -13,8 +13,10 @@ from typing import Any, Generic, Literal, TypeVar
 
 from kubesim._core.kernel.long_call import CALLBACK, LongCall
 from kubesim._core.observe.tally import is_removal
+from kubesim._core.store.revision_store import Listener, RevisionStore
 from kubesim.api.meta import key_of
 from kubesim.api.plain import copy
+from kubesim.apiserver.registry import EVENTS
 from kubesim.apiserver.requests import Request
 from kubesim.callables import check_sync_function, check_sync_result
 from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL, Kernel
@@ -45,16 +47,19 @@ class Callbacks:
     """The callbacks of one cluster, each identified by a number.
 
     ``audit`` is the apiserver's list of audit hooks. ``inline`` is normally None. If an HTTP server runs the kernel, the kernel cannot be
-    stopped for callbacks, so they run inside a kernel event instead. ``inline`` is then the cluster to pass to them.
+    stopped for callbacks, so they run inside a kernel event instead. ``inline`` is then the cluster to pass to them. ``store``
+    is the apiserver's store, or None if there are several.
     """
 
-    def __init__(self, kernel: Kernel, audit: list[Any], inline: Any = None) -> None:
+    def __init__(self, kernel: Kernel, audit: list[Any], inline: Any = None, store: RevisionStore | None = None) -> None:
         self._kernel = kernel
         self._audit = audit
+        self._store = store
         self._inline_cluster = inline
         self._last_number = 0
         self._timers: dict[int, int] = {}  # callback number -> the kernel's timer id
         self._watches: dict[int, Callable[..., None]] = {}  # callback number -> its audit hook
+        self._expiry_listeners: dict[int, Listener] = {}  # by the number of a watch of Events
         self._running: set[int] = set()
         self._is_driving = False  # whether ``drive`` is running the kernel, which must then stop for each callback
         self.functions: dict[int, Callable[[Any], object]] = {}
@@ -93,16 +98,23 @@ class Callbacks:
         def on_write(time_ns: int, request: Request, obj: Object, revision: int) -> None:
             if request.resource != resource:
                 return
-            key = key_of(obj)
             if not is_removal(request, obj, revision) and matches(obj):
+                key = key_of(obj)
                 self._enqueue(number, ("MODIFIED" if key in matching_keys else "ADDED", obj))
                 matching_keys.add(key)
-            elif key in matching_keys:
+            else:
+                on_gone(obj)
+
+        def on_gone(obj: Object) -> None:
+            key = key_of(obj)
+            if key in matching_keys:
                 matching_keys.remove(key)
                 self._enqueue(number, ("DELETED", obj))
 
         self._watches[number] = on_write
         self._audit.append(on_write)
+        if resource == EVENTS and self._store is not None:
+            self._expiry_listeners[number] = _listen_for_expiry(self._store, on_gone)
         return number
 
     def cancel(self, number: int) -> None:
@@ -112,6 +124,8 @@ class Callbacks:
             self._kernel.cancel(self._timers.pop(number))
         if number in self._watches:
             self._audit.remove(self._watches.pop(number))
+        if number in self._expiry_listeners:
+            self._expiry_listeners.pop(number).close()
 
     def clear(self) -> None:
         """End all timers and watches."""
@@ -159,3 +173,17 @@ class Callbacks:
             finally:
                 self._running.discard(number)
                 CALLER.reset(token)
+
+
+def _listen_for_expiry(store: RevisionStore, on_gone: Callable[[Object], None]) -> Listener:
+    """Call ``on_gone`` with each Event that leaves the store. Their expiry is no request, so no audit hook sees it."""
+
+    def on_change() -> None:
+        for change in store.changes(store.revision - 1):
+            previous = change.previous if change.is_delete else None
+            if previous is not None and previous.lease:  # only Events have leases
+                on_gone(previous.value)
+        listener.arm()
+
+    listener = store.on_change(on_change)
+    return listener

@@ -25,7 +25,7 @@ from kubesim.api.plain import Interner
 from kubesim.api.release import FeatureGates
 from kubesim.apiserver.outbound import FunctionWebhooks
 from kubesim.apiserver.routes import WriteRoutes
-from kubesim.apiserver.server import Audit
+from kubesim.apiserver.server import ApiServer, Audit
 from kubesim.client.leader_election import ElectionSettings
 from kubesim.cluster import polling
 from kubesim.cluster.apply import USER, Applier
@@ -218,7 +218,8 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         self._applier = Applier(self.apiserver, self.parts.kubelets, lambda request: spawned.send(cluster.supervisor, request))
         self._is_served = parts is not None  # whether a server runs this control plane
         self.journal = Journal(self.kernel)
-        self.callbacks = Callbacks(self.kernel, self.apiserver.audit, self if self._is_served else None)
+        store = self.apiserver.store if isinstance(self.apiserver, ApiServer) else None
+        self.callbacks = Callbacks(self.kernel, self.apiserver.audit, self if self._is_served else None, store)
         if parts is not None:  # a server runs this control plane already; observe it from now on
             self.apiserver.audit.extend(audit)
             self.journal.abandon("a server runs it")  # stops recording; ``fork`` then refuses with this reason

@@ -78,10 +78,14 @@ class TestEvents:
             assert end.value.value == 7
         assert [leases.current() for _ in range(999)] == [7] * 998 + [0]
 
-    def test_an_updated_event_keeps_its_lease(self, api) -> None:
+    @pytest.mark.parametrize("is_trusted", [False, True])
+    def test_an_update_starts_the_hour_again(self, api, is_trusted) -> None:
         api(create("events", "default", self.event("e")))
         api.run(59 * MINUTE)
-        api(patch("events", "default", "e", {"count": 2}))
+        repeat = patch("events", "default", "e", {"count": 2})
+        api(repeat.trusted() if is_trusted else repeat)
+        api.run(59 * MINUTE)
+        assert api(get("events", "default", "e"))["count"] == 2
         api.run(3 * MINUTE)
         assert api(list_("events"))["items"] == []
 

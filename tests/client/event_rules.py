@@ -13,7 +13,7 @@ Key = tuple[str, ...]
 
 
 class Limits:
-    """What one object may still have said about it: its bucket of tokens and its similar events."""
+    """The bucket of tokens and the similar events of one object and type."""
 
     __slots__ = ("level_ns", "level_time_ns", "similar")
 
@@ -52,7 +52,7 @@ class Reference:
         metadata, now_ns = thing["metadata"], self.link.now_ns
         about = metadata.get("uid") or metadata["name"]
         key: Key = (type_, reason, message, field_path)
-        is_many, is_spam = self.limits.setdefault(about, Limits(now_ns)).judge(key, now_ns)
+        is_many, is_spam = self.limits.setdefault((about, type_), Limits(now_ns)).judge(key, now_ns)
         if is_many:
             message, key = COMBINED + message, (type_, reason)
         equal = self.equal.setdefault(about, {})

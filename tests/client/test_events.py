@@ -145,7 +145,8 @@ def test_the_correlator_sends_what_its_reference_sends(seed: int) -> None:
     for _ in range(600):
         about = {**POD, "metadata": {**POD["metadata"], "uid": f"u{stream.below(3)}"}} if stream.below(4) else NODE
         path = "spec.containers{app}" if stream.below(2) else ""
-        event = (about, "Normal", stream.choice(["Pulled", "Created"]), f"image {stream.below(17)}", path)
+        type_, reason = stream.choice([("Normal", "Pulled"), ("Normal", "Created"), ("Warning", "BackOff")])
+        event = (about, type_, reason, f"image {stream.below(17)}", path)
         recorder.event(*event)
         reference.event(*event)
         wire.now_ns += SECOND if stream.below(30) else 11 * MINUTE

@@ -74,6 +74,29 @@ def test_a_watch_sees_each_selected_object_come_and_go(control_planes):
     assert (seen[0], set(seen[1:-1]), seen[-1]) == (("ADDED", "a"), {("MODIFIED", "a")}, ("DELETED", "a"))
 
 
+def test_a_watch_sees_events_expire():
+    watched, unwatched, types = Cluster(1), Cluster(1), []
+    watched.watch("Event", lambda change: types.append(change.type))
+    for cluster in (watched, unwatched):
+        cluster.apply(pod("a"))
+        events = cluster.run_for("1m").events()
+        cluster.delete("Event", events[0]["metadata"]["name"])
+        cluster.run_for("2h")
+    assert types.count("DELETED") == len(events) > 1
+    assert watched.digest == unwatched.digest
+
+
+@pytest.mark.parametrize("debug", [False, True])
+def test_a_crash_loop_keeps_its_warning_for_hours(debug):
+    cluster, crashing = Cluster(1, debug=debug), pod("a")
+    crashing["spec"]["containers"][0]["command"] = ["false"]
+    cluster.apply(crashing)
+    (first,) = cluster.run_for("10m").events(reason="BackOff")
+    (last,) = cluster.run_for("2h").events(reason="BackOff")
+    assert last["metadata"]["uid"] == first["metadata"]["uid"]
+    assert last["count"] > first["count"] + 20
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("options", [{}, {"shuffle_ties": True}, {"control_planes": 3}])
 def test_reading_and_watching_leave_the_history_alone(options):

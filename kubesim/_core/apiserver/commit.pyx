@@ -105,7 +105,7 @@ cdef class TrustedCommits:
 
     ``resources`` has those whose writes may skip the pipeline, by name. None may that ``dynamic.concerns``. A subclass implements
     ``result_of(resource, request, old)`` for all writes but those that replace only the status, and ``tracked(resource, request, new,
-    old)`` for those of them whose object has ``managedFields``.
+    old)`` for those of them whose object has ``managedFields``. Its ``event_lease()`` returns the etcd lease for an updated Event.
     """
 
     cdef dict resources
@@ -153,7 +153,7 @@ cdef class TrustedCommits:
     cdef int replace(self, Request request, StorageDescriptor resource, KeyValue record, object new) except -1:
         cdef int64_t revision
         if record.lease:
-            revision = self.etcd.put_if(record.key, new, record.mod_revision, record.lease)
+            revision = self.etcd.put_if(record.key, new, record.mod_revision, self.event_lease())
         else:
             revision = self.store.compare_and_put(record.key, new, record.mod_revision, 0)
         untrack_record(self.store.log[len(self.store.log) - 1])

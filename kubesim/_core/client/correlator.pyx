@@ -2,7 +2,7 @@
 
 Three rules apply to the core/v1 Events about one object. A repeated Event updates the ``count`` of the first one. From the 10th distinct
 message of one type and reason on, Events are combined into one. A token bucket (the spam filter) allows a burst of 25 Events, and then one
-every 5 minutes.
+every 5 minutes. Each type has its own bucket, so Normal Events cannot crowd out Warnings.
 
 The recorders in ``client/events.py`` subclass these classes. A new Event is a ``LazyEvent``: a shared template and the values
 that vary, from which the Event's dict is built only when it is needed.
@@ -160,17 +160,15 @@ cdef class History:
 
     cdef dict repeats               # ``repeat_key_of`` an Event -> (count, the time of the first, name as bytes)
     cdef dict similar               # (type, reason) -> (the distinct messages, the time of the last one)
-    cdef int64_t level_ns           # the level of the spam filter's token bucket; each token is worth REFILL_NS
-    cdef int64_t level_time_ns      # when that level was computed
+    cdef dict full_ns               # type -> the time at which its token bucket is full again
 
     def __init__(self, list first_events not None):
-        cdef LazyEvent event = first_events[0]
-        self.repeats, self.similar = {}, {}
-        self.level_ns, self.level_time_ns = BURST * REFILL_NS, event.time_ns
+        cdef LazyEvent event
+        self.repeats, self.similar, self.full_ns = {}, {}, {}
         for event in first_events:
             self.repeats[repeat_key_of(event)] = (1, event.time_ns, event.key[event.name_start :])
             self.is_aggregated(repeat_key_of(event), event.time_ns)  # called only to record the message
-            self.take_token(event.time_ns)
+            self.take_token(event)
 
     cdef bint is_aggregated(self, tuple key, int64_t now_ns) except -1:
         """Record the message of an Event whose ``repeat_key_of`` is ``key``, and return whether the Event must be aggregated.
@@ -190,12 +188,12 @@ cdef class History:
         del messages[next(iter(messages))]
         return True
 
-    cdef bint take_token(self, int64_t now_ns) except -1:
-        self.level_ns = min(BURST * REFILL_NS, self.level_ns + now_ns - self.level_time_ns)
-        self.level_time_ns = now_ns
-        if self.level_ns < REFILL_NS:
+    cdef bint take_token(self, LazyEvent event) except -1:
+        cdef int64_t full_ns = self.full_ns.get(event.type, event.time_ns)
+        full_ns = max(full_ns, event.time_ns) + REFILL_NS
+        if full_ns - event.time_ns > BURST * REFILL_NS:
             return False
-        self.level_ns -= REFILL_NS
+        self.full_ns[event.type] = full_ns
         return True
 
 
@@ -248,7 +246,7 @@ cdef class Correlator(Recorder):
         if not count and len(history.repeats) >= CACHE_SIZE:
             history.repeats.clear()
         history.repeats[key] = (count + 1, first_ns, event.key)
-        if not history.take_token(event.time_ns):
+        if not history.take_token(event):
             return 0
         if not count:
             return self.send(event)
