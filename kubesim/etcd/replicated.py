@@ -11,6 +11,7 @@ from collections.abc import Callable
 
 from kubesim._core.etcd.applier import Applier
 from kubesim._core.etcd.backend import quota_cost
+from kubesim._core.etcd.kv_wire import message_fields
 from kubesim.etcd.alarms import CORRUPT, NOSPACE, CorruptCluster, NoSpace
 from kubesim.etcd.auth import rules
 from kubesim.etcd.auth.store import WRITE, AuthStore, Caller, Permission
@@ -30,11 +31,12 @@ def _caller_of(request: Fields) -> Caller:
 def _admit(state: State, kind: str, request: Fields) -> None:
     """Check the alarms, and the permissions that no handler checks."""
     caller = _caller_of(request)
+    message = message_fields(request[kind])
     if kind in rules.ADMIN_ONLY:
         state.auth.check_admin(caller)
     if state.alarms.active:
-        _check_alarms(state, kind, request[kind])
-    rules.check_kv(state.auth, state.leases, caller, kind, request[kind])
+        _check_alarms(state, kind, message)
+    rules.check_kv(state.auth, state.leases, caller, kind, message)
 
 
 def _run_handler(state: State, now_ns: int, kind: str, request: Fields) -> Fields:

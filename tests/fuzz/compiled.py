@@ -5,9 +5,12 @@
 
 import random
 import re
+from functools import partial
 
-from kubesim._core.etcd import entries, kv_messages
-from kubesim._core.etcd.validation import validate
+from kubesim._core.etcd import entries, kv_messages, kv_wire
+from kubesim._core.etcd.backend import quota_cost
+from kubesim._core.etcd.executor import execute_kv
+from kubesim._core.etcd.validation import is_read_only, validate
 from kubesim._core.server.grpc import timeout_ns_of
 from kubesim._core.server.grpc_messages import Messages, TooLarge, with_length_prefix
 from kubesim._core.store.records import record_of
@@ -20,6 +23,7 @@ from kubesim.etcd.state import State
 from kubesim.etcd.wire import plain
 from kubesim.etcd.wire.codec import DecodeError
 from kubesim.etcd.wire.schema import MESSAGES
+from kubesim.etcd.wire.varint import varint
 from kubesim.quorum.checks.reference import comparable_response, comparable_state
 from kubesim.server.http import hpack, http2
 from tests.etcd.reference import executor as reference_executor
@@ -93,7 +97,7 @@ def draw_stream(rng, number):
         frame(http2.DATA, rng.choice([0, http2.END_STREAM, http2.PADDED]), earlier, b"\1" + rng.randbytes(3)),
         frame(http2.HEADERS, http2.END_HEADERS | http2.END_STREAM, earlier),
         frame(http2.WINDOW_UPDATE, 0, rng.choice([0, earlier]), size),
-        frame(http2.SETTINGS, 0, 0, rng.choice([b"\0\4", b"\0\3"]) + size),
+        frame(http2.SETTINGS, 0, 0, rng.choice([b"\0\4", b"\0\3", b"\0\1"]) + size),
         frame(http2.RST_STREAM, 0, earlier, size),
         frame(http2.PING, rng.randrange(2), 0, bytes(8)),
         frame(rng.randrange(11), rng.randrange(64), rng.randrange(4), rng.randbytes(rng.randrange(9))),
@@ -252,6 +256,45 @@ def run_request(data):
         assert effect(execute_compiled, kind, message) == effect(execute_reference, kind, message)
 
 
+ORIGIN = {"cluster_id": 2**64 - 1, "member_id": 7, "raft_term": 300}
+KIND_MESSAGES = [("range", "Range"), ("put", "Put"), ("delete_range", "DeleteRange"), ("txn", "Txn"), ("txn", "Txn")]
+
+
+def draw_wire_request(rng):
+    """The first byte selects the kind. Messages that are joined merge, also within an operation."""
+    choice = rng.randrange(len(KIND_MESSAGES))
+    message = MESSAGES[f"{KIND_MESSAGES[choice][1]}Request"]
+    data = b"".join(message.layout.encode(draw_message(rng, message)) for _ in range(rng.choice([1, 1, 2])))
+    if rng.random() < 0.1:
+        operation = draw_request(rng) + draw_request(rng)
+        data += b"\x12" + varint(len(operation)) + operation
+    return bytes([choice]) + sometimes_mutated(rng, data)
+
+
+def respond_directly(state, kind, wire):
+    validate(wire.request)
+    return wire.encode_response(execute_kv(state, wire.request), *ORIGIN.values())
+
+
+def respond_through_dicts(state, kind, message):
+    response = execute_compiled(state, kind, message)
+    response["header"] |= ORIGIN
+    return MESSAGES[f"{dict(KIND_MESSAGES)[kind]}Response"].layout.encode(response)
+
+
+def run_wire_request(data):
+    kind, name = KIND_MESSAGES[data[0] % len(KIND_MESSAGES)]
+    layout, encoded = MESSAGES[f"{name}Request"].layout, data[1:]
+    read = partial(kv_wire.read_request, kind, layout, encoded)
+    agree(lambda: repr(read().request), lambda: repr(kv_messages.request_of(kind, layout.decode(encoded))), DecodeError)
+    wire = read()
+    logged = kv_wire.message_fields(wire)
+    assert wire.request == kv_messages.request_of(kind, logged)
+    assert wire.quota_cost == quota_cost(kind, logged)
+    assert not is_read_only(wire.request) or wire.is_serializable == kv_messages.is_serializable(kind, logged)
+    assert effect(respond_directly, kind, wire) == effect(respond_through_dicts, kind, logged)
+
+
 TARGETS = {
     "hpack": (lambda rng: mutate(rng, HEADER_BLOCKS), run_hpack, Refused),
     "http2": (draw_frames, run_frames, Refused),
@@ -259,4 +302,5 @@ TARGETS = {
     "grpc-timeout": (lambda rng: mutate(rng, [b"99999999H", b"4999871u", b"100000000000000000n"]), run_timeout, Refused),
     "etcd-log": (lambda rng: mutate(rng, PACKED), run_log, Refused),
     "etcd-requests": (draw_request, run_request, DecodeError),
+    "etcd-wire-requests": (draw_wire_request, run_wire_request, Refused),
 }

@@ -7,6 +7,7 @@ encoded directly, without a dict. The reference implementations are tests/etcd/p
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
+from cpython.long cimport PyLong_AsLongLongAndOverflow
 from cpython.unicode cimport PyUnicode_DecodeUTF8
 from libc.stdint cimport int32_t, int64_t, uint64_t
 from libc.stdlib cimport free, malloc, realloc
@@ -18,12 +19,6 @@ from kubesim._core.store.records cimport KeyValue
 
 DEF STACK_BUFFER_BYTES = 4096
 DEPTH_MAX = 100  # messages that are nested deeper are refused, as by Google's library
-
-cdef enum:  # wire types, which are the low three bits of a tag: ``tag & 7``
-    WIRE_VARINT = 0
-    WIRE_64 = 1
-    WIRE_BYTES = 2
-    WIRE_32 = 5
 
 cdef enum Kind:
     INT64 = 0
@@ -112,18 +107,16 @@ cdef int put_size_before(Writer* writer, Py_ssize_t start) except -1:
 
 cdef uint64_t number_of(Field field, object item) except? 0xFFFFFFFFFFFFFFFF:
     """Return the varint value of an integer, a bool or an enum's name. A negative number becomes its two's complement."""
-    cdef int64_t negative
+    cdef int overflow
     if type(item) is str:
         item = field.enum_numbers[item]
     else:
         item = int(item)
-    if item < 0:
-        negative = item
-        return <uint64_t> negative
-    return item
+    cdef int64_t number = PyLong_AsLongLongAndOverflow(item, &overflow)
+    return <uint64_t> item if overflow else <uint64_t> number
 
 
-cdef int put_key_value(Writer* writer, KeyValue record) except -1:
+cdef int put_key_value(Writer* writer, KeyValue record, bint has_value=True) except -1:
     # Write etcd's mvccpb.KeyValue. The constants are the tags of its fields: field number << 3 | wire type.
     put_varint(writer, 0x0A)
     put_sized(writer, record.key)
@@ -135,7 +128,7 @@ cdef int put_key_value(Writer* writer, KeyValue record) except -1:
     if record.version:
         put_varint(writer, 0x20)
         put_varint(writer, <uint64_t> record.version)
-    if record.stored_value:
+    if has_value and record.stored_value:
         put_varint(writer, 0x2A)
         put_sized(writer, <bytes?> record.stored_value)
     if record.lease:

@@ -1,9 +1,13 @@
 """The steps that every committed request of the API takes. ``etcd/replicated.py`` describes them, and has the rarer ones."""
 
 cimport cython
+from libc.stdint cimport int64_t
 
 from kubesim._core.etcd.backend cimport Backend, quota_cost, stored_bytes
+from kubesim._core.etcd.executor cimport execute_kv
 from kubesim._core.etcd.kv_messages cimport execute_message
+from kubesim._core.etcd.kv_wire cimport WireRequest
+from kubesim._core.store.revision_store cimport RevisionStore
 
 from kubesim._core.etcd.kv_messages import KINDS
 
@@ -21,19 +25,24 @@ cdef class Applier:
         """Execute a committed request and return its response. Raises EtcdError, Compacted, FutureRevision.
 
         A request that fails changes nothing, except that, as in etcd, one that exceeds the quota takes effect and then fails.
+        The response to a ``WireRequest`` is the executor's named tuple.
         """
         cdef Backend backend = state.backend
         kind = kind_of(request)
-        message, store = request[kind], state.store
+        cdef RevisionStore store = state.store
+        message = request[kind]
         if state.auth.enabled or state.alarms.active:
             self.admit(state, kind, request)
-        revision_before = store.revision
-        is_within_quota = backend.fits_quota(quota_cost(kind, message))
-        if kind in KINDS:
-            response = execute_message(state, kind, message, request.get("header", {}).get("_parsed"))
+        cdef int64_t first_change = store.log_start + len(store.log)
+        cdef WireRequest wire = message if type(message) is WireRequest else None
+        is_within_quota = backend.fits_quota(quota_cost(kind, message) if wire is None else wire.quota_cost)
+        if wire is not None:
+            response = execute_kv(state, wire.request)
+        elif kind in KINDS:
+            response = execute_message(state, kind, message)
         else:
             response = self.run_handler(state, now_ns, kind, request)
-        backend.grow(stored_bytes(store.changes(revision_before)))
+        backend.grow(stored_bytes(store.log[first_change - store.log_start :]))
         if not is_within_quota:
             raise self.no_space_error
         return response

@@ -10,12 +10,6 @@ from kubesim._core.store.records cimport KeyValue
 
 QUOTA_BYTES = 2 << 30
 
-cpdef enum:
-    FILE_BYTES_MIN = 20_480    # the size of an empty backend file
-    RECORD_BYTES = 64          # the overhead of a record, beyond its key and value
-    LEASE_COST_BYTES = 64      # the size that the quota check assumes for a lease grant
-    PUT_COST_BYTES = 256       # the size that it assumes for a put, beyond its key and value
-
 
 cpdef int64_t stored_bytes(records) except -1:
     """Return the size of these records in the file."""
@@ -45,6 +39,7 @@ cdef int64_t put_cost(dict message) except -1:
 cdef int64_t branch_cost(operations) except -1:
     """The cost of a branch's puts. As in etcd, nested transactions do not count."""
     cdef int64_t total = 0
+    cdef dict operation
     for operation in operations:
         if "request_put" in operation:
             total += put_cost(operation["request_put"])

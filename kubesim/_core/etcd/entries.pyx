@@ -4,14 +4,22 @@ The reference is tests/etcd/reference/wal.py.
 """
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
-from libc.stdint cimport uint64_t
+from libc.stdint cimport uint32_t, uint64_t
 
 from kubesim._core.etcd.named_tuples cimport build, fields
 from kubesim._core.raft.fields cimport new_entry
 
-from zlib import crc32
+import zlib
 
 from kubesim._core.raft.messages import CONF_CHANGE, CONF_CHANGE_V2, NORMAL
+
+cdef extern from "crc32.h":
+    void crc_build_table()
+    bint crc_can_fold()
+    uint32_t crc_by_bytes(const char* data, size_t size, uint32_t crc)
+    uint32_t crc_by_folding(const char* data, size_t size, uint32_t crc)
+
+crc_build_table()
 
 ENTRY_KINDS = (NORMAL, CONF_CHANGE, CONF_CHANGE_V2)  # by their number in the log
 
@@ -36,20 +44,27 @@ cdef inline void put_little_endian(char* target, uint64_t number, int size) noex
 
 
 def entry_records(record_type, entries, pack):
-    """Return the (type, payload) of each entry. ``pack`` encodes an entry's data."""
+    """Return the (type, payload) of each entry. ``pack`` is that of ``PlainCodec``."""
     cdef char[ENTRY_HEADER_BYTES] header
     cdef list records = []
     for entry in entries:
         term, index, kind, data, _ = fields(entry)
         put_little_endian(header, term, 8)
         put_little_endian(header + 8, index, 8)
-        header[16] = ENTRY_KINDS.index(kind)
+        header[16] = 0 if kind is NORMAL else ENTRY_KINDS.index(kind)
         payload = PyBytes_FromStringAndSize(header, ENTRY_HEADER_BYTES)
-        records.append((record_type, payload if data is None else payload + pack(data)))
+        records.append((record_type, payload if data is None else pack(data, None, payload)))
     return records
 
 
-def encode(records, crc):
+cpdef uint32_t crc32(data, uint32_t crc=0) except? 0:
+    """Return the same as ``zlib.crc32``."""
+    if type(data) is bytes and crc_can_fold():
+        return crc_by_folding(data, len(data), crc)
+    return zlib.crc32(data, crc)
+
+
+def encode(records, uint32_t crc):
     """Encode records that follow the checksum ``crc``; return their bytes and the last checksum. Raises ValueError above 1 GiB."""
     cdef char[RECORD_HEADER_BYTES] header
     cdef list parts = []
@@ -59,8 +74,8 @@ def encode(records, crc):
             raise ValueError(f"a record has {len(payload)} bytes; expected at most {<int> RECORD_BYTES_MAX}")
         put_little_endian(header, len(payload), 4)
         put_little_endian(header + 4, record_type, 1)
-        put_little_endian(header + 5, crc32(header[:5]), 3)
-        crc = crc32(payload, crc32(header[4:5], crc))
+        put_little_endian(header + 5, crc_by_bytes(header, 5, 0), 3)
+        crc = crc32(payload, crc_by_bytes(header + 4, 1, crc))
         put_little_endian(header + 8, crc, 4)
         parts.append(PyBytes_FromStringAndSize(header, RECORD_HEADER_BYTES))
         parts.append(payload)

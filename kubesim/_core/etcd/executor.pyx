@@ -3,7 +3,7 @@
 A transaction runs one of two branches as a single revision. All compares, including nested ones, see the state before it. So the branches
 are chosen first, then their operations are checked against that state, and only then is anything written.
 
-``state`` is a ``kubesim.etcd.state.State``. Its store is used through its Python methods, so that a check can pass a view of the past.
+``state`` is a ``kubesim.etcd.state.State``. For reads, a check may replace its store by a view of the past, with the same methods.
 The reference is tests/etcd/reference/executor.py.
 
 Upstream: etcd ``server/etcdserver/txn``. Differs: ties in a sorted range keep key order, whereas etcd's sort is unstable above twelve keys.
@@ -13,18 +13,19 @@ from cpython.object cimport Py_EQ, Py_GT, Py_LT, Py_NE, PyObject_RichCompareBool
 from cpython.pyport cimport PY_SSIZE_T_MAX
 
 from kubesim._core.etcd.named_tuples cimport build, fields
+from kubesim._core.store.records cimport KeyValue, value_of
+from kubesim._core.store.revision_store cimport RevisionStore
 
 from operator import attrgetter
 
 from kubesim._core.etcd.errors import KeyNotFound, LeaseNotFound
+cdef object PutRequest, PutResponse, RangeRequest, TxnRequest, TxnResponse  # faster than globals
 from kubesim._core.etcd.kv_types import DeleteResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse
 from kubesim._core.store.revision_store import Compacted, FutureRevision
 
 cdef dict RELATIONS = {"EQUAL": Py_EQ, "NOT_EQUAL": Py_NE, "GREATER": Py_GT, "LESS": Py_LT}
-# The attribute of a record for each target of a compare or a sort.
-cdef dict ATTRIBUTES = {
-    "KEY": "key", "VERSION": "version", "CREATE": "create_revision", "MOD": "mod_revision", "VALUE": "value", "LEASE": "lease",
-}
+# The attribute of a record for each target of a sort.
+cdef dict ATTRIBUTES = {"KEY": "key", "VERSION": "version", "CREATE": "create_revision", "MOD": "mod_revision", "VALUE": "value"}
 
 
 cpdef execute_kv(state, request):
@@ -59,17 +60,28 @@ cdef require_key(store, request):
 
 
 cdef require_lease(state, request):
-    if request.lease and request.lease not in state.leases:
+    _, _, lease, _, _ = fields(request)
+    if lease and lease not in state.leases:
         raise LeaseNotFound
 
 
-cdef put(state, store, request):
+cdef inline KeyValue live_record(RevisionStore store, bytes key):
+    cdef KeyValue record = store.newest_record(key)
+    return None if record is None or record.version == 0 else record
+
+
+cdef put(state, RevisionStore store, request):
     key, value, lease, ignore_value, ignore_lease = fields(request)
-    previous = store.get(key)
+    previous = live_record(store, key)
     if previous is not None:
         value = previous.value if ignore_value else value
         lease = previous.lease if ignore_lease else lease
-    revision = state.put(key, value, lease) if lease else store.put(key, value)
+    cdef KeyValue record
+    if lease:
+        revision = state.put(key, value, lease)
+    else:
+        record = KeyValue.__new__(KeyValue)  # a blank record, which ``write`` fills in
+        revision = store.write(record, store.index.find(key), key, value, lease=0, is_delete=False)
     return build(PutResponse, (revision, previous))
 
 
@@ -154,14 +166,26 @@ cdef list run_branch(state, store, request, list outcomes, Py_ssize_t* position)
 cdef bint holds(store, compare) except -1:
     """Whether a compare is true for every key of its range. An unknown target compares as equal."""
     key, target, relation, operand, range_end = fields(compare)
-    cdef list records = store.range(key, range_end).kvs
-    if not records:  # a missing key has no value, and its version, revisions and lease are 0
-        return target != "VALUE" and satisfies(0, relation, operand)
-    attribute = ATTRIBUTES.get(target)
-    for record in records:
-        if not satisfies(operand if attribute is None else getattr(record, attribute), relation, operand):
+    if range_end is None and type(store) is RevisionStore:
+        return holds_for(live_record(<RevisionStore> store, key), target, relation, operand)
+    for record in store.range(key, range_end).kvs or [None]:
+        if not holds_for(record, target, relation, operand):
             return False
     return True
+
+
+cdef bint holds_for(KeyValue record, target, relation, operand) except -1:
+    if record is None:  # a missing key has no value, and its version, revisions and lease are 0
+        return target != "VALUE" and satisfies(0, relation, operand)
+    if target == "MOD":
+        return satisfies(record.mod_revision, relation, operand)
+    if target == "VERSION":
+        return satisfies(record.version, relation, operand)
+    if target == "CREATE":
+        return satisfies(record.create_revision, relation, operand)
+    if target == "LEASE":
+        return satisfies(record.lease, relation, operand)
+    return satisfies(value_of(record) if target == "VALUE" else operand, relation, operand)
 
 
 cdef bint satisfies(actual, relation, operand) except -1:

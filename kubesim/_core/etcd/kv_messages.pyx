@@ -6,20 +6,23 @@ A ``kind`` is "range", "put", "delete_range" or "txn". The reference is tests/et
 from kubesim._core.etcd.executor cimport execute_kv
 from kubesim._core.etcd.named_tuples cimport build, fields
 
+from sys import intern
+
 from kubesim._core.api.protobuf import DEPTH_MAX, DecodeError
+cdef object Compare, PutRequest, RangeRequest, TxnRequest  # faster than globals
 from kubesim._core.etcd.kv_types import Compare, DeleteRequest, PutRequest, RangeRequest, TxnRequest
 
 KINDS = ("range", "put", "delete_range", "txn")
 
-cdef dict KIND_BY_FIELD = {f"request_{kind}": kind for kind in KINDS}
-cdef dict RESPONSE_FIELDS = {kind: f"response_{kind}" for kind in KINDS}
+cdef dict KIND_BY_FIELD = {intern(f"request_{kind}"): kind for kind in KINDS}
+cdef dict RESPONSE_FIELDS = {kind: intern(f"response_{kind}") for kind in KINDS}
 # For each target of a Compare message other than VALUE, the field that has the value to compare with.
 cdef dict OPERANDS = {"VERSION": "version", "CREATE": "create_revision", "MOD": "mod_revision", "LEASE": "lease"}
 
 
-cpdef execute_message(state, str kind, dict message, request=None):
-    """Execute a valid request message, and return the response message. ``request`` is its named tuple, if the caller has that."""
-    return response_of(kind, message, execute_kv(state, request or request_of(kind, message)))
+cpdef execute_message(state, str kind, dict message):
+    """Execute a valid request message, and return the response message."""
+    return response_of(kind, message, execute_kv(state, request_of(kind, message)))
 
 
 cpdef request_of(str kind, dict message, int depth=0):

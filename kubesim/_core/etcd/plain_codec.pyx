@@ -3,6 +3,7 @@
 
 cimport cython
 from cpython.bytes cimport PyBytes_FromStringAndSize
+from cpython.long cimport PyLong_AsLongLongAndOverflow
 from cpython.ref cimport PyObject
 from libc.stdint cimport uint64_t
 from libc.stdlib cimport free
@@ -51,6 +52,10 @@ cdef inline int put_borrowed(Writer* writer, PyObject* data) except -1:
 
 
 cdef int put_integer(Writer* writer, number) except -1:
+    cdef int overflow
+    cdef long long small = PyLong_AsLongLongAndOverflow(number, &overflow)  # -1 after an overflow
+    if small >= 0:
+        return put_tagged(writer, POSITIVE, small)
     put_varint(writer, NEGATIVE if number < 0 else POSITIVE)
     number = abs(number)
     while number > VARINT_MAX:
@@ -109,14 +114,15 @@ cdef class PlainCodec:
         self.numbers = {cls: number for number, cls in records.items()}
         self.request_class, self.api_class, self.decode_request = request_class, api_class, decode_request
 
-    def pack(self, value, spill=None):
-        """Encode a value. Raises TypeError for an unsupported type.
+    def pack(self, value, spill=None, bytes prefix not None=b""):
+        """Encode a value after a ``prefix``. Raises TypeError for an unsupported type.
 
         If there is a function ``spill``, it gets the bytes of a large value in chunks, and only the rest is returned.
         """
         cdef unsigned char[STACK_BUFFER_BYTES] stack_buffer
         cdef Writer writer = Writer(data=&stack_buffer[0], size=0, capacity=STACK_BUFFER_BYTES, is_owned=False)
         try:
+            put_raw(&writer, prefix)
             self.put(&writer, spill, value)
             return PyBytes_FromStringAndSize(<const char*> writer.data, writer.size)
         finally:

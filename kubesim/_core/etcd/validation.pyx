@@ -6,6 +6,7 @@ Upstream: etcd ``server/etcdserver/api/v3rpc/key.go``.
 from kubesim._core.etcd.named_tuples cimport fields
 
 from kubesim._core.etcd import errors
+cdef object PutRequest, RangeRequest, TxnRequest  # faster than globals
 from kubesim._core.etcd.kv_types import OPERATIONS_MAX, DeleteRequest, PutRequest, RangeRequest, TxnRequest
 
 cdef frozenset SORT_ORDERS = frozenset(("NONE", "ASCEND", "DESCEND"))
@@ -16,28 +17,39 @@ cpdef validate(request, operations_max=OPERATIONS_MAX):
     """Validate a range, a put, a delete or a transaction. Raises KeyNotProvided, TooManyOperations, DuplicateKey and others."""
     check_operation(request, operations_max)
     if type(request) is TxnRequest:
-        check_duplicates(request.success)
-        check_duplicates(request.failure)
+        _, success, failure = fields(request)
+        check_duplicates(success)
+        check_duplicates(failure)
 
 
 cpdef bint is_read_only(request) except -1:
     """Whether a request cannot write, in any branch. Then it need not go through the log."""
     if type(request) is not TxnRequest:
         return type(request) is RangeRequest
-    for operation in request.success + request.failure:
+    _, success, failure = fields(request)
+    return are_read_only(success) and are_read_only(failure)
+
+
+cdef bint are_read_only(operations) except -1:
+    for operation in operations:
         if not is_read_only(operation):
             return False
     return True
 
 
-cdef check_operation(request, operations_max):
+cdef inline require_key(request):
+    """The key is the first field of a compare, a range, a put and a delete."""
+    if not fields(request)[0]:
+        raise errors.KeyNotProvided
+
+
+cdef check_operation(request, Py_ssize_t operations_max):
     kind = type(request)
     if kind is TxnRequest:
         return check_txn(request, operations_max)
     if request is None:
         raise errors.KeyNotFound
-    if not request.key:
-        raise errors.KeyNotProvided
+    require_key(request)
     if kind is PutRequest:
         _, value, lease, ignore_value, ignore_lease = fields(request)
         if ignore_value and value:
@@ -48,15 +60,16 @@ cdef check_operation(request, operations_max):
         raise errors.InvalidSortOption
 
 
-cdef check_txn(request, operations_max):
+cdef check_txn(request, Py_ssize_t operations_max):
     compares, success, failure = fields(request)
-    longest = max(len(compares), len(success), len(failure))
+    cdef Py_ssize_t longest = max(len(compares), len(success), len(failure))
     if longest > operations_max:
         raise errors.TooManyOperations
     for compare in compares:
-        if not compare.key:
-            raise errors.KeyNotProvided
-    for operation in success + failure:
+        require_key(compare)
+    for operation in success:
+        check_operation(operation, operations_max - longest)
+    for operation in failure:
         check_operation(operation, operations_max - longest)
 
 

@@ -5,11 +5,12 @@ The functions here read and build them by position, which avoids the Python-leve
 
 cimport cython
 
+from kubesim._core.etcd.named_tuples cimport build
+
 from kubesim._core.raft import messages
 
 cdef object Message = messages.Message
 cdef object Entry = messages.Entry
-cdef object new_tuple = tuple.__new__
 
 # Maps each message type, a string, to the C enum of the same name in fields.pxd.
 cdef dict KINDS = {
@@ -60,11 +61,11 @@ cdef Incoming unpack(object message):
 cdef object new_message(str type_, object to, object sender, int64_t term, int64_t log_term, int64_t index, tuple entries, int64_t commit,
                         object context):
     # The literals are the defaults vote=0, snapshot=None, reject=False, reject_hint=0 and responses=().
-    return new_tuple(Message, (type_, to, sender, term, log_term, index, entries, commit, 0, None, False, 0, context, ()))
+    return build(Message, (type_, to, sender, term, log_term, index, entries, commit, 0, None, False, 0, context, ()))
 
 
 cdef object new_entry(int64_t term, int64_t index, object type_, object data, object size_bytes):
-    return new_tuple(Entry, (term, index, type_, data, size_bytes))
+    return build(Entry, (term, index, type_, data, size_bytes))
 
 
 cdef uint64_t total_size(object entries) except? 0:

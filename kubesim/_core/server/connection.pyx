@@ -9,7 +9,7 @@ from kubesim._core.server.streams cimport Sender, Stream
 from struct import Struct
 
 from kubesim._core.server.hpack import Decoder, HpackError
-from kubesim._core.server.hpack_tables import HEADER_BYTES_MAX
+from kubesim._core.server.hpack_tables import HEADER_BYTES_MAX, TABLE_BYTES_MAX
 
 cdef enum:
     WITHOUT_RESERVED_BIT = 0x7FFFFFFF  # masks a stream ID or a window increment
@@ -28,7 +28,7 @@ cdef int check_frame(int kind, int64_t number, Py_ssize_t size) except -1:
     cdef bint is_misplaced = kind in (SETTINGS, PING, GOAWAY) if number else kind in (DATA, HEADERS, PRIORITY, RST_STREAM)
     if is_misplaced:
         raise _Violation(PROTOCOL_ERROR, f"a frame of type {kind} on stream {number}")
-    if kind in FIXED_SIZES and size != FIXED_SIZES[kind]:
+    if kind not in (DATA, HEADERS) and kind in FIXED_SIZES and size != FIXED_SIZES[kind]:
         raise _Violation(FRAME_SIZE_ERROR, f"a frame of type {kind} with {size} bytes")
     return 0
 
@@ -224,6 +224,8 @@ cdef class Connection(Sender):
         for name, value in SETTING.iter_unpack(payload):
             if name == MAX_CONCURRENT_STREAMS:
                 self.peer_streams_max = value
+            elif name == HEADER_TABLE_SIZE and value < TABLE_BYTES_MAX:
+                self.owes_table_size = True
             elif name == INITIAL_WINDOW_SIZE:
                 self.set_stream_window(value)
         self.write(frame(SETTINGS, ACK, CONNECTION_STREAM))

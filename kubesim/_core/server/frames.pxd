@@ -13,7 +13,7 @@ cpdef enum:  # error codes
     REFUSED_STREAM = 7, CANCEL = 8, COMPRESSION_ERROR = 9, ENHANCE_YOUR_CALM = 11
 
 cpdef enum:  # settings
-    MAX_CONCURRENT_STREAMS = 3, INITIAL_WINDOW_SIZE = 4, MAX_HEADER_LIST_SIZE = 6
+    HEADER_TABLE_SIZE = 1, MAX_CONCURRENT_STREAMS = 3, INITIAL_WINDOW_SIZE = 4, MAX_HEADER_LIST_SIZE = 6
 
 cpdef enum:
     CONNECTION_STREAM = 0  # the stream ID of the frames that apply to the whole connection

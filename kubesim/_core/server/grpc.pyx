@@ -48,9 +48,9 @@ cdef class Route:
 
 
 cdef class Dispatcher:
-    """The calls of all connections of a member. The calls of one instant whose timeouts round up to the same millisecond share a timer.
+    """The calls of all connections of a member. Consecutive calls of one instant share a timer, if their timeouts round to the same ms.
 
-    A subclass provides ``metadata_of``, ``refuse``, ``decompress``, ``trailers_of`` and ``deadline_error``.
+    A subclass provides ``metadata_of``, ``refuse``, ``decompress``, ``trailers_of``, ``missing_request_error`` and ``deadline_error``.
 
     Args:
         routes: The ``Route`` of each path.
@@ -64,7 +64,8 @@ cdef class Dispatcher:
     cdef object member, monitor
     cdef readonly int64_t message_bytes_max
     cdef bytes headers, ok_trailers
-    cdef dict deadlines  # by their key
+    cdef object kernel
+    cdef Deadline last_deadline
     cdef tuple last_credentials
     cdef object last_metadata
 
@@ -73,7 +74,7 @@ cdef class Dispatcher:
         self.member, self.monitor = member, monitor
         self.message_bytes_max = message_bytes_max
         self.headers, self.ok_trailers = headers, ok_trailers
-        self.deadlines = {}
+        self.kernel = member.kernel
 
     def open_stream(self, common_name, Stream stream not None):
         """Begin a call and return the stream's handler. ``common_name`` is that of the client's TLS certificate."""
@@ -91,18 +92,17 @@ cdef class Dispatcher:
 
     cdef Deadline deadline_after(self, int64_t timeout_ns):
         timeout_ns = (timeout_ns + DEADLINE_STEP_NS - 1) // DEADLINE_STEP_NS * DEADLINE_STEP_NS
-        key = (self.member.kernel.now_ns, timeout_ns)
-        cdef Deadline deadline = self.deadlines.get(key)
-        if deadline is None:
-            deadline = self.deadlines[key] = Deadline.__new__(Deadline)
-            deadline.key, deadline.calls = key, {}
+        cdef int64_t now_ns = self.kernel.now_ns
+        cdef Deadline deadline = self.last_deadline
+        if deadline is None or not deadline.calls or deadline.start_ns != now_ns or deadline.timeout_ns != timeout_ns:
+            deadline = self.last_deadline = Deadline.__new__(Deadline)
+            deadline.start_ns, deadline.timeout_ns, deadline.calls = now_ns, timeout_ns, {}
             deadline.timer = self.member.after(timeout_ns, self._expire, deadline)
         return deadline
 
     cdef leave_deadline(self, Deadline deadline, GrpcCall call):
         del deadline.calls[call]
         if not deadline.calls:
-            del self.deadlines[deadline.key]
             self.member.cancel(deadline.timer)
 
     def _expire(self, Deadline deadline):
@@ -112,7 +112,7 @@ cdef class Dispatcher:
 
 @cython.final
 cdef class Deadline:
-    cdef tuple key   # (start, timeout)
+    cdef int64_t start_ns, timeout_ns
     cdef dict calls  # an ordered set
     cdef object timer
 
@@ -127,7 +127,7 @@ cdef class GrpcCall:
     cdef Messages messages
     cdef Deadline deadline
     cdef object exchange  # None once the call is closed
-    cdef bint has_sent_headers, has_sent_status
+    cdef bint has_request, has_sent_headers, has_sent_status
 
     cdef begin(self, metadata, int64_t timeout_ns):
         self.messages = Messages.__new__(Messages)
@@ -162,11 +162,16 @@ cdef class GrpcCall:
         data = self.messages.take()
         if data is None:
             return None
+        self.has_request = True
         return self.route.decode(self.dispatcher.decompress(self.stream, data) if self.messages.is_compressed else data)
 
     def end_of_request(self):
         """The client has sent its last message."""
-        if self.exchange is not None:
+        if self.exchange is None:
+            return
+        if not self.has_request and not self.route.has_response_stream:
+            self.end(self.dispatcher.missing_request_error(self.messages.unread_bytes > 0))
+        else:
             self.exchange.half_close()
 
     def writable(self):
@@ -188,10 +193,10 @@ cdef class GrpcCall:
     # -- called by the exchange
 
     def send(self, message):
-        """Send a response."""
+        """Send a response, which may be encoded already."""
         if self.has_sent_status:
             return
-        data = with_length_prefix(self.route.encode(message))
+        data = with_length_prefix(message if type(message) is bytes else self.route.encode(message))
         if not self.route.has_response_stream:
             self.has_sent_status = True
             self.stream.send_response(self.dispatcher.headers, data, self.dispatcher.ok_trailers)

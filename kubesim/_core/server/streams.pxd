@@ -7,6 +7,9 @@ cdef class Sender:
     cdef readonly dict streams           # the open streams, by ID
     cdef dict waiting                    # an ordered set of the streams that flow control blocks
     cdef readonly int64_t window         # how many more bytes the peer accepts on all streams together
+    cdef bint owes_table_size            # the peer has lowered HEADER_TABLE_SIZE, which the next header block must confirm
+
+    cpdef bytes next_block(self, bytes block)
 
 cdef class Stream:
     cdef readonly Sender connection

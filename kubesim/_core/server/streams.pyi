@@ -8,6 +8,7 @@ from kubesim._core.server.hpack import Headers
 class Sender:
     write: Callable[[bytes], object]
     streams: dict[int, Stream]
+    def next_block(self, block: bytes) -> bytes: ...
 
 class Stream:
     connection: Sender

@@ -13,6 +13,8 @@ from collections import deque
 cdef enum:
     QUEUE_BYTES_MAX = 0x10_0000  # 1 MiB; a stream with more queued bytes is full
 
+cdef bytes EMPTY_TABLE = b"\x20"  # sets the size of the dynamic table, which the encoder never uses, to 0 (RFC 7541, 4.2)
+
 
 cdef class Sender:
     """The sending half of a connection, which its streams share."""
@@ -21,6 +23,13 @@ cdef class Sender:
         self.write, self.is_full = write, is_full
         self.streams, self.waiting = {}, {}
         self.window = WINDOW_DEFAULT
+
+    cpdef bytes next_block(self, bytes block):
+        """Return a header block as it must be sent now."""
+        if not self.owes_table_size:
+            return block
+        self.owes_table_size = False
+        return EMPTY_TABLE + block
 
 
 cdef inline int64_t frame_room(Stream stream) except? -1:
@@ -67,7 +76,7 @@ cdef class Stream:
     cpdef send_headers(self, bytes block):
         """Send the response headers, encoded by ``hpack.encode``."""
         if not self.is_closed:
-            self.connection.write(header_frames(self.number, block))
+            self.connection.write(header_frames(self.number, self.connection.next_block(block)))
 
     cpdef end(self, bytes block):
         """Send the trailers (or headers and trailers in one), if ``block`` has any, and close the stream."""
@@ -79,7 +88,7 @@ cdef class Stream:
     cpdef send_end(self, bytes block):
         """Send the last frame, now that no data is queued."""
         if block:
-            self.connection.write(frame(HEADERS, END_HEADERS | END_STREAM, self.number, block))
+            self.connection.write(frame(HEADERS, END_HEADERS | END_STREAM, self.number, self.connection.next_block(block)))
         else:
             self.connection.write(frame(DATA, END_STREAM, self.number))
         if self.is_remote_closed:
@@ -95,7 +104,7 @@ cdef class Stream:
             self.end(trailers)
             return
         self.connection.window -= len(data)
-        self.connection.write(response_frames(self.number, headers, data, trailers))
+        self.connection.write(response_frames(self.number, self.connection.next_block(headers), data, trailers))
         self.close()
 
     cpdef reset(self, int code):
@@ -110,7 +119,8 @@ cdef class Stream:
         self.handler = self.queue = self.queued_trailers = None
         self.queued_bytes = 0
         self.connection.streams.pop(self.number, None)
-        self.connection.waiting.pop(self, None)
+        if self.connection.waiting:
+            self.connection.waiting.pop(self, None)
 
     cpdef abort(self):
         """Close the stream, and notify its handler that the peer has reset it or disconnected."""

@@ -17,7 +17,7 @@ cdef bytes OPEN_END = b"\0"  # etcd's open bound: as a range's start it means th
 cdef object CURRENT_REVISION = 0  # the default ``revision`` argument
 
 
-cdef inline bytes as_bytes(object text, str what):
+cdef bytes as_bytes(object text, str what):
     if type(text) is bytes:
         return <bytes> text
     if isinstance(text, str):
@@ -27,7 +27,7 @@ cdef inline bytes as_bytes(object text, str what):
     raise TypeError(f"the {what} is of type {type(text).__name__}; expected str or bytes")
 
 
-cdef inline bytes as_key(object text):
+cdef bytes as_key(object text):
     cdef bytes key = as_bytes(text, "key")
     if PyBytes_GET_SIZE(key) == 0:
         raise ValueError("the key is empty; expected at least one byte")

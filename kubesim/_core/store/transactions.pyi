@@ -5,7 +5,6 @@ from typing import Any, NoReturn, TypeVar
 from kubesim._core.etcd.kv_types import PutRequest, TxnRequest, TxnResponse
 
 _Result = TypeVar("_Result")
-TARGETS: tuple[str, ...]
 
 class Field:
     def __init__(self, selection: tuple[bytes, bytes | None], target: str) -> None: ...

@@ -2,23 +2,24 @@
 
 cimport cython
 from cpython.object cimport Py_EQ, Py_GE, Py_GT, Py_LE, Py_LT, Py_NE, PyObject_GenericSetAttr
+from cpython.type cimport PyType_GenericAlloc
 
 from kubesim._core.etcd.executor cimport execute_kv
 from kubesim._core.etcd.named_tuples cimport build, fields
 from kubesim._core.etcd.validation cimport validate
+from kubesim._core.store.plain_calls cimport as_bytes, as_key
 
 from numbers import Integral
 
+cdef object Compare, PutRequest, TxnRequest  # faster than globals
 from kubesim._core.etcd.kv_types import Compare, PutRequest, TxnRequest
-from kubesim._core.store.plain_calls import to_bytes, to_key
 
 cdef enum:  # the targets of a comparison, in the order of TARGETS
     VALUE, VERSION, CREATE, MOD, LEASE
 
-TARGETS = ("VALUE", "VERSION", "CREATE", "MOD", "LEASE")
+cdef tuple TARGETS = ("VALUE", "VERSION", "CREATE", "MOD", "LEASE")
 cdef dict TARGET_NUMBERS = {name: number for number, name in enumerate(TARGETS)}
 cdef dict RELATIONS = {Py_EQ: "EQUAL", Py_NE: "NOT_EQUAL", Py_LT: "LESS", Py_GT: "GREATER"}
-cdef object new_object = object.__new__
 
 
 @cython.final
@@ -43,7 +44,7 @@ cdef class Field:
                 raise TypeError("<= and >= compare a version, revision or lease with an integer; values have ==, !=, < and >")
             return new_condition(self, Py_LT, operand + 1) if relation == Py_LE else new_condition(self, Py_GT, operand - 1)
         if self.target == VALUE:
-            return new_condition(self, relation, to_bytes(operand, "value"))
+            return new_condition(self, relation, as_bytes(operand, "value"))
         if not is_integer:
             raise TypeError(f"a version, revision or lease is compared with {operand!r}; expected an integer")
         return new_condition(self, relation, operand)
@@ -86,7 +87,7 @@ cdef Condition new_condition(Field field, int relation, object operand):
 
 def put_request(key, value, lease):
     """Return the ``PutRequest`` for a user's key and value."""
-    return build(PutRequest, (to_key(key), to_bytes(value, "value"), lease, False, False))
+    return build(PutRequest, (as_key(key), as_bytes(value, "value"), lease, False, False))
 
 
 def transact(state, operation_class, result_class, compare, success, failure):
@@ -112,20 +113,30 @@ cpdef tuple prepare(operation_class, compare, success, failure):
     conditions = checked_items("compare", compare, Condition, 'a condition such as Key("a").version == 0')
     success = checked_items("success", success, operation_class, "Put, Get, Range, Delete or Txn")
     failure = checked_items("failure", failure, operation_class, "Put, Get, Range, Delete or Txn")
-    compares = tuple([build(Compare, (<Condition?> condition).as_compare()) for condition in conditions])
-    return build(TxnRequest, (compares, requests_of(success), requests_of(failure))), success, failure
+    return build(TxnRequest, (mapped(compare_of, conditions), mapped(request_of, success), mapped(request_of, failure))), success, failure
 
 
-cdef tuple requests_of(tuple operations):
-    return tuple([operation.request for operation in operations]) if operations else ()
+cdef compare_of(condition):
+    return build(Compare, (<Condition?> condition).as_compare())
+
+
+cdef request_of(operation):
+    return operation.request
+
+
+cdef inline tuple mapped(object (*function)(object), tuple items):
+    if len(items) == 1:
+        return (function(items[0]),)
+    return tuple([function(item) for item in items]) if items else ()
 
 
 cpdef result_of(result_class, response, success, failure):
     """Turn a ``TxnResponse`` into a ``result_class``, with the result of each operation of the branch that ran."""
     revision, succeeded, responses = fields(response)
+    cdef Py_ssize_t i
     operations = success if succeeded else failure
     results = [operations[i].result(each) for i, each in enumerate(responses)]
-    result = new_object(result_class)  # a frozen dataclass, whose constructor is slow
+    result = PyType_GenericAlloc(<type?> result_class, 0)  # a frozen dataclass, whose constructor is slow
     PyObject_GenericSetAttr(result, "succeeded", succeeded)
     PyObject_GenericSetAttr(result, "revision", revision)
     PyObject_GenericSetAttr(result, "results", results)

@@ -6,11 +6,14 @@ Upstream: etcd ``server/etcdserver/v3_server.go`` (processInternalRaftRequestOnc
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from functools import partial
+from functools import cache, partial
+from operator import attrgetter
 from typing import Any
 
+from kubesim._core.api.protobuf import Layout
 from kubesim._core.etcd.backend import QUOTA_BYTES
 from kubesim._core.etcd.calls import CallQueue
+from kubesim._core.etcd.kv_wire import WireRequest, message_fields
 from kubesim._core.etcd.watch_responses import WatchResponses
 from kubesim.etcd.alarms import NOSPACE, NoSpace
 from kubesim.etcd.api.calls import Future, start
@@ -70,6 +73,16 @@ class Call:
 Opener = Callable[[Call, Sink], Exchange]  # begins a call of one method
 
 
+@cache
+def _envelope() -> Layout:
+    """Return the layout of an InternalRaftRequest whose KV request is a ``WireRequest``."""
+    layout, fields = Layout(), INTERNAL_RAFT_REQUEST.by_name
+    for kind in ("put", "delete_range", "txn"):
+        layout.add(kind, fields[kind].number, "bytes", convert=(attrgetter("encoded"), None))
+    layout.add("header", fields["header"].number, "message", message=MESSAGES["RequestHeader"].layout)
+    return layout
+
+
 class Context(CallQueue):
     """One member and the state of its API. There is one context per member, which all calls share.
 
@@ -81,7 +94,7 @@ class Context(CallQueue):
     too_large_error = RequestTooLarge
 
     def __init__(self, member: Member, service: Service, settings: ApiSettings, cluster_id: int) -> None:
-        super().__init__(member, settings, cluster_id, Api, INTERNAL_RAFT_REQUEST.layout.encode)
+        super().__init__(member, settings, cluster_id, Api, INTERNAL_RAFT_REQUEST.layout.encode, _envelope().encode)
         self.service = service
         self.random = member.kernel.rng(f"etcd/{member.name}/api")
         self.passwords = Passwords(settings.password_cost, self.random)
@@ -154,9 +167,9 @@ class Context(CallQueue):
         if self.state.auth.enabled:
             self.state.auth.check_admin(self.caller(call))
 
-    def check_permissions(self, call: Call, kind: str, message: Fields) -> None:
+    def check_permissions(self, call: Call, kind: str, message: Fields | WireRequest) -> None:
         """Check a request of the KV service. Raises InvalidToken, UserEmpty, PermissionDenied."""
-        rules.check_kv(self.state.auth, self.state.leases, self.caller(call), kind, message)
+        rules.check_kv(self.state.auth, self.state.leases, self.caller(call), kind, message_fields(message))
 
     def check_member(self, call: Call, serves_learner: bool) -> None:
         """Raise NotSupportedForLearner if a learner may not serve the call, and NoLeader if it requires a leader and there is none."""
@@ -204,6 +217,11 @@ class Context(CallQueue):
     def tap(self, method: Method, opener: Opener) -> Opener:
         """Return what begins the calls of a method. A subclass overrides this to stand between each call and its transport."""
         return opener
+
+    @property
+    def is_tapped(self) -> bool:
+        """Whether a subclass sees the messages of each call, which must then be dicts."""
+        return type(self).tap is not Context.tap
 
     def caller_urls(self) -> dict[str, str]:
         """Return a map from the members' published client URLs to those that the current caller must use. A subclass overrides this.

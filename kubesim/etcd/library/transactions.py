@@ -72,7 +72,7 @@ class Put(Operation):
     __slots__ = ()
 
     def __init__(self, key: Text, value: Text, *, lease: int | None = None) -> None:
-        self.request = put_request(key, value, lease_id(lease))
+        self.request = put_request(key, value, 0 if lease is None else lease_id(lease))
 
     def result(self, response: PutResponse) -> int:
         """The new revision."""

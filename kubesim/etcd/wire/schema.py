@@ -1,5 +1,6 @@
 """Parses the text tables of ``table.py`` into descriptions of etcd's protobuf messages, fields and gRPC methods, which the codecs use."""
 
+from sys import intern
 from typing import NamedTuple
 
 from kubesim._core.api.protobuf import Layout
@@ -57,7 +58,7 @@ class Method(NamedTuple):
 
 def schema(messages_text: str, enums_text: str = "") -> dict[str, Message]:
     """Parse tables in the format of ``table.py``, and return the message types by name. Raises KeyError for an undefined type."""
-    enums = {name: tuple(values.split()) for name, values in (line.split(":") for line in enums_text.split("\n") if line)}
+    enums = {name: tuple(map(intern, values.split())) for name, values in (line.split(":") for line in enums_text.split("\n") if line)}
     lines = [line.partition(":") for line in messages_text.split("\n") if line]
     messages = {name: Message(name) for name, _, _ in lines}
     for name, _, fields in lines:
@@ -77,7 +78,7 @@ def _add_field(message: Message, text: str, messages: dict[str, Message], enums:
     name, number = label.split("=")
     in_oneof, is_repeated = kind.startswith("?"), kind.endswith("*")
     kind = kind.strip("?*")
-    field = Field(name, int(number), kind, in_oneof, is_repeated)
+    field = Field(intern(name), int(number), kind, in_oneof, is_repeated)  # a dict finds an interned key by its identity
     if kind in enums:
         field.kind = "enum"
         field.enum = enums[kind]

@@ -13,8 +13,8 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from zlib import crc32
 
+from kubesim._core.etcd.entries import crc32
 from kubesim.filesystem import FileSystem
 
 SNAPSHOT_MAGIC = b"KSIMSNAP\x01"

@@ -109,7 +109,7 @@ class ClientConnection(Connection):
         while self.unstarted and len(self.streams) < limit and not (self.is_over or self._is_draining):
             number = self.last_number = next(iter(self.unstarted))
             stream = self.streams[number] = self.unstarted.pop(number)
-            self.write(header_frames(number, stream.unsent_headers or b""))
+            self.write(header_frames(number, self.next_block(stream.unsent_headers or b"")))
             stream.unsent_headers = None
             stream.window = self.stream_window
             stream.flush()

@@ -7,6 +7,7 @@ import pytest
 from kubesim._core.server.grpc_messages import with_length_prefix
 from kubesim.etcd.alarms import NoSpace
 from kubesim.etcd.api.exchange import LeaderMonitor
+from kubesim.etcd.wire.plain import pack, unpack
 from kubesim.etcd.wire.schema import MESSAGES
 from kubesim.kernel.wake import Wakeup
 from kubesim.server.etcd.grpc import GrpcServer
@@ -26,6 +27,7 @@ class Client:
         self.context = Api(world).contexts[world.leader]
         self.member = self.context.member
         self.member.schedule_batch = Wakeup(world.kernel, self.member.process_batch).set
+        self.member.batches_during_fsync = True
         grpc = GrpcServer(self.context, LeaderMonitor(self.context))
         self.http = ClientConnection(lambda data: world.kernel.after(0, server.receive, data))
         server = http2.Connection(partial(grpc.open_stream, ""), lambda data: world.kernel.after(0, self.http.receive, data))
@@ -96,3 +98,26 @@ def test_a_second_end_of_a_request_does_not_write_again(client):
     client.call("Put").finish()
     client.world.run(0.1)
     assert client.context.state.store.get(b"a").version == 1
+
+
+@pytest.mark.parametrize(("body", "message"), [(b"", "EOF"), (with_length_prefix(b"\x08\x05")[:-1], "unexpected EOF")])
+def test_a_call_without_a_whole_message_is_not_run_as_an_empty_one(client, body, message):
+    stream = client.http.open(hpack.encode([(":path", "/etcdserverpb.Lease/LeaseGrant"), ("content-type", "application/grpc")]), Asker())
+    stream.send(body)
+    stream.finish()
+    assert client.statuses_after(0.1, [stream]) == ["2"]
+    assert stream.headers["grpc-message"] == message
+
+
+def test_a_call_that_arrives_during_an_endless_fsync_times_out(world):
+    client = Client(world(1))
+    client.member.disk.stall(60 * 10**9)
+    first = client.call("Put")
+    client.world.run(0.001)
+    assert client.statuses_after(7.2, [first, client.call("Put"), client.call("Range")]) == [UNAVAILABLE] * 3
+
+
+def test_a_write_is_answered_after_it_has_travelled_as_bytes(client, monkeypatch):
+    propose = client.member.propose_entries
+    monkeypatch.setattr(client.member, "propose_entries", lambda entries: propose(unpack(pack(entries))))
+    assert client.statuses_after(0.1, [client.call("Put"), client.call("DeleteRange")]) == [OK, OK]

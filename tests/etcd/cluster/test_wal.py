@@ -1,9 +1,13 @@
 """The write-ahead log as bytes: every cut is a torn tail or clean, every changed byte is noticed."""
 
+import random
+import zlib
+
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from kubesim._core.etcd.entries import crc32
 from kubesim.etcd import wal
 from kubesim.etcd.wal import Corrupt, Record
 from tests.etcd.reference.wal import entry_payload
@@ -115,3 +119,10 @@ def test_payloads() -> None:
     assert wal.parse_hard_state(wal.hard_state_payload(3, 1 << 63, 9)) == (3, 1 << 63, 9)
     assert wal.parse_entry(entry_payload(3, 4, 1, b"data")) == (3, 4, 1, b"data")
     assert wal.parse_snapshot(wal.snapshot_payload(8, 2)) == (8, 2)
+
+
+def test_the_checksum_is_zlibs_at_every_length():
+    rng = random.Random(1)
+    for size in [*range(200), 70_001]:
+        data, start = rng.randbytes(size), rng.choice([0, 2**32 - 1, rng.getrandbits(32)])
+        assert crc32(data, start) == crc32(memoryview(data), start) == zlib.crc32(data, start)

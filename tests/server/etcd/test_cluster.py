@@ -127,3 +127,16 @@ def test_members_come_and_go(cluster: list[Member], zygote: Zygote, tmp_path: Pa
     rest = [member for member in (cluster[0], cluster[1], joining) if member is not leader]
     put(rest[0], "key", "2")
     assert get(rest[1], "key") == encoded("2")
+
+
+def test_a_member_joins_one_that_was_alone_and_keeps_no_log_in_memory(make_member):
+    first, second = make_member(), make_member("n1")
+    first.start()
+    for value in "123":
+        put(first, "a", value)
+    first.post("/v3/cluster/member/add", peerURLs=[second.peer_url])
+    second.start([first, second], initial_cluster_state="existing")
+    put(second, "a", "4")
+    second.kill()
+    second.start([first, second], initial_cluster_state="existing")
+    assert [get(second, "a", revision=revision) for revision in (2, 5)] == [encoded("1"), encoded("4")]

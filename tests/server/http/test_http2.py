@@ -208,3 +208,17 @@ def test_no_bytes_break_it(data: bytes) -> None:
     bench = Bench()
     bench.request(flags=END_HEADERS)
     bench.connection.receive(data)
+
+
+def test_only_the_next_header_block_confirms_a_smaller_header_table():
+    output = []
+    connection = Connection(Handler, output.append)
+    connection.receive(frame(SETTINGS, 0, 0, b"\0\1" + bytes(4)) + frame(HEADERS, END_HEADERS | END_STREAM, 1, REQUEST))
+    output.clear()
+    connection.streams[1].send_response(OK, b"a", TRAILERS)
+    expected = [
+        frame(HEADERS, END_HEADERS, 1, b"\x20" + OK),
+        frame(DATA, 0, 1, b"a"),
+        frame(HEADERS, END_HEADERS | END_STREAM, 1, TRAILERS),
+    ]
+    assert b"".join(output) == b"".join(expected)

@@ -18,6 +18,7 @@ from kubesim.etcd.leasing import LeaseManager
 from kubesim.etcd.log_data import Proposal, SnapshotData
 from kubesim.etcd.member import Member
 from kubesim.etcd.raft import Entry, Message
+from kubesim.etcd.replica import Replica
 from kubesim.etcd.requests import Revoke, Txn
 from kubesim.etcd.state import State
 from kubesim.etcd.unavailable import UNAVAILABLE
@@ -123,7 +124,7 @@ MEMBER_BUGS = (
         origin="etcd-13766",
         what="the index of an entry is saved before its effects",
         rules=("K1", "K2", "K9", "K10"),
-        patches=(Patch(Member, "_apply_proposal", _skip_first_entry_after_restart),),
+        patches=(Patch(Replica, "_apply_proposal", _skip_first_entry_after_restart),),
     ),
     Bug(
         # Compaction removes the newest record if it is a delete. A restart then derives too low a revision from the remaining records.
@@ -138,14 +139,14 @@ MEMBER_BUGS = (
         origin="etcd-18667",
         what="a transaction that reads a compacted revision fails only on the member that serves it",
         rules=("K1", "K2", "K10"),
-        patches=(Patch(Member, "_apply_proposal", _strip_compacted_ranges),),
+        patches=(Patch(Replica, "_apply_proposal", _strip_compacted_ranges),),
     ),
     Bug(
         name="snapshots-without-leases",
         origin="etcd-14019",
         what="a snapshot holds no leases",
         rules=("K10", "K1", "K2"),
-        patches=(Patch(Member, "_snapshot", _lose_leases),),
+        patches=(Patch(Replica, "_snapshot", _lose_leases),),
     ),
     Bug(
         name="revokes-in-two-revisions",

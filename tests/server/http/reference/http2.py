@@ -13,6 +13,7 @@ PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, PRIORITY, RST_STREAM, SETTINGS, PUSH_PROMISE, PING, GOAWAY, WINDOW_UPDATE, CONTINUATION = range(10)
 END_STREAM = ACK = 0x1
 END_HEADERS = 0x4
+HEADER_TABLE_SIZE = 1
 PADDED = 0x8
 HAS_PRIORITY = 0x20
 
@@ -137,7 +138,7 @@ class Stream:
     def send_headers(self, block: bytes) -> None:
         """Send the response headers, encoded by ``hpack.encode``."""
         if not self.is_closed:
-            self._connection.write(header_frames(self.number, block))
+            self._connection.write(header_frames(self.number, self._connection.next_block(block)))
 
     def end(self, block: bytes) -> None:
         """Send the trailers (or headers and trailers in one), if ``block`` has any, and close the stream."""
@@ -150,6 +151,8 @@ class Stream:
 
     def _finish(self, block: bytes) -> None:
         connection = self._connection
+        if block:
+            block = connection.next_block(block)
         connection.write(frame(HEADERS, END_HEADERS | END_STREAM, self.number, block) if block else frame(DATA, END_STREAM, self.number))
         if not self.is_remote_closed:
             connection.write(frame(RST_STREAM, NO_FLAGS, self.number, _U32.pack(NO_ERROR)))
@@ -251,6 +254,11 @@ class Connection:
         self._last_number = 0  # the highest stream id that has been opened
         self._partial_block: tuple[int, int, bytes] | None = None  # (stream id, flags, bytes) of the latest HEADERS, until decoded
         self._continued = bytearray()  # the payloads of the CONTINUATION frames that have followed it
+        self._table_update = b""  # begins the next header block
+
+    def next_block(self, block: bytes) -> bytes:
+        update, self._table_update = self._table_update, b""
+        return update + block
 
     def begin(self) -> None:
         """Send the server's SETTINGS. Call once, after receiving the client preface."""
@@ -421,6 +429,8 @@ class Connection:
         for name, value in _SETTING.iter_unpack(payload):
             if name == MAX_CONCURRENT_STREAMS:
                 self.peer_streams_max = value
+            elif name == HEADER_TABLE_SIZE and value < 4096:
+                self._table_update = b"\x20"
             elif name == INITIAL_WINDOW_SIZE:
                 if value > WINDOW_MAX:
                     raise ConnectionError_(FLOW_CONTROL_ERROR, "a window that is too large")

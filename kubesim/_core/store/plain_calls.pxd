@@ -1,0 +1,4 @@
+"""Declarations for plain_calls.pyx."""
+
+cdef bytes as_bytes(object text, str what)
+cdef bytes as_key(object text)
