@@ -7,7 +7,7 @@ import pytest
 
 from kubesim._core.scheduler.availability import AFTER_PREEMPTION, FREE
 from kubesim._core.scheduler.backlog import NO_SLOT, RETRY, Backlog
-from kubesim._core.scheduler.changes import RowChanges
+from kubesim._core.scheduler.changes import LOG_ENTRIES_MAX, ChangeLog, RowChanges
 from kubesim._core.scheduler.placement import Demand
 from kubesim.scheduler import SchedulingEngine
 from tests.scheduler.builders import node, pod
@@ -89,10 +89,47 @@ def test_changed_rows_are_listed_once_and_the_latest_first():
         assert changes.since(since) == list(dict.fromkeys(row for clock, row in reversed(history) if clock > since))
 
 
+def test_a_full_log_marks_all_rows_only_for_a_reader_that_lags():
+    table, log = new_engine().table, ChangeLog()
+    current, lagging = RowChanges(table, (log,)), RowChanges(table, (log,))
+    lagging.read_logs()
+    log.extend([1] * LOG_ENTRIES_MAX)
+    current.read_logs()
+    log.append(2)
+    for reader, rows in ((current, [2]), (lagging, list(range(NODES)))):
+        clock = reader.clock
+        reader.read_logs()
+        assert reader.since(clock) == rows
+
+
+def add_class(backlog, mask, plane):
+    backlog.masks_C.append(mask)
+    backlog.counts_C.append(0)
+    backlog.plane_C.append(plane)
+    backlog.is_local_C.append(False)
+
+
+def test_nominated_pods_are_found_without_examining_useless_rows_again():
+    backlog = Backlog(new_engine().availability, FixedClasses(), "GpuDevices")
+    add_class(backlog, bytes(NODES), FREE)
+    backlog.changes.read_logs()
+    sequence, since = NO_SLOT, backlog.clock
+    slots = [backlog.new_slot(Demand([0], [1]), 1) for _ in range(NODES)]
+    for row, slot in enumerate(slots):
+        backlog.assign(slot, 1)
+        backlog.nominate(slot, row)
+        sequence = backlog.joined(sequence, slot)
+    backlog.changes.mark([4, 1])
+    for expected in (slots[1], slots[4], NO_SLOT):
+        _, slot, sequence = backlog.cut(sequence, 5, since)
+        since = backlog.since
+        assert (slot, since) == (expected, backlog.clock)
+
+
 def plain_passes(backlog, rooms, since, record):
-    number, nominated, copies, requests = record
+    number, nominated, nominated_at, copies, requests = record
     mask, changed = backlog.masks_C[number], [row for row in range(NODES) if backlog.changes.changed_at_N[row] > since]
-    if mask is None or nominated in changed:
+    if mask is None or (nominated >= 0 and backlog.changes.changed_at_N[nominated] > nominated_at):
         return True
     planes = [room[backlog.plane_C[number]] for room in rooms]
     counts = [is_open * min(have // need for have, need in zip(room, requests) if need) for is_open, room in zip(mask, planes)]
@@ -104,26 +141,26 @@ def plain_passes(backlog, rooms, since, record):
 def test_a_sequence_is_cut_where_a_plain_search_stops(seed):
     rng, engine = Random(seed), new_engine()
     backlog = Backlog(engine.availability, FixedClasses(), "GpuDevices")
-    for plane in (FREE, FREE, AFTER_PREEMPTION):
-        backlog.masks_C.append(bytes(rng.random() < 0.7 for _ in range(NODES)))
-        backlog.counts_C.append(0)
-        backlog.plane_C.append(plane)
-        backlog.is_local_C.append(False)
+    for plane in (FREE, FREE, AFTER_PREEMPTION) * 22:
+        add_class(backlog, bytes(rng.random() < 0.7 for _ in range(NODES)), plane)
+    classes = [1, 2, 3] if seed else [61, 62, 66]  # high numbers share one bit in a set of classes
     sequence, records = NO_SLOT, {}
     for step in range(300):
         for _ in range(2):
             requests = [1000 * rng.randrange(2, 12), 2**30 * rng.randrange(9), 0, 1]
-            number, nominated = rng.choice([1, 2, 3] * 20 + [RETRY]), rng.choice([-1] * 60 + list(range(NODES)))
+            number, nominated = rng.choice(classes * 20 + [RETRY]), rng.choice([-1] * 60 + list(range(NODES)))
             slot = backlog.new_slot(Demand([0, 1], requests[:2]), copies := rng.choice([1, 1, 2]))
             backlog.assign(slot, number)
             backlog.nominate(slot, nominated)
-            sequence, records[slot] = backlog.joined(sequence, slot), (number, nominated, copies, requests)
+            sequence, records[slot] = backlog.joined(sequence, slot), (number, nominated, backlog.clock, copies, requests)
         since = backlog.clock
         disturb(engine, rng, f"p{step}")
         before, slot, after = backlog.cut(sequence, 5, since)
         rooms = [plain_room(engine, row, 5).tolist() for row in range(NODES)]
         assert slot == next((each for each, record in records.items() if plain_passes(backlog, rooms, since, record)), NO_SLOT)
         assert [*backlog.slots(before), *backlog.slots(slot), *backlog.slots(after)] == list(records)
+        for record in map(records.get, backlog.slots(after)[:5]):
+            assert plain_passes(backlog, rooms, backlog.since, record) == plain_passes(backlog, rooms, since, record)
         sequence = backlog.joined(before, after)
         if slot != NO_SLOT:
             backlog.release(slot)

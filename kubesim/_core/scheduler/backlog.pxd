@@ -38,18 +38,20 @@ cdef class Backlog:
     # The slots:
     cdef list free_slots                 # the released slots, which are reused first
     cdef Py_ssize_t width, slot_count
-    cdef int64_t[:, ::1] fields_S6       # per slot: class, nominated row and since when, copies that must fit, left and right child
+    cdef int64_t[:, ::1] fields_S7       # per slot: class, nominated row, copies that must fit, children, parent, classes in its subtree
     cdef int64_t[:, :, ::1] amounts_S2W  # per slot: its requests, and the minimum requests in its subtree
+    cdef dict nominated_by_row           # the slots of the Pods that are nominated to each row
+    cdef int64_t woken_at                # the value of ``changes.clock`` up to which those rows were checked for changes
     # The last request that was found to fit on no node, and the value of ``changes.clock`` at that time:
     cdef Facts no_fit_facts  # the parsed Pod spec
     cdef int64_t no_fit_at, no_fit_copies, no_fit_gpu_need
     # The state of one search:
     cdef AvailableResources available
-    cdef int64_t since           # only rows that changed after this value of ``changes.clock`` are examined
+    cdef readonly int64_t since  # no Pod of the sequence fits on a row that last changed by this value of ``changes.clock``
     cdef int64_t[::1] changed_rows_K  # the changed rows on which the minimum requests of the sequence fit
     cdef Py_ssize_t changed_count
     cdef int64_t[::1] max_available_W  # per resource, the most that is available on any of those rows
-    cdef bint can_prune          # subtrees that fit nowhere can be skipped, because no Pod is retried unconditionally
+    cdef int64_t maskless_classes  # the set of the classes whose Pods are retried unconditionally
     cdef list narrowed_masks_C   # ``masks_C`` without the changed rows that the omitted filters reject; see ``is_local_C``
     cdef int64_t rejected_slot   # the last slot that fitted on no changed row, or EMPTY
     cdef int64_t before, after   # the sequences on both sides of the slot that was found
@@ -73,4 +75,4 @@ cdef class Backlog:
     cdef bint fits_on_changed(self, int64_t slot, bytes mask) except -1
     cdef bint fits_anywhere(self, int64_t slot) except -1
     cdef bint all_copies_fit(self, int64_t slot) except -1
-    cdef void update_subtree_min(self, int64_t slot) noexcept
+    cdef void update_subtree(self, int64_t slot) noexcept

@@ -25,6 +25,7 @@ class Backlog:
     shortcuts: dict[Hashable, int]
     events: set[ClusterEvent]
     depends_on_pods: bool
+    since: int
     def __init__(self, availability: AvailabilityCache, screen: BacklogScreen, gpu_plugin: str) -> None: ...
     def __len__(self) -> int: ...
     @property

@@ -7,6 +7,7 @@ A Pod that fitted nowhere can fit only on a node that has changed since. If Pods
    same nodes. The Python object ``self.screen`` runs the filter plugins to compute each class's *mask* of allowed nodes.
 2. ``joined`` concatenates slots into a *sequence*. This list is stored as a treap (a randomized binary tree) and identified by its root.
 3. ``cut`` searches a sequence in order. Each subtree stores its minimum requests, and is skipped if even those fit on no changed node.
+   It also stores the set of its classes, by which the search finds the Pods that must be retried whatever they request.
 
 A class's *plane* says which resources its Pods can use: the free ones (FREE_PLANE), or also those of lower-priority Pods (PREEMPTED_PLANE).
 A class is *local* if its mask omits some filters, which then run during the search.
@@ -37,15 +38,17 @@ cdef extern from *:
     }
     """
     uint64_t heap_priority "kubesim_weight"(uint64_t value) noexcept nogil
+    int lowest_bit "__builtin_ctzll"(unsigned long long) noexcept nogil
 
-cdef enum:  # the columns of ``fields_S6``
-    CLASS, NOMINATED_ROW, NOMINATED_AT, COPIES, LEFT, RIGHT, FIELD_COUNT
+cdef enum:  # the columns of ``fields_S7``
+    CLASS, NOMINATED_ROW, COPIES, LEFT, RIGHT, PARENT, SUBTREE_CLASSES, FIELD_COUNT
 
 cdef enum:  # the second index of ``amounts_S2W``: a slot's requests, and the minimum requests in its subtree
     REQUESTS, SUBTREE_MIN
 
 cdef enum:
     INITIAL_SLOT_COUNT = 64
+    SHARED_BIT = 62  # a set of classes has a bit for each class below this number, and this bit for all others
     MANY_ROWS = 16  # after a search that found more changed rows, the next one first tries to do without collecting them
 
 RETRY, NO_SLOT = RETRY_CLASS, EMPTY  # the names under which Python code imports these constants
@@ -78,9 +81,10 @@ cdef class Backlog:
         self.shortcuts = {}
         self.events = set()
         self.free_slots = []
+        self.nominated_by_row = {}
         self.nodes_version = -1
         self.width = EXTRA_COLUMNS
-        self.fields_S6 = np.zeros((INITIAL_SLOT_COUNT, FIELD_COUNT), np.int64)
+        self.fields_S7 = np.zeros((INITIAL_SLOT_COUNT, FIELD_COUNT), np.int64)
         self.amounts_S2W = np.zeros((INITIAL_SLOT_COUNT, 2, self.width), np.int64)
         self.changed_rows_K, self.max_available_W = np.zeros(0, np.int64), np.zeros(self.width, np.int64)
 
@@ -144,43 +148,53 @@ cdef class Backlog:
         cdef int64_t slot = self.free_slots.pop() if self.free_slots else self.slot_count
         cdef Py_ssize_t index
         self.resize_to_table()
-        if slot == self.fields_S6.shape[0]:  # the arrays are full, so double them
-            self.fields_S6 = np.pad(self.fields_S6, ((0, slot), (0, 0)))
+        if slot == self.fields_S7.shape[0]:  # the arrays are full, so double them
+            self.fields_S7 = np.pad(self.fields_S7, ((0, slot), (0, 0)))
             self.amounts_S2W = np.pad(self.amounts_S2W, ((0, slot), (0, 0), (0, 0)))
         self.slot_count = max(self.slot_count, slot + 1)
-        self.fields_S6[slot, CLASS], self.fields_S6[slot, COPIES] = RETRY_CLASS, copies
-        self.fields_S6[slot, NOMINATED_ROW] = self.fields_S6[slot, LEFT] = self.fields_S6[slot, RIGHT] = EMPTY
+        self.fields_S7[slot, CLASS], self.fields_S7[slot, COPIES] = RETRY_CLASS, copies
+        self.fields_S7[slot, NOMINATED_ROW] = self.fields_S7[slot, LEFT] = self.fields_S7[slot, RIGHT] = EMPTY
         self.counts_C[RETRY_CLASS] += 1
         for index in range(self.width):
             self.amounts_S2W[slot, REQUESTS, index] = 0
         self.amounts_S2W[slot, REQUESTS, self.width - GPU_FROM_END] = gpu_need  # the GPU column is the last but one
         if demand is not None:
             add_demand(&self.amounts_S2W[slot, REQUESTS, 0], self.width, demand, sign=1)
-        self.update_subtree_min(slot)
+        self.update_subtree(slot)
         return slot
 
     def nominate(self, int64_t slot, int64_t row):
-        """Retry the Pod of a slot whenever ``row`` changes; -1 means no row. Call this before the slot is joined with others."""
-        self.fields_S6[slot, NOMINATED_ROW], self.fields_S6[slot, NOMINATED_AT] = row, self.changes.clock
-        self.update_subtree_min(slot)
+        """Retry the Pod of a slot once ``row`` changes; -1 means no row. Call this at most once for a slot."""
+        if row != EMPTY:
+            wake_nominated(self)  # so that earlier changes do not count for this Pod
+            self.fields_S7[slot, NOMINATED_ROW] = row
+            self.nominated_by_row.setdefault(row, []).append(slot)
 
     cdef object nominated_node(self, int64_t slot):
         """Return the name of the node that ``nominate`` has recorded, or ""."""
-        cdef int64_t row = self.fields_S6[slot, NOMINATED_ROW]
+        cdef int64_t row = self.fields_S7[slot, NOMINATED_ROW]
         return "" if row == EMPTY else self.availability.names[row]
 
     cpdef int assign(self, int64_t slot, Py_ssize_t class_index) except -1:
         """Move a slot to a class, and drop its old class if that is now empty. In RETRY_CLASS, the next search returns it."""
-        cdef Py_ssize_t old = self.fields_S6[slot, CLASS]
-        self.fields_S6[slot, CLASS] = class_index
+        cdef Py_ssize_t old = self.fields_S7[slot, CLASS]
+        self.fields_S7[slot, CLASS] = class_index
         self.counts_C[class_index] += 1
         self.counts_C[old] -= 1
+        while slot != EMPTY:
+            update_subtree_classes(self, slot)
+            slot = parent_of(self, slot)
         if old != RETRY_CLASS and not self.counts_C[old]:
             self.screen.drop_class(old)
         return 0
 
     cpdef int release(self, int64_t slot) except -1:
         """Free a slot that is not joined with others."""
+        cdef int64_t row = self.fields_S7[slot, NOMINATED_ROW]
+        if row != EMPTY:
+            self.nominated_by_row[row].remove(slot)
+            if not self.nominated_by_row[row]:
+                del self.nominated_by_row[row]
         self.assign(slot, RETRY_CLASS)
         self.counts_C[RETRY_CLASS] -= 1
         self.free_slots.append(slot)
@@ -207,17 +221,18 @@ cdef class Backlog:
 
     # ---- sequences -----------------------------------------------------------------------------------------------------------
 
-    cdef void update_subtree_min(self, int64_t slot) noexcept:
-        """Recompute the minimum requests of a slot's subtree. A nominated Pod counts as 0, so that no search skips it."""
-        cdef int64_t smallest, left = self.fields_S6[slot, LEFT], right = self.fields_S6[slot, RIGHT]
+    cdef void update_subtree(self, int64_t slot) noexcept:
+        """Recompute the minimum requests and the classes of a slot's subtree, after its children have changed."""
+        cdef int64_t smallest, left = self.fields_S7[slot, LEFT], right = self.fields_S7[slot, RIGHT]
         cdef Py_ssize_t column
         for column in range(self.width):
-            smallest = self.amounts_S2W[slot, REQUESTS, column] if self.fields_S6[slot, NOMINATED_ROW] == EMPTY else 0
+            smallest = self.amounts_S2W[slot, REQUESTS, column]
             if left != EMPTY:
                 smallest = min(smallest, self.amounts_S2W[left, SUBTREE_MIN, column])
             if right != EMPTY:
                 smallest = min(smallest, self.amounts_S2W[right, SUBTREE_MIN, column])
             self.amounts_S2W[slot, SUBTREE_MIN, column] = smallest
+        update_subtree_classes(self, slot)
 
     cpdef int64_t joined(self, int64_t first, int64_t second) noexcept:
         """Return the concatenation of two sequences."""
@@ -227,7 +242,7 @@ cdef class Backlog:
         """Return the slots of a sequence, in order."""
         if sequence == EMPTY:
             return []
-        return [*self.slots(self.fields_S6[sequence, LEFT]), sequence, *self.slots(self.fields_S6[sequence, RIGHT])]
+        return [*self.slots(self.fields_S7[sequence, LEFT]), sequence, *self.slots(self.fields_S7[sequence, RIGHT])]
 
     def cut(self, int64_t sequence, int64_t priority, int64_t since):
         """Split a sequence at its first Pod that is worth retrying. Return (before, slot, after), or (sequence, -1, -1) if there is none.
@@ -238,10 +253,15 @@ cdef class Backlog:
         return self.before, slot, self.after
 
     cdef int64_t split(self, int64_t sequence, int64_t priority, int64_t since) except -2:
-        """Like ``cut``, but return only the slot, and store the two sequences in ``self.before`` and ``self.after``."""
+        """Like ``cut``, but return only the slot, and store the two sequences in ``self.before`` and ``self.after``.
+
+        ``self.since`` becomes the ``since`` for a search of ``self.after``, which need not examine the same useless rows again.
+        """
         cdef int64_t slot = EMPTY
+        self.since = since
         if sequence != EMPTY:
             self.refresh()
+            wake_nominated(self)
             if self.changed_count > MANY_ROWS:
                 slot = first_slot(self, sequence)
                 if is_plainly_worth_retrying(self, slot, priority, since):
@@ -266,11 +286,8 @@ cdef class Backlog:
         return 0
 
     cdef int begin_search(self, int64_t priority, int64_t since, int64_t sequence) except -1:
-        """Collect in ``changed_rows_K`` the rows that changed after ``since`` and on which a Pod of the sequence might fit.
-
-        The test uses PREEMPTED_PLANE for all classes, because that is the most that any Pod can get.
-        """
-        cdef Py_ssize_t column, class_index, count = 0, row = self.changes.newest
+        """Collect in ``changed_rows_K`` the rows that changed after ``since`` and on which a Pod of the sequence might fit."""
+        cdef Py_ssize_t column, count = 0, row = self.changes.newest
         cdef const int64_t *available
         self.resize_to_table()
         self.available = self.availability.for_priority(priority, uid=None)
@@ -279,21 +296,17 @@ cdef class Backlog:
         while row >= 0 and self.changes.changed_at[row] > since:  # the rows are linked from the newest change to the oldest
             self.availability.update(self.available, row)
             available = available_on(self, row, PREEMPTED_PLANE)
-            if fits(&self.amounts_S2W[sequence, SUBTREE_MIN, 0], available, self.width):
+            if fits(&self.amounts_S2W[sequence, SUBTREE_MIN, 0], available, self.width) and suits_any_class(self, sequence, row):
                 self.changed_rows_K[count] = row
                 count += 1
                 for column in range(self.width):
                     self.max_available_W[column] = max(self.max_available_W[column], available[column])
             row = self.changes.older_N[row]
-        self.since = since
+        self.since = self.changes.changed_at[self.changed_rows_K[count - 1]] - 1 if count else self.changes.clock
         self.changed_count = count
         self.rejected_slot = EMPTY
         self.narrowed_masks_C = self.masks_C
-        # The Pods of a class without a mask are retried whatever they request. While any exist, no subtree may be skipped.
-        self.can_prune = True
-        for class_index in range(len(self.masks_C)):
-            if self.masks_C[class_index] is None and self.counts_C[class_index]:
-                self.can_prune = False
+        self.maskless_classes = classes_without_mask(self)
         return 0
 
     cdef int64_t search(self, int64_t slot) except -2:
@@ -303,25 +316,26 @@ cdef class Backlog:
         """
         if slot == EMPTY:
             return EMPTY
-        if self.can_prune and not self.may_fit(&self.amounts_S2W[slot, SUBTREE_MIN, 0]):
+        cdef bint can_prune = not self.fields_S7[slot, SUBTREE_CLASSES] & self.maskless_classes
+        if can_prune and not self.may_fit(&self.amounts_S2W[slot, SUBTREE_MIN, 0]):
             return EMPTY
-        cdef int64_t found = self.search(self.fields_S6[slot, LEFT])
+        cdef int64_t found = self.search(self.fields_S7[slot, LEFT])
         if found != EMPTY:
             # This slot and its right subtree come after the found slot.
-            self.fields_S6[slot, LEFT] = self.after
+            self.fields_S7[slot, LEFT] = self.after
             self.after = slot
         elif self.is_worth_retrying(slot):
             found = slot
-            self.before, self.after = self.fields_S6[slot, LEFT], self.fields_S6[slot, RIGHT]
-            self.fields_S6[slot, LEFT] = self.fields_S6[slot, RIGHT] = EMPTY
+            self.before, self.after = self.fields_S7[slot, LEFT], self.fields_S7[slot, RIGHT]
+            self.fields_S7[slot, LEFT] = self.fields_S7[slot, RIGHT] = EMPTY
         else:
-            found = self.search(self.fields_S6[slot, RIGHT])
+            found = self.search(self.fields_S7[slot, RIGHT])
             if found == EMPTY:
                 return EMPTY
             # This slot and its left subtree come before the found slot.
-            self.fields_S6[slot, RIGHT] = self.before
+            self.fields_S7[slot, RIGHT] = self.before
             self.before = slot
-        self.update_subtree_min(slot)
+        self.update_subtree(slot)
         return found
 
     cdef bint may_fit(self, const int64_t *requests) noexcept:
@@ -334,10 +348,10 @@ cdef class Backlog:
         return False
 
     cdef bint is_worth_retrying(self, int64_t slot) except -1:
-        """Return whether a slot's Pod may fit on a changed row, its nominated node has changed, or its class has no mask."""
-        cdef Py_ssize_t class_index = self.fields_S6[slot, CLASS]
+        """Return whether a slot's Pod may fit on a changed row, or its class has no mask."""
+        cdef Py_ssize_t class_index = self.fields_S7[slot, CLASS]
         mask = self.masks_C[class_index]
-        if mask is None or has_changed_nomination(self, slot, self.since):
+        if mask is None:
             return True
         if not fits(requests_of(self, slot), &self.max_available_W[0], self.width) or is_like_rejected(self, slot):
             return False
@@ -356,18 +370,18 @@ cdef class Backlog:
     cdef bint fits_on_changed(self, int64_t slot, bytes mask) except -1:
         """Return whether a slot's requests fit on a changed row that the mask allows."""
         cdef const char *allowed_N = mask_bytes(self, mask)
-        cdef int plane = self.plane_C[self.fields_S6[slot, CLASS]]
+        cdef int plane = self.plane_C[self.fields_S7[slot, CLASS]]
         cdef Py_ssize_t index, row
         for index in range(self.changed_count):
             row = self.changed_rows_K[index]
             if allowed_N[row] and fits(requests_of(self, slot), available_on(self, row, plane), self.width):
-                if not self.ports_by_class or has_free_ports(self, slot, row):
+                if not self.ports_by_class or has_free_ports(self, self.fields_S7[slot, CLASS], row):
                     return True
         return False
 
     cdef bint fits_anywhere(self, int64_t slot) except -1:
         """Like ``is_worth_retrying``, but examine all rows. The slot's class must not be local, nor have host ports."""
-        cdef Py_ssize_t row, class_index = self.fields_S6[slot, CLASS]
+        cdef Py_ssize_t row, class_index = self.fields_S7[slot, CLASS]
         cdef int plane = self.plane_C[class_index]
         if self.masks_C[class_index] is None:
             return True
@@ -381,10 +395,10 @@ cdef class Backlog:
 
     cdef bint all_copies_fit(self, int64_t slot) except -1:
         """Return whether the requests of all Pods of a gang fit on the allowed rows, given that those of one Pod do."""
-        cdef int64_t count, missing = self.fields_S6[slot, COPIES]
+        cdef int64_t count, missing = self.fields_S7[slot, COPIES]
         if missing == 1:
             return True
-        cdef Py_ssize_t row, column, class_index = self.fields_S6[slot, CLASS]
+        cdef Py_ssize_t row, column, class_index = self.fields_S7[slot, CLASS]
         cdef const char *allowed_N = mask_bytes(self, self.masks_C[class_index])
         cdef const int64_t *requests = requests_of(self, slot)
         cdef int plane = self.plane_C[class_index]
@@ -402,15 +416,15 @@ cdef class Backlog:
 
 
 cdef bint is_plainly_worth_retrying(Backlog backlog, int64_t slot, int64_t priority, int64_t since) except -1:
-    """Return True if a slot is worth retrying by its nomination, or by a row that the last search collected. Amortized O(1).
+    """Return True if a slot has no mask, or is worth retrying by a row that the last search collected. Amortized O(1).
 
     When many nodes become free at once, one Pod after the other is retried. Collecting the changed rows for each would be quadratic.
     """
-    cdef Py_ssize_t row, class_index = backlog.fields_S6[slot, CLASS]
+    cdef Py_ssize_t row, class_index = backlog.fields_S7[slot, CLASS]
     mask = backlog.masks_C[class_index]
-    if mask is None or has_changed_nomination(backlog, slot, since):
+    if mask is None:
         return True
-    if backlog.is_local_C[class_index] or backlog.fields_S6[slot, COPIES] != 1:
+    if backlog.is_local_C[class_index] or backlog.fields_S7[slot, COPIES] != 1:
         return False
     backlog.resize_to_table()
     backlog.available = backlog.availability.for_priority(priority, uid=None)
@@ -420,29 +434,62 @@ cdef bint is_plainly_worth_retrying(Backlog backlog, int64_t slot, int64_t prior
         row = backlog.changed_rows_K[backlog.changed_count - 1]
         if allowed_N[row] and backlog.changes.changed_at[row] > since:
             backlog.availability.update(backlog.available, row)
-            if fits(requests_of(backlog, slot), available_on(backlog, row, plane), backlog.width) and has_free_ports(backlog, slot, row):
-                return True
+            if fits(requests_of(backlog, slot), available_on(backlog, row, plane), backlog.width):
+                if has_free_ports(backlog, class_index, row):
+                    return True
         backlog.changed_count -= 1
     return False
 
 
-cdef inline bint has_changed_nomination(Backlog backlog, int64_t slot, int64_t since) noexcept:
-    """Return whether a slot's Pod is nominated to a row that has changed."""
-    cdef int64_t row = backlog.fields_S6[slot, NOMINATED_ROW]
-    return row != EMPTY and backlog.changes.changed_at[row] > max(since, backlog.fields_S6[slot, NOMINATED_AT])
+cdef inline int wake_nominated(Backlog backlog) except -1:
+    """Move to RETRY_CLASS the slots whose nominated row has changed since the last call. O(changed rows)."""
+    if backlog.nominated_by_row and backlog.woken_at != backlog.changes.clock:
+        for row in backlog.changes.since(backlog.woken_at):
+            for slot in backlog.nominated_by_row.get(row, ()):
+                backlog.assign(slot, RETRY_CLASS)
+    backlog.woken_at = backlog.changes.clock
+    return 0
+
+
+cdef bint suits_any_class(Backlog backlog, int64_t sequence, Py_ssize_t row) except -1:
+    """Return False if each class of a sequence is kept off a row by its mask, its host ports, or the sequence's minimum requests."""
+    cdef int64_t classes = backlog.fields_S7[sequence, SUBTREE_CLASSES]
+    cdef const int64_t *requests = &backlog.amounts_S2W[sequence, SUBTREE_MIN, 0]
+    cdef Py_ssize_t class_index
+    if classes >> SHARED_BIT:
+        return True
+    while classes:
+        class_index = lowest_bit(classes)
+        classes &= classes - 1  # clears that bit
+        mask = backlog.masks_C[class_index]
+        if mask is None or not mask_bytes(backlog, mask)[row]:
+            continue
+        if fits(requests, available_on(backlog, row, backlog.plane_C[class_index]), backlog.width):
+            if not backlog.ports_by_class or has_free_ports(backlog, class_index, row):
+                return True
+    return False
+
+
+cdef int64_t classes_without_mask(Backlog backlog) except -1:
+    """Return the set of the classes whose Pods are retried unconditionally."""
+    cdef int64_t found = 0
+    cdef Py_ssize_t class_index
+    for class_index in range(len(backlog.masks_C)):
+        if backlog.masks_C[class_index] is None and backlog.counts_C[class_index]:
+            found |= class_bit(class_index)
+    return found
 
 
 cdef inline bint is_like_rejected(Backlog backlog, int64_t slot) noexcept:
     """Return whether this search has just found no row for a slot of the same class that requests no more."""
     cdef int64_t other = backlog.rejected_slot
-    if other == EMPTY or backlog.fields_S6[other, CLASS] != backlog.fields_S6[slot, CLASS]:
+    if other == EMPTY or backlog.fields_S7[other, CLASS] != backlog.fields_S7[slot, CLASS]:
         return False
     return fits(requests_of(backlog, other), requests_of(backlog, slot), backlog.width)
 
 
-cdef bint has_free_ports(Backlog backlog, int64_t slot, Py_ssize_t row) except -1:
-    """Return whether a slot's host ports are free on a row, or held only by Pods that it may preempt."""
-    cdef Py_ssize_t class_index = backlog.fields_S6[slot, CLASS]
+cdef bint has_free_ports(Backlog backlog, Py_ssize_t class_index, Py_ssize_t row) except -1:
+    """Return whether a class's host ports are free on a row, or held only by Pods that it may preempt."""
     cdef int64_t priority = backlog.available.priority
     cdef bint preempts = backlog.plane_C[class_index] == PREEMPTED_PLANE
     cdef tuple ports = backlog.ports_by_class.get(class_index)
@@ -480,34 +527,56 @@ cdef const char *mask_bytes(Backlog backlog, bytes mask) except NULL:
     return PyBytes_AS_STRING(mask)
 
 
+cdef inline int64_t class_bit(Py_ssize_t class_index) noexcept:
+    return <int64_t> 1 << min(class_index, <Py_ssize_t> SHARED_BIT)
+
+
+cdef inline void update_subtree_classes(Backlog backlog, int64_t slot) noexcept:
+    """Recompute the set of the classes in a slot's subtree, and link its children to it."""
+    cdef int64_t child, classes = class_bit(backlog.fields_S7[slot, CLASS])
+    cdef int side
+    for side in range(LEFT, RIGHT + 1):
+        child = backlog.fields_S7[slot, side]
+        if child != EMPTY:
+            classes |= backlog.fields_S7[child, SUBTREE_CLASSES]
+            backlog.fields_S7[child, PARENT] = slot
+    backlog.fields_S7[slot, SUBTREE_CLASSES] = classes
+
+
+cdef inline int64_t parent_of(Backlog backlog, int64_t slot) noexcept:
+    """Return a slot's parent, or EMPTY for a root. A root keeps the link to its former parent, so the link is checked."""
+    cdef int64_t parent = backlog.fields_S7[slot, PARENT]
+    return parent if slot == backlog.fields_S7[parent, LEFT] or slot == backlog.fields_S7[parent, RIGHT] else EMPTY
+
+
 cdef int64_t join(Backlog backlog, int64_t first, int64_t second) noexcept:
     """Concatenate two treaps and return the new root. The root with the higher heap priority stays on top, which keeps the tree shallow."""
     if first == EMPTY or second == EMPTY:
         return max(first, second)  # the one that is not EMPTY, if any
     if heap_priority(first) > heap_priority(second):
-        backlog.fields_S6[first, RIGHT] = join(backlog, backlog.fields_S6[first, RIGHT], second)
-        backlog.update_subtree_min(first)
+        backlog.fields_S7[first, RIGHT] = join(backlog, backlog.fields_S7[first, RIGHT], second)
+        backlog.update_subtree(first)
         return first
-    backlog.fields_S6[second, LEFT] = join(backlog, first, backlog.fields_S6[second, LEFT])
-    backlog.update_subtree_min(second)
+    backlog.fields_S7[second, LEFT] = join(backlog, first, backlog.fields_S7[second, LEFT])
+    backlog.update_subtree(second)
     return second
 
 
 cdef inline int64_t first_slot(Backlog backlog, int64_t sequence) noexcept:
-    while backlog.fields_S6[sequence, LEFT] != EMPTY:
-        sequence = backlog.fields_S6[sequence, LEFT]
+    while backlog.fields_S7[sequence, LEFT] != EMPTY:
+        sequence = backlog.fields_S7[sequence, LEFT]
     return sequence
 
 
 cdef int64_t without_first(Backlog backlog, int64_t sequence) noexcept:
     """Detach the first slot of a sequence, and return the rest."""
-    cdef int64_t rest = sequence, left = backlog.fields_S6[sequence, LEFT]
+    cdef int64_t rest = sequence, left = backlog.fields_S7[sequence, LEFT]
     if left == EMPTY:
-        rest = backlog.fields_S6[sequence, RIGHT]
-        backlog.fields_S6[sequence, RIGHT] = EMPTY
+        rest = backlog.fields_S7[sequence, RIGHT]
+        backlog.fields_S7[sequence, RIGHT] = EMPTY
     else:
-        backlog.fields_S6[sequence, LEFT] = without_first(backlog, left)
-    backlog.update_subtree_min(sequence)
+        backlog.fields_S7[sequence, LEFT] = without_first(backlog, left)
+    backlog.update_subtree(sequence)
     return rest
 
 

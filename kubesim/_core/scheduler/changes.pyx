@@ -29,11 +29,12 @@ cdef class ChangeLog:
         self.entries = []
 
     cpdef int append(self, row) except -1:
-        """Add a row. A full log drops all its entries."""
+        """Add a row. A full log drops its older half, so that a reader that keeps up misses nothing."""
         self.entries.append(row)
         self.end += 1
         if len(self.entries) > LOG_ENTRIES_MAX:
-            self.start, self.entries = self.end, []
+            del self.entries[: LOG_ENTRIES_MAX // 2]
+            self.start += LOG_ENTRIES_MAX // 2
         return 0
 
     def extend(self, rows):

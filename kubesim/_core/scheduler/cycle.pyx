@@ -548,7 +548,9 @@ cdef int select_victims(AvailabilityCache availability, PostFilter post_filter, 
     cdef Py_ssize_t start = 0
     cdef Py_ssize_t wanted = max(resolvable_count * post_filter.percentage // 100, post_filter.absolute)
     if post_filter.stream is not None and resolvable_count > wanted:
-        start = fits.resolvable_row(post_filter.stream.draw_below(resolvable_count))
+        start = post_filter.stream.draw_below(resolvable_count)
+        if resolvable_count < len(availability.pods):  # otherwise that number is the row
+            start = fits.resolvable_row(start)
     cdef AvailableResources available = availability.for_priority(fits.priority, info.uid)
     cdef EvictablePodsCache evictable = post_filter.evictable
     cdef VictimSelector selector = VictimSelector(availability, fits.demand, fits.gpu_need)

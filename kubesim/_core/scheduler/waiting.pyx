@@ -211,6 +211,7 @@ cdef class Unschedulable:
             slot = self.backlog.split(cohort.sequence, cohort.info.facts.priority, cohort.since)
             # ``split`` leaves the sequences of the slots before and after the selected one in two fields of the backlog.
             before, cohort.sequence = self.backlog.before, self.backlog.after
+            cohort.since = self.backlog.since
             if before != EMPTY:
                 self.add_cohort(cohort.info, now_ns, cohort.failure_count + 1, before)
             if slot != EMPTY:
