@@ -25,6 +25,7 @@
 #define WHERE(m, a) ((vec)((mask)(m) & (mask)(a))) /* a where m holds, else 0 */
 #define MAGNITUDE(a) ((vec)((mask)(a) & INT64_MAX)) /* the absolute value: clears the sign bit */
 #define INFEASIBLE SPLAT(-INFINITY)
+#define UNROLLED _Pragma("GCC unroll 8") /* for a loop whose body costs little more than its counting */
 
 typedef double vec __attribute__((vector_size(8 * LANES), aligned(8)));
 typedef int64_t mask __attribute__((vector_size(8 * LANES), aligned(8)));
@@ -189,18 +190,18 @@ static TARGET void NAME(base)(const Query *query, double *out, ptrdiff_t start, 
 
 /* Mark the rows with a non-zero `is_rejected` as infeasible. */
 static TARGET void NAME(reject)(double *totals, const uint8_t *is_rejected, ptrdiff_t size) {
-    for (ptrdiff_t row = 0; row < size; row += LANES) AT(totals, row) += WHERE(WIDEN(is_rejected + row) > 0, INFEASIBLE);
+    UNROLLED for (ptrdiff_t row = 0; row < size; row += LANES) AT(totals, row) += WHERE(WIDEN(is_rejected + row) > 0, INFEASIBLE);
 }
 
 /* Mark the rows whose value is outside [low, high] as infeasible. */
 static TARGET void NAME(keep_between)(double *totals, const double *values, double low, double high, ptrdiff_t size) {
-    for (ptrdiff_t row = 0; row < size; row += LANES)
+    UNROLLED for (ptrdiff_t row = 0; row < size; row += LANES)
         AT(totals, row) += WHERE((mask)(AT(values, row) < SPLAT(low)) | (mask)(AT(values, row) > SPLAT(high)), INFEASIBLE);
 }
 
 /* sums += (values * slope + offset) * factors; factors may be NULL. */
 static TARGET void NAME(add)(double *sums, const double *values, double slope, double offset, const double *factors, ptrdiff_t size) {
-    for (ptrdiff_t row = 0; row < size; row += LANES) {
+    UNROLLED for (ptrdiff_t row = 0; row < size; row += LANES) {
         vec term = AT(values, row) * slope + offset;
         AT(sums, row) += factors ? term * AT(factors, row) : term;
     }
@@ -212,7 +213,7 @@ static TARGET void NAME(add)(double *sums, const double *values, double slope, d
  * Rounding uses floor(x + 0.5), which equals Go's math.Round if x is an integer or at least 0.5. */
 static TARGET void NAME(add_scaled)(double *totals, const double *raw, const double *scored, const Scale *given, ptrdiff_t size) {
     const Scale scale = *given;
-    for (ptrdiff_t row = 0; row < size; row += LANES) {
+    UNROLLED for (ptrdiff_t row = 0; row < size; row += LANES) {
         vec value = HIGHER(AT(raw, row), SPLAT(scale.low));
         value = LOWER(value, SPLAT(scale.high)) + 0.5;
         value = scale.outer * ((scale.offset + scale.slope * FLOOR(value)) / scale.divisor);
@@ -223,7 +224,7 @@ static TARGET void NAME(add_scaled)(double *totals, const double *raw, const dou
 /* The lowest and highest rounded raw score of the rows where `scored` is finite; low > high when there is none. */
 static TARGET void NAME(extremes)(const double *raw, const double *scored, Scale *scale, ptrdiff_t size) {
     vec low = SPLAT(INFINITY), high = INFEASIBLE;
-    for (ptrdiff_t row = 0; row < size; row += LANES) {
+    UNROLLED for (ptrdiff_t row = 0; row < size; row += LANES) {
         vec value = (vec)((mask)AT(raw, row) | (mask)(AT(scored, row) == INFEASIBLE)); /* other rows get all bits set: NaN, ignored */
         low = LOWER(value, low);
         high = HIGHER(value, high);
@@ -250,7 +251,7 @@ static TARGET void NAME(block_maxima)(const double *totals, double *maxima, ptrd
 /* Count the rows whose total equals `value`. A true comparison is -1 in its lane, so it is subtracted. */
 static TARGET ptrdiff_t NAME(count_equal)(const double *totals, double value, ptrdiff_t size) {
     mask counts = {0};
-    for (ptrdiff_t row = 0; row < size; row += LANES) counts -= (mask)(AT(totals, row) == SPLAT(value));
+    UNROLLED for (ptrdiff_t row = 0; row < size; row += LANES) counts -= (mask)(AT(totals, row) == SPLAT(value));
     ptrdiff_t count = 0;
     for (int lane = 0; lane < LANES; lane++) count += counts[lane];
     return count;
@@ -270,6 +271,7 @@ static const Kernels NAME(kernels) = {
 #undef WHERE
 #undef MAGNITUDE
 #undef INFEASIBLE
+#undef UNROLLED
 #undef NAME
 #undef LABEL
 #undef LANES
