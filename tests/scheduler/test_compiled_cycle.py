@@ -176,3 +176,14 @@ def test_counts_of_finished_jobs_are_dropped_and_made_again(is_spread, monkeypat
         assert [engine.schedule(named(template, name)).node_name for name in "ab"] == ["n1", ""]
         engine.remove_pod(named(template, "a"))
         assert len(engine.table.index_of_pods.counters) + len(engine.table.index_of_pods.counts_by_term) <= 10
+
+
+def test_each_node_may_have_a_resource_of_its_own():
+    engine, count = SchedulingEngine(), 140
+    for number in range(count):
+        engine.add_node(node(f"n{number}", extra={f"example.com/r{number}": "3"}))
+    for turn, expected_count in enumerate((2, 1)):  # in the second turn, the copies of most resources have been dropped
+        for number in range(count):
+            pods = [pod(f"p{turn}-{number}-{copy}", extra={f"example.com/r{number}": "1"}) for copy in range(2)]
+            names = [engine.schedule(each).node_name for each in pods]
+            assert list(filter(None, names)) == [f"n{number}"] * expected_count

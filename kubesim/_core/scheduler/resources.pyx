@@ -38,6 +38,8 @@ from kubesim._core.api.memo import evict_if_full
 cdef enum:
     NOMINAL_COLUMNS = 2    # the table's first resources, cpu and memory, which alone have a ``Resource.nominal``
     FIXED_COLUMNS = 3      # cpu, memory and ephemeral storage, which are scored even if the Pod does not request them
+    COMMON_COLUMNS = 32    # the table's later resources are copied only once a Pod needs them
+    RESOURCES_MAX = 128    # with more copies than this, those of the later resources are dropped
     RECENT_MAX = 128       # the size of the caches ``cached_totals`` and ``bases``
     RECURRING = 2          # requests get their own column of totals once they have recurred this often
     SEARCH_ROWS_MIN = 512  # with fewer rows, a full pass is about as cheap as ``Kernels.search``
@@ -79,6 +81,35 @@ cdef class Resource:
         self.allocatable, self.used = Column(capacity), Column(capacity)
         self.nominal = Column(capacity) if has_nominal else None
         self.is_on_all_nodes = True
+
+
+cdef class RareResource(Resource):
+    """A resource after the first COMMON_COLUMNS. There may be thousands, if each node names its own."""
+
+    cdef Py_ssize_t column
+
+
+cdef Resource rare_resource(ResourceScores scores, Py_ssize_t column):
+    """Return the copy of such a resource, and make it if there is none."""
+    cdef Rows rows = scores.rows
+    cdef RareResource resource
+    cdef Py_ssize_t row
+    for resource in scores.resources[COMMON_COLUMNS:]:
+        if resource.column == column:
+            return resource
+    resource = RareResource(scores.capacity, False)
+    resource.column = column
+    for row in range(scores.size):
+        if rows.alive_N[row]:
+            store_amounts(resource, row, rows.allocatable_NR[row, column], rows.used_NR[row, column])
+    scores.resources.append(resource)
+    return resource
+
+
+cdef inline void store_amounts(Resource resource, Py_ssize_t row, int64_t allocatable, int64_t used) noexcept:
+    store(resource, resource.allocatable.values, row, allocatable)
+    store(resource, resource.used.values, row, used)
+    resource.is_on_all_nodes &= allocatable > 0
 
 
 cdef inline void store(Resource resource, double *values, Py_ssize_t row, int64_t amount) noexcept:
@@ -142,7 +173,9 @@ cdef class ResourceScores:
         cdef int64_t index
         if rows.count_N.shape[0] != self.capacity:
             raise ValueError(f"rows: the table grew from {self.capacity} to {rows.count_N.shape[0]}")
-        while len(self.resources) < rows.column_count:
+        if len(self.resources) > RESOURCES_MAX:
+            del self.resources[COMMON_COLUMNS:]
+        while len(self.resources) < min(rows.column_count, <Py_ssize_t> COMMON_COLUMNS):
             self.resources.append(Resource(self.capacity, len(self.resources) < NOMINAL_COLUMNS))
             self.slots.position = -1
         # ``slots.position`` is the table's position at the last call, or -1 if all rows must be copied.
@@ -159,7 +192,7 @@ cdef class ResourceScores:
     cdef void copy_row(self, Py_ssize_t row) noexcept:
         cdef Rows rows = self.rows
         cdef Resource resource
-        cdef Py_ssize_t column
+        cdef Py_ssize_t index, column
         self.block_changed_at[row // BLOCK_ROWS] = self.group_changed_at[row // LANES_MAX] = rows.position
         if not rows.alive_N[row]:
             self.slots.values[row] = -INFINITY
@@ -170,11 +203,10 @@ cdef class ResourceScores:
         cdef const int64_t *allocatable = &rows.allocatable_NR[row, 0]
         cdef const int64_t *used = &rows.used_NR[row, 0]
         cdef const int64_t *nominal = &rows.nonzero_used_N2[row, 0]
-        for column in range(len(self.resources)):
-            resource = <Resource> self.resources[column]
-            store(resource, resource.allocatable.values, row, allocatable[column])
-            store(resource, resource.used.values, row, used[column])
-            resource.is_on_all_nodes &= allocatable[column] > 0
+        for index in range(len(self.resources)):
+            resource = <Resource> self.resources[index]
+            column = index if index < COMMON_COLUMNS else (<RareResource> resource).column
+            store_amounts(resource, row, allocatable[column], used[column])
             if column < NOMINAL_COLUMNS:
                 store(resource, resource.nominal.values, row, nominal[column])
                 resource.nominal_differs |= nominal[column] != used[column]
@@ -265,9 +297,9 @@ cdef class ResourceScores:
 
     cdef inline Resource set_term(self, Term *term, Py_ssize_t column, int64_t request, double limit):
         """Point a term at a resource column. Clear ``is_exact`` if the request or any amount reaches ``limit``."""
-        if not 0 <= column < len(self.resources):
-            raise IndexError(f"resource column {column} of {len(self.resources)}")
-        cdef Resource resource = <Resource> self.resources[column]
+        if not 0 <= column < self.rows.column_count:
+            raise IndexError(f"resource column {column} of {self.rows.column_count}")
+        cdef Resource resource = <Resource> self.resources[column] if column < COMMON_COLUMNS else rare_resource(self, column)
         term.allocatable, term.used, term.request = resource.allocatable.values, resource.used.values, request
         self.is_exact &= 0 <= request < limit and resource.largest < limit
         return resource
