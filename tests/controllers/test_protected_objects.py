@@ -3,10 +3,13 @@
 The cases down to the CronJob that replaces its Job have the results of kube-controller-manager 1.34.3.
 """
 
+from unittest.mock import Mock
+
 import pytest
 
 from kubesim import Cluster
 from kubesim.api.conditions import is_true
+from kubesim.controllers import daemonset
 from kubesim.testing import builders
 from tests.controllers.refusal_scenarios import claim_spec, job_spec, make, workload
 
@@ -99,6 +102,18 @@ def test_one_node_does_not_keep_a_daemonset_from_the_others():
     cluster = refusing("CREATE", "pods", f"{node} != 'node-1'", nodes=5)
     cluster.apply(workload("DaemonSet"))
     assert cluster.run_for("1m").get("DaemonSet", "web")["status"]["currentNumberScheduled"] == 4
+
+
+def test_a_daemonset_stops_creating_pods_in_a_terminating_namespace(monkeypatch):
+    cluster, agent = Cluster(nodes=12), workload("DaemonSet")
+    agent["metadata"]["namespace"] = "team"
+    cluster.apply(builders.namespace("team"), agent)
+    cluster.run_until_converged()
+    create = Mock(wraps=daemonset.create)
+    monkeypatch.setattr(daemonset, "create", create)
+    cluster.delete("Namespace", "team")
+    assert not cluster.run_until_converged().list("DaemonSet")
+    assert 0 < create.call_count <= 12
 
 
 def test_the_other_pods_are_adopted_and_orphaned():

@@ -433,7 +433,7 @@ class _Sync:
     def create_and_delete_pods(self, nodes: Sequence[str], keys_to_delete: Sequence[str]) -> list[Action]:
         """Create and delete Pods. The status is written now on a failure, else by the reconcile that observes the changes."""
         actions: list[Action] = []
-        if nodes:
+        if nodes and not self.state.is_namespace_terminating:  # upstream is stopped by its unmet expectations
             creates = {create("pods", self.namespace, self.template.pod_for(node)): node for node in nodes}
             actions.append(Attempt([self.pod_batch(creates, "Create", "Created", "creating")]))
         pods = cached_pods(self.view, keys_to_delete)
@@ -448,6 +448,8 @@ class _Sync:
         def on_response(request: Request, outcome: Object | ApiError) -> Sequence[Action]:
             if isinstance(outcome, ApiError):
                 self.state.try_last(node_by_request[request])
+                causes = outcome.details.get("causes", ())
+                self.state.is_namespace_terminating |= any(cause.get("reason") == "NamespaceTerminating" for cause in causes)
             return ()
 
         return RequestBatch(

@@ -64,6 +64,7 @@ class DaemonState:
         self.delete: dict[str, tuple[str, ...]] = {}  # node -> keys of the Pods to delete
         self.nodes_by_update_state: list[OrderedSet] = [{} for _ in range(MISPLACED + 1)]  # rolling update state -> nodes
         self.recheck_times: dict[str, int] = {}  # node -> when to recompute it even without an event
+        self.is_namespace_terminating = False  # a create was refused for that reason, as all later ones would be
 
     def set(self, node: str, new: NodeState) -> None:
         """Replace a node's state and update the totals. O(1)."""
