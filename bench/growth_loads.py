@@ -107,6 +107,8 @@ class Load:
         if "operator" in features:
             cluster.add_controller("App", reconcile, owns=["ConfigMap"])
         cluster.run_until_converged()
+        if self.kind == "CronJob" and cluster.virtual_seconds > 60:  # ``start`` must come just before their minute of the hour
+            cluster.run_for(f"{3600 - round(cluster.virtual_seconds)}s")
 
     def play(self, event: str) -> None:
         """An event takes five minutes or more, so that timers fire about as often at each size."""
