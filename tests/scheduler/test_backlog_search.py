@@ -126,6 +126,20 @@ def test_nominated_pods_are_found_without_examining_useless_rows_again():
         assert (slot, since) == (expected, backlog.clock)
 
 
+@pytest.mark.parametrize(("millicores", "is_retried"), [(1000, True), (1001, False)])
+def test_a_reopened_row_wakes_its_nominated_pod_only_if_that_has_room(millicores, is_retried):
+    engine = new_engine()
+    engine.schedule(pod("victim", "3"), node_name="n0")
+    backlog = Backlog(engine.availability, FixedClasses(), "GpuDevices")
+    add_class(backlog, bytes(NODES), FREE)
+    backlog.changes.read_logs()
+    slot = backlog.new_slot(Demand([0], [millicores]), 1)
+    backlog.assign(slot, 1)
+    backlog.nominate(slot, 0)
+    backlog.reopen([0])
+    assert backlog.cut(slot, 5, since=0)[1] == (slot if is_retried else NO_SLOT)
+
+
 def plain_passes(backlog, rooms, since, record):
     number, nominated, nominated_at, copies, requests = record
     mask, changed = backlog.masks_C[number], [row for row in range(NODES) if backlog.changes.changed_at_N[row] > since]

@@ -1,7 +1,10 @@
 """Whom a preemption costs, in scenarios: a Pod of high priority, and others where it could be."""
 
 from typing import Any
+from unittest.mock import patch
 
+from kubesim.scheduler import SchedulingEngine
+from kubesim.scheduler.preemption.candidates import DisruptionBudgets
 from kubesim.scheduler.scenarios.run import run_scenario
 from tests.scheduler.builders import node, pod
 
@@ -46,3 +49,16 @@ def test_a_promised_pod_keeps_others_away_by_a_term_that_nobody_carries_yet() ->
     wanted = pod("p", labels={"app": "x"}, affinity=away_from("nobody"))
     answer = run_scenario({"id": "s", "nodes": [node("n1"), node("n2")], "nominated": [promised], "pending": [wanted]})["pods"][0]
     assert (answer["feasible"], answer["chosen"]) == (["n2"], "n2")
+
+
+def test_a_new_status_of_a_budget_outdates_only_the_nodes_of_its_pods() -> None:
+    engine = SchedulingEngine()
+    for number in range(4):
+        engine.add_node(node(f"n{number}"))
+        engine.schedule(pod(f"low{number}", "4", labels={"app": f"a{number}"}, priority=number), node_name=f"n{number}")
+    budget = {"metadata": {"name": "first"}, "spec": {"selector": {"matchLabels": {"app": "a0"}}}}
+    for allowed, node_name, examined_count in ((1, "n0", 4), (0, "n1", 1), (1, "n0", 1)):
+        engine.set_object("poddisruptionbudgets", budget | {"status": {"disruptionsAllowed": allowed}})
+        with patch.object(DisruptionBudgets, "order", autospec=True, side_effect=DisruptionBudgets.order) as order:
+            decision = engine.schedule(pod("high", "4", priority=9))
+        assert (decision.post_filter.node_name, order.call_count) == (node_name, examined_count)

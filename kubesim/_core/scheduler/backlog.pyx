@@ -170,6 +170,19 @@ cdef class Backlog:
             self.fields_S7[slot, NOMINATED_ROW] = row
             self.nominated_by_row.setdefault(row, []).append(slot)
 
+    def reopen(self, rows):
+        """Have the waiting Pods checked again against rows that a mask has gained.
+
+        A spread constraint opens a whole zone at once. That is no reason to retry the Pods that still wait for their victims there.
+        """
+        wake_nominated(self)
+        self.changes.mark(rows)
+        self.woken_at = self.changes.clock
+        for row in rows if self.nominated_by_row else ():
+            for slot in self.nominated_by_row.get(row, ()):
+                if fits_beside_residents(self, slot, row):
+                    self.assign(slot, RETRY_CLASS)
+
     cdef object nominated_node(self, int64_t slot):
         """Return the name of the node that ``nominate`` has recorded, or ""."""
         cdef int64_t row = self.fields_S7[slot, NOMINATED_ROW]
@@ -449,6 +462,18 @@ cdef inline int wake_nominated(Backlog backlog) except -1:
                 backlog.assign(slot, RETRY_CLASS)
     backlog.woken_at = backlog.changes.clock
     return 0
+
+
+cdef bint fits_beside_residents(Backlog backlog, int64_t slot, Py_ssize_t row) except -1:
+    """Return whether the Pods on a row leave a slot's requests and host ports free. Nominated Pods do not count."""
+    cdef const int64_t *requests = requests_of(backlog, slot)
+    cdef Py_ssize_t column
+    cdef PodInfo pod
+    for column in range(backlog.width - EXTRA_COLUMNS):
+        if requests[column] and requests[column] > backlog.rows.allocatable_NR[row, column] - backlog.rows.used_NR[row, column]:
+            return False
+    cdef tuple ports = backlog.ports_by_class.get(backlog.fields_S7[slot, CLASS], ())
+    return not any([ports_conflict(ports, pod.facts.host_ports) for pod in (<dict> backlog.availability.pods[row]).values()])
 
 
 cdef bint suits_any_class(Backlog backlog, int64_t sequence, Py_ssize_t row) except -1:

@@ -6,7 +6,7 @@ from numpy.typing import NDArray
 from kubesim._core.scheduler.availability import AvailabilityCache
 from kubesim._core.scheduler.placement import Demand
 from kubesim._core.scheduler.pods import PodInfo
-from kubesim.scheduler.preemption.candidates import DisruptionBudgets
+from kubesim.scheduler.preemption.candidates import TrackedBudgets
 from kubesim.scheduler.preemption.groups import GroupVictims
 
 class EvictablePods:
@@ -15,7 +15,7 @@ class EvictablePods:
 
 class EvictablePodsCache:
     availability: AvailabilityCache
-    def __init__(self, availability: AvailabilityCache, budgets: DisruptionBudgets, groups: GroupVictims | None) -> None: ...
+    def __init__(self, availability: AvailabilityCache, budgets: TrackedBudgets, groups: GroupVictims | None) -> None: ...
     def pods_on_rows(self, priority: int, rows: Iterable[int]) -> list[EvictablePods]: ...
 
 class VictimSelector:

@@ -89,7 +89,7 @@ cdef class EvictablePodsCache:
 
     Args:
         availability: The resources that are available on each node.
-        budgets: The PodDisruptionBudgets, as a ``DisruptionBudgets``.
+        budgets: The PodDisruptionBudgets, as a ``TrackedBudgets``.
         groups: The ``GroupVictims``, which ranks the victims on a node with members of PodGroups; None to ignore those.
     """
 
@@ -100,13 +100,14 @@ cdef class EvictablePodsCache:
         """Return the per-row cache for a preemptor priority, to pass to ``pods_on``. Call ``AvailabilityCache.for_priority`` first."""
         if self.changes is None:
             table = self.availability.table
-            self.changes = RowChanges(table, (table.node_log, table.pod_log, table.start_log, self.availability.nominator.log))
+            logs = (table.node_log, table.pod_log, table.start_log, self.availability.nominator.log, self.budgets.log)
+            self.changes = RowChanges(table, logs)
         self.changes.read_logs()
         version = self.budgets.version()
         if self.groups is not None:
             version += self.groups.begin_search()  # both numbers only grow
         if self.layout_version != self.availability.layout_version or version != self.version:
-            # The node table's layout, the PodDisruptionBudgets or the PodGroups have changed, so all entries are stale.
+            # The node table's layout, the budgets' specs or the PodGroups have changed, so all entries are stale.
             self.has_budgets = self.budgets.exist()
             self.layout_version = self.availability.layout_version
             self.version = version

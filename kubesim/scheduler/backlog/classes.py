@@ -221,7 +221,7 @@ class PodClasses:
         was_open_N = grown(np.frombuffer(before, bool), len(open_N))  # padded with False for new rows
         opened_rows = np.flatnonzero(open_N & ~was_open_N)
         if len(opened_rows):
-            self._changes.mark(opened_rows)  # so that the waiting Pods are checked against these rows again
+            self._backlog.reopen(opened_rows.tolist())
         return len(opened_rows) > 0
 
     def narrowed(self, pod_class: PodClass, mask: bytes, rows: Ints, priority: int) -> bytes:

@@ -9,7 +9,7 @@ Upstream: pkg/scheduler/framework/preemption/podgrouppreemption.go.
 from collections.abc import Callable
 
 from kubesim.scheduler.engine import SchedulingEngine
-from kubesim.scheduler.preemption.candidates import awaits_victims
+from kubesim.scheduler.preemption.candidates import DisruptionBudgets, awaits_victims
 from kubesim.scheduler.preemption.groups import GroupVictims
 from kubesim.scheduler.state import POD_TERMS, SPREAD, PodInfo
 from kubesim.scheduler.trial import Trial
@@ -26,7 +26,7 @@ def preempt_for_group(engine: SchedulingEngine, members: list[PodInfo], place: C
     if not table.has_pods_below(priority):
         return {}, []
     all_pods = (info for row in table.node_rows() for info in table.pods[row].values())
-    victims = GroupVictims(engine.gangs, engine.objects, engine.placed_pod).order(all_pods, priority)
+    victims = GroupVictims(engine.gangs, engine.objects, DisruptionBudgets(engine.objects), engine.placed_pod).order(all_pods, priority)
     node_of_victim = {info: info.node_name for victim in victims for info in victim.pods}
     evicted: list[PodInfo] = []
     with Trial(engine, restores_selection_state=False):

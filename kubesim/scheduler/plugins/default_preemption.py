@@ -28,7 +28,7 @@ from kubesim.scheduler.framework.contract import (
     always,
 )
 from kubesim.scheduler.framework.diagnosis import Diagnosis, fit_message, histogram_of
-from kubesim.scheduler.preemption.candidates import NO_VICTIMS, DisruptionBudgets, awaits_victims
+from kubesim.scheduler.preemption.candidates import NO_VICTIMS, TrackedBudgets, awaits_victims
 from kubesim.scheduler.preemption.dry_runs import DryRuns, Preemption
 from kubesim.scheduler.preemption.extenders import ExtenderFailed, call_extenders, preempting_extenders
 from kubesim.scheduler.preemption.groups import GroupVictims
@@ -58,11 +58,11 @@ class DefaultPreemption(Plugin):
             percentage = PERCENTAGE_DEFAULT
         self.percentage: int = 100 if handle.tries_all_nodes else percentage  # a kubesim setting that overrides the argument
         self.absolute: int = ABSOLUTE_DEFAULT if absolute is None else absolute
-        self._groups = GroupVictims(handle.gangs, self.objects, handle.placed_pod) if handle.release.has("WorkloadsV1beta1") else None
+        budgets = TrackedBudgets(self.objects)
+        has_groups = handle.release.has("WorkloadsV1beta1")
+        self._groups = GroupVictims(handle.gangs, self.objects, budgets, handle.placed_pod) if has_groups else None
         self._nominator = Nominator(self.table) if handle.nominated is None else handle.nominated  # tracks the nominated Pods
-        self.evictable = EvictablePodsCache(
-            handle.availability or AvailabilityCache(self.table, self._nominator), DisruptionBudgets(self.objects), self._groups
-        )
+        self.evictable = EvictablePodsCache(handle.availability or AvailabilityCache(self.table, self._nominator), budgets, self._groups)
 
     def post_filter(self, pod: PodInfo, diagnosis: Diagnosis, state: Any) -> PostFilterResult:
         reason = self._ineligibility_reason(pod, diagnosis)

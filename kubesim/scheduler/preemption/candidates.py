@@ -8,9 +8,11 @@ Upstream: pkg/scheduler/framework/preemption/preemption.go, plugins/defaultpreem
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from kubesim._core.scheduler.changes import ChangeLog
 from kubesim.api.conditions import get_condition
 from kubesim.scheduler.framework.contract import Rejection
-from kubesim.scheduler.state import Objects, PodInfo
+from kubesim.scheduler.state import Objects, PodInfo, key_of
+from kubesim.types import Object
 
 BUDGETS = "poddisruptionbudgets"
 PRIORITY_OFFSET = 2**31  # added to each priority, so that a victim with a negative priority cannot lower the sum
@@ -52,10 +54,6 @@ class DisruptionBudgets:
     def __init__(self, objects: Objects) -> None:
         self._objects = objects
 
-    def version(self) -> int:
-        """Return a number that changes whenever any PodDisruptionBudget does."""
-        return self._objects.version(BUDGETS)
-
     def exist(self) -> bool:
         """Return whether there is any budget."""
         return bool(self._objects.selectors[BUDGETS].selectors)
@@ -78,12 +76,47 @@ class DisruptionBudgets:
             return False
         budgets = self._objects.selectors[BUDGETS]
         violates = False
-        for key in budgets.selecting(info.namespace, info.labels):
+        for key in self._selecting(info):
             status = (self._objects.get(BUDGETS, key) or {}).get("status") or {}
             if not budgets.selectors[key].is_empty and info.name not in (status.get("disruptedPods") or ()):
                 allowed[key] = allowed.get(key, status.get("disruptionsAllowed") or 0) - 1
                 violates |= allowed[key] < 0
         return violates
+
+    def _selecting(self, info: PodInfo) -> Iterable[str]:
+        return self._objects.selectors[BUDGETS].selecting(info.namespace, info.labels)
+
+
+class TrackedBudgets(DisruptionBudgets):
+    """Tells a cache of victims what a change of a budget outdates.
+
+    Attributes:
+        log: The rows with a Pod that was charged to a budget whose status has changed since.
+    """
+
+    def __init__(self, objects: Objects) -> None:
+        super().__init__(objects)
+        self._version = 0
+        self.log = ChangeLog()
+        self._charged_rows: dict[str, set[int]] = {}  # by the key of the budget
+        objects.observers.setdefault(BUDGETS, []).append(self._on_budget)
+
+    def version(self) -> int:
+        """Return a number that grows when a budget is added or removed, or gets another spec. That outdates all rows."""
+        return self._version
+
+    def _selecting(self, info: PodInfo) -> Iterable[str]:
+        keys = super()._selecting(info)
+        for key in keys if info.row >= 0 else ():
+            self._charged_rows.setdefault(key, set()).add(info.row)
+        return keys
+
+    def _on_budget(self, old: Object | None, new: Object | None) -> None:
+        if old is None or new is None or old.get("spec") != new.get("spec"):
+            self._version += 1
+            self._charged_rows.clear()
+        else:
+            self.log.extend(self._charged_rows.pop(key_of(BUDGETS, new), ()))
 
 
 def importance(info: PodInfo) -> tuple[int, int]:

@@ -23,8 +23,8 @@ class Unit(NamedTuple):
 class GroupVictims:
     """Finds and ranks victims. ``placed_pod`` returns the bound or assumed Pod with a uid, or None."""
 
-    def __init__(self, gangs: Gangs, objects: Objects, placed_pod: Callable[[str], PodInfo | None]) -> None:
-        self._gangs, self._objects, self._placed_pod = gangs, objects, placed_pod
+    def __init__(self, gangs: Gangs, objects: Objects, budgets: DisruptionBudgets, placed_pod: Callable[[str], PodInfo | None]) -> None:
+        self._gangs, self._objects, self._budgets, self._placed_pod = gangs, objects, budgets, placed_pod
         self._units: dict[str, Unit] = {}  # the groups that this search has met, by their key
 
     def begin_search(self) -> int:
@@ -35,7 +35,7 @@ class GroupVictims:
     def order(self, pods: Iterable[PodInfo], priority: int) -> list[Victim]:
         """Return the victims that include one of ``pods`` below ``priority``, in the order in which preemption tries to spare them."""
         units = dict(self._unit_of(info) for info in pods if info.facts.priority < priority)
-        budgets = DisruptionBudgets(self._objects)
+        budgets = self._budgets
         allowed: dict[str, int] = {}  # the disruptions that each budget still allows
         victims = []
         for unit in sorted(units.values(), key=lambda unit: unit.importance):
