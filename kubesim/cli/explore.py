@@ -1,10 +1,12 @@
 """``kubesim explore``: inject faults into an operator that runs as a process."""
 
+import os
 import shutil
 import sys
 import time
 import warnings
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import partial
 from itertools import takewhile
 from operator import methodcaller
@@ -82,7 +84,7 @@ def explore(
         options["edits"] = options["edits"] or tries_edits or file.edits
         progress = sys.stderr.isatty() or PipedProgress()
         ignore_warning = warnings.catch_warnings(action="ignore", category=testing.InconclusiveWarning)  # the verdict has it
-        with termination_as_interrupt(), ignore_warning:
+        with termination_as_interrupt(), ignore_warning, _stdout_diverted(is_shown=bool(options["replay"])):
             play = partial(file.play, start_operator)
             coverage = testing.explore(play, nodes=file.nodes, progress=progress, on_finding=_announce, **options)
     except (ValueError, testing.OperatorError) as error:
@@ -96,6 +98,20 @@ def explore(
         return 1
     _print_result({"passed": coverage.has_verdict, "coverage": coverage}, str(coverage), as_json)
     return 0 if coverage.has_verdict else 2
+
+
+@contextmanager
+def _stdout_diverted(is_shown: bool) -> Iterator[None]:
+    """Keep what a kopf operator prints out of the result: drop it, or show it on stderr. Workers inherit the descriptor."""
+    stdout, stderr = 1, 2
+    sys.stdout.flush()
+    with open(os.dup(stdout), "wb") as original, open(os.devnull, "wb") as nowhere:
+        os.dup2(stderr if is_shown else nowhere.fileno(), stdout)
+        try:
+            yield
+        finally:
+            sys.stdout.flush()
+            os.dup2(original.fileno(), stdout)
 
 
 def _print_result(result: dict[str, Any], report: str, as_json: bool) -> None:

@@ -15,6 +15,7 @@ from kubesim.kernel.wake import Wakeup
 
 AWAITED_TIMER_NS_MAX = 10 * MINUTE  # convergence does not wait for a longer timer, such as an hourly resync
 LOG_LINES_MAX = 10_000
+OWN_THREAD = "own-thread"  # the code of a problem
 SILENT_WEBHOOK = "webhook-not-listening"  # the code of a problem
 MISSING_SURROUNDINGS = ("no-mounts", "service-port", "forbidden", "missing-definition")  # the problems that may explain a failure
 

@@ -13,6 +13,7 @@ from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.config import Nodes
 from kubesim.faults.registry import all_kinds
 from kubesim.testing import invariants, strategies
+from kubesim.testing.convergence import converge
 from kubesim.testing.generate.requests import RequestFault, RequestFaults, request_faults
 from kubesim.testing.healing_machine import HealingMachine, seeds
 from kubesim.testing.watchdog import Watchdog
@@ -156,9 +157,14 @@ class ClusterMachine(HealingMachine, is_built_in=True):
         self._request_faults.disarm()
         for name in list(cluster.parts.kubelets.nodes):
             cluster.parts.kubelets.restore(name)
-        for each in list(cluster.objects("cronjobs.batch")):
-            cluster.patch("CronJob", meta.name_of(each), {"spec": {"suspend": True}}, meta.namespace_of(each))
-        cluster.run_until_converged("2h")
+        self._suspend_cron_jobs()
+        if not converge(cluster, "2h"):  # a controller has made a CronJob meanwhile, or resumed one
+            self._suspend_cron_jobs()
+            converge(cluster, "2h")
+
+    def _suspend_cron_jobs(self) -> None:
+        for each in list(self.cluster.objects("cronjobs.batch")):
+            self.cluster.patch("cronjobs.batch", meta.name_of(each), {"spec": {"suspend": True}}, meta.namespace_of(each))
 
     def teardown(self) -> None:
         """Call ``heal`` and ``check_converged``, unless the example has ended with an exception. Then close the cluster."""

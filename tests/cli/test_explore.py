@@ -196,6 +196,20 @@ def test_kopf_run_follows_the_virtual_clock(monkeypatch, tmp_path, capsys):
     assert "warning kopf-options" in report
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("replay", [[], ["--replay", "v1:0"]])
+def test_what_a_kopf_operator_prints_stays_out_of_the_result(replay, monkeypatch, tmp_path, capfd):
+    pytest.importorskip("kopf")
+    monkeypatch.setattr(sys, "path", [*sys.path])
+    printing = "os.write(1, b'starting')"  # pytest's sys.stdout bypasses the descriptor
+    (tmp_path / "main.py").write_text(f"import kopf, os\n{printing}\n@kopf.on.create('configmaps')\ndef fail(**_): raise KeyError")
+    (tmp_path / "map.yaml").write_text(MAP % 1)
+    explore("--json", *replay, "--", sys.executable, "-m", "kopf", "run", "-A", tmp_path / "main.py", scenario=tmp_path / "map.yaml")
+    output = capfd.readouterr()
+    assert json.loads(output.out)["violation"]["oracle"] == "failing"
+    assert ("starting" in output.err) == bool(replay)
+
+
 @pytest.mark.parametrize("command", [("/other/python", "-m", "kopf", "run", "a.py"), ("/other/bin/kopf", "run", "a.py"), ("kopf", "run")])
 def test_any_other_kopf_command_is_a_process(command):
     assert read_kopf_command(command) is None

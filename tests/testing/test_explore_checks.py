@@ -113,6 +113,26 @@ def test_base64_is_compared_and_shown_as_text(kind, field):
     assert difference.fields == [(f"{field}.at", "'on time'", "'late'")]
 
 
+@pytest.mark.slow
+def test_a_step_ends_although_the_controller_keeps_a_cron_job():
+    def scenario(name):
+        @for_site
+        def reconcile(client, obj):
+            if not client.list("CronJob"):
+                client.create(kit.cron_job(name, obj))
+
+        def count_jobs(cluster):
+            job_counts.add(len(cluster.list("Job")))
+
+        return story(reconcile, site(), count_jobs, owns=["CronJob"])
+
+    job_counts = set()
+    coverage = explore(scenario("backup"), faults="lost-answer", budget=0, nodes=1)
+    assert coverage.passed and not coverage.inconclusive
+    assert job_counts == {1}
+    assert violation(scenario("backup-"), faults="stale-restart", nodes=1).name == "end-state/CronJob/default/backup-%/extra"
+
+
 def test_the_status_of_a_custom_kind_is_compared_although_that_of_its_built_in_namesake_is_not():
     def reconcile(client, namespace, name):
         with tolerating(500):

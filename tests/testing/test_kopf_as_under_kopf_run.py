@@ -125,7 +125,9 @@ def test_the_official_client_is_logged_in(cluster, write, login):
     assert status(cluster) == {"seen": "Active"}
 
 
-def test_clocks_and_random_values_follow_the_cluster():
+def test_clocks_and_random_values_follow_the_cluster(monkeypatch):
+    monkeypatch.setattr("kubesim.hosting.kopf.patches._discovery_cache", {})  # so that the first run makes more requests
+
     def run(seed):
         seen = []
 
@@ -133,7 +135,7 @@ def test_clocks_and_random_values_follow_the_cluster():
             start = time.monotonic()
             time.sleep(90)
             clocks = round(time.monotonic() - start), int(time.time()), f"{datetime.now(UTC):%F %R}"
-            seen.append((clocks, random.random(), uuid.uuid4(), secrets.token_hex()))
+            seen.append((clocks, random.random(), uuid.uuid4(), secrets.token_hex(), os.urandom(8)))
 
         with Cluster(nodes=0, seed=seed) as cluster:
             cluster.apply(kit.definition(), kit.site())
@@ -148,6 +150,52 @@ def test_clocks_and_random_values_follow_the_cluster():
     assert all(a != b for a, b in zip(first[1:], other[1:], strict=True))
 
 
+def test_only_the_operators_own_code_gets_seeded_bytes(cluster, write):
+    write("site-packages/keys_library.py", "import os\ndef key(): return os.urandom(8).hex()")
+    write("shop_keys.py", "from os import urandom\ndef key(): return urandom(8).hex()")
+    path = write("main.py", "import keys_library, shop_keys\n" + HANDLER.format("[shop_keys.key(), keys_library.key()]"))
+
+    def keys():
+        with Cluster(nodes=0) as other:
+            other.apply(kit.definition(), kit.site())
+            other.add_operator(path)
+            return status(other)["seen"]
+
+    own_keys, library_keys = zip(keys(), keys(), strict=True)
+    assert len(set(own_keys)) == 1
+    assert len(set(library_keys)) == 2
+
+
+THREAD_WITH_POOLED_CONNECTION = """
+import kubernetes, logging, threading
+api = kubernetes.client.CoreV1Api()
+api.read_namespace("default")
+logger = logging.Logger("without handlers")
+def look():
+    logger.warning("the namespace is %s", api.read_namespace("default").status.phase)
+thread = threading.Thread(target=look)
+thread.start()
+thread.join()
+"""
+
+
+def test_an_own_thread_is_named_and_logged_and_its_connection_is_not_awaited(cluster, write, capsys):
+    operator = cluster.add_operator(write("main.py", THREAD_WITH_POOLED_CONNECTION))
+    assert "own-thread/look" in operator.caveats()
+    assert "the namespace is Active" in [line for _, line in operator.log]
+    assert not capsys.readouterr().err
+    links = operator.gateway.loop.links.by_ports.values()  # a link that was awaited in vain is dropped
+    assert any(link.client.sent and not link.client.is_attached for link in links)
+
+
+def test_a_finding_names_an_own_thread(write):
+    def scenario(cluster):
+        cluster.add_operator(write("main.py", THREAD_WITH_POOLED_CONNECTION))
+        assert cluster.list("Secret")
+
+    assert "runs look in a thread on the real clock" in str(kit.violation(scenario))
+
+
 @pytest.mark.slow
 def test_servers_metrics_threads_and_processes_end_with_each_life(cluster, write):
     with socket.create_server(("127.0.0.1", 0)) as free:
@@ -160,7 +208,7 @@ prometheus_client.start_http_server({port}, "127.0.0.1")
 child = subprocess.Popen([sys.executable, "-c", "import time; time.sleep(600)"])
 def poll():
     while True:
-        time.sleep(0.01)
+        time.sleep(600)
 threading.Thread(target=poll).start()
 """
     cluster.add_operator(write("main.py", head + HANDLER.format("child.pid")))

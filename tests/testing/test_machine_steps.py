@@ -10,6 +10,7 @@ from hypothesis.stateful import initialize, invariant, precondition, rule, run_s
 
 from kubesim.testing import ClusterMachine, healing_machine
 from kubesim.testing.healing_machine import HealingMachine, seeds
+from tests.testing.controllers import kit
 
 pytestmark = pytest.mark.slow
 SAMPLING = settings(max_examples=30, stateful_step_count=12, phases=[Phase.generate], suppress_health_check=list(HealthCheck))
@@ -117,3 +118,21 @@ def test_what_was_drawn_is_reported_as_an_event(monkeypatch):
 
 def test_the_builders_need_only_the_import_of_kubesim():
     subprocess.run([sys.executable, "-c", "import kubesim; kubesim.testing.builders.pod()"], check=True)
+
+
+def test_an_example_ends_although_the_controller_resumes_its_cron_job():
+    @kit.for_site
+    def reconcile(client, site):
+        if client.get("CronJob", "backup"):
+            client.patch("CronJob", "backup", {"spec": {"suspend": False}})
+        else:
+            client.create(kit.cron_job("backup", site))
+
+    machine = ClusterMachine()
+    machine.choose_seed(faults=[], seed=0, shuffle_ties=False)
+    with machine.cluster as cluster:
+        cluster.apply(kit.definition(), kit.site())
+        cluster.add_controller("Site", reconcile, owns=["CronJob"])
+        machine.heal()
+        machine.check_converged()
+        assert not cluster.get("CronJob", "backup")["spec"]["suspend"]

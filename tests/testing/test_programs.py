@@ -139,7 +139,8 @@ def test_a_webhook_that_never_listens_is_named_and_awaited_only_once():
         configuration = webhook({"url": f"https://127.0.0.1:{unused.getsockname()[1]}/"})
         configuration["webhooks"][0]["failurePolicy"] = "Ignore"
         assert "has never listened" in without_runs(with_webhook).warnings["webhook-not-listening/a.example.com"]
-    assert not_awaited[-1] == {"operator"}
+    assert not_awaited[0] == set()
+    assert set(not_awaited[1:]) == {frozenset({"operator"})}
 
 
 def test_a_paused_program_misses_a_deletion():

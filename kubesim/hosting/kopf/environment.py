@@ -17,7 +17,7 @@ import kopf
 from kubesim.hosting.api.endpoint import Endpoint
 from kubesim.hosting.api.login import Login, swap
 from kubesim.hosting.kopf import modules
-from kubesim.hosting.kopf.code import Code
+from kubesim.hosting.kopf.code import SCRIPT_MODULE_PREFIX, Code
 from kubesim.hosting.process.current import current
 from kubesim.hosting.process.runtime import Runtime
 
@@ -71,6 +71,12 @@ class Environment(Login):
         """Record the operator's imports. This object is the first finder in ``sys.meta_path``, and never finds a module."""
         if current.thread is not None and current.thread.runtime is self._runtime:
             self._imported[name] = None
+
+    def owns(self, module: str) -> bool:
+        """Whether the module of this name is the operator's own code, and not an installed library."""
+        if module.startswith(SCRIPT_MODULE_PREFIX) or modules.top_package(module) in self.packages or module in self._modules:
+            return True
+        return module in self._imported and module in modules.private_modules([module], self.packages)
 
     def _install(self) -> None:
         """Swap in the operator's modules, ``sys.path`` entries and variables, and register how to swap each of them out."""

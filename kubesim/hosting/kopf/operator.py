@@ -164,11 +164,11 @@ class KopfOperator(MonitoredProgram):
 
     def kill(self) -> None:
         self._note_stop()
+        if self.runtime is not None:
+            self.runtime.is_dead = True  # before its own threads see their connections break
+            self.runtime.release_ports()
         self.gateway.disconnect()
         self.set_timer(None)
-        if self.runtime is not None:
-            self.runtime.is_dead = True
-            self.runtime.release_ports()
 
     def _on_pause_change(self) -> None:
         if self.runtime is not None:

@@ -3,13 +3,35 @@
 import builtins
 import logging
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
+from kubesim.hosting.kopf.runtime import KopfRuntime
+from kubesim.hosting.process.current import current
 from kubesim.hosting.process.patches.redirect import Function, Replacement
 from kubesim.hosting.process.thread import ProcessThread
 
 HANDLER_LOGGER = "kopf.objects"  # the logger that kopf passes to handlers
 NOISY_LOGGERS = ("kopf._", "aiohttp", "httpx")
+
+
+@contextmanager
+def unmanaged_threads_captured() -> Iterator[None]:
+    """Record what an operator's threads on the real clock log, where it would go to stderr for want of a handler."""
+
+    def divert(record: logging.LogRecord) -> bool:
+        if not isinstance(current.owner, KopfRuntime):
+            return True
+        _record(current.owner, record)
+        return False
+
+    handler = logging.lastResort or logging.NullHandler()
+    handler.addFilter(divert)
+    try:
+        yield
+    finally:
+        handler.removeFilter(divert)
 
 
 def _print(thread: ProcessThread, real: Function, *values: object, **options: Any) -> None:
@@ -31,15 +53,19 @@ def _is_enabled_for(thread: ProcessThread, real: Function, logger: logging.Logge
 
 def _capture(thread: ProcessThread, real: Function, logger: logging.Logger, record: logging.LogRecord) -> None:
     """Record a log record, before the operator's filters can drop it."""
-    if not thread.runtime.is_dead and record.levelno >= logging.INFO and not _is_noise(record):
+    _record(thread.runtime, record)
+    real(logger, record)
+
+
+def _record(runtime: KopfRuntime, record: logging.LogRecord) -> None:
+    if not runtime.is_dead and record.levelno >= logging.INFO and not _is_noise(record):
         reference = getattr(record, "k8s_ref", {})
         subject = "/".join(filter(None, (reference.get("namespace"), reference.get("name"))))
         try:
             text = logging.Formatter().format(record)
         except (TypeError, ValueError):  # arguments that do not fit the message must not fail the handler
             text = f"{record.msg} {record.args}"
-        thread.runtime.on_output(f"[{subject}] {text}" if subject else text, record.levelno)
-    real(logger, record)
+        runtime.on_output(f"[{subject}] {text}" if subject else text, record.levelno)
 
 
 def _is_noise(record: logging.LogRecord) -> bool:

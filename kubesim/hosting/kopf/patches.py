@@ -5,6 +5,8 @@ import builtins
 import inspect
 import io
 import os
+import random
+import sys
 from collections.abc import Iterator
 from importlib import import_module
 from importlib.util import find_spec
@@ -15,7 +17,7 @@ from kubesim.hosting.api import cluster_dns
 from kubesim.hosting.api.surroundings import SECRETS
 from kubesim.hosting.kopf import output
 from kubesim.hosting.kopf.runtime import KopfRuntime
-from kubesim.hosting.process.patches.redirect import Function, Redirects, Replacement, SharedPatches
+from kubesim.hosting.process.patches.redirect import Function, Redirects, Replacement, SharedPatches, patched_attributes
 from kubesim.hosting.process.process_loop import ProcessLoop
 from kubesim.hosting.process.thread import ProcessThread
 
@@ -30,6 +32,7 @@ def patched() -> Iterator[None]:
         (builtins, "open", _with_secrets),
         (io, "open", _with_secrets),
         (os, "stat", _with_secrets),
+        (os, "urandom", _random_bytes),
         (import_module("kopf._cogs.aiokits.aioenums").SyncFlagWaiter, "wait", _wait_until_stopped),
         (import_module("kopf._cogs.aiokits.aiotasks").Scheduler, "spawn", _spawn),
         (import_module("kopf._cogs.clients.scanning"), "_read_version", _discover),
@@ -37,8 +40,17 @@ def patched() -> Iterator[None]:
     ]
     if find_spec("anyio"):  # kr8s and httpx use anyio's thread pool, which the virtual clock would not wait for
         replacements.append((import_module("anyio.to_thread"), "run_sync", _run_in_worker))
-    with cluster_dns.patched(), Redirects(replacements, KopfRuntime):
+    # kopf draws its credentials for each request. From the handlers' generator, that would make their numbers depend on ``_discover``.
+    own_generator = patched_attributes([(import_module("kopf._cogs.structs.credentials"), "random", random.Random(0))])
+    with own_generator, cluster_dns.patched(), output.unmanaged_threads_captured(), Redirects(replacements, KopfRuntime):
         yield
+
+
+def _random_bytes(thread: ProcessThread, real: Function, count: int) -> Any:
+    """Seed ``os.urandom`` for the operator's own code. A library's keys stay random, since they may outlive the operator."""
+    caller = sys._getframe(2)  # past the dispatcher
+    is_own = thread.runtime.environment.owns(caller.f_globals.get("__name__", ""))
+    return thread.runtime.entropy.randbytes(count) if is_own else real(count)
 
 
 def _wait_until_stopped(thread: ProcessThread, real: Function, stopped: Any, timeout: float | None = None) -> Any:

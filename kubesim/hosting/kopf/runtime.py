@@ -12,10 +12,8 @@ from typing import Any
 import aiohttp
 import kopf
 
-from kubesim.hosting.contract import OperatorError
-from kubesim.hosting.kopf.code import SCRIPT_MODULE_PREFIX
+from kubesim.hosting.contract import OWN_THREAD, OperatorError
 from kubesim.hosting.kopf.environment import Environment
-from kubesim.hosting.kopf.modules import top_package
 from kubesim.hosting.process.clock import Clock
 from kubesim.hosting.process.current import Killed
 from kubesim.hosting.process.process_loop import ProcessLoop
@@ -56,7 +54,7 @@ class KopfRuntime(Runtime):
 
     # Threads that the operator starts run on the real clock, since a library may keep using them after this operator has ended.
     adopts_threads = False
-    warn: Callable[[str, str], object]  # the operator's ``Program.warn``, which its owner sets
+    warn: Callable[..., object]  # the operator's ``Program.warn``, which its owner sets
     secrets: Path | None = None  # the folder that the operator sees as /var/run/secrets
 
     def __init__(
@@ -141,6 +139,18 @@ class KopfRuntime(Runtime):
 
     def _runs_operator_code(self, thread: threading.Thread) -> bool:
         """Return whether ``thread`` runs the operator's own code. A library's threads are kept for the next operator."""
-        target = getattr(thread, "_target", None) or getattr(thread, "function", None) or type(thread).run
-        module = getattr(target.func if isinstance(target, partial) else target, "__module__", None) or ""
-        return module.startswith(SCRIPT_MODULE_PREFIX) or top_package(module) in self.environment.packages
+        return self.environment.owns(getattr(_target_of(thread), "__module__", None) or "")
+
+    def add_unmanaged_thread(self, thread: threading.Thread) -> None:
+        """Also warn if the thread runs the operator's own code."""
+        super().add_unmanaged_thread(thread)
+        if self._runs_operator_code(thread):
+            function = getattr(_target_of(thread), "__qualname__", "a function")
+            limit = "its work is not awaited, and a repair that it would make may be missed; a kopf timer or daemon follows the cluster"
+            self.warn(OWN_THREAD, f"{self.name} runs {function} in a thread on the real clock, so {limit}", function)
+
+
+def _target_of(thread: threading.Thread) -> object:
+    """Return the function that a ``Thread``, a ``Timer`` or a subclass runs."""
+    target = getattr(thread, "_target", None) or getattr(thread, "function", None) or type(thread).run
+    return target.func if isinstance(target, partial) else target

@@ -34,6 +34,10 @@ class End:
         self._socket = weakref.ref(sock)
         return self
 
+    def detach(self) -> None:
+        """Forget the socket, since its bytes are no longer counted."""
+        self._socket = None
+
     @property
     def is_attached(self) -> bool:
         """Whether its socket is known."""

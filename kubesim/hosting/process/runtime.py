@@ -105,6 +105,11 @@ class Runtime:
         self.threads.append(adopted)
         return adopted
 
+    def add_unmanaged_thread(self, thread: threading.Thread) -> None:
+        """Note a new thread of the process that runs on the real clock."""
+        self.unmanaged_threads.append(thread)
+        self.has_real_time_helpers = True
+
     def on_error(self, thread: ProcessThread, error: BaseException) -> None:
         """Handle an uncaught exception. As in Python, ``sys.exit`` in a secondary thread ends only that thread."""
         self.check_error(error)

@@ -21,6 +21,7 @@ from kubesim.hosting.contract import Capability, Program
 from kubesim.hosting.process import in_process
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import EPOCH_NS, HOUR, MINUTE
+from kubesim.testing.convergence import converge
 from kubesim.types import Object
 from kubesim.workload.manifests import Manifest
 
@@ -35,7 +36,7 @@ Result = TypeVar("Result")
 class NeedsWallClock(BaseException):
     """Raised to repeat a run at today's date, because the scenario started an external controller that uses the real clock.
 
-    Its argument is a function that reads the wall clock.
+    Its arguments are a function that reads the wall clock, and the names of the programs whose webhooks were awaited in vain.
     """
 
 
@@ -44,17 +45,26 @@ class ExploredCluster(Cluster):
 
     _exploration_run: "Run"
 
+    def add_controller(self, *arguments: Any, **options: Any) -> Any:
+        """See ``Cluster.add_controller``."""
+        self._keep_history()
+        return super().add_controller(*arguments, **options)
+
     def add_operator(self, *arguments: Any, **options: Any) -> Program:
         """See ``Cluster.add_operator``."""
         controller = super().add_operator(*arguments, **options)
         if Capability.OS_PROCESS in controller.capabilities:
-            if isinstance(self.apiserver, ApiServer):  # delay compaction: a stale-restart fault needs revisions from minutes ago
-                self.apiserver.compactor.interval_ns = 1000 * HOUR
+            self._keep_history()
             # A simulation starts at the fixed date ``EPOCH_NS``, with which a process on the real clock would disagree. Unless the user
             # has chosen a start or a snapshot, repeat the run from today's date. That run has another ``start_ns``, so it gets past here.
             if controller.wall_clock_ns is not None and self.config.start_ns == EPOCH_NS and self.config.snapshot is None:
-                raise NeedsWallClock(controller.wall_clock_ns)
+                raise NeedsWallClock(controller.wall_clock_ns, self._exploration_run.without_webhook_server)
         return controller
+
+    def _keep_history(self) -> None:
+        """Delay compaction, since a stale restart needs the revisions from before a long step."""
+        if isinstance(self.apiserver, ApiServer):
+            self.apiserver.compactor.interval_ns = 1000 * HOUR
 
     def run_for(self, duration: Duration, progress: OnProgress = None) -> Self:
         """See ``Cluster.run_for``."""
@@ -92,7 +102,10 @@ class ExploredCluster(Cluster):
                     super().run_until(lambda _: run.injector.is_watch_stalled or self.converged, timeout)
                 if run.injector.is_watch_stalled:
                     return super().run_for("1s")  # the cluster cannot converge while a fault stalls the watch
-            return super().run_until_converged(self._with_recovery_time(timeout), progress)
+            has_converged = converge(self, self._with_recovery_time(timeout), progress)
+            if not has_converged and not run.expects_faults:
+                super().run_for(Nanoseconds(RECOVERY_NS))  # a CronJob has to run as often as it does with faults
+            return self
 
     def _cut_step_short(self) -> bool:
         """Run the step if an early change shortens it, and return whether one does. A wait of a spawned function is no step."""

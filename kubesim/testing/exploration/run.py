@@ -25,10 +25,11 @@ from kubesim.drive.child_process import finish_detour, is_in_detour
 from kubesim.drive.deadline import Deadline
 from kubesim.faults.interceptor import RequestInfo
 from kubesim.hosting.cluster.progress import NOISY_RESOURCES
-from kubesim.hosting.contract import Capability, OperatorError, Program
+from kubesim.hosting.contract import OWN_THREAD, Capability, OperatorError, Program
 from kubesim.hosting.process import in_process
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import SECOND
+from kubesim.testing import convergence
 from kubesim.testing.exploration import causes, symptoms, timeline
 from kubesim.testing.exploration.explored_cluster import RECOVERY_NS, ExploredCluster
 from kubesim.testing.exploration.fields import Ignore
@@ -169,6 +170,11 @@ class Run:
         return [each for each in self.controllers if Capability.OS_PROCESS in each.capabilities]
 
     @property
+    def without_webhook_server(self) -> frozenset[str]:
+        """The names of the programs that have not listened on the ports of their webhooks."""
+        return frozenset(each.name for each in self.controllers if each.lacks_webhook_server)
+
+    @property
     def plan(self) -> Plan:
         """The faults of this run."""
         return self.injector.plan
@@ -219,11 +225,7 @@ class Run:
 
     def _run_until_converged(self) -> None:
         """Run until the cluster has converged, without counting as a step. Raises NotConverged, unless a CronJob explains that."""
-        try:
-            Cluster.run_until_converged(self.cluster)
-        except NotConverged as error:
-            if _is_hot_loop(error) or not any(self.cluster.objects("cronjobs.batch")):  # a cluster with a CronJob is never idle
-                raise
+        convergence.converge(self.cluster)
 
     # -- steps
 
@@ -306,7 +308,8 @@ class Run:
         logs = {each.name: timeline.log(list(each.log), trace.log_lengths.get(each.name), start_ns) for each in self.controllers}
         # The longest retry delay, in seconds, that was allowed for a controller on the real clock.
         patience = max((each.patience for each in self.controllers), default=0)
-        return ReportData(timeline.writes(trace.lines, start_ns), self._supervisor.errors(), logs, patience)
+        notes = tuple(each.message for program in self.controllers for each in program.problems() if each.code == OWN_THREAD)
+        return ReportData(timeline.writes(trace.lines, start_ns), self._supervisor.errors(), logs, patience, notes=notes)
 
     # -- failures
 
@@ -355,7 +358,7 @@ class Run:
         place = place_of(error)
         if request is not None and self.cluster.kernel.now_ns - self.trace.last_write_request_ns < RECOVERY_NS:  # it is still writing
             place = self.state().normalize(f"{request.resource}/{request.namespace}/{request.name}"), ""
-        oracle = "hot-loop" if _is_hot_loop(error) else "convergence"
+        oracle = "hot-loop" if convergence.is_hot_loop(error) else "convergence"
         hint = causes.fight_hint(self.trace, self.setup.ignore)
         return Finding(oracle, f"{error}{hint}", places=[place] if self.trace.fault_count else [])
 
@@ -401,10 +404,6 @@ def _config_of(setup: Setup) -> ClusterConfig:
 
 def _stop() -> None:
     raise _StopScenario
-
-
-def _is_hot_loop(error: NotConverged) -> bool:
-    return str(error).startswith("hot loop")
 
 
 def _error_symptom(error: BaseException) -> str:

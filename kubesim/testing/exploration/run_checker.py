@@ -60,7 +60,8 @@ class RunChecker(Subject):
             try:
                 run = self._run_fault_free(setup)
             except NeedsWallClock as needed:  # a program uses the real clock, so repeat the run at today's date
-                setup = replace(setup, wall_clock_ns=needed.args[0])  # the exception's argument reads that clock
+                wall_clock_ns, without_webhook_server = needed.args
+                setup = replace(setup, wall_clock_ns=wall_clock_ns, without_webhook_server=without_webhook_server)
         self.reference.prepare()
         self.fault_free = run
         self._can_script_replace_scenario = cache(self._test_script)  # each answer takes a run
@@ -82,8 +83,7 @@ class RunChecker(Subject):
             self._known_failures = {finding.symptom for finding, _ in run.health.findings()}
             self.warnings |= programs.caveats(run)
             self.fixed_ports = programs.ports(run)
-            names = frozenset(each.name for each in run.controllers if each.lacks_webhook_server)
-            run.setup = replace(setup, without_webhook_server=names)  # for all further runs
+            run.setup = replace(setup, without_webhook_server=run.without_webhook_server)  # for all further runs
             self.reference = Reference(run)
         return run
 

@@ -7,6 +7,7 @@ after an exception. So its remaining writes and *steps* (``run_*`` calls) are co
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.cluster import USER, Cluster
 from kubesim.kernel.durations import Nanoseconds
+from kubesim.testing.convergence import converge
 from kubesim.testing.exploration.run import Run
 
 
@@ -24,4 +25,4 @@ def follow(fault_free: Run, run: Run) -> None:
         with run.step():
             Cluster.run_for(run.cluster, Nanoseconds(ends_ns[step + 1] - ends_ns[step]))
             if step in fault_free.steady_steps:
-                Cluster.run_until_converged(run.cluster)
+                converge(run.cluster)

@@ -49,6 +49,7 @@ class ReportData(NamedTuple):
     logs: Mapping[str, list[str]]  # by operator
     patience: float  # how many real seconds kubesim waits for an external program after each change; 0 on the virtual clock
     scenario: str = ""  # a scenario file that repeats an edit
+    notes: tuple[str, ...] = ()  # limits of the simulation that may explain a finding
 
 
 class Violation(PicklableError, AssertionError):
@@ -107,6 +108,7 @@ class Violation(PicklableError, AssertionError):
             lines.append(self.last_error)
         if evidence.patience and self._may_be_only_slow():
             lines.append(f"If the program was only slow, as in a long back-off, raise --patience (patience=) from {evidence.patience:g} s.")
+        lines += _section("notes", evidence.notes)
         return "\n".join([*lines, f"name: {self.name}", f"replay: {self.replay}"])
 
     def _may_be_only_slow(self) -> bool:

@@ -113,6 +113,12 @@ def delete(cluster):
     cluster.delete("Site", "blog")
 
 
+def cron_job(name, owner):
+    pod = {"restartPolicy": "Never", "containers": [{"name": "backup", "image": "backup:1"}]}
+    spec = {"schedule": "10 1 * * *", "suspend": False, "jobTemplate": {"spec": {"template": {"spec": pod}}}}
+    return make("CronJob", name, owner, "batch/v1", spec=spec)
+
+
 def story(reconcile, *steps, owns=(), kind="Site", pause=None, **options):
     """A scenario of steps, each an object to apply or a function of the cluster, with convergence or a pause after each."""
 

@@ -16,7 +16,14 @@ _redirects = Redirects(each for module in (clocks, locks, randomness, sockets, c
 @SharedPatches
 def patched() -> Iterator[None]:
     """Keep the patches installed in a block."""
-    with clocks.installed(), patched_attributes(locks.CLASSES), randomness.installed(), cleanup.ports_recorded(), _redirects:
+    with (
+        clocks.installed(),
+        patched_attributes(locks.CLASSES),
+        randomness.installed(),
+        cleanup.ports_recorded(),
+        sockets.handovers_noted(),
+        _redirects,
+    ):
         yield
 
 

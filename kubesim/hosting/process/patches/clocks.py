@@ -16,11 +16,13 @@ from typing import Any
 import time_machine
 
 from kubesim._core.kernel import clock_hooks
+from kubesim.hosting.process.clock import real_seconds
 from kubesim.hosting.process.current import current
 from kubesim.hosting.process.patches.redirect import Function, Redirects, Replacement, patched_attributes
 from kubesim.hosting.process.process_loop import ProcessLoop
 from kubesim.hosting.process.thread import ProcessThread
 
+SLEEP_SLICE_SECONDS = 0.02
 # Another copy of the module ``time``, which no test has mocked. Its functions share their C code, and so the hooks, with the original.
 _UNMOCKED = vars(module_from_spec(time.__spec__))
 _CLOCK_FUNCTIONS = ("time", "time_ns", "monotonic", "monotonic_ns", "perf_counter", "perf_counter_ns", "sleep")
@@ -72,9 +74,18 @@ def installed() -> Iterator[None]:
 
 def _sleep(seconds: float) -> Any:
     thread = current.thread
+    if thread is None and current.owner is not None and seconds > SLEEP_SLICE_SECONDS:
+        return _sleep_in_slices(seconds)
     if thread is None or not seconds >= 0:  # for a negative or NaN argument, let the real function raise its error
         return NotImplemented
     return thread.block(deadline_ns=thread.runtime.clock.deadline_ns(seconds))
+
+
+def _sleep_in_slices(seconds: float) -> None:
+    """Sleep in real time, but so that the end of the thread's process can interrupt it."""
+    end = real_seconds() + seconds
+    while (remaining := end - real_seconds()) > 0:
+        _UNMOCKED["sleep"](min(remaining, SLEEP_SLICE_SECONDS))
 
 
 def _is_virtual() -> bool:

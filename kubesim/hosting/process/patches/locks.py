@@ -146,8 +146,7 @@ def _start_thread(thread: ProcessThread, original: Function, new_thread: threadi
         runtime.adopt(new_thread, original)
     else:  # run it in real time; a socketserver, for example, must respond even while the virtual clock is paused
         vars(new_thread)["run"] = partial(_run_until_killed, runtime, new_thread.run)
-        runtime.unmanaged_threads.append(new_thread)
-        runtime.has_real_time_helpers = True  # the process now depends on code that runs outside virtual time
+        runtime.add_unmanaged_thread(new_thread)
         with outside_process():
             original(new_thread)
 

@@ -9,21 +9,36 @@ import select
 import socket
 import time
 from collections.abc import Callable, Iterable
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from functools import partial
 from typing import Any
 from weakref import WeakKeyDictionary, WeakSet
 
-from kubesim.hosting.process.current import outside_process
+from kubesim.hosting.process.current import current, outside_process
 from kubesim.hosting.process.links import End
 from kubesim.hosting.process.loop import SteppedLoop
-from kubesim.hosting.process.patches.redirect import Function, Replacement
+from kubesim.hosting.process.patches.redirect import Function, Replacement, patched_attributes
 from kubesim.hosting.process.thread import ProcessThread
 from kubesim.hosting.process.variables import LOOPBACK
 
 _real_poll = select.poll
 _ends: WeakKeyDictionary[socket.socket, End] = WeakKeyDictionary()  # the sockets that processes have connected to simulated servers
 _connections: dict[object, WeakSet[socket.socket]] = {}  # the same by the ``runtime`` that opened them
+
+
+def handovers_noted() -> AbstractContextManager[None]:
+    """Return a context in which a connection is no longer awaited once a thread on the real clock takes it from a process's pool.
+
+    That thread's reads are not counted, so each response would seem to stay in flight.
+    """
+    real = socket.socket.sendall
+
+    def sendall(sock: socket.socket, *arguments: Any) -> None:
+        if current.thread is None and sock in _ends:
+            _ends[sock].detach()
+        real(sock, *arguments)
+
+    return patched_attributes([(socket.socket, "sendall", sendall)])
 
 
 def _is_simulated(thread: ProcessThread, sock: socket.socket) -> bool:

@@ -1,0 +1,24 @@
+"""Convergence of a cluster whose controller may keep a CronJob. Such a cluster is never idle, through no fault of the controller."""
+
+from kubesim.cluster.cluster import Cluster, NotConverged, OnProgress
+from kubesim.cluster.config import Duration
+
+
+def converge(cluster: Cluster, timeout: Duration = "1h", progress: OnProgress = None) -> bool:
+    """Run until the cluster has converged, and return True. Return False if ``timeout`` passes while a CronJob is not suspended.
+
+    Under ``explore``, this is no step of the scenario. Raises NotConverged for a hot loop, and if no CronJob explains the timeout.
+    """
+    try:
+        Cluster.run_until_converged(cluster, timeout, progress)
+    except NotConverged as error:
+        has_schedule = any(not each["spec"].get("suspend") for each in cluster.objects("cronjobs.batch"))
+        if is_hot_loop(error) or not has_schedule:
+            raise
+        return False
+    return True
+
+
+def is_hot_loop(error: NotConverged) -> bool:
+    """Whether the run was stopped because a controller wrote without a pause."""
+    return str(error).startswith("hot loop")
