@@ -15,6 +15,8 @@ Upstream: client-go/tools/record (event.go, events_cache.go), client-go/tools/ev
 modelled: retries, the queue of 1000 Events before the sink, and the refresh of a running series every 30 minutes.
 """
 
+from collections import deque
+
 from kubesim._core.client.correlator import Correlator, SeriesCorrelator
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import NO_OPTIONS, Request
@@ -42,7 +44,7 @@ class EventRecorder(Correlator):
         }  # fmt: skip
         super().__init__(link, user or link.user, f"{component}/{host}", prototype)
         self.component = component
-        self._patches: dict[str, list[Object]] = {}  # name of an Event with a patch in flight -> its later versions, in order
+        self._patches: dict[str, deque[Object]] = {}  # name of an Event with a patch in flight -> its later versions, in order
 
     def create(self, event: Object) -> None:
         """Send a new Event."""
@@ -51,28 +53,39 @@ class EventRecorder(Correlator):
 
     def on_repeat(self, event: Object) -> None:
         """Patch an Event that has recurred. Patches of one Event are sent one at a time, because concurrent ones would conflict."""
-        queued_versions = self._patches.get(event["metadata"]["name"])
-        if queued_versions is None:
-            self._patch(event, [])
+        name = event["metadata"]["name"]
+        if name in self._patches:
+            self._patches[name].append(event)
         else:
-            queued_versions.append(event)
+            self._patches[name] = deque([event])
+            self._send_patches(name)
 
-    def _patch(self, event: Object, queued_versions: list[Object]) -> None:
-        """Patch an Event, or create it again if it has expired. Then send the next of ``queued_versions``."""
+    def _send_patches(self, name: str) -> None:
+        """Send the queued versions of an Event, until one has to wait for its response."""
+        versions = self._patches[name]
+        while versions:
+            if not self._patch(versions.popleft()):
+                return
+        del self._patches[name]
+
+    def _patch(self, event: Object) -> bool:
+        """Patch an Event, or create it again if it has expired. Return whether that is done; if not, the response resumes the queue."""
         metadata = event["metadata"]
-        self._patches[metadata["name"]] = queued_versions
         body = {"count": event["count"], "lastTimestamp": event["lastTimestamp"], "message": event["message"]}
+        is_done = has_returned = False
 
         def done(outcome: Object | ApiError) -> None:
+            nonlocal is_done
+            is_done = True
             if isinstance(outcome, ApiError) and outcome.reason == "NotFound":
                 self.create(event)
-            if queued_versions:
-                self._patch(queued_versions.pop(0), queued_versions)
-            else:
-                del self._patches[metadata["name"]]
+            if has_returned:
+                self._send_patches(metadata["name"])
 
         request = Request("patch", "events", metadata["namespace"], metadata["name"], body, NO_SUBRESOURCE, NO_OPTIONS, self.user)
         self.link.send(request.trusted(), done)
+        has_returned = True
+        return is_done
 
 
 class SeriesRecorder(SeriesCorrelator):

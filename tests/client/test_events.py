@@ -225,3 +225,15 @@ def test_two_recorders_never_give_one_name_in_the_same_instant(component: str, h
     recorder = EventRecorder(Wire(), component, host)
     recorder.event(POD, "Normal", "Started", "Container started")
     assert recorder.link.sent[0].name == f"web-1.{EPOCH_NS + fnv32a(f'{component}/{host}'.encode()) % 997:x}"
+
+
+def test_thousands_of_queued_patches_are_sent_in_order_once_responses_come_at_once():
+    wire = SlowWire()
+    recorder = EventRecorder(wire, "kubelet")
+    for count in range(2000):
+        recorder.on_repeat({"metadata": POD["metadata"], "count": count, "lastTimestamp": None, "message": ""})
+    ((first, done),) = wire.held
+    fast = Wire()
+    wire.send = fast.send
+    done(first.obj)
+    assert [request.obj["count"] for request in fast.sent] == list(range(1, 2000))
