@@ -3,13 +3,13 @@
 A transaction runs one of two branches as a single revision. All compares, including nested ones, see the state before it. So the branches
 are chosen first, then their operations are checked against that state, and only then is anything written.
 
-``state`` is a ``kubesim.etcd.state.State``. For reads, a check may replace its store by a view of the past, with the same methods.
+``state`` is a ``kubesim.etcd.state.State``. For reads, a check may replace its store by a view of the past, which has ``range`` and the revisions.
 The reference is tests/etcd/reference/executor.py.
 
 Upstream: etcd ``server/etcdserver/txn``. Differs: ties in a sorted range keep key order, whereas etcd's sort is unstable above twelve keys.
 """
 
-from cpython.object cimport Py_EQ, Py_GT, Py_LT, Py_NE, PyObject_RichCompareBool
+from cpython.object cimport Py_GT, Py_LT, Py_NE, PyObject_RichCompareBool
 from cpython.pyport cimport PY_SSIZE_T_MAX
 
 from kubesim._core.etcd.named_tuples cimport build, fields
@@ -23,7 +23,7 @@ cdef object PutRequest, PutResponse, RangeRequest, TxnRequest, TxnResponse  # fa
 from kubesim._core.etcd.kv_types import DeleteResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse
 from kubesim._core.store.revision_store import Compacted, FutureRevision
 
-cdef dict RELATIONS = {"EQUAL": Py_EQ, "NOT_EQUAL": Py_NE, "GREATER": Py_GT, "LESS": Py_LT}
+cdef dict RELATIONS = {"NOT_EQUAL": Py_NE, "GREATER": Py_GT, "LESS": Py_LT}
 # The attribute of a record for each target of a sort.
 cdef dict ATTRIBUTES = {"KEY": "key", "VERSION": "version", "CREATE": "create_revision", "MOD": "mod_revision", "VALUE": "value"}
 
@@ -117,9 +117,14 @@ cdef transact(state, store, request):
     cdef list outcomes = []
     cdef Py_ssize_t position = 0
     plan(state, store, request, outcomes)
-    store.begin()
+    cdef RevisionStore writable = store if type(store) is RevisionStore else None
+    if writable is not None:
+        writable.in_transaction = True
     responses = run_branch(state, store, request, outcomes, &position)
-    return build(TxnResponse, (store.commit(), outcomes[0], responses))
+    if writable is None:
+        return build(TxnResponse, (store.revision, outcomes[0], responses))
+    writable.in_transaction = False
+    return build(TxnResponse, (writable.finish_revision(), outcomes[0], responses))
 
 
 cdef plan(state, store, request, list outcomes):
@@ -189,5 +194,7 @@ cdef bint holds_for(KeyValue record, target, relation, operand) except -1:
 
 
 cdef bint satisfies(actual, relation, operand) except -1:
+    if relation == "EQUAL":
+        return actual == operand
     operator = RELATIONS.get(relation)
     return operator is None or PyObject_RichCompareBool(actual, operand, operator)

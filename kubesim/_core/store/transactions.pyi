@@ -6,6 +6,10 @@ from kubesim._core.etcd.kv_types import PutRequest, TxnRequest, TxnResponse
 
 _Result = TypeVar("_Result")
 
+class Selection:
+    def __init__(self, key: str | bytes | None = None, end: str | bytes | None = None, *, prefix: str | bytes | None = None) -> None: ...
+    def _field(self, target: str, /) -> Field: ...
+
 class Field:
     def __init__(self, selection: tuple[bytes, bytes | None], target: str) -> None: ...
     def __eq__(self, operand: str | bytes | int, /) -> Condition: ...  # type: ignore[override]

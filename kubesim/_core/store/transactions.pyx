@@ -1,28 +1,48 @@
 """The conditions of a transaction as users write them, and its translation to a request and back."""
 
 cimport cython
-from cpython.object cimport Py_EQ, Py_GE, Py_GT, Py_LE, Py_LT, Py_NE, PyObject_GenericSetAttr
+from cpython.object cimport Py_GE, Py_GT, Py_LE, Py_LT, PyObject_GenericSetAttr, PyObject_TypeCheck, PyTypeObject
 from cpython.type cimport PyType_GenericAlloc
 
 from kubesim._core.etcd.executor cimport execute_kv
 from kubesim._core.etcd.named_tuples cimport build, fields
 from kubesim._core.etcd.validation cimport validate
-from kubesim._core.store.plain_calls cimport as_bytes, as_key
+from kubesim._core.store.plain_calls cimport as_bytes, as_key, key_or_range
 
 from numbers import Integral
 
-cdef object Compare, PutRequest, TxnRequest  # faster than globals
-from kubesim._core.etcd.kv_types import Compare, PutRequest, TxnRequest
+cdef object Compare, PutRequest, PutResponse, TxnRequest  # faster than globals
+from kubesim._core.etcd.kv_types import Compare, PutRequest, PutResponse, TxnRequest
 
 cdef enum:  # the targets of a comparison, in the order of TARGETS
     VALUE, VERSION, CREATE, MOD, LEASE
 
 cdef tuple TARGETS = ("VALUE", "VERSION", "CREATE", "MOD", "LEASE")
 cdef dict TARGET_NUMBERS = {name: number for number, name in enumerate(TARGETS)}
-cdef dict RELATIONS = {Py_EQ: "EQUAL", Py_NE: "NOT_EQUAL", Py_LT: "LESS", Py_GT: "GREATER"}
+cdef tuple RELATIONS = ("LESS", None, "EQUAL", "NOT_EQUAL", "GREATER")  # by Python's number of the operator
+
+
+@cython.embedsignature(False)  # the docstring has it in the form that ``inspect`` reads
+cdef class Selection:
+    "Selection(key=None, end=None, *, prefix=None)\n--\n\nThe base of ``Key``, which saves the frame of a constructor in Python."
+
+    cdef tuple span  # etcd's (key, range_end)
+
+    def __init__(self, key=None, end=None, *, prefix=None):
+        self.span = key_or_range(key, end, prefix)
+
+    def __reduce__(self):
+        return type(self), self.span
+
+    def _field(self, target, /):
+        cdef Field field = Field.__new__(Field)
+        field.key, field.range_end = self.span
+        field.target = TARGET_NUMBERS[target]
+        return field
 
 
 @cython.final
+@cython.freelist(4)
 cdef class Field:
     """A field of a key, or of each key of a range. Comparing it gives a ``Condition``."""
 
@@ -51,6 +71,7 @@ cdef class Field:
 
 
 @cython.final
+@cython.freelist(4)
 cdef class Condition:
     """A comparison such as ``Key("a").version == 0``. Only a transaction can evaluate it."""
 
@@ -72,6 +93,7 @@ cdef class Condition:
     def __bool__(self):
         raise TypeError("a condition has no truth value; pass several to txn as a list, without `and`, `or` or chained comparisons")
 
+    @cython.boundscheck(True)
     cpdef tuple as_compare(self):
         """Return the fields of etcd's ``Compare``."""
         return self.field.key, TARGETS[self.field.target], RELATIONS[self.relation], self.operand, self.field.range_end
@@ -97,9 +119,11 @@ def transact(state, operation_class, result_class, compare, success, failure):
     return result_of(result_class, execute_kv(state, request), success, failure)
 
 
-cdef tuple checked_items(str argument, given, kind, str expected):
+cdef tuple checked_items(str argument, given, type kind, str expected):
     """Return one item, or an iterable of items, as a tuple. Raises TypeError, naming ``argument``, unless each is a ``kind``."""
-    if type(given) is not tuple and isinstance(given, kind):
+    if given is ():
+        return ()
+    if PyObject_TypeCheck(given, <PyTypeObject*> kind):
         return (given,)
     cdef tuple items = tuple(given) if type(given) is tuple or hasattr(given, "__iter__") else (given,)
     for item in items:
@@ -130,12 +154,17 @@ cdef inline tuple mapped(object (*function)(object), tuple items):
     return tuple([function(item) for item in items]) if items else ()
 
 
+cdef inline operation_result(operation, response):
+    """A put's result is its revision. Calling ``Put.result`` for that would cost as much as the write."""
+    return fields(response)[0] if type(response) is PutResponse else operation.result(response)
+
+
 cpdef result_of(result_class, response, success, failure):
     """Turn a ``TxnResponse`` into a ``result_class``, with the result of each operation of the branch that ran."""
     revision, succeeded, responses = fields(response)
     cdef Py_ssize_t i
     operations = success if succeeded else failure
-    results = [operations[i].result(each) for i, each in enumerate(responses)]
+    results = [operation_result(operations[i], each) for i, each in enumerate(responses)]
     result = PyType_GenericAlloc(<type?> result_class, 0)  # a frozen dataclass, whose constructor is slow
     PyObject_GenericSetAttr(result, "succeeded", succeeded)
     PyObject_GenericSetAttr(result, "revision", revision)

@@ -7,49 +7,46 @@ from typing import Any
 
 from kubesim._core.store.plain_calls import KeyValues, key_or_range, key_range, key_values, to_key
 from kubesim._core.store.records import KeyValue
-from kubesim._core.store.transactions import Condition, Field, prepare, put_request, result_of
+from kubesim._core.store.transactions import Condition, Field, Selection, prepare, put_request, result_of
 from kubesim.etcd.kv import DeleteRequest, DeleteResponse, PutResponse, RangeRequest, RangeResponse
 from kubesim.etcd.txn import TxnResponse
 
 Text = str | bytes
 
 
-class Key:
+class Key(Selection):
     """A key in a condition: ``Key("a").value == "1"``, ``Key("a").mod_revision < 7``.
 
     A missing key has version, revisions and lease 0, and every comparison of its value is false. With ``end`` or ``prefix``, the
     condition must hold for each key of the range; an empty range counts as a missing key.
     """
 
-    __slots__ = ("_selection",)
-
-    def __init__(self, key: Text | None = None, end: Text | None = None, *, prefix: Text | None = None) -> None:
-        self._selection = key_or_range(key, end, prefix)  # etcd's (key, range_end)
+    __slots__ = ()
 
     @property
     def value(self) -> Field:
         """The value, compared as bytes."""
-        return Field(self._selection, "VALUE")
+        return self._field("VALUE")
 
     @property
     def version(self) -> Field:
         """The number of puts since the key was created."""
-        return Field(self._selection, "VERSION")
+        return self._field("VERSION")
 
     @property
     def create_revision(self) -> Field:
         """The revision that created the key."""
-        return Field(self._selection, "CREATE")
+        return self._field("CREATE")
 
     @property
     def mod_revision(self) -> Field:
         """The revision of the last put."""
-        return Field(self._selection, "MOD")
+        return self._field("MOD")
 
     @property
     def lease(self) -> Field:
         """The ID of the key's lease."""
-        return Field(self._selection, "LEASE")
+        return self._field("LEASE")
 
 
 class Operation:

@@ -196,10 +196,3 @@ class _StoreAtRevision:
             raise FutureRevision(revision, self.revision)
         found = self._store.range(key, range_end, revision if revision > 0 else self.revision, limit, count_only)
         return RangeResponse(found.kvs, found.count, found.more, self.revision)
-
-    def begin(self) -> None:
-        """Do nothing."""
-
-    def commit(self) -> int:
-        """Return the view's revision."""
-        return self.revision
