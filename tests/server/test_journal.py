@@ -79,6 +79,7 @@ def test_one_server_at_a_time(tmp_path: Path) -> None:
 
 def test_no_writer_waits_for_ever_when_the_log_is_replaced(tmp_path, monkeypatch):
     monkeypatch.setattr("kubesim.server.apiserver.storage.journal.LOG_BYTES_MAX", 0)
+    monkeypatch.setattr("kubesim.server.apiserver.storage.journal.SLICE_RECORDS", 3)
     state = State()
 
     async def write(journal, key):

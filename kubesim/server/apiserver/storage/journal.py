@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 import orjson
 
-from kubesim._core.store.records import record_of
+from kubesim._core.store.records import KeyValue, record_of
 from kubesim._core.store.revision_store import RevisionStore
 from kubesim.api.json_text import loads
 from kubesim.apiserver.event_leases import EVENT_TTL_SECONDS, LEASE_MARGIN_SECONDS
@@ -30,6 +30,7 @@ from kubesim.server.datadir.log import SegmentLog
 
 FORMAT_VERSION = 1
 BATCH_RECORD_TYPE = 17  # the types below 16 are used by etcd's log
+SLICE_RECORDS = 200  # of a snapshot, encoded in one iteration of the event loop
 LOG_BYTES_MAX = 64 << 20
 RETRY_SECONDS = 0.5
 BadJournal = BadDataDir  # another name for the same exception
@@ -152,7 +153,8 @@ class Journal:
             elif self._log.total_bytes > LOG_BYTES_MAX:
                 with contextlib.suppress(OSError):  # a failed snapshot loses nothing, because the log still has all changes
                     if self._log.total_bytes > self._directory.snapshot_bytes():
-                        await loop.run_in_executor(self._executor, self._replace_log, *self._take_snapshot())
+                        snapshot = await self._take_snapshot_in_slices()
+                        await loop.run_in_executor(self._executor, self._replace_log, *snapshot)
 
     def _queue_changes(self) -> None:
         """Queue one log record with the store's changes since the last call. O(changes)."""
@@ -171,8 +173,17 @@ class Journal:
     def _take_snapshot(self) -> tuple[int, bytes]:
         """Return the store's revision and its encoded snapshot."""
         kvs = self._store.range(b"\0", b"\0").kvs
-        records = [[kv.key.decode(), kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease, kv.sub] for kv in kvs]
-        return _encode_snapshot(records, self._store.revision, self._kernel.now_ns)
+        return _encode_snapshot(_snapshot_rows(kvs), self._store.revision, self._kernel.now_ns)
+
+    async def _take_snapshot_in_slices(self) -> tuple[int, bytes]:
+        """Like ``_take_snapshot``, but reads and watches are served meanwhile."""
+        found, time_ns = self._store.range(b"\0", b"\0"), self._kernel.now_ns
+        slices = []
+        for start in range(0, len(found.kvs), SLICE_RECORDS):
+            array = _encode(_snapshot_rows(found.kvs[start : start + SLICE_RECORDS]))
+            slices.append(orjson.Fragment(array[1:-1]))  # without the brackets
+            await asyncio.sleep(0)
+        return _encode_snapshot(slices, found.revision, time_ns)
 
     def _replace_log(self, revision: int, snapshot: bytes) -> None:
         self._log.total_bytes = 0
@@ -190,6 +201,10 @@ class Journal:
                 self._write_pending()
         self._log.close()
         self._directory.close()
+
+
+def _snapshot_rows(kvs: list[KeyValue]) -> list[list[Any]]:
+    return [[kv.key.decode(), kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease, kv.sub] for kv in kvs]
 
 
 def _encode_snapshot(records: list[Any], revision: int, time_ns: int) -> tuple[int, bytes]:
