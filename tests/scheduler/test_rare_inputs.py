@@ -2,11 +2,12 @@
 
 import pytest
 
+from kubesim.scheduler import SchedulingEngine
 from kubesim.scheduler.config.configuration import ConfigurationError, read_configuration
 from kubesim.scheduler.plugins.devices.slices import _tolerates
 from kubesim.scheduler.plugins.gang_scheduling import has_lower_min_count
 from kubesim.scheduler.state.toleration import _compares
-from tests.scheduler.builders import pod
+from tests.scheduler.builders import node, pod
 from tests.scheduler.test_dynamic_resources import CLASS, DRIVER, A, B, claim, device, devices_of, engine_with, request, slice_of, user
 
 HOST = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["n2"]}
@@ -125,3 +126,31 @@ def test_a_trial_places_no_copies_if_none_are_wanted():
         assert not trial.copies(pod("p"), limit=0)
         with pytest.raises(ValueError, match="limit is -1"):
             trial.copies(pod("p"), limit=-1)
+
+
+def gpu_pod(name):
+    return pod(name, extra={"example.com/gpu": "1"})
+
+
+def serve_gpus(engine):
+    engine.set_object("deviceclasses", {"metadata": {"name": "any"}, "spec": {"extendedResourceName": "example.com/gpu"}})
+    devices = [{"name": f"gpu-{number}"} for number in range(4)]
+    spec = {"driver": DRIVER, "nodeName": "n0", "pool": {"name": "n0", "generation": 1, "resourceSliceCount": 1}, "devices": devices}
+    engine.set_object("resourceslices", {"metadata": {"name": "n0"}, "spec": spec})
+
+
+def test_a_node_that_pods_with_devices_have_filled_takes_no_other_pod():
+    engine = SchedulingEngine()
+    engine.add_node(node("n0", pods="1"))
+    serve_gpus(engine)
+    assert [engine.schedule(each).node_name for each in (gpu_pod("a"), gpu_pod("b"), pod("plain"))] == ["n0", "", ""]
+
+
+def test_devices_serve_a_resource_that_earlier_pods_got_from_a_device_plugin():
+    engine = SchedulingEngine()
+    for number in range(70):  # on fewer nodes, no totals are cached
+        engine.add_node(node(f"n{number}"))
+    engine.add_node(node("plugin", extra={"example.com/gpu": "5"}))
+    assert {engine.schedule(gpu_pod(f"early-{number}")).node_name for number in range(5)} == {"plugin"}
+    serve_gpus(engine)
+    assert [engine.schedule(gpu_pod(f"late-{number}")).node_name for number in range(5)] == ["n0"] * 4 + [""]

@@ -369,6 +369,8 @@ cdef class ResourceScores:
             fallback.position = -1
             return fallback
         key = demand.key()
+        if self.query.fit_count != demand.size:  # which of the requests must fit changes with the DeviceClasses
+            key += b"fit" + (<char *> self.query.fit)[: self.query.fit_count * sizeof(Term)]
         if key == self.scratch_key:
             return self.scratch
         cached = self.cached_totals.get(key, 0)  # a column, or how often these requests have recurred

@@ -21,7 +21,6 @@ from kubesim._core.scheduler.availability import AvailabilityCache
 from kubesim._core.scheduler.cycle import CompiledCycle, FixedPlan
 from kubesim._core.scheduler.placement import Demand
 from kubesim._core.scheduler.scan import UNDECIDED, Scan, Step
-from kubesim._core.scheduler.steps import Reject
 from kubesim.kernel.rng import Stream
 from kubesim.scheduler.framework.diagnosis import Diagnosis
 from kubesim.scheduler.framework.scored import scores_of
@@ -33,7 +32,7 @@ from kubesim.scheduler.preemption.nominations import Nominations
 from kubesim.scheduler.runtime.cycle import SignatureState, SignatureStateCache
 from kubesim.scheduler.runtime.decision import ScheduleResult
 from kubesim.scheduler.runtime.framework import Framework
-from kubesim.scheduler.state import DEVICES, STORAGE, Bools, Ints, PodInfo, grown
+from kubesim.scheduler.state import DEVICES, STORAGE, Bools, Ints, PodInfo
 
 
 class Placer:
@@ -206,9 +205,7 @@ class Placer:
         fit = self._planner.fit
         fit_steps: tuple[Step, ...] = ()
         if pod.facts.features & DEVICES and fit is not None and checked_demand is not None:
-            # Devices may serve an extended resource that a node lacks, which the resource pass does not know.
-            rejected_N = grown(fit.filter(checked_demand, None) != 0, self._table.capacity)
-            fit_steps, checked_demand = (Reject(rejected_N),), None
+            checked_demand, fit_steps = fit.split_device_requests(checked_demand)
         if plan is not None and self.scan.start(demand, checked_demand):
             self.scan.apply(fit_steps + plan.filters)
             return plan

@@ -232,13 +232,12 @@ class DynamicResources(Plugin):
 
     def _scores(self, state: ClaimState, index: Ints) -> Ints:
         """Return the inventory's score of each row. Rows whose device plugins serve the same resources need the same claims."""
-        if state.unallocated and not state.classes:
-            return np.take(self._inventory.scores(state.unallocated), index)
+        if len(index) and not any(np.count_nonzero(self._allocatable_N(name)) for name in state.classes):
+            claims = self._claims_to_allocate(state, index[0])
+            return self._inventory.scores(claims)[index] if claims else np.zeros(len(index), np.int64)
         plugin_bits_K = np.zeros(len(index), np.int64)
         for bit, name in enumerate(state.classes):
             plugin_bits_K |= (self._allocatable_N(name)[index] > 0) << bit
-        if state.classes and len(index) and not plugin_bits_K.any():
-            return np.take(self._inventory.scores(self._claims_to_allocate(state, index[0])), index)
         scores_K = np.zeros(len(index), np.int64)
         for bits in set(plugin_bits_K.tolist()):  # np.unique would import numpy.ma, which takes 20 ms
             is_alike_K = plugin_bits_K == bits
@@ -265,10 +264,14 @@ class DynamicResources(Plugin):
 
     def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step] | None:
         """Return the mask of the nodes without the devices as a step, or None if PreFilter rejects the Pod or a search fails."""
+        from kubesim.scheduler.plugins.devices.inventory import FAILED
+
         outcome = self.pre_filter(pod)
         if not isinstance(outcome, Prepared):
             return () if isinstance(outcome, Skip) else None
-        rejected_N = self.filter(outcome.state, None) != 0
+        scores_N = self._scores(outcome.state, self.table.index(None))
+        needs_filter = outcome.state.node_terms or np.count_nonzero(scores_N == FAILED)
+        rejected_N = self.filter(outcome.state, None) != 0 if needs_filter else scores_N < 0
         return None if outcome.state.errors else (Reject(grown(rejected_N, self.table.capacity)),)
 
     def filter_row(self, state: ClaimState, row: int) -> int:

@@ -18,6 +18,8 @@ import numpy as np
 
 from kubesim._core.scheduler.placement import SHORTAGE_BIT, TOO_MANY_PODS_BIT, UNRESOLVABLE_BIT, Demand, FitKernel
 from kubesim._core.scheduler.resources import LEAST, MOST, RATIO
+from kubesim._core.scheduler.scan import Step
+from kubesim._core.scheduler.steps import Reject
 from kubesim.api.resources import PODS, amounts_of
 from kubesim.scheduler.framework.contract import (
     ASSIGNED_POD_DELETE,
@@ -124,6 +126,19 @@ class NodeResourcesFit(Plugin):
             codes_K[uses_devices_K] &= ~(1 << (SHORTAGE_BIT + position))
             codes_K[~uses_devices_K & (amount > allocatable_K)] |= 1 << UNRESOLVABLE_BIT
         return codes_K
+
+    def split_device_requests(self, demand: Demand) -> tuple[Demand, tuple[Step, ...]]:
+        """Return the requests that no DeviceClass serves, and steps that check the others on the nodes with a device plugin for them."""
+        table = self.table
+        kept: dict[int, int] = {}
+        steps = []
+        for column, amount in demand.items():
+            allocatable_N = table.allocatable_NR[:, column]
+            if table.columns[column] not in self.objects.device_classes:
+                kept[column] = amount
+            elif np.count_nonzero(allocatable_N):
+                steps.append(Reject((allocatable_N != 0) & (amount > allocatable_N - table.used_NR[:, column])))
+        return Demand(list(kept), list(kept.values())), tuple(steps)
 
     def filter_kernel(self, state: Demand) -> FitKernel | None:
         """Return the compiled form of the filter for these requests, or None if devices may serve one of them."""

@@ -5,6 +5,7 @@ Upstream: pkg/apis/resource/validation/validation.go, dynamic-resource-allocatio
 
 import re
 from collections.abc import Sequence
+from functools import lru_cache
 from typing import Any
 
 from kubesim.api import field, names
@@ -37,14 +38,18 @@ def list_item_errors(items: Sequence[Any], path: str, validate_item: Validator, 
 
 def selector_errors(selector: Object, path: str) -> list[FieldError]:
     """Validate a device selector, which must be a boolean CEL expression."""
-    from kubesim.api.cel.checker import check
-
     if selector.get("cel") is None:
         return [field.required(f"{path}.cel")]
     text = selector["cel"].get("expression", "")
     at = f"{path}.cel.expression"
     if len(text) > TEXT_SIZE_MAX:
         return [field.too_long(at, TEXT_SIZE_MAX)]
+    return list(_expression_errors(text, at))
+
+
+@lru_cache(maxsize=256)  # each claim of a template has the same expressions
+def _expression_errors(text: str, at: str) -> Sequence[FieldError]:
+    from kubesim.api.cel.checker import check
 
     def field_type(owner: Type, name: str) -> Type | None:
         return _DEVICE_FIELD_TYPES.get(name) if owner == _DEVICE else None

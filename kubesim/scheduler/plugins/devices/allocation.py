@@ -190,7 +190,7 @@ class Allocator:
         if not matches_selectors(device, spec.get("selectors") or (), owner=f"class {name}"):
             return False
         selectors = device_request.body.get("selectors") or ()
-        return matches_selectors(device, selectors, owner=f"claim {_claim_key(self._claims[claim_index])}")
+        return not selectors or matches_selectors(device, selectors, owner=f"claim {_claim_key(self._claims[claim_index])}")
 
     def _has_capacity(self, device_request: DeviceRequest, device: Device) -> bool:
         share = consumed(device, device_request.body)
@@ -387,12 +387,14 @@ class Allocator:
 def devices_in_use(claims: Iterable[Object]) -> DevicesInUse:
     """Return the devices that these claims have been allocated."""
     known = list(claims)
-    found = []
+    exclusive, has_shares = [], False
     for claim in known:
         for result in allocation_results(claim):
-            if not result.get("adminAccess") and not result.get("shareID"):
-                found.append(f"{result['driver']}/{result['pool']}/{result['device']}")
-    return DevicesInUse(found, shares_in_use(known))
+            if result.get("shareID"):
+                has_shares = True
+            elif not result.get("adminAccess"):
+                exclusive.append(f"{result['driver']}/{result['pool']}/{result['device']}")
+    return DevicesInUse(exclusive, shares_in_use(known) if has_shares else {})
 
 
 def _device_spec(claim: Object) -> ReadOnlyObject:

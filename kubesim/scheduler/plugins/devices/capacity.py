@@ -26,6 +26,8 @@ def consumed(device: Device, request: ReadOnlyObject) -> Amounts | None:
     """Return how much of each capacity a request consumes, or None if the device lacks or does not allow what it requests."""
     capacities = device.obj.get("capacity") or {}
     requested = (request.get("capacity") or {}).get("requests") or {}
+    if not requested and not is_shared(device):  # the claim gets the whole device, so nothing is counted
+        return {}
     if any(name not in capacities for name in requested):
         return None
     amounts: Amounts = {}

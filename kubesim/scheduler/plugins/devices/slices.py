@@ -209,6 +209,8 @@ def with_rule_taints(device: Device, rules: Sequence[Object]) -> Device:
 def is_tolerated(device: Device, tolerations: Iterable[ReadOnlyObject]) -> bool:
     """Return whether the tolerations cover all of a device's taints that block allocation."""
     all_taints = (*(device.obj.get("taints") or ()), *device.rule_taints)
+    if not all_taints:
+        return True
     taints = [taint for taint in all_taints if taint.get("effect") in ("NoSchedule", "NoExecute")]
     return all(any(_tolerates(toleration, taint) for toleration in tolerations) for taint in taints)
 
