@@ -2,7 +2,6 @@
 
 cimport cython
 from cpython.object cimport Py_GE, Py_GT, Py_LE, Py_LT, PyObject_GenericSetAttr, PyObject_TypeCheck, PyTypeObject
-from cpython.type cimport PyType_GenericAlloc
 
 from kubesim._core.etcd.executor cimport execute_kv
 from kubesim._core.etcd.named_tuples cimport build, fields
@@ -13,6 +12,9 @@ from numbers import Integral
 
 cdef object Compare, PutRequest, PutResponse, TxnRequest  # faster than globals
 from kubesim._core.etcd.kv_types import Compare, PutRequest, PutResponse, TxnRequest
+
+cdef extern from "Python.h":
+    object PyType_GenericAlloc(PyTypeObject* cls, Py_ssize_t item_count)
 
 cdef enum:  # the targets of a comparison, in the order of TARGETS
     VALUE, VERSION, CREATE, MOD, LEASE
@@ -165,7 +167,7 @@ cpdef result_of(result_class, response, success, failure):
     cdef Py_ssize_t i
     operations = success if succeeded else failure
     results = [operation_result(operations[i], each) for i, each in enumerate(responses)]
-    result = PyType_GenericAlloc(<type?> result_class, 0)  # a frozen dataclass, whose constructor is slow
+    result = PyType_GenericAlloc(<PyTypeObject*> <type?> result_class, 0)  # a frozen dataclass, whose constructor is slow
     PyObject_GenericSetAttr(result, "succeeded", succeeded)
     PyObject_GenericSetAttr(result, "revision", revision)
     PyObject_GenericSetAttr(result, "results", results)

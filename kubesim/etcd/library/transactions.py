@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass
 from numbers import Integral
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubesim._core.store.plain_calls import KeyValues, key_or_range, key_range, key_values, to_key
 from kubesim._core.store.records import KeyValue
@@ -22,6 +22,10 @@ class Key(Selection):
     """
 
     __slots__ = ()
+
+    if TYPE_CHECKING:  # for the reference, which cannot read the signature of a compiled constructor
+
+        def __init__(self, key: Text | None = None, end: Text | None = None, *, prefix: Text | None = None) -> None: ...
 
     @property
     def value(self) -> Field:
