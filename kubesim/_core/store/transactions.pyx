@@ -161,13 +161,13 @@ cdef inline operation_result(operation, response):
     return fields(response)[0] if type(response) is PutResponse else operation.result(response)
 
 
-cpdef result_of(result_class, response, success, failure):
+cpdef result_of(type result_class, response, success, failure):
     """Turn a ``TxnResponse`` into a ``result_class``, with the result of each operation of the branch that ran."""
     revision, succeeded, responses = fields(response)
     cdef Py_ssize_t i
     operations = success if succeeded else failure
     results = [operation_result(operations[i], each) for i, each in enumerate(responses)]
-    result = PyType_GenericAlloc(<PyTypeObject*> <type?> result_class, 0)  # a frozen dataclass, whose constructor is slow
+    result = PyType_GenericAlloc(<PyTypeObject*> result_class, 0)  # a frozen dataclass, whose constructor is slow
     PyObject_GenericSetAttr(result, "succeeded", succeeded)
     PyObject_GenericSetAttr(result, "revision", revision)
     PyObject_GenericSetAttr(result, "results", results)
