@@ -144,10 +144,15 @@ def _by_domain(values: ReadOnlyObject, driver: str) -> _ByDomain:
 
 
 def _attribute_value(value: ReadOnlyObject) -> Any:
+    kind, found = next(iter(value.items()))
+    return _version(found) if kind == "version" else found
+
+
+@lru_cache(maxsize=256)
+def _version(text: str) -> Any:
     from kubesim.api.cel.functions import FUNCTIONS
 
-    kind, found = next(iter(value.items()))
-    return FUNCTIONS["semver"](found) if kind == "version" else found
+    return FUNCTIONS["semver"](text)
 
 
 def cel_value_of(device: Device) -> dict[str, Any]:
