@@ -94,7 +94,7 @@ soak: $(STAMPS)/dev   ## the long tests, SOAK seconds each: fault schedules, pro
 	@$(BIN)/python -m tests.scheduler.twins --pairs 20000 --recordings
 	@$(MAKE) debug FUZZ=$(SOAK)
 
-check: check-python check-go check-debug docs  ## ruff and its format, mypy, import layers, compiler warnings, go vet, the manual, and the checked build's translation
+check: check-python check-go docs  ## ruff and its format, mypy, import layers, compiler warnings, go vet and the manual
 
 check-python: $(STAMPS)/dev
 	@$(BIN)/ruff check kubesim tests bench examples tools setup.py
@@ -108,7 +108,7 @@ check-python: $(STAMPS)/dev
 check-go: $(STAMPS)/build
 	@tools/check_go.sh $(BIN)/python
 
-check-debug: $(STAMPS)/build
+check-debug: $(STAMPS)/build  ## translate the checked build to C, without compiling it
 	@KUBESIM_DEBUG=1 $(BIN)/python setup.py translate > $(STAMPS)/translate.log 2>&1 || { cat $(STAMPS)/translate.log; exit 1; }
 
 bench: $(STAMPS)/dev  ## print the table of docs/performance.md; BENCH="NAME... OPTIONS" selects (bench/README.md)

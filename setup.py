@@ -8,6 +8,7 @@ A module is built again when its source, a ``.pxd`` file that it reads or a head
 ``setup.py translate`` only writes the C files, into build/, which shows cheaply that Cython accepts the checked build.
 """
 
+import gc
 import os
 import sys
 from functools import partial
@@ -18,6 +19,8 @@ import Cython
 from Cython.Build import cythonize
 from setuptools import Extension, setup
 from setuptools.command.build_ext import build_ext
+
+gc.set_threshold(200_000, 20, 100)  # otherwise Cython spends an eighth of its time in collections that free little
 
 DEBUG = os.environ.get("KUBESIM_DEBUG") == "1"
 DIRECTIVES = {

@@ -29,7 +29,7 @@ jobs:
       - name: Install the programs that tests compare with
         run: sudo tools/debian_packages.sh
       - name: Lint, test and package
-        run: .ci/run && make package
+        run: .ci/run && make check-debug package
         env:
           PYTHON: python
 
