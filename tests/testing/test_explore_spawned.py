@@ -152,3 +152,21 @@ def test_a_stale_restart_does_not_expire_the_watch_of_a_definition_that_has_chan
         cluster.run_for("1s").patch("crd", "sites.example.com", {"spec": {"names": {"shortNames": ["st"]}}}, patch_type="merge")
         cluster.inject("stale-restart", component="main", lag=2)
         assert cluster.run_for("1s") and len(seen) == 2
+
+
+@pytest.mark.parametrize("step", ["20s", "20m"])
+def test_a_stale_restart_reaches_back_over_a_long_step(step):
+    def ensure_one():
+        kubernetes.config.load_incluster_config()
+        api = kubernetes.client.CoreV1Api()
+        if not api.list_namespaced_config_map("default", label_selector="of=app", resource_version="0").items:
+            api.create_namespaced_config_map("default", {"metadata": {"generateName": "app-", "labels": {"of": "app"}}})
+        time.sleep(86_400)
+
+    def scenario(cluster):
+        cluster.spawn(ensure_one)
+        cluster.apply(SECRET)
+        cluster.run_for(step)
+
+    with pytest.raises(Violation, match="expected 1, found 2"):
+        explore(scenario, faults="stale-restart", nodes=1, budget=0)

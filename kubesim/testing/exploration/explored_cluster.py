@@ -61,6 +61,11 @@ class ExploredCluster(Cluster):
                 raise NeedsWallClock(controller.wall_clock_ns, self._exploration_run.without_webhook_server)
         return controller
 
+    def spawn(self, *arguments: Any, **options: Any) -> Any:
+        """See ``Cluster.spawn``."""
+        self._keep_history()
+        return super().spawn(*arguments, **options)
+
     def _keep_history(self) -> None:
         """Delay compaction, since a stale restart needs the revisions from before a long step."""
         if isinstance(self.apiserver, ApiServer):
