@@ -34,10 +34,10 @@ def names(directory: Path) -> list[str]:
 
 
 def test_applications_come_up_and_go_without_a_trace(tmp_path: Path) -> None:
+    counts = {str(external(f"inputs/manifests/{name}")): count for name, count in APPLICATIONS.items()}  # skips before a server runs
     served = Served(tmp_path, "--nodes", "5", "--time-scale", "20", "--kubeconfig", str(tmp_path / "kubeconfig"))
     before = names(tmp_path)
-    for name, count in APPLICATIONS.items():
-        path = str(external(f"inputs/manifests/{name}"))
+    for path, count in counts.items():
         kubectl(tmp_path, "apply", "-f", path)
         kubectl(tmp_path, "wait", "--for=condition=Available", "deployment", "--all", "--timeout=240s")
         found = yaml.safe_load(kubectl(tmp_path, "get", "deployments", "-o", "yaml"))["items"]
@@ -48,5 +48,5 @@ def test_applications_come_up_and_go_without_a_trace(tmp_path: Path) -> None:
         kubectl(tmp_path, "wait", "--for=delete", "replicasets", "--all", "--timeout=240s")
         kubectl(tmp_path, "wait", "--for=delete", "endpointslices", "-l", "kubernetes.io/service-name!=kubernetes", "--timeout=240s")
         left = [each for each in names(tmp_path) if each not in before]
-        assert not left, f"{name}: {left}"
+        assert not left, f"{path}: {left}"
     assert served.stop() == 0
