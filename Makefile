@@ -49,15 +49,15 @@ $(STAMPS)/build: $(STAMPS)/link setup.py $(CORE)
 
 build: $(STAMPS)/build  ## set up, and compile the modules that depend on an edited file
 
-# After the bar: what must be up to date, but is no reason to install again.
-$(STAMPS)/test: $(STAMPS)/link | $(STAMPS)/build
+# The tools need no extensions, so with -j2 they install beside the build. Python compiles the few of their modules that it imports.
+$(STAMPS)/test: $(STAMPS)/link
 	@echo "installing the tools for testing"
-	@$(LINK) '.[test]'
+	@$(LINK) '.[test]' --no-compile
 	@touch $@
 
 $(STAMPS)/dev: $(STAMPS)/test
 	@echo "installing the linters and the manual's tools"
-	@$(LINK) '.[check,docs]'
+	@$(LINK) '.[check,docs]' --no-compile
 	@touch $@
 
 run: $(STAMPS)/build    ## set up, show the flow of a Deployment, start 10,000 Pods, then replay 200,000 with a queue
@@ -70,13 +70,13 @@ $(STAMPS)/debian: tools/debian_packages.sh
 	@tools/debian_packages.sh
 	@touch $@
 
-quick: $(STAMPS)/test   ## set up and run the tests that are short and start no process
+quick: build $(STAMPS)/test   ## set up and run the tests that are short and start no process
 	@$(BIN)/python -m pytest -n logical --dist worksteal --infrequent-gc --quick $(or $(TESTS),tests --ignore tests/docs --ignore tests/go)
 
-test: $(STAMPS)/dev $(STAMPS)/debian   ## set up and run all tests; TESTS="PATH... -k WORD" selects
+test: build $(STAMPS)/dev $(STAMPS)/debian   ## set up and run all tests; TESTS="PATH... -k WORD" selects
 	@$(BIN)/python -m pytest -n $(JOBS) --dist worksteal --infrequent-gc --durations 15 $(TESTS)
 
-soak: $(STAMPS)/dev   ## the long tests, SOAK seconds each: fault schedules, properties, fuzzers, kill -9, the scheduler's reference; then debug
+soak: build $(STAMPS)/dev   ## the long tests, SOAK seconds each: fault schedules, properties, fuzzers, kill -9, the scheduler's reference; then debug
 	@$(BIN)/python -m tools.soak --seconds $(SOAK)
 	@$(BIN)/python -m tools.soak_properties --seconds $(SOAK)
 	@$(BIN)/python -m tools.soak --seconds 60 --bugs
@@ -96,7 +96,7 @@ soak: $(STAMPS)/dev   ## the long tests, SOAK seconds each: fault schedules, pro
 
 check: check-python check-go docs  ## ruff and its format, mypy, import layers, compiler warnings, go vet and the manual
 
-check-python: $(STAMPS)/dev
+check-python: build $(STAMPS)/dev
 	@$(BIN)/ruff check kubesim tests bench examples tools setup.py
 	@$(BIN)/ruff format --check --quiet kubesim tests bench examples tools setup.py
 	@$(BIN)/mypy
@@ -104,26 +104,26 @@ check-python: $(STAMPS)/dev
 	@$(BIN)/lint-imports --no-logo 2>/dev/null || $(BIN)/lint-imports
 	@$(BIN)/python tools/check_build_log.py $(STAMPS)/build.log
 
-# It waits for the build, which uses all cores. With -j2 it then runs beside pip, mkdocs and mypy, which use one.
+# It waits for the build, which uses all cores. With -j2 it then runs beside mkdocs and mypy, which use one.
 check-go: $(STAMPS)/build
 	@tools/check_go.sh $(BIN)/python
 
 check-debug: $(STAMPS)/build  ## translate the checked build to C, without compiling it
 	@KUBESIM_DEBUG=1 $(BIN)/python setup.py translate > $(STAMPS)/translate.log 2>&1 || { cat $(STAMPS)/translate.log; exit 1; }
 
-bench: $(STAMPS)/dev  ## print the table of docs/performance.md; BENCH="NAME... OPTIONS" selects (bench/README.md)
+bench: build $(STAMPS)/dev  ## print the table of docs/performance.md; BENCH="NAME... OPTIONS" selects (bench/README.md)
 	@$(BIN)/python -m bench $(BENCH)
 
-instructions: $(STAMPS)/test  ## count instructions against the commit BASE, and fail for a loss; BENCH="NAME..." selects; needs valgrind
+instructions: build $(STAMPS)/test  ## count instructions against the commit BASE, and fail for a loss; BENCH="NAME..." selects; needs valgrind
 	@$(BIN)/python -m bench instructions --base $(BASE) $(BENCH)
 
-docs: $(STAMPS)/dev     ## build the manual into site/
+docs: build $(STAMPS)/dev     ## build the manual into site/
 	@$(BIN)/mkdocs build --strict
 
 diagrams:               ## draw docs/diagrams/*.svg again from their sources; needs Graphviz
 	@for source in docs/diagrams/*.dot; do dot -Tsvg $$source -o $${source%.dot}.svg; done
 
-package: $(STAMPS)/dev  ## build sdist and wheel into dist/, and try the wheel outside the checkout
+package: build $(STAMPS)/dev  ## build sdist and wheel into dist/, and try the wheel outside the checkout
 	@tools/check_package.sh $(BIN)/python
 
 lower-bounds: $(STAMPS)/build  ## run the tests with the oldest supported version of each dependency (Python 3.11)
@@ -132,7 +132,7 @@ lower-bounds: $(STAMPS)/build  ## run the tests with the oldest supported versio
 	@KUBESIM_BUILT=1 $(STAMPS)/oldest/bin/$(PIP) -r $(STAMPS)/oldest.txt -e . pytest pytest-benchmark pytest-xdist protobuf selenium
 	@$(STAMPS)/oldest/bin/python -m pytest -n $(JOBS) --dist worksteal $(TESTS)
 
-debug: $(STAMPS)/dev   ## build the extensions with every check and AddressSanitizer; fuzz the parsers FUZZ seconds, and run the tests
+debug: build $(STAMPS)/dev   ## build the extensions with every check and AddressSanitizer; fuzz the parsers FUZZ seconds, and run the tests
 	@rm -f $(STAMPS)/build  # so that the next target builds them as usual again
 	@KUBESIM_DEBUG=1 $(BIN)/python setup.py build_ext --inplace > $(STAMPS)/debug.log 2>&1 || { cat $(STAMPS)/debug.log; exit 1; }
 	@$(SANITIZED) $(BIN)/python -m tests.fuzz.parsers --compiled --seconds $(FUZZ)
