@@ -10,7 +10,9 @@ A module is built again when its source, a ``.pxd`` file that it reads or a head
 
 import gc
 import os
+import subprocess
 import sys
+import tempfile
 from functools import partial
 from itertools import count
 from pathlib import Path
@@ -57,9 +59,19 @@ OPTIMIZED = {
         "tables": "node_states",
     },
 }
+# These flags shorten the build and change no workload's instructions by 1 %. Each is used only if the compiler accepts it.
+COLD_INIT = '-DCYTHON_SMALL_CODE=__attribute__((optimize("O0")))'  # a module's init code runs once, and is a sixth of all code
+SKIPPED_PASSES = "schedule-insns2 tree-pta ipa-modref dse tree-dse gcse tree-pre tree-vrp code-hoisting tree-bit-ccp rerun-cse-after-loop"
+FEWER_PASSES = [*(f"-fno-{name}" for name in SKIPPED_PASSES.split()), "-fira-region=one"]  # not for -O3, whose loops need them
+PROBE = """
+#ifdef CYTHON_SMALL_CODE
+CYTHON_SMALL_CODE
+#endif
+int probe(void) { return 0; }
+"""
 METADATA_COMMANDS = {"sdist", "egg_info", "dist_info"}  # need no C files; MANIFEST.in puts the Cython sources into the sdist
-SHARED = "kubesim._core._cython"  # what Cython needs in every module, compiled once; first, because it takes longest
-OPTIONS = repr((Cython.__version__, DIRECTIVES, COMPILE_ARGS, OPTIMIZED))
+SHARED = "kubesim._core._cython"  # what Cython needs in every module, compiled once
+OPTIONS = repr((Cython.__version__, DIRECTIVES, COMPILE_ARGS, OPTIMIZED, COLD_INIT, FEWER_PASSES))
 BUILT_WITH = Path("build/options.txt")  # file times do not show that the options differ, as they do after a checked build
 CORE = Path("kubesim/_core")
 
@@ -76,10 +88,36 @@ extensions = [Extension(SHARED, [str(CORE / "_cython.c")], extra_compile_args=CO
 extensions += map(extension_of, sorted(CORE.rglob("*.pyx")))
 
 
-class CountingBuild(build_ext):
-    """``build_ext`` that reports how many modules are done."""
+def accepts(compiler: list[str], flag: str) -> bool:
+    """Tell whether a compiler takes a flag without a warning."""
+    with tempfile.TemporaryDirectory() as folder:
+        source = Path(folder, "probe.c")
+        source.write_text(PROBE, encoding="utf-8")
+        command = [*compiler, "-Werror", flag, "-c", source, "-o", source.with_suffix(".o")]
+        try:
+            return subprocess.run(command, capture_output=True, check=False).returncode == 0
+        except OSError:  # the build itself names a missing compiler
+            return False
+
+
+class Build(build_ext):
+    """``build_ext`` that fits the flags to the compiler, and reports how many modules are done."""
 
     numbers = count(1)
+
+    def build_extensions(self) -> None:
+        """Build the largest modules first, so that no core is left with a long one at the end."""
+        if not DEBUG:
+            self.add_cheaper_flags()
+        self.extensions.sort(key=lambda extension: os.path.getsize(extension.sources[0]), reverse=True)
+        super().build_extensions()
+
+    def add_cheaper_flags(self) -> None:
+        """Give each module the flags that shorten its build."""
+        accepted = {flag for flag in (COLD_INIT, *FEWER_PASSES) if accepts(self.compiler.compiler_so, flag)}
+        for extension in self.extensions:
+            wanted = [COLD_INIT] if "-O3" in extension.extra_compile_args else [COLD_INIT, *FEWER_PASSES]
+            extension.extra_compile_args = [*extension.extra_compile_args, *(flag for flag in wanted if flag in accepted)]
 
     def build_extension(self, extension: Extension) -> None:
         """Build one module, and count it: in place on a terminal, and every twentieth elsewhere."""
@@ -113,7 +151,7 @@ def main() -> None:
     modules = translate(force=force)
     for module in modules:  # Cython knows the headers that a module names, but not those that they include
         module.depends += [str(header) for named in module.depends if named.endswith(".h") for header in Path(named).parent.glob("*.h")]
-    setup(ext_modules=modules, cmdclass={"build_ext": CountingBuild}, options={"build_ext": {"parallel": jobs, "force": force}})
+    setup(ext_modules=modules, cmdclass={"build_ext": Build}, options={"build_ext": {"parallel": jobs, "force": force}})
     BUILT_WITH.parent.mkdir(exist_ok=True)
     BUILT_WITH.write_text(OPTIONS, encoding="utf-8")
 
