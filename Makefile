@@ -7,8 +7,9 @@ VENV ?= .venv
 BIN := $(VENV)/bin
 STAMPS := .build
 # Tests of servers wait for clocks and processes as much as they compute: one worker more than cores keeps these busy.
-JOBS ?= $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1)
+WORKERS := $(or $(JOBS),$(shell expr $$(getconf _NPROCESSORS_ONLN) + 1))
 SOAK ?= 600
+SEEDS ?= 300
 FUZZ ?= 60
 # Python is not built with AddressSanitizer, so its runtime is preloaded, and C++'s for the libraries that throw. It sees only malloc's blocks.
 ifeq ($(shell uname),Linux)
@@ -18,14 +19,16 @@ BASE ?= HEAD
 CORE := $(wildcard kubesim/_core/*/*.pyx kubesim/_core/*/*.pxd kubesim/_core/*/*.h)
 
 PIP := pip install -qq --disable-pip-version-check
-LINK := KUBESIM_BUILT=1 $(BIN)/$(PIP) --no-build-isolation -e
+# Without bytecode, since Python compiles the few modules of the dependencies that it imports.
+LINK := KUBESIM_BUILT=1 $(BIN)/$(PIP) --no-build-isolation --no-compile -e
+PYTEST := $(BIN)/python -m pytest --dist worksteal --infrequent-gc
 # Many tests start pytest, which would otherwise compile its plugins each time.
 unexport PYTHONDONTWRITEBYTECODE
 # One set of flags for go vet and the Go tests, so that they share compiled packages. Without inlining and DWARF, a cold build is faster.
 export CGO_ENABLED := 0
 export GOFLAGS := $(shell go env GOFLAGS 2>/dev/null) '-gcflags=all=-l -dwarf=false'
 
-.PHONY: build docs diagrams package lower-bounds run quick test soak check check-python check-go check-debug bench instructions debug clean data help
+.PHONY: build docs diagrams package lower-bounds run quick test test-long seeds soak check check-python check-go check-debug bench instructions debug clean data help
 
 help:                   ## this list
 	@grep -E '^[a-z-]+:.*##' Makefile | sed 's/:.*## /\t/'
@@ -40,27 +43,29 @@ $(STAMPS)/venv: pyproject.toml
 $(STAMPS)/link: $(STAMPS)/venv
 	@$(LINK) . > $(STAMPS)/link.log 2>&1 || { tail -50 $(STAMPS)/link.log; exit 1; }
 	@$(BIN)/python -m compileall -q kubesim  # a first run reads bytecode, also where Python may not write it by itself
+	@$(BIN)/python -c "import click, numpy, rich.console, rich.table, yaml"  # likewise for the libraries that most runs import
 	@touch $@
 
-$(STAMPS)/build: $(STAMPS)/link setup.py $(CORE)
+$(STAMPS)/build: $(STAMPS)/venv setup.py $(CORE)
 	@echo "building the extensions that changed (log: $(STAMPS)/build.log)"
 	@KUBESIM_PROGRESS_FD=3 $(BIN)/python setup.py build_ext --inplace 3>&1 > $(STAMPS)/build.log 2>&1 || { cat $(STAMPS)/build.log; exit 1; }
 	@touch $@
 
-build: $(STAMPS)/build  ## set up, and compile the modules that depend on an edited file
+# The compiler needs none of the dependencies, so pip installs them meanwhile.
+build:                  ## set up, and compile the modules that depend on an edited file
+	@$(MAKE) --silent $(if $(findstring -j,$(MAKEFLAGS)),,-j2) $(STAMPS)/build $(STAMPS)/link
 
-# The tools need no extensions, so with -j2 they install beside the build. Python compiles the few of their modules that it imports.
-$(STAMPS)/test: $(STAMPS)/link
+$(STAMPS)/test: pyproject.toml | build
 	@echo "installing the tools for testing"
-	@$(LINK) '.[test]' --no-compile
+	@$(LINK) '.[test]'
 	@touch $@
 
 $(STAMPS)/dev: $(STAMPS)/test
 	@echo "installing the linters and the manual's tools"
-	@$(LINK) '.[check,docs]' --no-compile
+	@$(LINK) '.[check,docs]'
 	@touch $@
 
-run: $(STAMPS)/build    ## set up, show the flow of a Deployment, start 10,000 Pods, then replay 200,000 with a queue
+run: build              ## set up, show the flow of a Deployment, start 10,000 Pods, then replay 200,000 with a queue
 	@$(BIN)/kubesim run --flow
 	@$(BIN)/kubesim run --nodes 1000 --pods 10000
 	@$(BIN)/kubesim replay --generate 200000
@@ -70,15 +75,25 @@ $(STAMPS)/debian: tools/debian_packages.sh
 	@tools/debian_packages.sh
 	@touch $@
 
-quick: build $(STAMPS)/test   ## set up and run the tests that are short and start no process
-	@$(BIN)/python -m pytest -n logical --dist worksteal --infrequent-gc --quick $(or $(TESTS),tests --ignore tests/docs --ignore tests/go)
+test: $(STAMPS)/test    ## set up and run the short suite, with the core properties; TESTS="PATH... -k WORD" selects from both suites
+	@$(PYTEST) -n $(or $(JOBS),logical) $(or $(TESTS),--quick)
 
-test: build $(STAMPS)/dev $(STAMPS)/debian   ## set up and run all tests; TESTS="PATH... -k WORD" selects
-	@$(BIN)/python -m pytest -n $(JOBS) --dist worksteal --infrequent-gc --durations 15 $(TESTS)
+quick: $(STAMPS)/test   ## the same, but TESTS selects from the short suite
+	@$(PYTEST) -n $(or $(JOBS),logical) --quick $(TESTS)
 
-soak: build $(STAMPS)/dev   ## the long tests, SOAK seconds each: fault schedules, properties, fuzzers, kill -9, the scheduler's reference; then debug
+$(STAMPS)/go-cache: tools/build_go.sh $(wildcard examples/*/go.sum) | build
+	@tools/build_go.sh $(abspath $(BIN)/python)
+	@touch $@
+
+test-long: $(STAMPS)/dev $(STAMPS)/debian $(STAMPS)/go-cache  ## all other tests: browsers, Go, qemu, real servers and real waits
+	@$(PYTEST) -n $(WORKERS) --long --durations 15 $(TESTS)
+
+seeds: $(STAMPS)/test   ## the core properties, or those of TESTS="PATH...", with new seeds for SEEDS seconds
+	@$(BIN)/python -m tools.soak_properties --seconds $(SEEDS) $(TESTS)
+
+soak: build $(STAMPS)/dev   ## searches of SOAK seconds each: fault schedules, properties, fuzzers, kill -9, the scheduler's reference; then debug
 	@$(BIN)/python -m tools.soak --seconds $(SOAK)
-	@$(BIN)/python -m tools.soak_properties --seconds $(SOAK)
+	@$(BIN)/python -m tools.soak_properties --seconds $(SOAK) --profile soak tests/property
 	@$(BIN)/python -m tools.soak --seconds 60 --bugs
 	@$(BIN)/python -m bench growth --seed $$(date +%s)
 	@$(BIN)/python -m kubesim.selftest.failover
@@ -105,10 +120,10 @@ check-python: build $(STAMPS)/dev
 	@$(BIN)/python tools/check_build_log.py $(STAMPS)/build.log
 
 # It waits for the build, which uses all cores. With -j2 it then runs beside mkdocs and mypy, which use one.
-check-go: $(STAMPS)/build
+check-go: build
 	@tools/check_go.sh $(BIN)/python
 
-check-debug: $(STAMPS)/build  ## translate the checked build to C, without compiling it
+check-debug: build      ## translate the checked build to C, without compiling it
 	@KUBESIM_DEBUG=1 $(BIN)/python setup.py translate > $(STAMPS)/translate.log 2>&1 || { cat $(STAMPS)/translate.log; exit 1; }
 
 bench: build $(STAMPS)/dev  ## print the table of docs/performance.md; BENCH="NAME... OPTIONS" selects (bench/README.md)
@@ -126,19 +141,19 @@ diagrams:               ## draw docs/diagrams/*.svg again from their sources; ne
 package: build $(STAMPS)/dev  ## build sdist and wheel into dist/, and try the wheel outside the checkout
 	@tools/check_package.sh $(BIN)/python
 
-lower-bounds: $(STAMPS)/build  ## run the tests with the oldest supported version of each dependency (Python 3.11)
+lower-bounds: build     ## run the tests with the oldest supported version of each dependency (Python 3.11)
 	@$(BIN)/python -m venv --clear $(STAMPS)/oldest
 	@$(BIN)/python tools/lower_bounds.py > $(STAMPS)/oldest.txt
 	@KUBESIM_BUILT=1 $(STAMPS)/oldest/bin/$(PIP) -r $(STAMPS)/oldest.txt -e . pytest pytest-benchmark pytest-xdist protobuf selenium
-	@$(STAMPS)/oldest/bin/python -m pytest -n $(JOBS) --dist worksteal $(TESTS)
+	@$(STAMPS)/oldest/bin/python -m pytest -n $(WORKERS) --dist worksteal $(TESTS)
 
 debug: build $(STAMPS)/dev   ## build the extensions with every check and AddressSanitizer; fuzz the parsers FUZZ seconds, and run the tests
 	@rm -f $(STAMPS)/build  # so that the next target builds them as usual again
 	@KUBESIM_DEBUG=1 $(BIN)/python setup.py build_ext --inplace > $(STAMPS)/debug.log 2>&1 || { cat $(STAMPS)/debug.log; exit 1; }
 	@$(SANITIZED) $(BIN)/python -m tests.fuzz.parsers --compiled --seconds $(FUZZ)
-	@$(SANITIZED) $(BIN)/python -m pytest -n $(JOBS) --dist worksteal $(TESTS)
+	@$(SANITIZED) $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal $(TESTS)
 
-data: $(STAMPS)/build   ## make kubesim/api/data again from upstream's Go modules
+data: build             ## make kubesim/api/data again from upstream's Go modules
 	@$(BIN)/python -m tools.api_data
 
 clean:                  ## remove everything that was built

@@ -12,12 +12,14 @@ from hypothesis import HealthCheck, settings, statistics
 from tests import tally
 from tests.infrequent_gc import InfrequentGc
 from tests.order import in_starting_order
-from tests.quick import Quick
 from tests.resync import resync_afterwards  # noqa: F401 (a fixture)
+from tests.suites import keep_suite
 
-# Tests never time anything, so a busy machine must not fail one; equal code and equal tests give equal examples. ``make soak`` draws anew.
-settings.register_profile("kubesim", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True)
-settings.register_profile("soak", deadline=None, suppress_health_check=[HealthCheck.too_slow], max_examples=1000)
+# A busy machine must not fail a test. By default, equal code gives equal examples; ``make seeds`` and ``make soak`` draw anew.
+UNTIMED = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow], database=None)
+settings.register_profile("kubesim", UNTIMED, derandomize=True)
+settings.register_profile("seeds", UNTIMED, derandomize=False)  # hypothesis would derandomize where the variable CI is set
+settings.register_profile("soak", UNTIMED, derandomize=False, max_examples=1000)
 settings.load_profile("kubesim")
 
 # A shell starts what it does not wait for with Ctrl-C ignored, and so would every client that a test interrupts.
@@ -32,20 +34,21 @@ TOLD = ("api", "kubectl", "schemathesis")  # properties of tests whose value is 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--rewrite-scripts", action="store_true", help="write what came out into tests/scripts/*.txt")
-    parser.addoption("--quick", action="store_true", help="leave out the tests that are marked slow or start a process")
+    parser.addoption("--quick", dest="suite", action="store_const", const="short", help="run only the short suite (tests/suites.py)")
+    parser.addoption("--long", dest="suite", action="store_const", const="long", help="run only the long suite")
     parser.addoption("--infrequent-gc", action="store_true", help="collect garbage mostly between tests, and use huge pages, to save time")
 
 
 def pytest_configure(config: pytest.Config) -> None:
     if config.getoption("--infrequent-gc"):
         config.pluginmanager.register(InfrequentGc())
-    if config.getoption("--quick"):
-        config.pluginmanager.register(Quick())
 
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Put the tests in the order that keeps the cores busy, once ``-k`` and ``-m`` have selected them."""
+    """Put the tests in the order that keeps the cores busy, once ``-k``, ``-m`` and the suite have selected them."""
+    if suite := config.getoption("suite"):
+        keep_suite(suite, config, items)
     workers = getattr(config, "workerinput", {}).get("workercount", 1)
     items[:] = in_starting_order(items, workers)
 

@@ -93,7 +93,6 @@ class Popen(_NewProcess):
             super()._execute_child(*parameters)
             return
         assert self._options.keys() <= FORK_OPTIONS, f"only subprocess has {self._options.keys() - FORK_OPTIONS}"
-        sys.audit("subprocess.Popen", None, self.args, None, None)  # for --quick
         pipes = parameters[10:16]  # the read end and the write end for stdin, stdout and stderr; -1 where a stream is inherited
         child_ends = (pipes[0], pipes[3], pipes[5])
         streams = [inherited if end == -1 else end for inherited, end in enumerate(child_ends)]

@@ -1,42 +1,68 @@
-"""Run the property tests again and again with other examples, until the time is over: ``python -m tools.soak_properties --seconds 600``.
+"""Run properties with one new seed after another: ``python -m tools.soak_properties --seconds 600``.
 
-Each round is a process of its own with its own seed; the last lines of a round (examples, faults by kind, virtual hours) are printed. The
-exit status is 1 when a round failed, after its report.
+Each path runs in a process of its own, because what hypothesis draws also depends on the modules that are imported.
+A failure is printed with the command that repeats it, and gives the exit status 1.
 """
 
 import argparse
+import os
+import secrets
+import shlex
 import subprocess
 import sys
 import time
 from pathlib import Path
 
+from tests.suites import CORE_PROPERTIES
+
 ROOT = Path(__file__).parent.parent
+REPORT_LINES = 80
 
 
-def main(arguments: list[str]) -> int:
-    """Parse the command line and run."""
+def command_of(path: str, profile: str, seed: int) -> list[str]:
+    """Return the command that runs the tests of a path with one seed."""
+    command = [os.path.relpath(sys.executable, ROOT), "-m", "pytest", path, f"--hypothesis-profile={profile}", f"--hypothesis-seed={seed}"]
+    return [*command, "--infrequent-gc", "-o", "faulthandler_timeout=7200"]  # shrinking a failure takes long
+
+
+def passes(command: list[str], label: str) -> bool:
+    """Run the command, and print its totals or its failure."""
+    done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
+    lines = done.stdout.splitlines()
+    if done.returncode:
+        print(*lines[-REPORT_LINES:], f"{label}: FAILED. To repeat it: {shlex.join(command)}", sep="\n", flush=True)
+    else:
+        totals = [line for line in lines if line.startswith(("hypothesis:", "faults:"))]
+        print(f"{label}: passed", *totals, sep="; ", flush=True)
+    return done.returncode == 0
+
+
+def parse(arguments: list[str]) -> argparse.Namespace:
+    """Read the command line."""
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
-    parser.add_argument("--seconds", type=float, default=600.0, help="wall time; the round that is under way then is finished")
-    parser.add_argument("--seed", type=int, default=1, help="the first seed")
-    parser.add_argument("paths", nargs="*", default=["tests/property"])
+    parser.add_argument("--seconds", type=float, default=600.0, help="wall time; the seed that is under way then is finished")
+    parser.add_argument("--seed", type=int, default=secrets.randbelow(10**9), help="the first seed; by default a random one")
+    parser.add_argument("--profile", choices=("seeds", "soak"), default="seeds", help="soak draws ten times the examples of make test")
+    parser.add_argument("paths", nargs="*", default=CORE_PROPERTIES, help="by default, the core properties")
     options = parser.parse_args(arguments)
     if options.seconds <= 0:
         parser.error(f"--seconds is {options.seconds:g}; expected more than 0")
-    start, rounds, failed = time.monotonic(), 0, 0
-    while time.monotonic() - start < options.seconds:
-        seed = options.seed + rounds
-        command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--hypothesis-profile=soak", f"--hypothesis-seed={seed}"]
-        command += ["-o", "faulthandler_timeout=7200"]  # these runs draw far more examples
-        done = subprocess.run([*command, *options.paths], cwd=ROOT, capture_output=True, text=True, check=False)
-        rounds += 1
-        failed += done.returncode != 0
-        lines = done.stdout.splitlines()
-        told = [line for line in lines if line.startswith(("hypothesis:", "faults:"))]
-        print(f"round {rounds}, seed {seed}: " + "; ".join(told), flush=True)
-        if done.returncode:
-            print("\n".join(lines[-80:]), flush=True)
-    print(f"{rounds} rounds of property tests in {time.monotonic() - start:.0f} s, {failed} failed")
-    return 1 if failed else 0
+    return options
+
+
+def main(arguments: list[str]) -> int:
+    """Run at least one seed, and return the exit status."""
+    options = parse(arguments)
+    deadline = time.monotonic() + options.seconds
+    seed, failures = options.seed, []
+    while seed == options.seed or time.monotonic() < deadline:
+        for path in options.paths:
+            command = command_of(path, options.profile, seed)
+            if not passes(command, f"seed {seed}, {path}"):
+                failures.append(shlex.join(command))
+        seed += 1
+    print(f"seeds {options.seed} to {seed - 1}: {len(failures)} failed", *failures, sep="\n")
+    return 1 if failures else 0
 
 
 if __name__ == "__main__":

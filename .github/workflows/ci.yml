@@ -5,16 +5,19 @@ on:
     branches: [main]
     tags: ["v*"]
   pull_request:
+  schedule:
+    - cron: "17 2 * * *"
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
   checks:
+    if: github.event_name != 'schedule'
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     steps:
@@ -51,7 +54,22 @@ jobs:
         env:
           PYTHON: python
 
+  seeds:
+    if: github.event_name == 'schedule' || startsWith(github.ref, 'refs/tags/v')
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
+        with:
+          python-version: "3.11"
+      - name: Run the core properties with new seeds
+        run: make seeds SEEDS=1800
+        env:
+          PYTHON: python
+
   quick:
+    if: github.event_name != 'schedule'
     strategy:
       fail-fast: false
       matrix:
@@ -64,12 +82,13 @@ jobs:
       - uses: actions/setup-python@v7
         with:
           python-version: ${{ matrix.python }}
-      - name: Run the quick tests and the pinned digests
-        run: make quick && .venv/bin/pytest tests/determinism
+      - name: Run the short suite and the pinned digests
+        run: make test && .venv/bin/pytest tests/determinism
         env:
           PYTHON: python
 
   wheels:
+    if: github.event_name != 'schedule'
     strategy:
       fail-fast: false
       matrix:
@@ -92,7 +111,7 @@ jobs:
 
   release:
     if: startsWith(github.ref, 'refs/tags/v')
-    needs: [checks, quick, wheels]
+    needs: [checks, seeds, quick, wheels]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:

@@ -344,7 +344,7 @@ def test_the_operators_own_loggers_start_at_info(cluster, write):
     assert not logging.getLogger("shop").isEnabledFor(logging.INFO)
 
 
-@pytest.mark.slow  # the operator would catch the exception with which --quick skips a test that starts a process
+@pytest.mark.slow
 @pytest.mark.parametrize(("seconds", "is_awaited"), [(0.2, True), (600, False)])
 def test_the_clock_waits_for_an_async_subprocess_unless_it_goes_on(cluster, write, monkeypatch, seconds, is_awaited):
     if not is_awaited:

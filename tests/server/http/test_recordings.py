@@ -22,7 +22,7 @@ EXCEPTIONS = {
     r'^list/resourceversion GET .*got "Timeout: Too large resource version: 999999999, current: <rv:[7*]>"': (
         "the current revision depends on when the server renews its own Lease"
     ),
-    r'^list/tables GET \S+/ipaddresses/.*cells\[2\]: expected "0s" got "\ds"': "an age in real time",
+    r'^(list|crud)/\S+ GET \S+/ipaddresses/.*cells\[2\]: expected "0s" got "\d+s"': "an age in real time",
     r"^discovery/\w+ GET /openapi/v3 .*\.serverRelativeURL: ": "the hashes of upstream's OpenAPI documents",
     r"^subresources/(binding|ephemeral-resize) PATCH \S+/pods/[bpr] .*message: .*pod updates may not change": (
         "line numbers in the diff: the recorded server mounted one more projected source"

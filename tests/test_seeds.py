@@ -1,0 +1,41 @@
+"""``make seeds`` draws other examples with each seed, and its command repeats a failure."""
+
+import re
+import shlex
+import subprocess
+
+import pytest
+
+from tools import soak_properties
+
+PROPERTY = """
+from hypothesis import given, strategies
+
+def test_failing():
+    drawn = []
+
+    @given(strategies.integers())
+    def draw(number):
+        drawn.append(number)
+
+    draw()
+    raise AssertionError(f"the sum is {sum(drawn)}")
+"""
+
+
+def sum_in(output):
+    return re.search(r"the sum is (-?\d+)", output)[1]
+
+
+@pytest.mark.slow
+def test_the_printed_command_repeats_a_failure_and_another_seed_does_not(tmp_path, monkeypatch, capsys):
+    path = tmp_path / "test_property.py"
+    path.write_text(PROPERTY)
+    monkeypatch.setenv("PYTEST_ADDOPTS", "-p tests.conftest -p no:schemathesis")
+    outputs = []
+    for seed in ("1", "2"):
+        assert soak_properties.main(["--seconds", "0.001", "--seed", seed, str(path)]) == 1
+        outputs.append(capsys.readouterr().out)
+    command = shlex.split(outputs[0].splitlines()[-1])
+    repeated = subprocess.run(command, cwd=soak_properties.ROOT, capture_output=True, text=True, check=False)
+    assert sum_in(repeated.stdout) == sum_in(outputs[0]) != sum_in(outputs[1])
