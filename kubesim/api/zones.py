@@ -6,8 +6,6 @@ UTC needs neither. Times are seconds since the Unix epoch. Nothing here reads th
 
 from datetime import UTC, datetime, tzinfo
 from functools import lru_cache
-from importlib import resources
-from zoneinfo import ZoneInfo
 
 Zone = tzinfo
 
@@ -17,6 +15,9 @@ def zone(name: str) -> tzinfo:
     """The zone of an IANA name, or UTC for an empty name. Raises ValueError with Go's message for an unknown name."""
     if name in ("", "UTC"):
         return UTC
+    from importlib import resources
+    from zoneinfo import ZoneInfo
+
     parts = name.split("/")
     if all(part and not part.startswith(".") for part in parts):
         try:

@@ -8,18 +8,20 @@ Upstream: pkg/controller/validatingadmissionpolicystatus, apiserver/pkg/admissio
 
 from collections.abc import Iterator, Mapping
 from functools import cache
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kubesim.api import conditions, schema
 from kubesim.api.cel.errors import CompileError
 from kubesim.api.cel.types import DeclType
-from kubesim.api.kinds.parts.policy_expressions import Environment
 from kubesim.api.kinds.registry import served_resources
 from kubesim.apiserver.requests import patch
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RequestBatch, Result, View, enqueue_nothing, enqueue_own_key
 from kubesim.controllers.discovery import DEFINITIONS
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
+
+if TYPE_CHECKING:  # few clusters have a policy
+    from kubesim.api.kinds.parts.policy_expressions import Environment
 
 POLICIES = "validatingadmissionpolicies.admissionregistration.k8s.io"
 TYPES_MAX = 10
@@ -78,8 +80,10 @@ def warnings(spec: Object, view: View, now_ns: int) -> Iterator[Object]:
                 yield {"fieldRef": f"spec.validations[{index}].{name}", "warning": "\n".join(errors)}
 
 
-def _environment(spec: Object, types: Mapping[str, DeclType]) -> Environment:
+def _environment(spec: Object, types: Mapping[str, DeclType]) -> "Environment":
     """Build the CEL environment for the given types, with the policy's variables declared."""
+    from kubesim.api.kinds.parts.policy_expressions import Environment
+
     environment = Environment(has_params=spec.get("paramKind") is not None, has_variables=True, types=types)
     for variable in spec.get("variables") or ():
         try:
@@ -89,7 +93,7 @@ def _environment(spec: Object, types: Mapping[str, DeclType]) -> Environment:
     return environment
 
 
-def _type_errors(expression: str, environments: Mapping[GroupVersionKind, Environment]) -> Iterator[str]:
+def _type_errors(expression: str, environments: Mapping[GroupVersionKind, "Environment"]) -> Iterator[str]:
     """Yield an error message for each type against which the expression does not type-check."""
     if not expression:
         return

@@ -20,6 +20,13 @@ def test_a_direct_replay_imports_no_cluster():
     assert [name for name in unwanted if f"kubesim.{name}" in modules] == []
 
 
+def test_the_help_imports_no_component():
+    script = "import sys; from kubesim.cli.main import main; main(['--help']); print(*sys.modules)"
+    modules = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout.split()
+    unwanted = ("controllers", "etcd.member", "kubelet", "scheduler")
+    assert [name for name in unwanted if f"kubesim.{name}" in modules] == []
+
+
 def test_annotations_resolve_without_those_imports():
     assert "progress" in typing.get_type_hints(kubesim.replay)
     assert "snapshot" in typing.get_type_hints(kubesim.ClusterConfig)

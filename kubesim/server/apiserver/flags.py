@@ -6,15 +6,15 @@ The flags that kube-apiserver also has keep its names and meanings.
 import ipaddress
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubesim.api.release import Release, configure_release, switches
 from kubesim.apiserver.admission import IMPLEMENTED, serve_profile
-from kubesim.controllers.selection import controller_names
 from kubesim.kernel.time import MINUTE, SECOND, read_duration
-from kubesim.server.apiserver.api_switches import runtime_warnings
-from kubesim.server.apiserver.outbound.dialer import is_loopback
-from kubesim.server.etcd.client import BadEndpoint, Endpoint, read_endpoints
+
+# The checks import the server when they run, since ``kubesim --help`` reads the defaults here.
+if TYPE_CHECKING:
+    from kubesim.server.etcd.client import Endpoint
 
 COMPONENTS = ("apiserver", "controller-manager", "scheduler", "kubelet")
 # The arguments of ``kubesim.Cluster`` that configure the scheduler. "scheduler_door" is another name for "extender_transport".
@@ -129,6 +129,9 @@ class Flags:
 
     def warnings(self, has_manifests: bool = False) -> Iterator[str]:
         """A warning for each valid flag that has no effect in this combination."""
+        from kubesim.controllers.selection import controller_names
+        from kubesim.server.apiserver.api_switches import runtime_warnings
+
         default, running = Flags(), self.chosen_components()
         for name, requirement, is_met in (
             ("time_scale", "--time real", self.time == "real"),
@@ -201,6 +204,8 @@ class Flags:
             raise BadFlags("--service-account-issuer is ''; expected a URL, or a string without a colon")
 
     def _check_plugin_and_controller_names(self) -> None:
+        from kubesim.controllers.selection import controller_names
+
         for flag, text in (("disable", self.disable_admission_plugins), ("enable", self.enable_admission_plugins)):
             for name in _split_names(text):
                 if name not in ADMISSION_PLUGINS.split():
@@ -231,6 +236,9 @@ class Flags:
             raise BadFlags(f"--control-planes and --etcd-members start a new cluster on simulated hosts; expected no {flag}")
 
     def _check_etcd(self) -> None:
+        from kubesim.server.apiserver.outbound.dialer import is_loopback
+        from kubesim.server.etcd.client import BadEndpoint
+
         if not self.etcd_servers:
             for name in ("cafile", "certfile", "keyfile"):
                 if getattr(self, f"etcd_{name}"):
@@ -249,8 +257,10 @@ class Flags:
         if bool(self.etcd_certfile) != bool(self.etcd_keyfile):
             raise BadFlags("--etcd-certfile and --etcd-keyfile go together; expected both or none")
 
-    def endpoints(self) -> list[Endpoint]:
+    def endpoints(self) -> "list[Endpoint]":
         """Parse the addresses of ``--etcd-servers``. Raises BadEndpoint."""
+        from kubesim.server.etcd.client import read_endpoints
+
         return read_endpoints(self.etcd_servers)
 
     def chosen_components(self) -> tuple[str, ...]:
