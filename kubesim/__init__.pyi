@@ -3,6 +3,7 @@
 from kubesim import etcd as etcd
 from kubesim import testing as testing
 from kubesim import whatif as whatif
+from kubesim.api.caches import clear_caches as clear_caches
 from kubesim.api.errors import ApiError as ApiError
 from kubesim.cluster.callbacks import Change as Change
 from kubesim.cluster.callbacks import Handle as Handle

@@ -34,6 +34,10 @@ class ContentCache(Generic[Result]):
         self._entries[key] = result
         return result
 
+    def cache_clear(self) -> None:
+        """Empty the cache, as the method of ``functools.lru_cache`` does."""
+        self._entries.clear()
+
     def _keep_at_most(self, bytes_left: int) -> None:
         for key in reversed(list(self._entries)):
             bytes_left -= len(key[0]) + ENTRY_BYTES

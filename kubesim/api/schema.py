@@ -151,6 +151,11 @@ def owner_of(name: str) -> Owner:
     return owner
 
 
+def release_unused_definitions() -> None:
+    """Stop keeping the custom definitions that no cluster uses."""
+    _recent_owners.clear()
+
+
 def _forget(name: str) -> None:
     for each in list(_CUSTOM_DEFINITIONS):
         if each.startswith(name):

@@ -11,7 +11,7 @@ from typing import Any
 
 import numpy as np
 
-from kubesim.api.memo import evict_if_full
+from kubesim.api.memo import evict_if_full, module_cache
 from kubesim.scheduler.framework.contract import (
     NODE_ADD,
     NODE_TAINT,
@@ -31,7 +31,7 @@ from kubesim.types import Object
 REJECTION = Rejection(UNRESOLVABLE, ("node(s) were unschedulable",))
 
 
-_tolerates_cache: dict[Hashable, bool] = {}  # keyed by a Pod's tolerations
+_tolerates_cache: dict[Hashable, bool] = module_cache()  # keyed by a Pod's tolerations
 
 
 def _tolerates_cordon(pod: PodInfo) -> bool:

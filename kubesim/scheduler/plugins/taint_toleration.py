@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from kubesim.api.memo import evict_if_full
+from kubesim.api.memo import evict_if_full, module_cache
 from kubesim.scheduler.framework.contract import (
     NODE_ADD,
     NODE_TAINT,
@@ -62,7 +62,7 @@ class Tolerations(NamedTuple):
 
 
 # Keyed by a Pod's parsed tolerations. A hit avoids reading ``facts.spec``, which is built lazily for the Pods of a workload trace.
-_tolerations_cache: dict[Hashable, Tolerations] = {}
+_tolerations_cache: dict[Hashable, Tolerations] = module_cache()
 
 
 def _tolerations(pod: PodInfo) -> Tolerations:
