@@ -48,6 +48,8 @@ def run(
         for node in nodes:
             plane.call("POST", "/api/v1/nodes", node)
         plane.start_clients()
+        if not with_start:
+            time.sleep(5)  # their first reconciliations are no part of the workload
         count = pod_count(objects)
         before = [0 if with_start else cpu_seconds(process.pid) for process in plane.processes]
         if extensions:
@@ -102,11 +104,10 @@ class ControlPlane:
         self.wait(lambda: self.call("GET", "/api/v1/namespaces/default"))
 
     def start_clients(self) -> None:
-        """Start the controller manager and the scheduler, and wait until the controllers have finished starting."""
+        """Start the controller manager and the scheduler, and wait until the controllers are at work."""
         self.start_client("kube-controller-manager", "--controllers=*,-nodelifecycle,-ttl --flex-volume-plugin-dir=flex")
         self.start_client("kube-scheduler")
         self.wait(lambda: self.call("GET", "/api/v1/namespaces/default/serviceaccounts/default"))
-        time.sleep(5)  # their first reconciliations are no part of the workload
 
     def start_client(self, name: str, flags: str = "") -> None:
         """Start a program that connects to the apiserver, and does not listen itself."""

@@ -1,6 +1,10 @@
 """The workloads of ``python -m bench``. Each checks its work, and counts CPU time from handing over its objects to the end."""
 
+import json
 import os
+import resource
+import subprocess
+import sys
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
@@ -17,6 +21,12 @@ from kubesim.workload import manifests
 
 DEFINITIONS = "KUBESIM_BENCH_DEFINITIONS"  # the environment variable that hands ``--definitions`` to a child process
 EXAMPLE_REPLICAS = 3
+FIRST_CLUSTER = """
+import json, sys, kubesim
+cluster = kubesim.Cluster(int(sys.argv[1]))
+cluster.apply(json.loads(sys.argv[2]))
+print(cluster.run_until_converged().get("Deployment", "web")["status"]["availableReplicas"])
+"""
 
 
 class Workload(NamedTuple):
@@ -144,6 +154,22 @@ def new_clusters(seed: int, count: int, node_count: int) -> Object:
     return {"pods": EXAMPLE_REPLICAS * count, "seconds": time.process_time() - start}
 
 
+def small_deployments(count: int, rng: Random) -> list[Object]:
+    """The Deployments of such examples, for a test suite that starts one real control plane for all of them."""
+    return [shapes.deployment(shapes.template(f"web-{number}", rng), EXAMPLE_REPLICAS) for number in range(count)]
+
+
+def first_cluster(seed: int, _count: int, node_count: int) -> Object:
+    """One such example in a new Python, including its start and the imports."""
+    command = [sys.executable, "-P", "-c", FIRST_CLUSTER, str(node_count), json.dumps(_small_deployment(seed))]
+    before = resource.getrusage(resource.RUSAGE_CHILDREN)
+    available = int(subprocess.check_output(command))
+    after = resource.getrusage(resource.RUSAGE_CHILDREN)
+    assert available == EXAMPLE_REPLICAS
+    seconds = (after.ru_utime + after.ru_stime) - (before.ru_utime + before.ru_stime)
+    return {"pods": available, "seconds": seconds, "peak_memory_bytes": after.ru_maxrss * 1024}
+
+
 def new_real_cluster(seed: int, _count: int, node_count: int) -> Object:
     """One such example on the real control plane, including its start."""
     return control_plane.run(shapes.nodes(node_count, Random(seed)), [_small_deployment(seed)], with_start=True)
@@ -206,11 +232,13 @@ WORKLOADS = {
     "simulated-extended": Workload("{:,} such applications, after a policy and definitions", with_extensions(on_cluster), 200, 200),
     "real-extended": Alone("the same on the real control plane", with_extensions(control_plane.run), 200, 200, "simulated-extended"),
     "simulated-new": Workload("{:,} new clusters in a row, each with one Deployment", new_clusters, 200, 3),
-    "real-new": Alone("one such cluster on the real control plane", new_real_cluster, 1, 3, "simulated-new"),
+    "real-reused": Alone("the same on one real control plane", placing(control_plane.run, small_deployments), 200, 100, "simulated-new"),
+    "simulated-first": Workload("one such cluster in a new process", first_cluster, 1, 3),
+    "real-new": Alone("the same on a new real control plane", new_real_cluster, 1, 3, "simulated-first"),
     "served-writes": Workload("{:,} Deployments over HTTPS; a write counts as a Pod", placing(writes.on_serve, applications), 300, 0),
     "real-writes": Alone("the same on the real apiserver", placing(writes.on_real, applications), 300, 0, "served-writes"),
 }
-REAL = {"real", "real-rollout", "real-extended", "real-new", "real-writes"}  # need the programs of a real control plane
+REAL = {"real", "real-rollout", "real-extended", "real-reused", "real-new", "real-writes"}  # need the programs of a real control plane
 EXTENDED = {"simulated-extended", "real-extended"}  # need ``--definitions``
 NODE_COUNT_MIN = 60  # when scaled down: eight replicas that keep apart still find spot nodes in every zone
 
