@@ -1,4 +1,4 @@
-"""Create and update: what the server fills in, what it refuses, what it leaves alone (rules A1, A3, A8, A11 of the catalogue)."""
+"""Create and update: what the server fills in, what it refuses, what it leaves alone."""
 
 import pytest
 

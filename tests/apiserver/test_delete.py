@@ -1,4 +1,4 @@
-"""Deletion: grace, finalizers, propagation, preconditions, namespaces (rules A4, A9, A10, A12)."""
+"""Deletion: grace, finalizers, propagation, preconditions, namespaces."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Get and list: selectors, pages, versions (rules A1, A2)."""
+"""Get and list: selectors, pages, versions."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Status, scale, binding, eviction (rules A8, A15; C1, C2 at the server)."""
+"""Status, scale, binding, eviction."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Watches: what happened since a revision, once, in order, by selection (rules A5, A6, A7)."""
+"""Watches: what happened since a revision, once, in order, by selection."""
 
 import pytest
 
