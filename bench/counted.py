@@ -20,6 +20,7 @@ from bench import quorum
 from bench.workloads import measure
 from kubesim.etcd import Key, Put
 from kubesim.studies.replay.synthetic import generate_trace
+from kubesim.testing import builders
 
 SEED = 1
 WARM_UP_SCALE = 0.05
@@ -36,6 +37,19 @@ def replay(scale: float) -> float:
     start = time.process_time()
     metrics = kubesim.replay(trace).metrics
     assert metrics["pods"] == trace.pod_count and metrics["pods_unscheduled"] == 0, metrics
+    return time.process_time() - start
+
+
+def engine_reads(scale: float) -> float:
+    """Read every node and Pod of an unchanged engine again and again, as a user's search does."""
+    engine = kubesim.SchedulingEngine()
+    for number in range(50):
+        engine.add_node(builders.node(f"node-{number}", cpu="16", memory="64Gi", pods="110"))
+    engine.schedule_all(builders.pod(f"web-{number}", cpu="1", labels={"app": "web"}) for number in range(500))
+    start = time.process_time()
+    for _ in range(round(200 * scale)):
+        names = [pod["metadata"]["name"] for node in engine.nodes() for pod in engine.pods(node["metadata"]["name"])]
+        assert len(names) == 500
     return time.process_time() - start
 
 
@@ -65,6 +79,7 @@ COUNTED: dict[str, Callable[[float], float]] = {
     "jobs": partial(scaled_down, "backlog", 0.25),
     "small-clusters": partial(scaled_down, "simulated-new", 0.1),
     "engine": partial(scaled_down, "engine-apps", 0.2),
+    "engine-reads": engine_reads,
     "replay": replay,
     "store": store,
     "quorum": quorum_puts,

@@ -9,6 +9,7 @@ from kubesim._core.scheduler.cache import Cache
 from kubesim._core.scheduler.core import EngineCore
 from kubesim._core.scheduler.nominator import Nominator
 from kubesim._core.scheduler.reading import PodCopier
+from kubesim._core.scheduler.residents import check_countable
 from kubesim.api.plain import Interner, copy
 from kubesim.api.release import Release
 from kubesim.api.resizes import effective_pod_spec
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
     from kubesim.scheduler.trial import Trial
 
 _EMPTY: Object = {}
+PENDING = "it has no spec.nodeName, so it takes no room; to choose a node, call schedule"
 MALFORMED = (KeyError, ValueError, TypeError, AttributeError, OverflowError)  # what reading an object of the wrong shape raises
 
 
@@ -62,7 +64,7 @@ class EngineState:
         self.recorder = UndoRecorder(self.cache, self.objects, self.nominator, self.gangs, self.frameworks)
         self._intern: Callable[[Object], Object] = Interner() if copies_input else lambda obj: obj
         self._copy_pod: Callable[[Object], Object] = PodCopier(self._intern) if copies_input else self._intern
-        self._copy_out: Callable[[Object], Object] = copy if copies_input else self._intern
+        self._copies_output = copies_input
         self._ignored_fields: IgnoredFields | None = None
         self._checked_spec: Object | None = None  # the last one in which ignored fields were looked for
         self._sampler = Sampler(self.table)
@@ -75,6 +77,7 @@ class EngineState:
                 raise ValueError(f"expected a Pod, not a {pod['kind']}; for a workload, make a Pod from its template")
             pod = self._copy_pod(pod)
             info = self.memo.info(pod)
+            check_countable(info)
             if self._ignored_fields is not None and pod["spec"] is not self._checked_spec:
                 self._ignored_fields.check(pod)
                 self._checked_spec = pod["spec"]
@@ -148,7 +151,7 @@ class EngineState:
     def get_object(self, resource: str, key: str) -> Object | None:
         """Return an object of ``set_object`` by its ``namespace/name``, or by its name if it is cluster-scoped; None if there is none."""
         obj = self.objects.get(resource, key)
-        return None if obj is None else self._copy_out(obj)
+        return copy(obj) if self._copies_output else obj
 
     # ---- the cluster ---------------------------------------------------------------------------------------------------------
 
@@ -187,20 +190,34 @@ class EngineState:
             self._sampler.order.remove(name)
 
     def add_pod(self, pod: Object) -> None:
-        """Add a bound Pod (``spec.nodeName``). While it is being resized, the requests in its status count too."""
+        """Add a bound Pod (``spec.nodeName``). While it is being resized, the requests in its status count too.
+
+        A pending Pod takes no room, and the first one gives a warning.
+        """
         info = self.parse(pod)
-        if not (info.node_name and isinstance(info.node_name, str)):
-            raise ValueError(f"pod {info.key}: expected the name of its node in spec.nodeName; to choose a node, call schedule")
-        if self.cache.get(info.uid) is not None and not self.cache.is_assumed(info.uid):
+        is_confirmation = info.node_name and self.cache.is_assumed(info.uid)
+        if self.cache.get(info.uid) is not None and not is_confirmation:
             raise self._placed_already(info)
-        if "status" in info.obj:
-            effective_spec = effective_pod_spec(info.obj)  # the spec, with the requests that the Pod really occupies on its node
-            if effective_spec is not info.obj["spec"]:
-                info = PodInfo(info.obj, self.memo.facts(effective_spec))
+        if info.node_name:
+            info = self._with_effective_requests(info)
+        elif self._ignored_fields is not None:
+            self._ignored_fields.warn(info.obj, PENDING, stacklevel=3)
         if self.open_trials:
             self.recorder.save_pod(info)
-        self.cache.add(info)
+        if info.node_name:
+            self.cache.add(info)
         self.gangs.add_member(info)
+
+    def _with_effective_requests(self, info: PodInfo) -> PodInfo:
+        """Return a bound Pod with the requests that it really occupies on its node. Raises ValueError if it cannot be counted."""
+        try:
+            if "status" in info.obj and (spec := effective_pod_spec(info.obj)) is not info.obj["spec"]:
+                info = PodInfo(info.obj, self.memo.facts(spec))
+            self.table.demand(info.facts)
+            info.facts.terms(info.namespace)
+        except MALFORMED as error:
+            raise _refusal("pod", info.obj, error) from error
+        return info
 
     def _placed_already(self, info: PodInfo) -> ValueError:
         other = self.cache.pods[info.uid]
@@ -255,17 +272,19 @@ class EngineState:
         """Nominate a pending Pod to a node, as preemption does."""
         _check_node_name(node_name)
         info = self.parse(pod)
+        info.facts.terms(info.namespace)  # raises ValueError for an invalid selector
         if self.open_trials:
             self.recorder.save_pod(info)
         self.nominator.add(info, node_name)
 
     def nodes(self) -> list[Object]:
         """Return copies of the nodes."""
-        return [self._copy_out(node) for node in self.table.nodes if node is not None]
+        return self.table.copies.nodes() if self._copies_output else [node for node in self.table.nodes if node is not None]
 
     def node(self, name: str) -> Object:
         """Return a copy of one node, which can be changed and added again. Raises KeyError for an unknown name."""
-        return self._copy_out(self.table.nodes[self.existing_row(name)] or _EMPTY)
+        row = self.existing_row(name)
+        return (self.table.copies.node(row) if self._copies_output else self.table.nodes[row]) or _EMPTY
 
     def existing_row(self, node_name: str) -> int:
         """Like ``row_of``, but raise KeyError for an unknown name."""
@@ -276,7 +295,8 @@ class EngineState:
 
     def pods(self, node_name: str) -> list[Object]:
         """Return copies of the Pods on a node, each as it was added or scheduled. Raises KeyError for an unknown node."""
-        return [self._copy_out(info.obj) for info in self.table.pods[self.existing_row(node_name)].values()]
+        row = self.existing_row(node_name)
+        return self.table.copies.pods(row) if self._copies_output else [info.obj for info in self.table.pods[row].values()]
 
     def overcommitted(self) -> list[str]:
         """Return the names of nodes whose Pods request more than is allocatable. Scheduling alone never causes this."""
@@ -301,7 +321,7 @@ class EngineState:
     def _fill_from(self, source: "EngineState") -> None:
         """Fill this empty engine. API objects are shared, since neither engine modifies them."""
         source.table.undo_log.complete()  # first apply the changes to the table that a trial has deferred
-        self._intern, self._copy_pod, self._copy_out = source._intern, source._copy_pod, source._copy_out
+        self._intern, self._copy_pod, self._copies_output = source._intern, source._copy_pod, source._copies_output
         self._sampler.order = source._sampler.order.copy()
         for resource in RESOURCES:
             for obj in source.objects.all(resource):

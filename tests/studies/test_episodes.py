@@ -230,3 +230,22 @@ def test_a_reward_of_none_is_named():
     env.reset()
     with pytest.raises(TypeError, match="reward returned None"):
         env.step(0)
+
+
+@pytest.mark.parametrize("has_begun", [False, True])
+def test_a_change_to_the_trace_of_a_stepped_replay_applies_from_the_next_reset(has_begun):
+    def durations():
+        while stepped.step():
+            pass
+        return stepped.results().jobs["duration"]
+
+    stepped = kubesim.SteppedReplay({"arrival": [0, 0], "duration": [60, 90], "cpu": 1}, 1)
+    if has_begun:
+        stepped.reset()
+    stepped.trace.duration_ns_J[:] *= 2
+    assert not has_begun or durations() == [60, 90]
+    stepped.reset()
+    assert durations() == [120, 180]
+    stepped.trace.size_J *= 2
+    with pytest.raises(ValueError, match="size_J"):
+        stepped.reset()

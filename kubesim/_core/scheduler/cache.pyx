@@ -102,12 +102,13 @@ cdef class Cache:
         The compiled ``pod_accounting`` does this if the node is known, the Pod has no host ports or volumes, and its requests have been
         mapped to table columns (``demand``). Otherwise the slower ``table.add_pod`` does.
         """
-        self.pods[info.uid] = info
         row = self.row_of.get(info.node_name)
         if row is None or info.facts.demand is None or has_ports_or_volumes(info):
             self.table.add_pod(info, info.node_name)
-            return 0
-        return self.pod_accounting.add_to_row(info, row)
+        else:
+            self.pod_accounting.add_to_row(info, row)
+        self.pods[info.uid] = info  # last, since the table may refuse the Pod
+        return 0
 
     cdef int remove_from_node(self, PodInfo info) except -1:
         """Stop counting a Pod on its node."""

@@ -42,6 +42,34 @@ cdef inline void add_to_sums(int64_t *sums_W, Demand demand, int sign) noexcept:
         sums_W[1 + demand.columns[index]] += sign * demand.amounts[index]
 
 
+def check_countable(PodInfo info not None):
+    """Raise for a malformed Pod that would fail halfway through being counted. Its counts are keyed by the parts that this reads."""
+    labels = info._obj["metadata"].get("labels")
+    if labels and not is_flat_dict(labels):
+        raise ValueError('expected a dict of strings as metadata.labels, such as {"app": "web"}')
+    if not isinstance(info.node_name, str):
+        raise ValueError("expected the name of a node as spec.nodeName")
+    hash(info.namespace), hash(info.uid), hash(info.facts.group), hash(info.facts.claims)
+    if info.facts.has_pod_terms and info.facts.cached_terms[0] != info.namespace:
+        unchecked = info.facts.cached_terms
+        try:
+            hash(info.facts.terms(info.namespace))
+        except ValueError:  # an invalid selector, which InterPodAffinity reports as upstream does
+            pass
+        except TypeError:
+            info.facts.cached_terms = unchecked  # so that the next Pod of this spec is refused too
+            raise
+
+
+cdef bint is_flat_dict(value) except -1:
+    if not isinstance(value, dict):
+        return False
+    for item in (<dict> value).values():
+        if isinstance(item, (dict, list)):
+            return False
+    return True
+
+
 cdef class PodAccounting:
     """Updates a table's used resources, Pods, priority counts, label index and change log. The table itself handles ports and volumes."""
 
@@ -53,6 +81,8 @@ cdef class PodAccounting:
 
     cpdef int add_to_row(self, PodInfo info, Py_ssize_t row) except -1:
         """Add a Pod to a row. Its requests by table column, ``info.facts.demand``, must have been computed."""
+        if info.facts.has_pod_terms and info.facts.cached_terms[0] != info.namespace:
+            info.facts.terms(info.namespace)  # raises for an invalid selector, before anything has changed
         info.row = row
         key = info.group_key()
         if key is not self.last_key and key != self.last_key:

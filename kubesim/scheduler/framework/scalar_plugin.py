@@ -10,7 +10,6 @@ from typing import Any
 import numpy as np
 import orjson
 
-from kubesim.api.plain import copy
 from kubesim.api.resources import PODS
 from kubesim.errors import PluginError
 from kubesim.scheduler.framework.contract import (
@@ -67,7 +66,7 @@ class NodeView:
     @property
     def object(self) -> Object:
         """A copy of the Node."""
-        return copy(self._table.nodes[self._row] or {})
+        return self._table.copies.node(self._row) or {}
 
     @property
     def name(self) -> str:

@@ -29,13 +29,17 @@ class IgnoredFields:
         if is_plain(spec, self._spec_fields, self._container_fields):
             return
         for text in _mistakes(spec):
-            if text not in self._texts and len(self._texts) < WARNINGS_MAX:
-                problem = Problem(f"pod {pod['metadata'].get('name')}", text)
-                warnings.warn(str(problem), stacklevel=4)  # the caller of the engine's method that has called ``parse``
-                self._texts.add(text)
-                self._problems.append(problem)
+            self.warn(pod, text, stacklevel=5)  # the caller of the engine's method that has called ``parse``
         self._spec_fields.update(spec.keys() - SEARCHED_FIELDS)
         self._container_fields.update(*_containers(spec))
+
+    def warn(self, pod: Object, text: str, stacklevel: int) -> None:
+        """Warn of a mistake, unless an earlier Pod had it."""
+        if text not in self._texts and len(self._texts) < WARNINGS_MAX:
+            problem = Problem(f"pod {pod['metadata'].get('name')}", text)
+            warnings.warn(str(problem), stacklevel=stacklevel)
+            self._texts.add(text)
+            self._problems.append(problem)
 
 
 def _containers(spec: Object) -> list[Object]:

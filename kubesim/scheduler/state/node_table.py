@@ -20,6 +20,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from kubesim._core.scheduler.changes import ChangeLog
+from kubesim._core.scheduler.copies import Copies
 from kubesim._core.scheduler.counts import Counts
 from kubesim._core.scheduler.gpus import GpuColumns
 from kubesim._core.scheduler.placement import Demand, Rows
@@ -104,6 +105,7 @@ class NodeTable:
         self.nodes: list[Object | None] = []
         self.labels: list[Mapping[str, str]] = []
         self.pods: list[dict[str, PodInfo]] = []  # by uid, in the order of their arrival
+        self.copies = Copies(self.nodes, self.pods)  # for user code
         self.ports = PortTable()  # the host ports in use
         self.index_of_pods = PodIndex()  # counts Pods by their labels, for inter-Pod affinity and topology spread
         self.claims = ClaimTable()  # the PersistentVolumeClaims in use

@@ -107,6 +107,7 @@ class SteppedReplay(Branching, Generic[Asked]):
         self._configure(self._workload)
         self._decision_kind = decisions
         self._seed = seed
+        self._is_whole = self._workload.saturate is None
         self._spare: FixedNodes | None = None
         queue = self._config.queue if isinstance(self._config, ReplayConfig) else None
         if decisions in (JOB, BOTH) and (not isinstance(queue, BatchQueue) or queue.suspend):
@@ -174,8 +175,8 @@ class SteppedReplay(Branching, Generic[Asked]):
 
     @property
     def trace(self) -> Trace:
-        """The trace of this run. Its arrays are read-only."""
-        return self._player.trace.nominal
+        """The trace of this run. A change to it applies from the next ``reset``. With a slice of jobs or ``saturate``, it is read-only."""
+        return self.whole_trace if self._is_whole else self._player.trace.nominal
 
     @property
     def table(self) -> NodeTable:
@@ -211,6 +212,7 @@ class SteppedReplay(Branching, Generic[Asked]):
         if not was_interrupted and not self._has_shown_table:
             self._spare = self._run.give_up_engine()
         self._workload, self._seed = workload, seed
+        self._is_whole = jobs is None and workload.saturate is None
         self._follow(run)
         self._has_begun = True
         if self._decisions.advance() is None:
