@@ -50,6 +50,7 @@ class Simulation:
 
     def __init__(self, kernel: Kernel) -> None:
         self.kernel = kernel
+        self.output_observers: list[Callable[[str], object]] = []  # called with each line that an operator or a command logs
         self.handle_exit: Callable[[Program, BaseException | None], bool] = lambda program, error: False
         self.is_disturbed: Callable[[], object] = lambda: False
 

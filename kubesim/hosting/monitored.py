@@ -49,6 +49,12 @@ class MonitoredProgram(Program):
         self.last_error = "\n".join(self._last_lines)
         return self.error_type(f"{self.name} {what}" + (f"; its output:\n{self.last_error}" if self.last_error else "; it printed nothing"))
 
+    def log_line(self, line: str) -> None:
+        """Add a line of the program's output to ``log``, and pass it to the observers."""
+        self.log.append((self.kernel.now_ns, line))
+        for observer in self.simulation.output_observers:
+            observer(line)
+
     def record(self, output: str) -> None:
         """Keep the last lines of the program's output in ``last_error``."""
         self.last_error = "\n".join([*self.last_error.splitlines(), *output.splitlines()][-OUTPUT_LINES_MAX:])

@@ -90,6 +90,25 @@ def test_an_edit_comes_while_the_last_one_is_at_work(pause):
     assert covered.passed == covered.runs
 
 
+def is_built(cluster):
+    return cluster.get("Site", "blog").get("status", {}).get("built")
+
+
+def poll_until_built(cluster):
+    while not is_built(cluster):
+        cluster.run_for("2s")
+
+
+@pytest.mark.parametrize("wait", [lambda cluster: cluster.run_until(is_built), poll_until_built])
+def test_a_wait_for_a_condition_is_not_cut_short(wait):
+    def create_and_wait(cluster):
+        cluster.apply(site(size=1))
+        wait(cluster)
+
+    scenario = story(builder(is_fixed=False), create_and_wait, site(size=2), owns=["Job"])
+    assert explore(scenario, faults=["early-change", "crash-after"], budget=0).has_verdict
+
+
 def test_the_time_that_a_timer_needs_is_not_cut_short():
     @for_site
     def expires(client, obj):

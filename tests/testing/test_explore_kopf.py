@@ -45,3 +45,59 @@ def test_a_handler_that_does_nothing():
         kopf.on.create("sites", id="nothing")(lambda **_: None)
 
     assert kit.violation(partial(scenario, handlers)).oracle == "idle"
+
+
+def resizing(handlers, cluster):
+    cluster.apply(kit.definition())
+    cluster.add_operator(handlers)
+    for size in (1, 2):
+        cluster.apply(kit.site(size=size))
+        cluster.run_until_converged()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("faults", ["early-change", "restart"])
+def test_what_kopf_stores_of_a_handler_that_it_calls_only_in_some_runs_is_no_difference(faults):
+    def handlers():
+        @kopf.on.create("sites", id="made")
+        async def made(spec, patch, retry, **_):
+            if not retry:
+                raise kopf.TemporaryError("still at work", delay=20)
+            patch.status["phase"] = "Created"
+            return {"size": spec["size"]}
+
+        @kopf.on.update("sites", id="resized", field="spec.size")
+        async def resized(old, new, patch, **_):
+            patch.status["phase"] = "Resized"
+            return [old, new]
+
+        @kopf.on.resume("sites", id="resumed")
+        async def resumed(patch, **_):
+            patch.status["wasResumed"] = True
+            return "checked"
+
+    covered = explore(partial(resizing, handlers), faults=faults, budget=0)
+    assert covered.passed == covered.runs
+
+
+@pytest.mark.slow
+def test_a_result_that_a_retry_loses_is_a_difference():
+    client = pytest.importorskip("kubernetes.client")
+
+    def handlers():
+        @kopf.on.create("sites", id="made")
+        def made(name, **_):
+            if not client.CoreV1Api().list_namespaced_secret("default").items:
+                client.CoreV1Api().create_namespaced_secret("default", kit.make("Secret", name))
+                return name
+
+    assert kit.violation(partial(scenario, handlers), faults="crash-after:create").name == "end-state/Site/default/blog/status.made"
+
+
+@pytest.mark.slow
+def test_a_status_that_a_resume_handler_overwrites_is_a_difference():
+    def handlers():
+        kopf.on.create("sites", id="made")(lambda patch, **_: patch.status.update(phase="Ready"))
+        kopf.on.resume("sites", id="resumed")(lambda patch, **_: patch.status.update(phase="Pending"))
+
+    assert kit.violation(partial(scenario, handlers), faults="restart").name == "end-state/Site/default/blog/status.phase"

@@ -225,7 +225,7 @@ class ExternalProgram(MonitoredProgram):
             text = output.without_debug(text)
             self.record(text)
             for line in text.splitlines() if self.traffic.first_count or self.logs_start_up else ():
-                self.log.append((self.kernel.now_ns, line))
+                self.log_line(line)
                 self.failures.read_line(line)
 
     def waits_only_for_the_simulation(self) -> bool:

@@ -102,7 +102,7 @@ class KopfOperator(MonitoredProgram):
     def _on_output(self, text: str, level: int) -> None:
         for line in text.splitlines():
             self._last_lines.append(line)
-            self.log.append((self.kernel.now_ns, line))
+            self.log_line(line)
             self.failures.read_kopf_line(line)
         if level >= logging.ERROR:
             self.record(text)  # appends to ``last_error``

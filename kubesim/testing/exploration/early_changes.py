@@ -1,7 +1,7 @@
 """List the plans in which the scenario's next change comes early: while the controllers are at work, or while one is down.
 
 A real user does not wait for a controller. A *wait* is the steps between two changes of the scenario, as a range whose ``stop`` is the step
-of the second change.
+of the second change. It begins after the last ``run_until`` between them, since the second change may rely on that condition.
 """
 
 from collections.abc import Iterator
@@ -23,7 +23,8 @@ def early_change_plans(trace: Trace) -> Iterator[Plan]:
     depends_on_time = _waits_for_timers(trace)
     change_steps = sorted({each.step for each in trace.scenario_writes})
     for step, next_step in pairwise(change_steps):
-        wait = range(step, next_step)
+        conditions = trace.condition_steps.intersection(range(step, next_step))
+        wait = range(max(conditions) + 1 if conditions else step, next_step)
         is_time_needed = depends_on_time and not trace.timed_steps.isdisjoint(wait)
         if not is_time_needed and not _changes_a_result(trace, next_step):
             yield from _plans_during_work(trace, wait)

@@ -82,8 +82,10 @@ class ExploredCluster(Cluster):
     def run_until(self, condition: Any, timeout: Duration = "1h", progress: OnProgress = None) -> Self:
         """See ``Cluster.run_until``."""
         run = self._exploration_run
+        if not in_process(self.kernel):
+            run.trace.condition_steps.add(run.trace.step)
         with run.step():
-            if self._cut_step_short():
+            if self._cut_step_short():  # no search plans that, but a replay string of 0.8.0 may
                 return self
             try:
                 return super().run_until(condition, self._with_recovery_time(timeout), progress)

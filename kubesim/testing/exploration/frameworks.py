@@ -12,9 +12,11 @@ kopf's *bookkeeping* is its finalizer, and the record of its progress in annotat
 from typing import Any
 
 from kubesim.api import meta
+from kubesim.apiserver.requests import Request
 from kubesim.faults.api import LOST_ANSWER
 from kubesim.faults.interceptor import RequestInfo
 from kubesim.hosting.cluster.progress import IGNORED_METADATA
+from kubesim.testing.exploration.handler_results import HandlerLog
 from kubesim.types import Object
 
 KOPF_AGENT = "kopf/"
@@ -52,11 +54,13 @@ class KopfObserver:
         split_spans: The requests after which kopf has patched an object, but not yet its status, so that a crash would lose the status. If
             request 7 patches an object and request 9 its status, the span is ``range(7, 9)``.
         known_failure: ``LOST_FINALIZER`` once the run has triggered that failure.
+        handlers: The handlers that kopf has called.
     """
 
     def __init__(self) -> None:
         self.split_spans: list[range] = []
         self.known_failure = ""
+        self.handlers = HandlerLog()
         # For ``_track_span``. An object's key is its resource, namespace and name, and the user.
         self._span_starts: dict[tuple[str, ...], int] = {}  # of the spans that have not ended
         self._awaiting_retry: set[tuple[str, ...]] = set()  # the objects whose last patch, other than of the status, was hit by a fault
@@ -90,9 +94,12 @@ class KopfObserver:
         """Whether a crash right after the request of this number would lose a status."""
         return any(number in span for span in self.split_spans)
 
-    def classify_write(self, user: str, before: Object | None, obj: Object) -> bool:
+    def classify_write(self, request: Request, before: Object | None, obj: Object) -> bool:
         """Observe a stored object, and return whether the write is only kopf's bookkeeping. This also notes a ``LOST_FINALIZER``."""
+        user = request.user
         is_by_kopf = user in self._fault_at_kopf_patch
+        if is_by_kopf:
+            self.handlers.on_patch(obj, request.obj)
         if before is None or not is_by_kopf or _without_bookkeeping(before) != _without_bookkeeping(obj):
             return False
         added_finalizers = {*meta.finalizers_of(obj)} - {*meta.finalizers_of(before)}

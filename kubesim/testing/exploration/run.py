@@ -143,6 +143,7 @@ class Run:
         self._supervisor.faults.observers += [self.trace.on_request, self.injector.on_request]
         self._supervisor.response_observers.append(self.trace.recorder.on_response)
         self._supervisor.exec_observers.append(self.trace.on_exec)
+        self._supervisor.output_observers.append(self.trace.kopf.handlers.on_output)
 
     def _shift_variation(self) -> None:
         """Shift the revisions and the time of a variation."""

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from kubesim.api import meta
 from kubesim.testing.exploration.fields import Ignore
+from kubesim.testing.exploration.handler_results import without_handler_results
 from kubesim.testing.exploration.normalizer import NamePattern, Normalizer
 from kubesim.testing.exploration.placement import Placement, placement_of, without_placement
 from kubesim.testing.exploration.trace import Trace, display_name
@@ -66,13 +67,15 @@ class State:
         self.trace = trace
         self.ignore = ignore
         self._patterns = patterns
+        self._handlers = trace.kopf.handlers.history()
         self._normalized_by_resource: dict[str, dict[str, list[_NormalizedObject]]] = {}  # the cache of ``_objects_by_name``
         self._states_by_patterns: dict[tuple[NamePattern, ...], State] = {}
 
     def with_name_patterns(self, patterns: tuple[NamePattern, ...]) -> "State":
         """Return a State of the same objects, in which the names that match ``patterns`` count as generated."""
         if patterns and patterns not in self._states_by_patterns:
-            self._states_by_patterns[patterns] = State(self.objects, self.trace, self.ignore, patterns)
+            state = self._states_by_patterns[patterns] = State(self.objects, self.trace, self.ignore, patterns)
+            state._handlers = self._handlers  # the run may have gone on since
         return self._states_by_patterns.get(patterns, self)
 
     def written_after(self, step: int, trace: Trace) -> "State":
@@ -146,6 +149,8 @@ class State:
                 changes = _changed_fields(name, expected, found, mask)
                 if changes:  # drop those that only show that Pods got other nodes
                     changes = without_placement(changes, self._placement, other._placement)
+                if changes and not other.trace.kopf.known_failure:
+                    changes = without_handler_results(changes, (expected[0].obj, found[0].obj), (self._handlers, other._handlers))
                 if changes or len(expected) != len(found):
                     result.append(Difference(name, [each.obj for each in expected], [each.obj for each in found], changes))
         return result

@@ -102,6 +102,7 @@ class Trace:
         self.step_revisions: list[int] = []
         self.step_starts_ns: list[int] = []
         self.timed_steps: set[int] = set()  # the calls of ``run_for``
+        self.condition_steps: set[int] = set()  # the calls of ``run_until``
         self.first_steps: dict[str, int] = {}  # the first step in which each controller ran
 
         # Requests and watch events.
@@ -269,7 +270,8 @@ class Trace:
         uid = meta.uid_of(obj)
         previous = self._latest_objects.get(uid)
         self._latest_objects[uid] = obj
-        is_bookkeeping = self.kopf.classify_write(user, previous, obj)
+        is_bookkeeping = self.kopf.classify_write(request, previous, obj)
+        self.kopf.handlers.change_count += user == USER
         write = Write(user, verb, request.resource, obj, self.step, revision, now_ns, is_bookkeeping, request, previous)
         self.revisions.append(revision)
         self.recent_writes.append(write)
