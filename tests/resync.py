@@ -21,12 +21,25 @@ def is_change(request, obj):
     return not (request.user == "kube-scheduler" and request.subresource == "status" and not obj["status"].get("nominatedNodeName"))
 
 
+def is_new_scale(old, budget):
+    """Whether a budget has only followed the scale of its Pods' owners.
+
+    Upstream's disruption controller watches budgets and Pods. So ``expectedPods`` stays stale after a change of scale that touches no Pod.
+    """
+    if old is None or isinstance(budget["spec"].get("minAvailable"), int):  # such a budget counts the Pods themselves
+        return False
+    before, after = old["status"], budget["status"]
+    has_same_pods = all(before.get(field) == after.get(field) for field in ("currentHealthy", "disruptedPods", "observedGeneration"))
+    return has_same_pods and before["expectedPods"] != after["expectedPods"]
+
+
 @contextmanager
 def no_changes(server):
     changes = []
+    budgets = {each["metadata"]["uid"]: each for each in server.peek_all("poddisruptionbudgets.policy")}
 
     def record(now_ns, request, obj, revision):
-        if is_change(request, obj):
+        if is_change(request, obj) and not is_new_scale(budgets.get(obj["metadata"].get("uid")), obj):
             changes.append(f"{request.user}: {request.verb} {request.resource} {obj['metadata'].get('name')} {request.subresource}")
 
     server.audit.append(record)

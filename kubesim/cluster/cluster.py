@@ -32,7 +32,8 @@ from kubesim.cluster.apply import USER, Applier
 from kubesim.cluster.assemble import LocalControlPlane, assemble
 from kubesim.cluster.autoscaling import autoscaler_summary, keep_reason_of, start_autoscaler, why_no_node
 from kubesim.cluster.callbacks import Callbacks
-from kubesim.cluster.conditions import checked_predicate, compile_condition, state_hint
+from kubesim.cluster.catch_up import CatchUp
+from kubesim.cluster.conditions import checked_predicate, compile_condition, compile_test, may_be_stale, state_hint
 from kubesim.cluster.config import ClusterConfig, Duration, Nodes, configure, duration_ns, given_options
 from kubesim.cluster.control_plane import ControlPlane
 from kubesim.cluster.copies import CopyMixin
@@ -217,6 +218,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         cluster = weakref.proxy(self)  # a server replaces the supervisor later; a strong reference would be a cycle
         self._applier = Applier(self.apiserver, self.parts.kubelets, lambda request: spawned.send(cluster.supervisor, request))
         self._is_served = parts is not None  # whether a server runs this control plane
+        self._catch_up = CatchUp(self.parts, self.config.watch_latency_ns, self._is_served)
         self.journal = Journal(self.kernel)
         store = self.apiserver.store if isinstance(self.apiserver, ApiServer) else None
         self.callbacks = Callbacks(self.kernel, self.apiserver.audit, self if self._is_served else None, store)
@@ -371,12 +373,13 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
 
         STATE is ``exists``, ``deleted``, ``available`` (all replicas), ``complete``, a condition type or a phase. A function is called
         after each write and at intervals of virtual time: every second if it reads ``now`` or ``virtual_seconds``.
+        A status that meets the condition at once counts only after the controllers have seen your latest writes.
 
         Raises:
             NotConverged: ``timeout`` of virtual time has passed.
             ValueError: The string is not a condition.
         """
-        test = compile_condition(self.apiserver, condition) if isinstance(condition, str) else checked_predicate(condition)
+        test = compile_test(self.apiserver, condition) if isinstance(condition, str) else checked_predicate(condition)
         what = condition if isinstance(condition, str) else "the condition"
         clock_reads = None if isinstance(condition, str) else lambda: self._clock_reads
 
@@ -386,7 +389,14 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
             return self._drive(until_ns, report, predicate=predicate) == virtual.STOPPED
 
         with self.parts.kubelets.rejections.limited(REJECTIONS_MAX_FOR_CONDITION), progress_display("running", progress) as report:
-            is_reached = polling.run_until(self.parts, drive, partial(test, self), self._deadline_ns("timeout", timeout), clock_reads)
+            until_ns = self._deadline_ns("timeout", timeout)
+            wait = partial(polling.run_until, self.parts, drive, clock_reads=clock_reads)
+            start_ns, status_reads = self.kernel.now_ns, self._catch_up.status_reads
+            is_reached = wait(partial(test, self), until_ns)
+            reads_status = may_be_stale(condition) if isinstance(condition, str) else self._catch_up.status_reads != status_reads
+            if is_reached and reads_status and self.kernel.now_ns == start_ns and self._catch_up.is_due:
+                self._catch_up.run(partial(wait, lambda: not test(self)), lambda: self.supervisor.is_idle, until_ns)
+                is_reached = wait(partial(test, self), until_ns)
         if not is_reached:
             hint = compile_condition(self.apiserver, condition, state_hint)(self) if isinstance(condition, str) else ""
             raise self._timeout_error(what, timeout, hint)

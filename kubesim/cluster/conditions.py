@@ -3,8 +3,8 @@
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from kubesim.api.conditions import conditions_of
-from kubesim.api.meta import generation_of, phase_of
+from kubesim.api.conditions import conditions_of, is_true
+from kubesim.api.meta import generation_of, is_controlled_by, is_terminating, namespace_of, phase_of
 from kubesim.callables import check_sync_function, check_sync_result
 from kubesim.cluster.api_client import ApiClient
 from kubesim.cluster.names import resource_of
@@ -32,6 +32,11 @@ def parse_condition(text: str) -> Condition:
     if not name or (slash and not namespace):
         raise ValueError(f"the condition {text!r} does not name an object; {SYNTAX_HINT}")
     return Condition(kind, namespace or "default", name, state.lower())
+
+
+def may_be_stale(text: str) -> bool:
+    """Return whether a condition reads what a component has reported. The apiserver sets the other states itself, with the write."""
+    return parse_condition(text).state not in ("exists", "deleted", "pending", "terminating")
 
 
 def is_in_state(state: str, obj: Object | None) -> bool:
@@ -99,6 +104,29 @@ def compile_condition(apiserver: ApiClient, text: str, evaluate: Callable[[str, 
     resource = resource_of(apiserver, kind)
     object_namespace = namespace if resource.namespaced else ""
     return lambda cluster: evaluate(state, cluster.apiserver.peek(resource.name, object_namespace, name))
+
+
+def compile_test(apiserver: ApiClient, text: str) -> Callable[[Any], bool]:
+    """Parse a condition string. Return a function of the cluster that tells whether the condition holds."""
+    read = compile_condition(apiserver, text, lambda state, obj: (state, obj))
+
+    def holds(cluster: Any) -> bool:
+        state, obj = read(cluster)
+        return is_in_state(state, obj) and not (state == "available" and _counts_deleted_pods(cluster, obj))
+
+    return holds
+
+
+def _counts_deleted_pods(cluster: Any, obj: Object) -> bool:
+    """Return whether a StatefulSet or DaemonSet lacks a replica. As upstream, its status counts a deleted Pod until that has stopped."""
+    kind = obj["kind"]
+    if kind not in ("StatefulSet", "DaemonSet") or obj["apiVersion"] != "apps/v1":
+        return False
+    if cluster.converged or f"{kind.lower()}-controller" not in cluster.parts.controller_names:
+        return False
+    wanted = obj["spec"]["replicas"] if kind == "StatefulSet" else obj["status"].get("desiredNumberScheduled", 0)
+    pods = [pod for pod in cluster.apiserver.peek_all("pods", namespace_of(obj)) if is_controlled_by(pod, obj)]
+    return sum(is_true(pod, "Ready") and not is_terminating(pod) for pod in pods) < wanted
 
 
 def checked_predicate(condition: Callable[[Any], bool]) -> Callable[[Any], bool]:

@@ -107,7 +107,13 @@ class FaultMixin:
         """
         from kubesim.faults.scenario import make_fault
 
+        self._note_fault()
         return self.faults.schedule(make_fault(self._target, kind, seed=seed, at=at, duration=duration, **parameters))
+
+    @recorded
+    def _note_fault(self) -> None:
+        """A fault such as ``kill-pods`` writes on the caller's behalf."""
+        cast("Cluster", self)._catch_up.note_write()
 
     def inject_file(self, path: str | Path) -> list[int]:
         """Schedule the faults of a file, relative to now, and return their numbers. Raises ScenarioError if invalid."""

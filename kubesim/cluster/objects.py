@@ -11,6 +11,7 @@ from kubesim.api.plain import Interner, copy
 from kubesim.api.selectors import SelectorSource, as_text
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.apply import USER, Applier
+from kubesim.cluster.catch_up import CatchUp
 from kubesim.cluster.control_plane import ControlPlane
 from kubesim.cluster.journal import recorded
 from kubesim.cluster.names import resource_of
@@ -37,6 +38,7 @@ class ObjectsMixin:
     supervisor: Supervisor  # runs the user's controllers and spawned functions
     warnings: list[Problem]
     _applier: Applier
+    _catch_up: CatchUp
     _intern: Interner  # copies the user's values before they are stored
 
     @long_call
@@ -58,6 +60,7 @@ class ObjectsMixin:
 
     @recorded
     def _apply(self, manifest: Manifest) -> list[Object]:
+        self._catch_up.note_write()
         with virtual.session(self.parts.kernel):  # on several hosts, requests take virtual time
             return self._applier.apply(manifest, self.warnings)
 
@@ -69,7 +72,9 @@ class ObjectsMixin:
         """Return a copy of an object. Raises ApiError 404."""
         resource = resource_of(self.parts.apiserver, kind)
         if self._can_read_store(resource.name):
-            return copy(stored_object(self.parts.apiserver, resource, *self._intern([namespace, name])))
+            obj = stored_object(self.parts.apiserver, resource, *self._intern([namespace, name]))
+            self._catch_up.note_read(resource.name, (obj,))
+            return copy(obj)
         return self._call("get", kind, namespace, name)
 
     def list(self, kind: str, namespace: str = "", label_selector: SelectorSource = "", *, selector: SelectorSource = "") -> list[Object]:
@@ -80,7 +85,9 @@ class ObjectsMixin:
         label_selector = as_text(selector, label_selector)
         resource = resource_of(self.parts.apiserver, kind)
         if self._can_read_store(resource.name):
-            return copy(stored_objects(self.parts.apiserver, resource, *self._intern([namespace, label_selector])))
+            objects = stored_objects(self.parts.apiserver, resource, *self._intern([namespace, label_selector]))
+            self._catch_up.note_read(resource.name, objects)
+            return copy(objects)
         options = {"labelSelector": label_selector} if label_selector else {}
         return self._call("list", kind, namespace, options=options)["items"]
 
@@ -119,5 +126,9 @@ class ObjectsMixin:
         if verb == "patch":
             request.options = {**request.options, "warnings": [], "warnsOfGates": True}
         result = spawned.send(self.supervisor, request)  # as the calling spawned function if there is one, else as the administrator
+        if verb in ("get", "list"):
+            self._catch_up.note_read(resource.name, result["items"] if verb == "list" else (result,))
+        else:
+            self._catch_up.note_write(resource.name if verb == "delete" else "")
         self.warnings += (Problem(f"{kind} {name}", text) for text in request.options.get("warnings", ()))
         return copy(result)

@@ -75,6 +75,11 @@ class Worker:
         """How many reconciles have run."""
         return self.loop.reconcile_count
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether a key is queued, batched or being reconciled."""
+        return bool(self._batch_timers or len(self.queue) or self.queue.processing_count)
+
     def _watched_informer(self, resource: str) -> Informer | None:
         return self.manager.caches.cached(resource) if resource in self._watched else None
 
