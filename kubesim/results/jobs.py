@@ -75,6 +75,10 @@ class Jobs:
         }
         return _metrics(self._state, columns | self._loss_columns()) | {"jobs_unfinished": outcomes.unfinished_count()}
 
+    def state_counts(self) -> dict[str, int]:
+        """Return how many jobs are in each state. A state without jobs may be absent."""
+        return _counts(self._state)
+
     def pod_table_columns(self) -> dict[str, Any]:
         """Return the columns that a replay adds to the Pods table."""
         pod_A = self._pods.trace_pod_A
@@ -184,9 +188,13 @@ def _attempt_numbers(pod_A: Any) -> Any:
     return np.where(pod_A < 0, 1, ordinal_A)
 
 
+def _counts(state: DictEncoded) -> dict[str, int]:
+    return dict(zip(state.values, np.bincount(state.codes).tolist()))
+
+
 def _metrics(state: DictEncoded, columns: Mapping[str, JobColumn]) -> dict[str, Any]:
     """Return the metrics of some jobs. The tables that earlier releases have saved lack some columns."""
-    counts = dict(zip(state.values, np.bincount(state.codes).tolist()))
+    counts = _counts(state)
     metrics = {
         "jobs": len(state.codes),
         "jobs_unscheduled": counts.get("Pending", 0),

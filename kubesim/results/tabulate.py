@@ -27,6 +27,7 @@ from kubesim.results.oversized import oversized
 from kubesim.results.pod_columns import PodColumns, from_attempts, from_records, since_arrival
 from kubesim.results.results import Results
 from kubesim.results.table import Table
+from kubesim.results.unplayed import unplayed_warnings
 from kubesim.workload.traces.trace import Trace
 
 if TYPE_CHECKING:
@@ -121,8 +122,10 @@ class _Tables:
             yield f"{unpriced:,} of {len(prices):,} nodes have no price and count as free"
         if self._first_arrival_ns > self._end_ns:
             yield f"the run ended before the first arrival, at {self._first_arrival_ns / 1e9:,.0f} s; a time window moves it to 0"
-        if self._jobs is not None and self._jobs.outcomes.pending_count:
-            yield from oversized(self._jobs.trace.nominal, self._jobs.table(), self._nodes.objects)
+        if (jobs := self._jobs) is not None:
+            too_large = oversized(jobs.trace.nominal, jobs.table(), self._nodes.objects) if jobs.outcomes.pending_count else []
+            yield from too_large
+            yield from unplayed_warnings(jobs, has_oversized=bool(too_large))
 
     @cached_property
     def _history(self) -> NodeHistory:

@@ -60,7 +60,8 @@ def test_one_line_of_options_loads_a_table(name, tmp_path, capsys):
     (tmp_path / "jobs.csv").write_text(TABLES[name])
     command = ["replay", str(tmp_path / "jobs.csv"), "--nodes=2", "--json"]
     assert main(command) == 2
-    options = shlex.split(capsys.readouterr().err.rpartition("(columns= in Python): ")[2])
+    line = capsys.readouterr().err.rpartition("(columns= in Python): ")[2]
+    options = shlex.split(line.replace(":UNIT", ":MiB"))
     assert main([*command, *options]) == 0, options
     replayed = json.loads(capsys.readouterr().out)
     assert (replayed["accounting"][-1]["core_hours"], replayed["metrics"]["jobs_unfinished"]) == (1.5, 0), options
@@ -95,9 +96,13 @@ def test_a_repeated_name_gets_the_option_that_numbers_the_jobs():
     assert read_trace(rows, columns="ignore=Name").job_count == 2
 
 
-def test_the_unit_of_a_total_memory_is_guessed_from_the_part_of_one_node():
-    with pytest.raises(ValueError, match="memory=mem_req:MiB"):
-        read_trace([{"arrival": 0, "duration": 60, "nodes_req": 10, "procs": 360, "mem_req": 900_000}])
+@pytest.mark.parametrize("amount", [0.5, 4, 2048, 384_000])
+def test_the_unit_of_memory_is_left_to_the_user_whatever_its_size(amount):
+    rows = [{"arrival": 0, "duration": 60, "req_cpu": 0.5, "req_mem": amount}]
+    error, options = advised(rows)
+    assert options == ["cpu=req_cpu", "memory=req_mem:UNIT"] and "replace UNIT" in error
+    with pytest.raises(ValueError, match="the unit of memory is 'UNIT'"):
+        read_trace(rows, columns=options)
 
 
 def test_none_stands_for_no_columns_and_no_machine():
@@ -148,7 +153,7 @@ def test_a_doubtful_unit_is_named_until_it_is_given(columns, advice):
         ([{"Realtime": 7200, "cpus": 1}] * 100, "'Realtime' is read as seconds (a typical value is then 2h0m0s)"),
         ([{"ts": 1714557600000, "duration": "1h", "cpu": 1}], "'ts' is read as ms (a typical value is then 2024-05-01T10:00:00)"),
         ([{"arrival": 0, "runtime": 7500}], "'runtime' is read as seconds (a typical value is then 2h5m0s)"),
-        ([{"arrival": 0, "duration": 60, "mem": 512}], "'mem' is read as MiB (a typical value is then 512 MiB)"),
+        ([{"arrival": 0, "duration": 60, "mem": 512}], "nothing states the unit of 'mem'"),
         ([{"arrival": 0, "duration": 4e8, "cpu": 1}], "'duration' is read as us (a typical value is then 6m40s)"),
     ],
 )
@@ -256,12 +261,6 @@ def test_large_times_since_the_start_are_told_from_unix_times(times, unit):
     assert read_trace(rows, columns=options).job_count == len(times)
 
 
-@pytest.mark.parametrize(("cpus", "option"), [((0.02, 0.5), "cpu=req_cpu:machine"), ((0.5, 2), "cpu=req_cpu")])
-def test_cpus_below_1_are_fractions_of_a_machine_if_the_memory_is(cpus, option):
-    _, options = advised([{"arrival": 0, "duration": 60, "req_cpu": cpu, "req_mem": 0.01} for cpu in cpus])
-    assert options == [option, "memory=req_mem:machine"]
-
-
 def loaded_with_the_line(path):
     _, options = advised(path)
     options = [each.replace("cpu=HEADER", "cpu=const:1") for each in options]
@@ -308,7 +307,7 @@ def test_durations_that_contradict_the_end_get_a_warning(duration, is_doubted):
 
 def test_terabytes_of_bare_memory_in_sacct_get_the_option_for_another_unit():
     jobs = [{"Submit": 0, "Elapsed": 60, "ReqCPUS": 1, "ReqMem": 8 << 20}]
-    with pytest.warns(UserWarning, match="memory=ReqMem:KiB"):
+    with pytest.warns(UserWarning, match="memory=ReqMem:UNIT"):
         read_trace(jobs)
     assert read_trace(jobs, columns="memory=ReqMem:KiB").requests_PR[0, 1] == 8 << 30
 

@@ -13,7 +13,8 @@ def load(source):
     """Return the trace that the line of a table's error reads, and its warnings."""
     with pytest.raises(ValueError, match="check these guesses") as error:
         read_trace(source, warn=len)
-    options = shlex.split(str(error.value).rpartition("in Python): ")[2])[1::2]
+    line = str(error.value).rpartition("in Python): ")[2]
+    options = shlex.split(line.replace(":UNIT", ":MiB"))[1::2]
     warnings = []
     return read_trace(source, warn=warnings.append, columns=options), " ".join(warnings)
 

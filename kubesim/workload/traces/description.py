@@ -6,6 +6,9 @@ No reader can know the unit of a bare number, so every replay shows this beside 
 from collections.abc import Mapping
 from typing import Any, NamedTuple, Self
 
+NO_COLUMN = "none"
+EITHER = " or "  # between the columns of a field, if some rows took it from one and some from another
+
 
 class FieldReading(NamedTuple):
     """How one field of a trace was read.
@@ -26,6 +29,14 @@ class FieldReading(NamedTuple):
     def unit_text(self) -> str:
         """The unit, with a remark if it is assumed."""
         return f"{self.unit} (assumed)" if self.is_assumed else self.unit
+
+
+def combined(earlier: FieldReading, later: FieldReading) -> FieldReading:
+    """Return how a field was read in two pieces of a table. Only one of them may have bare numbers, or use a certain column."""
+    if NO_COLUMN in (earlier.column, later.column):
+        return later if earlier.column == NO_COLUMN else earlier
+    columns = dict.fromkeys([*earlier.column.split(EITHER), *later.column.split(EITHER)])
+    return (later if later.is_assumed else earlier)._replace(column=EITHER.join(columns))
 
 
 class Reading(NamedTuple):

@@ -28,7 +28,7 @@ from kubesim.workload.traces.builder import TraceBuilder
 from kubesim.workload.traces.consistency import check_lengths
 from kubesim.workload.traces.csv_rows import ROWS_MAX, Source, Warn
 from kubesim.workload.traces.dependencies import selected_edges
-from kubesim.workload.traces.description import FieldReading, Reading
+from kubesim.workload.traces.description import FieldReading, Reading, combined
 from kubesim.workload.traces.folder import is_trace
 from kubesim.workload.traces.formats import ALIASES, FORMATS, alibaba_batch, alibaba_spot_2026, common, philly, plain
 from kubesim.workload.traces.options import Pairs, ReadContext, Target, check_load, read_machine, read_mapping, read_window
@@ -217,8 +217,7 @@ def _build(module: Any, content: Content, context: ReadContext, selection: Selec
         _apply_mapping(parsed.frame, context)
         builder.add(parsed.frame, parsed.order)
         for each in _field_readings(parsed.frame):
-            if each.is_assumed or each.field not in readings:  # only some pieces may have bare numbers
-                readings[each.field] = each
+            readings[each.field] = combined(readings[each.field], each) if each.field in readings else each
     if builder.has_window_moved:  # a later piece had the first arrival, from which the window counts
         return _build(module, content, context, selection, builder.first_arrival_ns)
     trace = builder.build()

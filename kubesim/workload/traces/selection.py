@@ -19,6 +19,9 @@ from kubesim.workload.traces.tables.values import SPAN_NS_MAX, TIME_NS_MAX
 from kubesim.workload.traces.trace import NEVER, compact
 
 OUTSIDE_WINDOW = "jobs outside the window"
+BEFORE_WINDOW = "work done before the window"
+PAST_LIMIT = "jobs past the limit"
+CHOSEN_REASONS = (OUTSIDE_WINDOW, BEFORE_WINDOW, PAST_LIMIT)  # why work is left out at the user's wish
 Ints = NDArray[np.int64]
 
 
@@ -67,7 +70,7 @@ def select(selection: Selection, times: Times, size_J: Ints, after_E2: Edges, wo
     if selection.limit is not None:
         earlier_pod_count = size_J[jobs].cumsum() - size_J[jobs]  # for each job, the Pods of all jobs before it
         is_within = earlier_pod_count < selection.limit
-        left_out.append(work.totals("jobs past the limit", jobs[~is_within]))
+        left_out.append(work.totals(PAST_LIMIT, jobs[~is_within]))
         jobs = jobs[is_within]
     left_out = [each for each in left_out if each.rows]  # only the reasons that apply to some job
     selected_times = Times(*(compact(each[jobs]) for each in times))
@@ -89,7 +92,7 @@ def _work_done(work: Work, jobs: Ints, done_ns_K: Ints) -> list[WorkTotals]:
     if not done_ns_K.any():
         return []
     done = Work(work.millicores_J[jobs], work.gpu_milli_J[jobs], done_ns_K)
-    return [done.totals("work done before the window")._replace(rows=0)]
+    return [done.totals(BEFORE_WINDOW)._replace(rows=0)]
 
 
 def in_window(selection: Selection, times: Times, origin_ns: int) -> NDArray[np.bool_]:

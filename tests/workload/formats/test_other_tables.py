@@ -84,7 +84,8 @@ def test_one_refusal_gives_the_whole_command(name, tmp_path, capsys):
     (tmp_path / "jobs").write_text(WITH_A_LINE[name])
     command = ["replay", str(tmp_path / "jobs"), "--json"]
     assert main(command) == 2
-    options = shlex.split(capsys.readouterr().err.rpartition("in Python): ")[2])
+    line = capsys.readouterr().err.rpartition("in Python): ")[2]
+    options = shlex.split(line.replace(":UNIT", ":machine"))
     assert main([*command, *options]) == 0, options
     assert json.loads(capsys.readouterr().out)["metrics"]["jobs_unfinished"] == 0
     assert options[-2:] == ["--machine", "size=fit"]

@@ -13,10 +13,12 @@ kubesim's standard field names, such as "arrival" and "cpu". Fields named "asked
 import re
 from collections.abc import Iterator, Sequence
 from itertools import chain, combinations_with_replacement, islice, pairwise
+from typing import NamedTuple
 
 import numpy as np
 
 from kubesim.workload.traces import cells as trace_cells
+from kubesim.workload.traces.description import EITHER, NO_COLUMN
 from kubesim.workload.traces.formats.common import (
     STEP_ID,
     TIME_PLACEHOLDERS,
@@ -72,12 +74,8 @@ REQUIRED = (("arrival",), ("duration", "end"), ("cpu", "asked_cpu", "allocated",
 # sacct may print several columns for one field, such as JobID and JobIDRaw. As fallbacks they do not conflict, and since they are also
 # listed as ignored, those that are not chosen cause no warning.
 LAYOUT = Layout(ignored_headers([*FALLBACKS, *IGNORED_HEADERS]), REQUIRED, FALLBACKS)
-AMOUNT_SOURCES = {  # the fields from which ``_totals`` takes each of its results, the preferred one first
-    "nodes": ("nodes", "allocated", "asked_nodes", "requested"),
-    "cpu": ("cpu", "allocated", "asked_cpu", "requested"),
-    "gpu": ("allocated", "gres", "requested", "asked_gres"),
-    "memory": ("allocated", "requested", "slurm_memory"),
-}
+# The fields from which a job's totals are taken.
+AMOUNT_FIELDS = ("nodes", "cpu", "allocated", "gres", "asked_nodes", "asked_cpu", "requested", "asked_gres", "slurm_memory")
 AMOUNT_UNITS = {"nodes": "", "cpu": "cores", "gpu": "GPUs", "memory": "MiB, unless a cell states another"}
 FREE_TEXT = (  # the columns that may contain the separator "|"
     "jobname",
@@ -189,7 +187,7 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
             frame.warn_about_rows(frame.texts("end") == "", "the job was still running, and ends after its elapsed time")
         _warn_of_other_resources(frame)
         if "slurm_memory" in frame and (bare_memory := frame.as_floats("slurm_memory")) is not None:
-            frame.warn_about_rows(bare_memory > 2**22, "ReqMem, read as MiB, is over 4 TiB (else: --column memory=ReqMem:KiB)")
+            frame.warn_about_rows(bare_memory > 2**22, "ReqMem, read as MiB, is over 4 TiB (else: --column memory=ReqMem:UNIT)")
         _set_amounts(frame)
         frame.skip(~(frame.numbers("cpu") > 0), "jobs that were given no CPU")
         if "time_limit" in frame:
@@ -222,38 +220,60 @@ def _warn_of_other_resources(frame: Frame) -> None:
         frame.warn_about_rows(row_has_resource, f"requests of {name} are not modelled")
 
 
+class _Total(NamedTuple):
+    """An amount of a whole job, and the field that gave it; "" if none did."""
+
+    amount: float
+    source: str
+
+
 def _set_amounts(frame: Frame) -> None:
-    """Set the fields "nodes", "cpu", "gpu" and "memory" to each job's totals."""
-    fields = list(dict.fromkeys(chain(*AMOUNT_SOURCES.values())))
-    columns = frame.convert(fields, _totals).T  # transposed, to get one array for each of the four results of ``_totals``
-    for (field, sources), totals in zip(AMOUNT_SOURCES.items(), columns):
+    """Set the fields "nodes", "cpu", "gpu" and "memory" to each job's totals, and name the columns that gave them."""
+    titles = {field: title for field in AMOUNT_FIELDS for title in frame.titles(field)}
+    codes, distinct_totals = frame.distinct(AMOUNT_FIELDS, _totals)
+    for field, unit in AMOUNT_UNITS.items():
         # "nodes" and "cpu" went into the totals, and are replaced. A "gpu" or "memory" column exists only if the user gave it, and is kept.
-        if field in fields or field not in frame:
-            frame.set(field, totals, "b" if field == "memory" else "")
-            titles = " or ".join(frame.titles(*sources))
-            frame.describe(field, titles or "none", AMOUNT_UNITS[field] if titles else "")
+        if field in frame and field not in AMOUNT_FIELDS:
+            continue
+        totals = [each[field] for each in distinct_totals]
+        amounts = np.array([each.amount for each in totals], float)
+        frame.set(field, amounts.take(codes), "b" if field == "memory" else "")
+        used = dict.fromkeys(titles[each.source] for each in totals if each.source in titles)
+        frame.describe(field, EITHER.join(used) or NO_COLUMN, unit if used else "")
 
 
-def _totals(row: Row) -> tuple[float, float, float, float]:
+def _totals(row: Row) -> dict[str, _Total]:
     """Return a job's nodes, cores, GPUs and bytes of memory. Allocated amounts take precedence over requested ones."""
     allocated = _resources(row, "allocated")
     requested = _resources(row, "requested")
-    nodes = max(_count(row, "nodes") or allocated.get("node") or _count(row, "asked_nodes") or requested.get("node", 1), 1)
-    cores = _count(row, "cpu") or allocated.get("cpu") or _count(row, "asked_cpu") or requested.get("cpu", 0)
 
-    gpus = _gpus(allocated) or _gres_gpus(row, "gres")
-    # If there is a list of allocated resources and it has no GPUs, the job did not get those in its requested TRES.
-    if not gpus and not allocated:
-        gpus = _gpus(requested)
-    if not gpus:
-        gpus = nodes * _gres_gpus(row, "asked_gres")
+    def counted(field: str, resource: str) -> _Total:
+        asked = f"asked_{field}"
+        given = _first({field: _count(row, field), "allocated": allocated.get(resource)})
+        return given if given.amount else _first({asked: _count(row, asked), "requested": requested.get(resource)})
+
+    nodes = counted("nodes", "node")
+    nodes = nodes._replace(amount=max(nodes.amount, 1))
+    cores = counted("cpu", "cpu")
+    if allocated:  # a job did not get the GPUs or the memory that only its requested TRES have
+        requested = {}
+    asked_gpus = nodes.amount * _gres_gpus(row, "asked_gres")
+    gpus = _first({"allocated": _gpus(allocated), "gres": _gres_gpus(row, "gres"), "requested": _gpus(requested), "asked_gres": asked_gpus})
 
     # ReqMem, which is used if the TRES list has no memory, may be per core (4Gc) or per node (4Gn).
     req_mem_bytes, per = _amount(row, "slurm_memory", row.cells.get("slurm_memory", "0"), "M")
-    multiplier = {"c": cores, "n": nodes}.get(per, 1)
-    tres = allocated or requested
-    memory_bytes = tres.get("mem") or req_mem_bytes * multiplier
-    return nodes, cores, gpus, min(memory_bytes, trace_cells.AMOUNT_MAX + 1)  # a huge amount stays invalid, but cannot overflow
+    multiplier = {"c": cores.amount, "n": nodes.amount}.get(per, 1)
+    memory = _first({"allocated": allocated.get("mem"), "requested": requested.get("mem"), "slurm_memory": req_mem_bytes * multiplier})
+    memory = memory._replace(amount=min(memory.amount, trace_cells.AMOUNT_MAX + 1))  # a huge amount stays invalid, but cannot overflow
+    return {"nodes": nodes, "cpu": cores, "gpu": gpus, "memory": memory}
+
+
+def _first(amounts: dict[str, float | None]) -> _Total:
+    """Return the first amount that is neither absent nor 0."""
+    for source, amount in amounts.items():
+        if amount:
+            return _Total(amount, source)
+    return _Total(0, "")
 
 
 def _resources(row: Row, field: str) -> dict[str, float]:

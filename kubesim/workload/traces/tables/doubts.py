@@ -74,4 +74,6 @@ def check_units(frame: Frame, found: Found, warn: Warn, where: str) -> None:
             frame.require(field, ~is_impossible, f"{_EXPECTED_IN_DEFAULT_UNIT[field]}; {advice(found)}")
         if not frame.rows_before:  # only the first piece warns
             remedy = column.option(field, unit)
+            if unit == units.OPEN_UNIT:
+                remedy += f"; {units.HOW_TO_FILL_UNIT}"
             warn(f"{where}: column {units.assumption(column, field)}, but its values suggest another unit, as in {remedy}")

@@ -52,6 +52,8 @@ def demand_advice(found: Found, unknown: Sequence[TitledColumn], demands: Demand
     chosen, _ = _one_column_per_field(demands)
     remarks = _interpret_count(found, chosen, unknown)
     options, _ = _mapping_options(found, chosen)
+    if any(f":{units.OPEN_UNIT}" in option for option in options):
+        remarks += f"{units.HOW_TO_FILL_UNIT}; "
     return f"{remarks}{_CHECK}{' '.join(options)}"
 
 
@@ -95,7 +97,9 @@ def _mapping_options(found: Found, chosen: Found) -> tuple[list[str], str]:
         if field in option_units:
             options.append(column.option(field, unit))
         has_bare_numbers = not column.unit and column.sample().size
-        if has_bare_numbers and (unit or field in ("arrival", "duration")):  # for a time, even the default of seconds is a guess
+        if unit == units.OPEN_UNIT:
+            remarks += f"nothing states the unit of {column.title!r}, so {units.HOW_TO_FILL_UNIT}; "
+        elif has_bare_numbers and (unit or field in ("arrival", "duration")):  # for a time, even the default of seconds is a guess
             remarks += f"with the options below, {units.assumption(column, field, unit)}; "
     if columns.keys() & ("nodes", "tasks_per_node"):
         options += [f"--column per_node={field}" for field in REQUEST_FIELDS if units.is_per_node(columns, field)]

@@ -1,8 +1,8 @@
 """Guess the unit of a column in a table of jobs, from its title or from its values.
 
 A *field* is kubesim's name for what a column means, such as "arrival", and ``found`` has the column of each field. A *bare* number has no
-unit. By default it is read as seconds, cores or bytes, and the unit "" stands for that default. The unit "machine" means a fraction of
-one machine. The *clock's unit* is that of the arrivals, which other times tend to share.
+unit. By default it is read as seconds, cores or bytes, and the unit "" stands for that default. The size of a number
+does not tell the unit of memory, so that is left to the user. The *clock's unit* is that of the arrivals, which other times tend to share.
 """
 
 import re
@@ -49,7 +49,9 @@ _BYTE_WORDS = {"B": "bytes"} | {unit: unit.lower() for unit in MEMORY_SUFFIXES}
 UNIT_WORDS = {"cpu": {"m": "milli.*"}, "memory": _BYTE_WORDS} | dict.fromkeys(_TIME_FIELDS, TIME_WORDS)
 UNIX_MILLISECONDS_MIN = 1e11
 UNIX_TIME_UNITS = ((1e17, "ns"), (1e14, "us"), (UNIX_MILLISECONDS_MIN, "ms"))  # the least value of a Unix time in each
-MEMORY_UNITS = ((2**24, "B"), (2**18, "KiB"), (200, "MiB"), (0, "GiB"))  # the least plausible median in each
+USUAL_MEMORY_BYTES_MIN = 2**24  # if a typical request is smaller, it is probably not in bytes
+OPEN_UNIT = "UNIT"  # in an option, for the user to replace
+HOW_TO_FILL_UNIT = f"replace {OPEN_UNIT} by B, KiB, MiB, GiB or the like, or by machine for fractions of one, as the cpu may then be too"
 HUNDREDTHS = "0.01"  # an option takes a factor in place of a unit
 WEEK_SECONDS = 604_800
 SPAN_SECONDS_MAX = SPAN_NS_MAX / SECOND
@@ -70,10 +72,10 @@ def without_unit(title: str, field: str) -> str:
 
 
 def doubtful_units(found: Found) -> dict[str, str]:
-    """Return the unit that the values suggest for each column without one, where that is not the default."""
+    """Return the unit that the values suggest for each column without one, where that is not the default, or ``OPEN_UNIT``."""
     bare_fields = {field for field, column in found.items() if not column.unit and column.factor == 1}
     units = {**_time_units(found, bare_fields), **_request_units(found, bare_fields)}
-    return {field: unit for field, unit in units.items() if unit not in ("", "B", "s")}
+    return {field: unit for field, unit in units.items() if unit not in ("", "s")}
 
 
 def _time_units(found: Found, bare_fields: set[str]) -> dict[str, str]:
@@ -146,34 +148,15 @@ def _unit_of_spans(found: Found, clock_unit: str) -> str:
 def _request_units(found: Found, bare_fields: set[str]) -> dict[str, str]:
     """Return the unit of each request, for those that are among ``bare_fields`` and have numbers."""
     units = {}
-    memory_unit = _memory_unit(found) if "memory" in bare_fields else ""
-    if "cpu" in bare_fields and (cpus := found["cpu"].sample()).size:
-        if memory_unit == "machine" and cpus.max() < 1:  # probably a fraction of a machine too
-            units["cpu"] = "machine"
-        elif _median(cpus) >= 500 and not (cpus % 50).any():
-            units["cpu"] = "m"
+    if "memory" in bare_fields and (memory := found["memory"].sample()).size and _median(memory) < USUAL_MEMORY_BYTES_MIN:
+        units["memory"] = OPEN_UNIT
+    if "cpu" in bare_fields and (cpus := found["cpu"].sample()).size and _median(cpus) >= 500 and not (cpus % 50).any():
+        units["cpu"] = "m"
     for field in bare_fields & {"cpu", "gpu"}:  # tables that derive from Alibaba's have plan_cpu and plan_gpu in hundredths
         amounts = found[field].sample()
         if title_has(found, field, "plan") and amounts.size and _median(amounts) >= 25 and not (amounts % 1).any():
             units[field] = HUNDREDTHS
-    return {**units, "memory": memory_unit}
-
-
-def _memory_unit(found: Found) -> str:
-    """Return the unit in which a typical job asks for a plausible amount of memory on each of its nodes."""
-    column = found["memory"]
-    amounts = column.sample()
-    if not amounts.size:
-        return ""
-    if amounts.max() <= 1:
-        return "machine"
-    is_total = "nodes" in found and not is_per_node(found, "memory")
-    if is_total and (node_counts := found["nodes"].cells.as_floats) is not None:
-        per_node = column.cells.as_floats / np.fmax(node_counts, 1)
-        amounts = per_node[per_node > 0]
-    median = _median(amounts)
-    unit = next(unit for least, unit in MEMORY_UNITS if median >= least)
-    return "MiB" if unit == "KiB" and title_has(found, "memory", "req_mem|mem_req") else unit  # as Slurm names and counts it
+    return units
 
 
 def is_per_node(found: Found, field: str) -> bool:

@@ -1,0 +1,70 @@
+"""A replay says when its results cover little of its trace, and the reading of sacct names the columns that it has used."""
+
+import pytest
+
+import kubesim
+from kubesim.workload.traces.description import FieldReading, combined
+
+NODES = [{"cpu": 8, "memory": "8Gi", "gpu": 1}]
+SMALL_SHARE = "of the work that was read"
+ASSUMED_LIMITS = "only assumed to be in seconds"
+
+
+def job(arrival=0, **fields):
+    return {"arrival": arrival, "duration": 3600, "cpu": 1, **fields}
+
+
+def warnings_of(jobs, **options):
+    return "\n".join(kubesim.replay(jobs, NODES, **options).warnings)
+
+
+@pytest.mark.parametrize("mode", ["direct", "cluster"])
+def test_limits_in_minutes_that_are_read_as_seconds_get_both_warnings(mode):
+    jobs = [job(time_limit=90)] * 3
+    text = warnings_of(jobs, mode=mode)
+    assert "cut 3 of 3 jobs short" in text and "only 2.5% of the work" in text
+    assert not warnings_of(jobs, mode=mode, columns="time_limit=time_limit:min")
+
+
+@pytest.mark.parametrize(("limits", "warns"), [([1800, 1800, 7200], True), ([1800, 7200, 7200], False), (["30m", "30m", "2h"], False)])
+def test_limits_are_doubted_if_their_unit_is_assumed_and_they_cut_most_jobs(limits, warns):
+    text = warnings_of([job(time_limit=limit) for limit in limits])
+    assert (ASSUMED_LIMITS in text, SMALL_SHARE in text) == (warns, False)
+
+
+@pytest.mark.parametrize(
+    ("jobs", "words"),
+    [
+        ([job(), job(cpu=99)], "only 1.0% of the work that was read, in core-hours, was replayed; most is in jobs that never started"),
+        ([job(gpu=0), job(gpu=8)], "only 0.0% of the work that was read, in GPU-hours"),
+        ([job(), job(arrival=-1, cpu=99)], "most is in jobs whose arrival is -1"),
+    ],
+)
+def test_the_warning_has_the_share_and_the_cause(jobs, words):
+    assert words in warnings_of(jobs)
+
+
+@pytest.mark.parametrize("options", [{}, {"limit": 1}, {"until": "1m"}, {"window": "0s..1m"}])
+def test_neither_a_small_loss_nor_the_users_own_selection_gets_it(options):
+    jobs = [job(arrival=600 * number) for number in range(40)]
+    assert SMALL_SHARE not in warnings_of([*jobs, job(arrival=-1, cpu=20), job(arrival=9000, cpu=9)], **options)
+
+
+@pytest.mark.parametrize(
+    ("allocations", "memory", "gpu"),
+    [
+        (["cpu=2,mem=1G,gres/gpu=1"], "AllocTRES", "AllocTRES"),
+        (["cpu=2"], "ReqMem", "none"),
+        (["cpu=2,mem=1G", "cpu=2"], "AllocTRES or ReqMem", "none"),
+    ],
+)
+def test_the_reading_of_sacct_names_the_columns_that_gave_an_amount(allocations, memory, gpu):
+    rows = [{"Submit": 0, "Elapsed": 60, "ReqCPUS": 1, "ReqMem": "2G", "AllocTRES": each} for each in allocations]
+    columns = {each.field: each.column for each in kubesim.read_trace(rows).reading.fields}
+    assert (columns["cpu"], columns["memory"], columns["gpu"]) == ("AllocTRES", memory, gpu)
+
+
+def test_the_pieces_of_a_table_may_use_different_columns():
+    unused, first, second = FieldReading("gpu", "none"), FieldReading("gpu", "AllocTRES", "GPUs"), FieldReading("gpu", "ReqGRES", "GPUs")
+    assert combined(unused, first) == combined(first, unused) == combined(first, first) == first
+    assert combined(first, second).column == "AllocTRES or ReqGRES"
