@@ -26,6 +26,13 @@ class DiskProfile:
     jitter_ns: int = 500 * MICROSECOND
 
 
+class BackendSize(NamedTuple):
+    """The size of a member's backend at a revision. Replaying the log cannot restore it after a defragmentation or a snapshot."""
+
+    revision: int = 0
+    file_bytes: int = 0
+
+
 class Recovered(NamedTuple):
     """The content of a write-ahead log: the newest snapshot, the entries (some may precede it, for slow followers), and the hard state."""
 
@@ -95,6 +102,7 @@ class Disk:
         self.records: list[Record] = []
         self.synced_count = 0  # how many of ``records`` are durable
         self.storage = DiskStorage()
+        self.backend_size = BackendSize()
         self._kernel = kernel
         self._random = kernel.rng(f"disk/{name}")
         self._stalled_until_ns = 0
@@ -167,6 +175,10 @@ class Disk:
         self.records = [*kept, snapshot, storage.hard_state]
         self.synced_count = len(self.records)
         self.records += unsynced
+
+    def save_backend_size(self, size: BackendSize) -> None:
+        """Replace ``backend_size``, atomically."""
+        self.backend_size = size
 
     # -- faults
 

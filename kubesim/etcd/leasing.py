@@ -13,6 +13,7 @@ from typing import Any
 
 from kubesim.etcd.log_data import Proposal
 from kubesim.etcd.member import Member
+from kubesim.etcd.member_process import RequestId
 from kubesim.etcd.raft import NONE
 from kubesim.etcd.requests import AnyRequest, Done, KeepAlive, Request, Revoke, named
 from kubesim.etcd.unavailable import ConnectionLost, RequestTimeout
@@ -32,8 +33,7 @@ class LeaseManager:
         self.is_primary = False  # whether this member leads and has taken over the leases
         self._expiry_timer = Timer(member.kernel)
         self._promotion_count = 0  # lets ``_check_expiry`` ignore a timer from an earlier period of leadership
-        self._last_request_id = 0
-        self._pending: dict[int, tuple[Request, Done, int]] = {}  # request ID -> (request, callback, deadline)
+        self._pending: dict[RequestId, tuple[Request, Done, int]] = {}  # request ID -> (request, callback, deadline)
         member.on_term_established.append(self._promote)
         member.on_leader.append(self._leader_changed)
         member.on_stop.append(self._on_stop)
@@ -103,11 +103,11 @@ class LeaseManager:
         if self.is_primary and member.is_leader and member.is_leadership_fresh:
             done(self._execute(request), None)
             return
-        self._last_request_id += 1
-        self._pending[self._last_request_id] = (request, done, member.clock.now_ns + member.settings.request_timeout_ns)
-        self._attempt(self._last_request_id)
+        request_id = member.new_request_id()
+        self._pending[request_id] = (request, done, member.clock.now_ns + member.settings.request_timeout_ns)
+        self._attempt(request_id)
 
-    def _attempt(self, request_id: int) -> None:
+    def _attempt(self, request_id: RequestId) -> None:
         """Make one attempt to serve or forward a pending request, and schedule the next. Fail the request after its deadline."""
         found = self._pending.get(request_id)
         if found is None:
@@ -147,13 +147,13 @@ class LeaseManager:
             member.observer.renewed(member, request)
         return response
 
-    def _on_forwarded_request(self, source: str, request_id: int, request: AnyRequest) -> None:
+    def _on_forwarded_request(self, source: str, request_id: RequestId, request: AnyRequest) -> None:
         self._serve(named(request), lambda response: self.member.send(source, ("forwarded", request_id, response)))
 
-    def _on_forwarded_response(self, source: str, request_id: int, response: Any) -> None:
+    def _on_forwarded_response(self, source: str, request_id: RequestId, response: Any) -> None:
         self._complete(request_id, response, None)
 
-    def _complete(self, request_id: int, response: Any, error: Exception | None) -> None:
+    def _complete(self, request_id: RequestId, response: Any, error: Exception | None) -> None:
         found = self._pending.pop(request_id, None)
         if found is not None:
             _, done, _ = found

@@ -17,7 +17,8 @@ from kubesim.etcd.streams import Streams
 from kubesim.kernel.network import Link, Network
 
 TOKEN = "etcd-cluster"  # etcd's --initial-cluster-token, from which member IDs are derived
-FORWARDED_MAX = 1_000  # how many forwarded proposals are kept to detect duplicates
+FORWARDED_MAX = 1_000  # how many forwarded requests are kept to detect duplicates
+FORWARDED_TYPES = (messages.PROPOSE, messages.READ_INDEX)
 REFUSALS = {"request": "refused", "watch": "watch_refused"}  # a client's message kind -> the reply while the member is stopped
 
 
@@ -48,7 +49,7 @@ class Machine:
         self.streams = Streams(self.member)  # serves their watches
         self._links: dict[str, Link] = {}  # by destination
         self._booted_ns = 0
-        self._forwarded: dict[Any, None] = {}  # an ordered set of the latest proposals received from other members
+        self._forwarded: dict[Any, None] = {}  # an ordered set of the latest requests received from other members
         network.add_host(self.host, self.receive)
 
     def boot(self) -> None:
@@ -60,23 +61,23 @@ class Machine:
         self.member.call_in_process(self.service.publish)
 
     def send(self, destination: str, message: Any) -> None:
-        """Send a message for the member. A proposal that is forwarded to the leader gets its send time, to detect duplicates."""
+        """Send a message for the member. A request that is forwarded to the leader gets its send time, to detect duplicates."""
         link = self._links.get(destination)
         if link is None:
             if not self.network.has_host(destination):
                 return  # a member that was added and has not been started yet
             link = self._links[destination] = self.network.link(self.host, destination)
-        if type(message) is Message and message.type == messages.PROPOSE:
-            message = ("proposal", self.network.kernel.now_ns, message)
+        if type(message) is Message and message.type in FORWARDED_TYPES:
+            message = ("to_leader", self.network.kernel.now_ns, message)
         link.send(message)
 
     def receive(self, source: str, message: Any) -> None:
         """Pass a network message to the member. If the member is stopped, refuse a client's request or watch."""
         if type(message) is Message:
             self.member.receive(source, message)
-        elif message[0] == "proposal":
-            _, sent_ns, proposal = message
-            self._deliver_once(source, sent_ns, proposal)
+        elif message[0] == "to_leader":
+            _, sent_ns, request = message
+            self._deliver_once(source, sent_ns, request)
         elif self.member.is_running:
             self.member.receive(source, message)
         elif message[0] in REFUSALS:
@@ -84,13 +85,14 @@ class Machine:
             self.send(source, (REFUSALS[kind], request_id))
 
     def _deliver_once(self, source: str, sent_ns: int, message: Message) -> None:
-        """Deliver a forwarded proposal to the member, unless it is a duplicate or was sent before the member's last start.
+        """Deliver a forwarded request to the member, unless it is a duplicate or was sent before the member's last start.
 
-        Raft tolerates duplicated messages, but a duplicated proposal would be executed twice. Between real members, TCP prevents that.
+        Raft tolerates duplicated messages, but a duplicated proposal would be executed twice, and a duplicated read would reuse its
+        context (see ``reads.py``). Between real members, TCP prevents that.
         """
         data = message.entries[0].data
-        proposal = data.context if type(data) is ConfChange else data
-        key = (source, sent_ns, proposal.number)
+        request = data.context if type(data) is ConfChange else data
+        key = (source, sent_ns, message.type, request if message.type == messages.READ_INDEX else request.number)
         if sent_ns > self._booted_ns and key not in self._forwarded:
             self._forwarded[key] = None
             if len(self._forwarded) > FORWARDED_MAX:

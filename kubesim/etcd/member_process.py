@@ -12,6 +12,8 @@ from kubesim.etcd.clock import MemberClock
 from kubesim.kernel.loop import PRIORITY_BACKGROUND, Kernel
 from kubesim.kernel.timer import Timer
 
+RequestId = tuple[int, int]  # (epoch, a counter)
+
 
 def _do_nothing() -> None:
     pass
@@ -29,6 +31,12 @@ class MemberProcess:
         # Called before a start, stop, pause or resume, so that idle components can first account for the heartbeats that they skipped.
         self.before_fault: Callable[[], object] = _do_nothing
         self._backlog: list[tuple[Callable[..., object], tuple[Any, ...]]] = []  # (function, arguments) queued during a pause
+        self._request_count = 0
+
+    def new_request_id(self) -> RequestId:
+        """Return an ID for a request to another member. A late response to an earlier process of this member never has it."""
+        self._request_count += 1
+        return self.epoch, self._request_count
 
     # -- pausing
 

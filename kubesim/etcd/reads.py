@@ -2,7 +2,12 @@
 
 One round runs at a time. A read that arrives during a round waits for the next round, because a round covers only the writes that were
 committed before it began. A round without a response is repeated every 500 ms, and fails at the request timeout. A leader change fails it
-at once, and clients retry. Upstream: etcd ``server/etcdserver/v3_server.go`` (linearizableReadLoop, requestCurrentIndex).
+at once, and clients retry.
+
+Each attempt has a context of its own. The leader knows confirmations only by their context, so it would count a late one of the first
+attempt for the repeat, and with it for all reads that it has queued in between.
+
+Upstream: etcd ``server/etcdserver/v3_server.go`` (linearizableReadLoop, requestCurrentIndex).
 """
 
 from collections.abc import Callable
@@ -41,22 +46,20 @@ class LinearizableReads:
         self._timeout_ns = timeout_ns
         self._next_round: list[ReadCallback] = []
         self._current_round: list[ReadCallback] = []
-        self._context: Any = None  # identifies the round in flight to Raft; None if there is no such round
-        self._round_count = 0
+        self._contexts: list[Any] = []  # of the attempts of the round in flight; empty if there is no such round
+        self._attempt_count = 0
         self._timer_handles: tuple[int, int] = (0, 0)  # (the retry timer, the timeout)
         self._awaiting_apply: list[tuple[int, list[ReadCallback]]] = []  # (read index, callbacks), by ascending index
 
     def add(self, done: ReadCallback) -> None:
         """Call ``done(None)`` once a read of the local state is linearizable, or ``done(error)`` if the round fails."""
         self._next_round.append(done)
-        if self._context is None:
-            self._begin_round()
+        self._begin_next_round()
 
     def _begin_round(self) -> None:
         member = self._member
         self._current_round, self._next_round = self._next_round, []
-        self._round_count += 1
-        context = self._context = (member.member_id, member.epoch, self._round_count)
+        context = self._new_context()
         self._timer_handles = (
             member.after_background(RETRY_NS, self._retry, context),
             member.after_background(self._timeout_ns, self._fail, context, RequestTimeout),
@@ -64,13 +67,19 @@ class LinearizableReads:
         member.request_read_index(context)
 
     def _retry(self, context: Any) -> None:
-        if context == self._context:
+        if context in self._contexts:
             self._timer_handles = (self._member.after_background(RETRY_NS, self._retry, context), self._timer_handles[1])
-            self._member.request_read_index(context)
+            self._member.request_read_index(self._new_context())
+
+    def _new_context(self) -> Any:
+        self._attempt_count += 1
+        context = (self._member.member_id, self._member.epoch, self._attempt_count)
+        self._contexts.append(context)
+        return context
 
     def on_round_confirmed(self, context: Any, index: int) -> None:
         """Handle the result of a round. Its reads may run once the member has applied ``index``."""
-        if context != self._context:
+        if context not in self._contexts:
             return  # that round has already ended
         self._awaiting_apply.append((index, self._end_round()))
         self.applied()
@@ -85,11 +94,11 @@ class LinearizableReads:
 
     def leader_changed(self) -> None:
         """Fail the round in flight, since the old leader may never respond."""
-        if self._context is not None:
-            self._fail(self._context, LeaderChanged)
+        if self._contexts:
+            self._fail(self._contexts[0], LeaderChanged)
 
     def _fail(self, context: Any, error: type[ClusterError]) -> None:
-        if context != self._context:
+        if context not in self._contexts:
             return
         for done in self._end_round():
             done(error())
@@ -99,17 +108,17 @@ class LinearizableReads:
         """End the round in flight, and return the callbacks of its reads."""
         for handle in self._timer_handles:
             self._member.cancel(handle)
-        self._context = None
+        self._contexts = []
         current, self._current_round = self._current_round, []
         return current
 
     def _begin_next_round(self) -> None:
-        if self._next_round and self._context is None:
+        if self._next_round and not self._contexts:
             self._begin_round()
 
     def drop(self) -> list[ReadCallback]:
         """Drop all reads, and return their callbacks."""
         waiting = [done for _, callbacks in self._awaiting_apply for done in callbacks] + self._current_round + self._next_round
         self._awaiting_apply, self._current_round, self._next_round = [], [], []
-        self._context = None
+        self._contexts = []
         return waiting

@@ -4,10 +4,11 @@ Upstream: etcd ``server/etcdserver/server.go``.
 """
 
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 from kubesim._core.store.revision_store import Compacted, FutureRevision
-from kubesim.etcd.disk import Disk
+from kubesim.etcd.disk import BackendSize, Disk
 from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.log_data import Proposal, ProposalNumber, SnapshotData
 from kubesim.etcd.member_process import MemberProcess
@@ -30,7 +31,7 @@ from kubesim.etcd.state import State
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import SECOND
 
-REMOVED_STOP_NS = 1 * SECOND  # a member stops this long after it has applied its own removal
+REMOVED_STOP_NS = 1 * SECOND  # a member stops this long after it has learned of its own removal
 
 
 class Replica(MemberProcess):
@@ -77,11 +78,17 @@ class Replica(MemberProcess):
                 return  # a callback has stopped the member
         self.reads.applied()
         storage = self.disk.storage
-        if storage.snapshot_state.index + self.settings.snapshot_count <= self.applied_index <= storage.last_index:
+        if storage.snapshot_state.index + self.settings.snapshot_count <= self.applied_index and self._is_durable(entries[-1]):
+            self._save_backend_size()
             self.disk.save_snapshot(self.applied_index, self._snapshot, self.settings.catch_up_count)
             self._last_snapshot = None
         elif self.is_log_encoded and self._leads_alone() and storage.first_index < self.applied_index <= storage.last_index:
             storage.compact(self.applied_index - 1)  # no follower needs these copies of the values; one that joins gets a snapshot
+
+    def _is_durable(self, entry: Entry) -> bool:
+        """A follower may apply an entry before it has written it, while its disk still has one of a deposed leader at that index."""
+        storage = self.disk.storage
+        return entry.index <= storage.last_index and storage.term(entry.index) == entry.term
 
     def _leads_alone(self) -> bool:
         return self.established_term > 0 and len(self.members.by_id) == 1
@@ -117,6 +124,8 @@ class Replica(MemberProcess):
         change: ConfChange = entry.data
         proposal: Proposal = change.context
         request = logged_change(proposal.request)
+        if entry.index == 1:
+            self.members = Members()  # each change must meet the members of its own time, and not those given at the start
         try:
             self.members.check_committed(request)
         except EtcdError as error:
@@ -127,7 +136,12 @@ class Replica(MemberProcess):
         self._conf_state = self.node.apply_conf_change(change)
         self.members.change(request)
         self._report_result(entry, proposal, list(self.members.by_id.values()), None)
-        if self.member_id in self.members.removed and not self.is_removed:
+        if self.member_id in self.members.removed:
+            self._retire()
+
+    def _retire(self) -> None:
+        """Stop soon, since the cluster has removed this member."""
+        if not self.is_removed:
             self.is_removed = True
             self.after(REMOVED_STOP_NS, self.stop)
 
@@ -139,6 +153,21 @@ class Replica(MemberProcess):
             done = self.on_apply.pop(proposal.number, None)
             if done is not None:
                 done(response, error)
+
+    # -- the size of the backend
+
+    def defragment(self) -> None:
+        """Shrink the backend to the size in use, durably. Raises OSError."""
+        size = BackendSize(self.state.store.revision, self.state.backend.used_bytes)
+        self.disk.save_backend_size(size)
+        self.state.backend.set_file_size(*size)
+
+    def _save_backend_size(self) -> None:
+        """Save the size, unless a start from a snapshot of this state would arrive at it anyway."""
+        size = BackendSize(*self.state.backend.file_size())
+        if size.file_bytes != max(self.state.backend.used_bytes, self.disk.backend_size.file_bytes):
+            with suppress(OSError):  # no data depends on it, and the log reports a failing disk
+                self.disk.save_backend_size(size)
 
     # -- snapshots
 
@@ -154,6 +183,7 @@ class Replica(MemberProcess):
         self.applied_index = snapshot.index
         self.state = State()
         self._load(snapshot)
+        self._save_backend_size()
         for listener in self.on_state:
             listener()
         self.reads.applied()
@@ -163,3 +193,5 @@ class Replica(MemberProcess):
         self._conf_state = snapshot.conf_state
         self.members = Members(*data.members)
         self.state.load(data.state, self.clock.now_ns)
+        if self.member_id in self.members.removed:
+            self._retire()

@@ -53,8 +53,13 @@ def _run_handler(state: State, now_ns: int, kind: str, request: Fields) -> Field
 def _check_alarms(state: State, kind: str, message: Fields) -> None:
     if kind in REFUSED_WHEN_CORRUPT and state.alarms.has(CORRUPT):
         raise CorruptCluster
-    if state.alarms.has(NOSPACE) and quota_cost(kind, message):
+    if state.alarms.has(NOSPACE) and quota_cost(kind, message) and (kind != "txn" or has_own_put(message)):
         raise NoSpace
+
+
+def has_own_put(txn: Fields) -> bool:
+    """Whether a transaction has a put outside its nested transactions."""
+    return any("request_put" in operation for operation in (*txn.get("success", ()), *txn.get("failure", ())))
 
 
 apply = Applier(_admit, _run_handler, NoSpace).apply

@@ -3,11 +3,10 @@
 ``State`` also holds what each member derives locally and snapshots leave out: cached hashes, login tokens, and the size of the backend.
 """
 
-from itertools import chain
 from typing import Any, NamedTuple
 
 from kubesim._core.etcd import history
-from kubesim._core.etcd.backend import FILE_BYTES_MIN, Backend, stored_bytes
+from kubesim._core.etcd.backend import Backend
 from kubesim._core.store.records import KeyValue
 from kubesim._core.store.revision_store import RevisionStore
 from kubesim.etcd.alarms import Alarms
@@ -42,7 +41,7 @@ class State:
         self.alarms = Alarms()
         self.tokens = Tokens()
         self.hashes = Hashes(self.store)
-        self.backend = Backend()
+        self.backend = Backend(self.store)
         self.work = SlicedWork()  # the hashes and compactions in progress
 
     def put(self, key: bytes, value: Any, lease: int = 0) -> int:
@@ -59,20 +58,14 @@ class State:
     def compact(self, revision: int) -> None:
         """Refuse reads before a revision now, and leave it to ``work`` to hash and drop the history. Raises Compacted, FutureRevision."""
         previous_compaction = self.store.compact_revision
+        self.backend.update()
         self.store.mark_compacted(revision)
         self.work.add(self.hashes.of_compaction(revision, previous_compaction))
         self.work.add(self._drop_history(revision))
 
     def _drop_history(self, revision: int) -> Steps:
-        store = self.store
-        while store.trim(revision, history.SLICE_RECORDS):
+        while self.store.trim(revision, history.SLICE_RECORDS):
             yield
-        estimated_bytes = self.backend.used_bytes  # later writes add their own size
-        counted_bytes = FILE_BYTES_MIN
-        for records in chain(history.survivors(store, revision), history.logged(store, store.revision)):
-            counted_bytes += stored_bytes(records)
-            yield
-        self.backend.grow(counted_bytes - estimated_bytes)
 
     def dump(self) -> StateDump:
         """Return the replicated part. O(records)."""
@@ -88,4 +81,4 @@ class State:
             self.auth.load(dump.auth)
         for alarm in dump.alarms:
             self.alarms.activate(*alarm)
-        self.backend.grow(stored_bytes(dump.records))
+        self.backend.update()

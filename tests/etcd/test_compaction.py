@@ -29,6 +29,14 @@ def write(store, writes):
     store.commit()
 
 
+def check_a_loaded_copy(state):
+    copy = State()
+    copy.load(state.dump(), now_ns=0)
+    assert copy.backend.used_bytes == state.backend.used_bytes
+    copy.compact(copy.put(b"0", b""))
+    assert copy.backend.used_bytes == FILE_BYTES_MIN + stored_bytes(copy.store.dump())
+
+
 @pytest.mark.parametrize("seed", range(12))
 def test_hashes_dumps_and_sizes_do_not_depend_on_the_slices(seed, monkeypatch):
     monkeypatch.setattr(history, "SLICE_RECORDS", 3)
@@ -36,12 +44,12 @@ def test_hashes_dumps_and_sizes_do_not_depend_on_the_slices(seed, monkeypatch):
     state, slices = sliced_state()
     store, hashes = RevisionStore(), Hashes()
     found, expected = [], []
+    peak_bytes = 0
     for _ in range(200):
         writes = [(draw.choice(keys), draw.choice([None, b"", b"value"])) for _ in range(draw.randrange(4))]
-        before = store.revision
         write(store, writes)
         write(state.store, writes)
-        state.backend.grow(stored_bytes(store.changes(before)))
+        peak_bytes = max(peak_bytes, FILE_BYTES_MIN + stored_bytes(store.dump()))
         revision = draw.randint(max(store.compact_revision, 0), store.revision)
         if draw.random() < 0.2 and revision > store.compact_revision:
             hashes.compact(store, revision)
@@ -52,6 +60,9 @@ def test_hashes_dumps_and_sizes_do_not_depend_on_the_slices(seed, monkeypatch):
             if slices:
                 slices.popleft()()
         assert comparable_response(state.store.dump()) == comparable_response(store.dump())
+        if draw.random() < 0.3:
+            assert (state.backend.used_bytes, state.backend.file_bytes) == (FILE_BYTES_MIN + stored_bytes(store.dump()), peak_bytes)
+            check_a_loaded_copy(state)
     while slices:
         slices.popleft()()
     state.store.check()

@@ -6,13 +6,13 @@ from types import SimpleNamespace
 import pytest
 
 from kubesim._core.etcd import plain_codec
-from kubesim._core.etcd.backend import Backend
 from kubesim._core.etcd.kv_messages import request_of
-from kubesim.etcd.api.watch_stream import RESPONSE, encode, split_into_batches, split_into_fragments
+from kubesim.etcd.api.watch_batches import RESPONSE, encode, split_into_batches, split_into_fragments
 from kubesim.etcd.auth.intervals import RangeUnion
 from kubesim.etcd.auth.passwords import Passwords
 from kubesim.etcd.auth.tokens import Tokens
 from kubesim.etcd.lease import Leases
+from kubesim.etcd.state import State
 from kubesim.etcd.wire import plain
 from kubesim.etcd.wire.codec import DEPTH_MAX, DecodeError
 from kubesim.etcd.wire.json_text import JsonError, from_json_object, parse_json_stream, to_json_object
@@ -24,7 +24,7 @@ RANGE = plain.MESSAGES["RangeRequest"]
 
 
 def test_a_request_must_stay_below_the_quota():
-    backend = Backend()
+    backend = State().backend
     backend.quota_bytes = backend.file_bytes + 10
     assert (backend.fits_quota(9), backend.fits_quota(10)) == (True, False)
 

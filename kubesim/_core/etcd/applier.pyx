@@ -1,13 +1,11 @@
 """The steps that every committed request of the API takes. ``etcd/replicated.py`` describes them, and has the rarer ones."""
 
 cimport cython
-from libc.stdint cimport int64_t
 
-from kubesim._core.etcd.backend cimport Backend, quota_cost, stored_bytes
+from kubesim._core.etcd.backend cimport Backend, quota_cost
 from kubesim._core.etcd.executor cimport execute_kv
 from kubesim._core.etcd.kv_messages cimport execute_message
 from kubesim._core.etcd.kv_wire cimport WireRequest
-from kubesim._core.store.revision_store cimport RevisionStore
 
 from kubesim._core.etcd.kv_messages import KINDS
 
@@ -29,11 +27,9 @@ cdef class Applier:
         """
         cdef Backend backend = state.backend
         kind = kind_of(request)
-        cdef RevisionStore store = state.store
         message = request[kind]
         if state.auth.enabled or state.alarms.active:
             self.admit(state, kind, request)
-        cdef int64_t first_change = store.log_start + len(store.log)
         cdef WireRequest wire = message if type(message) is WireRequest else None
         is_within_quota = backend.fits_quota(quota_cost(kind, message) if wire is None else wire.quota_cost)
         if wire is not None:
@@ -42,7 +38,7 @@ cdef class Applier:
             response = execute_message(state, kind, message)
         else:
             response = self.run_handler(state, now_ns, kind, request)
-        backend.grow(stored_bytes(store.log[first_change - store.log_start :]))
+        backend.update()  # while the new records are in the cache
         if not is_within_quota:
             raise self.no_space_error
         return response

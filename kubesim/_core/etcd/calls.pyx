@@ -143,6 +143,8 @@ cdef class KvCall:
         request = request_of(self.kind, self.message) if self.wire is None else self.wire.request
         validate(request, context.settings.operations_max)
         if not is_read_only(request):
+            if self.kind == "txn" and member.state.alarms.active:
+                context.check_nested_puts(self.message)
             context.queue_write(self.call, self.kind, self.message, self)
         elif self.is_serializable():
             self.read()

@@ -1,4 +1,4 @@
-"""Walks over all records of a store in slices, for hashes and sizes. Between two slices the store may be written to, but not trimmed.
+"""Walks over all records of a store in slices, for hashes. Between two slices the store may be written to, but not trimmed.
 
 ``trimmed_revision`` is the last revision at which the store was trimmed. The records from that revision on are in the store's log. A
 *survivor* is an older record, which is still the value of its key at that revision. The reference is tests/etcd/reference/hashes.py.

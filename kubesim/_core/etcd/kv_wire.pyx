@@ -84,11 +84,8 @@ cdef WireRequest parse(int operation, layout, bytes data):
     cdef WireRequest wire = WireRequest.__new__(WireRequest)
     wire.encoded, wire.layout, wire.is_serializable = data, layout, True
     wire.request = read_operation(wire, operation, Reader(data=data, at=0, size=len(data)), DEPTH_MAX)
-    if operation == PUT:
+    if operation == PUT or operation == TXN:
         wire.quota_cost = cost_of_puts((wire.request,))
-    elif operation == TXN:
-        _, success, failure = fields(wire.request)
-        wire.quota_cost = max(cost_of_puts(success), cost_of_puts(failure))
     return wire
 
 
@@ -98,6 +95,9 @@ cdef int64_t cost_of_puts(tuple operations) except -1:
         if type(operation) is PutRequest:
             key, value, _, _, _ = fields(operation)
             total += PUT_COST_BYTES + len(key) + len(value)
+        elif type(operation) is TxnRequest:
+            _, success, failure = fields(operation)
+            total += max(cost_of_puts(success), cost_of_puts(failure))
     return total
 
 

@@ -1,6 +1,7 @@
 """Builds the WatchResponse messages that carry events. An event is built and encoded once, for all watches that are in sync."""
 
 cimport cython
+from libc.stdint cimport int64_t
 
 from kubesim._core.store.records cimport KeyValue
 
@@ -10,10 +11,10 @@ cdef enum:
     SHARED_MAX = 4096  # events, of each kind
 
 
-cpdef dict event_of(KeyValue change, bint wants_previous):
+cpdef dict event_of(KeyValue change, bint wants_previous, int64_t compact_revision):
     """Return a change as an Event message. It has no ``prev_kv`` if the key is new, or if its previous value is compacted."""
     cdef dict event = {"kv": change} if change.version else {"type": "DELETE", "kv": change}
-    if wants_previous and change.create_revision != change.mod_revision:
+    if wants_previous and change.create_revision != change.mod_revision and change.mod_revision > compact_revision:
         previous = change.previous
         while previous is not None and previous.mod_revision == change.mod_revision:  # skip earlier writes of the same transaction
             previous = previous.previous
@@ -54,7 +55,7 @@ cdef class WatchResponses:
 
     cdef shared_event(self, KeyValue change, bint wants_previous):
         cdef dict cache = self.with_previous if wants_previous else self.events
-        return cache.get(change) or share(cache, change, event_of(change, wants_previous))
+        return cache.get(change) or share(cache, change, event_of(change, wants_previous, self.store.compact_revision))
 
     cdef shared_header(self, revision):
         return self.headers.get(revision) or share(self.headers, revision, self.header_at(revision))

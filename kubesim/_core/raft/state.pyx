@@ -171,7 +171,8 @@ cdef class Raft:
 
     cpdef confirm_read(self, object request):
         """Answer a read with the present commit index, once a quorum has confirmed that this member leads."""
-        if self.tracker.is_singleton() or self.settings.read_only != messages.SAFE:  # only SAFE reads need a round of heartbeats
+        is_only_voter = self.tracker.is_singleton() and self.id in self.tracker.config.incoming  # a removed leader leads until it stops
+        if is_only_voter or self.settings.read_only != messages.SAFE:  # only SAFE reads need a round of heartbeats
             self.answer_read(request, self.log.committed)
             return
         context = request.entries[0].data

@@ -217,6 +217,7 @@ cdef class Connection(Sender):
             self.streams[number] = stream
 
     cdef on_settings(self, bytes payload):
+        cdef Stream stream
         if len(payload) % SETTING.size:
             raise _Violation(FRAME_SIZE_ERROR, "settings of a bad size")
         if self.peer_streams_max is None:
@@ -229,6 +230,8 @@ cdef class Connection(Sender):
             elif name == INITIAL_WINDOW_SIZE:
                 self.set_stream_window(value)
         self.write(frame(SETTINGS, ACK, CONNECTION_STREAM))
+        for stream in list(self.waiting):  # the peer holds us to the old window until it has read the acknowledgement
+            stream.flush()
 
     cdef set_stream_window(self, int64_t window):
         cdef Stream stream
@@ -236,9 +239,8 @@ cdef class Connection(Sender):
         if window > WINDOW_MAX:
             raise _Violation(FLOW_CONTROL_ERROR, "a window that is too large")
         self.stream_window = window
-        for stream in list(self.streams.values()):
+        for stream in self.streams.values():
             stream.window += difference
-            stream.flush()
 
     cdef on_window_update(self, int64_t number, int64_t increment):
         cdef Stream stream = self.streams.get(number)

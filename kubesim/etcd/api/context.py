@@ -11,7 +11,7 @@ from operator import attrgetter
 from typing import Any
 
 from kubesim._core.api.protobuf import Layout
-from kubesim._core.etcd.backend import QUOTA_BYTES
+from kubesim._core.etcd.backend import QUOTA_BYTES, quota_cost
 from kubesim._core.etcd.calls import CallQueue
 from kubesim._core.etcd.kv_wire import WireRequest, message_fields
 from kubesim._core.etcd.watch_responses import WatchResponses
@@ -27,6 +27,7 @@ from kubesim.etcd.auth.tokens import TOKEN_TTL_NS
 from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.member import Member
 from kubesim.etcd.raft import NONE
+from kubesim.etcd.replicated import has_own_put
 from kubesim.etcd.requests import Api, Done, Request
 from kubesim.etcd.service import Service
 from kubesim.etcd.sliced_work import SlicedWork, Steps
@@ -213,6 +214,15 @@ class Context(CallQueue):
             return
         alarm = {"action": "ACTIVATE", "alarm": NOSPACE, "memberID": member_id}
         self.queue_write(None, "alarm", alarm, lambda _, error: done(None, error or NoSpace()))
+
+    def check_nested_puts(self, message: Fields | WireRequest) -> None:
+        """Raise NoSpace under the NOSPACE alarm for a transaction whose puts are all nested.
+
+        It cannot be refused when it is applied, like other puts: the logs of releases up to 0.8.0 hold such writes that were acknowledged.
+        """
+        txn = message_fields(message)
+        if self.state.alarms.has(NOSPACE) and quota_cost("txn", txn) and not has_own_put(txn):
+            raise NoSpace
 
     def tap(self, method: Method, opener: Opener) -> Opener:
         """Return what begins the calls of a method. A subclass overrides this to stand between each call and its transport."""

@@ -14,6 +14,7 @@ from typing import Any
 from kubesim.etcd.api.calls import Future
 from kubesim.etcd.errors import EtcdError, Refused, status_of
 from kubesim.etcd.member import Member
+from kubesim.etcd.member_process import RequestId
 from kubesim.etcd.member_requests import CatchUp, MemberPromote
 from kubesim.etcd.raft import NONE
 from kubesim.etcd.requests import AnyRequest, Request, named
@@ -32,8 +33,7 @@ class Forwarder:
     def __init__(self, member: Member, service: Service) -> None:
         self._member = member
         self._service = service
-        self._last_request_id = 0
-        self._pending: dict[int, Future] = {}
+        self._pending: dict[RequestId, Future] = {}
         member.on_message["ask"] = self._on_request
         member.on_message["told"] = self._on_response
 
@@ -72,8 +72,7 @@ class Forwarder:
     async def _call_host(self, host: str, request: Request, deadline_ns: int) -> Any:
         member = self._member
         future = Future()
-        self._last_request_id += 1
-        request_id = self._last_request_id
+        request_id = member.new_request_id()
         self._pending[request_id] = future
         timer = member.after(deadline_ns - member.clock.now_ns, lambda: future.resolve(error=RequestTimeout()))
         member.send(host, ("ask", request_id, request))
@@ -83,7 +82,7 @@ class Forwarder:
             member.cancel(timer)
             self._pending.pop(request_id, None)
 
-    def _on_request(self, source: str, request_id: int, request: AnyRequest) -> None:
+    def _on_request(self, source: str, request_id: RequestId, request: AnyRequest) -> None:
         def done(response: Any, error: Exception | None) -> None:
             self._member.send(source, ("told", request_id, None if error is None else status_of(error), response))
 
@@ -93,7 +92,7 @@ class Forwarder:
         elif isinstance(request, CatchUp):
             self._member.reads.add(lambda error: done(None, error))  # responds when a linearizable read could be served
 
-    def _on_response(self, source: str, request_id: int, error: tuple[int, str] | None, value: Any = None) -> None:
+    def _on_response(self, source: str, request_id: RequestId, error: tuple[int, str] | None, value: Any = None) -> None:
         future = self._pending.get(request_id)
         if future is None:
             return

@@ -9,10 +9,10 @@ Upstream: etcd ``server/etcdserver/api/v3rpc/maintenance.go``.
 import re
 
 from kubesim.etcd.api.context import CLUSTER_VERSION, VERSION, Call, Context
-from kubesim.etcd.errors import FAILED_PRECONDITION, EtcdError
+from kubesim.etcd.errors import FAILED_PRECONDITION, EtcdError, Refused
 from kubesim.etcd.member_requests import MoveLeader
 from kubesim.etcd.raft import NONE
-from kubesim.etcd.sliced_work import one_step
+from kubesim.etcd.unavailable import UNAVAILABLE
 from kubesim.etcd.wire.codec import Fields
 
 DOWNGRADE_VERSION = "3.5"
@@ -74,23 +74,28 @@ async def status(context: Context, call: Call, message: Fields) -> Fields:
 async def defragment(context: Context, call: Call, message: Fields) -> Fields:
     """Shrink the backend to the size in use."""
     context.require_admin(call)
-    await context.run_after_compactions(one_step(context.state.backend.defragment))
+    try:
+        context.member.defragment()
+    except OSError as error:
+        raise Refused(UNAVAILABLE, f"etcdserver: cannot defragment: {error.strerror}") from None
     return {}
 
 
 async def hash_(context: Context, call: Call, message: Fields) -> Fields:
     """Hash the whole store."""
     context.require_admin(call)
+    header = {"revision": context.state.store.revision}  # writes go on while the hash is computed
     store_hash = await context.run_after_compactions(context.state.hashes.at())
-    return context.with_header({"hash": store_hash.hash})
+    return context.with_header({"header": header, "hash": store_hash.hash})
 
 
 async def hash_kv(context: Context, call: Call, message: Fields) -> Fields:
     """Hash all keys up to a revision."""
     context.require_admin(call)
+    header = {"revision": context.state.store.revision}  # writes go on while the hash is computed
     kv_hash = await context.run_after_compactions(context.state.hashes.at(message.get("revision", 0)))
     response: Fields = {"hash": kv_hash.hash, "compact_revision": kv_hash.compact_revision, "hash_revision": kv_hash.revision}
-    return context.with_header(response)
+    return context.with_header({"header": header, **response})
 
 
 async def move_leader(context: Context, call: Call, message: Fields) -> Fields:

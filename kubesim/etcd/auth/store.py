@@ -279,7 +279,6 @@ class AuthStore:
         self.users = {user.name: user for user in dump.users}
         self.roles = {name: list(permissions) for name, permissions in dump.roles}
         self._ranges.clear()
-        self.logouts.append("")
 
 
 def _has_valid_range(permission: Permission) -> bool:

@@ -1,15 +1,18 @@
 """The data directory of an etcd member.
 
 ``Directory`` manages the lock, the log segments and the snapshots. This module adds ``kubesim-etcd.json``, which stores the format version
-and the IDs of the member and its cluster.
+and the IDs of the member and its cluster, and ``backend-size.json``, which stands in for the size of etcd's database file.
 """
 
 import json
+from contextlib import suppress
 from typing import Any
 
+from kubesim.etcd.disk import BackendSize
 from kubesim.server.datadir.directory import BadDataDir, Directory
 
 FORMAT = 1
+BACKEND_SIZE = "backend-size.json"
 
 
 class DataDir(Directory):
@@ -45,3 +48,18 @@ class DataDir(Directory):
             return
         text = json.dumps({"format": FORMAT, "member_id": f"{member_id:x}", "cluster_id": f"{cluster_id:x}", "is_first": is_first})
         self.files.write_atomically(self.path / "kubesim-etcd.json", text.encode())
+
+    def backend_size(self) -> BackendSize:
+        """Return what ``store_backend_size`` stored last, or zeros. Raises BadDataDir."""
+        path = self.path / BACKEND_SIZE
+        if not path.exists():
+            return BackendSize()
+        with suppress(ValueError, TypeError):
+            size = BackendSize(**json.loads(path.read_text()))
+            if all(type(number) is int and 0 <= number < 1 << 62 for number in size):
+                return size
+        raise BadDataDir(f"{path} is damaged; it holds no data, so delete it and defragment the member")
+
+    def store_backend_size(self, size: BackendSize) -> None:
+        """Store the size durably. Raises OSError."""
+        self.files.write_atomically(self.path / BACKEND_SIZE, json.dumps(size._asdict()).encode())

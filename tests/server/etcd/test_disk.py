@@ -375,3 +375,12 @@ def test_a_damaged_snapshot_is_refused(bench, monkeypatch) -> None:
     path.write_bytes(data)
     with pytest.raises(BadDataDir, match="was written by a newer version"):
         reopened(bench)
+
+
+@pytest.mark.parametrize("old_count", [2, 12])
+def test_a_crash_between_the_file_of_the_leaders_snapshot_and_its_record_loses_no_later_entry(bench: Bench, old_count: int) -> None:
+    bench.write(*map(entry, range(1, old_count + 1)))
+    bench.disk._write_snapshot(snapshot(10)._replace(term=2))
+    assert reopened(bench).entries == []
+    bench.write(entry(11, term=2))
+    assert [each.index for each in reopened(bench).entries] == [11]

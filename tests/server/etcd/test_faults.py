@@ -124,7 +124,7 @@ def test_a_failing_disk_that_loses_its_member_loses_nothing_acknowledged(run) ->
 def test_concurrent_writers_share_an_fsync(run) -> None:
     async def work(here: Here) -> None:
         await here.put("MQ==")
-        disk = here.process._disk
+        disk = here.process.stored.disk
         before = disk.fsync_count
         answers = await asyncio.gather(*(here.put("Mg==") for _ in range(64)))
         assert [status for status, _ in answers] == [200] * 64
@@ -138,9 +138,9 @@ def test_without_fsync_there_is_none(tmp_path: Path, run) -> None:
     async def work(here: Here) -> None:
         here.flags.unsafe_no_fsync = True
         await here.restart()
-        before = here.process._disk.fsync_count
+        before = here.process.stored.disk.fsync_count
         assert (await here.put("MQ=="))[0] == 200
-        assert here.process._disk.fsync_count == before
+        assert here.process.stored.disk.fsync_count == before
         await here.restart()
         assert (await here.get())[1]["kvs"][0]["value"] == "MQ=="
 

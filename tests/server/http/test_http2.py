@@ -126,7 +126,7 @@ def test_another_initial_window_counts_for_open_streams() -> None:
     handler.stream.send(b"0123456789")
     assert [payload for kind, _, _, payload in bench.take() if kind == DATA] == [b"01234"]
     bench.connection.receive(frame(SETTINGS, 0, 0, b"\0\4\0\0\0\x08"))
-    assert [payload for kind, _, _, payload in bench.take() if kind == DATA] == [b"567"]
+    assert [(kind, payload) for kind, _, _, payload in bench.take()] == [(SETTINGS, b""), (DATA, b"567")], "acknowledged before its use"
 
 
 def test_a_stream_that_nobody_reads_is_full_until_somebody_does() -> None:

@@ -77,7 +77,7 @@ def _read_index(raft: Raft, message: Message) -> None:
 
 def confirm_read(raft: Raft, message: Message) -> None:
     """Answer a read at the commit index of now, once a quorum has confirmed that this member leads."""
-    if raft.tracker.is_singleton():
+    if raft.tracker.is_singleton() and raft.id in raft.tracker.config.incoming:
         answer_read(raft, message, raft.log.committed)
     elif raft.settings.read_only == SAFE:
         context = message.entries[0].data

@@ -18,6 +18,7 @@ from kubesim.etcd.leasing import LeaseManager
 from kubesim.etcd.log_data import Proposal, SnapshotData
 from kubesim.etcd.member import Member
 from kubesim.etcd.raft import Entry, Message
+from kubesim.etcd.reads import LinearizableReads
 from kubesim.etcd.replica import Replica
 from kubesim.etcd.requests import Revoke, Txn
 from kubesim.etcd.state import State
@@ -118,6 +119,38 @@ def _retry_writes(original: Any) -> Any:
     return is_retryable
 
 
+def _reuse_context(original: Any) -> Any:
+    """Repeat a ReadIndex with the context of its first attempt."""
+
+    def new_context(self: LinearizableReads) -> Any:
+        return self._contexts[0] if self._contexts else original(self)
+
+    return new_context
+
+
+def _ignore_removed_senders(original: Any) -> Any:
+    """Drop the messages of a removed member without telling it."""
+
+    def accept(self: Member, member_id: int, host: str) -> bool:
+        return member_id not in self.members.removed and original(self, member_id, host)
+
+    return accept
+
+
+REPEATS_A_READ_ID = Bug(
+    name="repeats-a-read-id",
+    origin="etcd-20418",
+    what="a deposed leader takes a late confirmation of a read for that of its repeat, and so of the reads in between",
+    rules=("K1",),
+    patches=(Patch(LinearizableReads, "_new_context", _reuse_context),),
+)
+MISSES_ITS_REMOVAL = Bug(
+    name="misses-its-removal",
+    origin="etcd-7512",
+    what="a member that was removed while it was away runs forever",
+    rules=("liveness",),
+    patches=(Patch(Member, "_accept_unknown_sender", _ignore_removed_senders),),
+)
 MEMBER_BUGS = (
     Bug(
         name="index-before-apply",

@@ -152,7 +152,7 @@ RAFT_BUGS = (
     ),
     Bug(
         "reads-without-a-quorum",
-        "etcd-20418",
+        "Raft 8",
         "a leader answers reads though it may be deposed",
         ("K1",),
         (_use_subclass(_ReadsWithoutQuorum),),

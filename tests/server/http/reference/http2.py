@@ -438,8 +438,9 @@ class Connection:
                 self._stream_window = value
                 for stream in list(self.streams.values()):
                     stream.window += difference
-                    stream.flush()
         self.write(frame(SETTINGS, ACK, CONNECTION_STREAM))
+        for stream in list(self.waiting):
+            stream.flush()
 
     def _on_window_update(self, number: int, payload: bytes) -> None:
         increment = _U32.unpack(payload)[0] & WITHOUT_RESERVED_BIT
