@@ -8,7 +8,7 @@ Upstream: kubectl/pkg/cmd/apply (client-side apply); the order follows helm and 
 """
 
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds.parts.validation import create_errors
@@ -22,12 +22,16 @@ from kubesim.cluster import applied_devices, applied_nodes, applied_storage
 from kubesim.cluster.api_client import ApiClient
 from kubesim.cluster.bundled_crds import DEFINITIONS, await_served, install_bundled_crds
 from kubesim.cluster.decode import Decoded, Decoder, Key
-from kubesim.cluster.three_way import LastApplied, with_null_entries
+from kubesim.cluster.three_way import LastApplied, with_null_entries, with_null_fields
 from kubesim.hosting.process import sleep
 from kubesim.kernel.time import MILLISECOND
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.types import Object
 from kubesim.workload.manifests import PROBLEMS_MAX, Item, Manifest
+
+if TYPE_CHECKING:
+    from kubesim.cluster.applied_dump import DumpedObjects
+    from kubesim.snapshot.model import Snapshot
 
 USER = "kubectl"
 RETRY_DELAYS_NS = tuple(MILLISECOND << step for step in range(12))
@@ -41,13 +45,27 @@ INSTALL_ORDER = {resource: rank for rank, resource in enumerate((DEFINITIONS, *P
 
 
 class Applier:
-    """Applies manifests to one cluster. New Nodes get a kubelet from ``kubelets``. ``call`` replaces ``apiserver.call`` for the writes."""
+    """Applies manifests to one cluster. New Nodes get a kubelet from ``kubelets``. ``call`` replaces ``apiserver.call`` for the writes.
 
-    def __init__(self, apiserver: ApiClient, kubelets: Kubelets | None = None, call: Callable[[Request], Any] | None = None) -> None:
+    ``snapshot`` is what the cluster was started from.
+    """
+
+    def __init__(
+        self,
+        apiserver: ApiClient,
+        kubelets: Kubelets | None = None,
+        call: Callable[[Request], Any] | None = None,
+        snapshot: "Snapshot | None" = None,
+    ) -> None:
         self._apiserver = apiserver
         self._call = call or apiserver.call
         self._kubelets = kubelets
         self._last_applied = LastApplied()
+        self._dump: DumpedObjects | None = None
+        if snapshot is not None and snapshot.kinds is not None:  # it comes from a real cluster
+            from kubesim.cluster import applied_dump
+
+            self._dump = applied_dump.DumpedObjects(snapshot)
 
     # Keep all entries of the memoization caches, so that the writes reuse the defaulting, admission and validation of their dry runs.
     @eviction_suspended()
@@ -66,6 +84,8 @@ class Applier:
             objects = [
                 applied_nodes.with_default_capacity(self._apiserver, each, warnings) if each.key[0] == "nodes" else each for each in objects
             ]
+        if self._dump is not None:
+            objects = [self._dump.adapted(each, self._live(each), warnings) for each in objects]
         seen = {each.position: self._live(each) for each in (*definitions, *objects)}
         requests = {each.position: self._request(each, seen[each.position]) for each in (*definitions, *objects)}
         self._dry_run(objects, requests, warnings)
@@ -104,8 +124,12 @@ class Applier:
             options["skipsConversion"] = True
         if live is None:
             return Request("create", *decoded.key, self._last_applied.create_body(decoded.object), options=options, user=USER)
+        if self._dump is not None:
+            live = self._dump.without_owned_defaults(decoded, live)
         applied = with_null_entries(decoded.object, decoded.item.object)
         body = self._last_applied.patch_body(applied, live, "" if kind.is_custom else kind.schema)
+        if decoded.object is not decoded.item.object and decoded.version.convert is None:
+            body = with_null_fields(body, decoded.item.object)
         return Request("patch", *decoded.key, body, options={**options, "patchType": "merge" if kind.is_custom else "strategic"}, user=USER)
 
     def _dry_run(self, objects: Sequence[Decoded], requests: dict[int, Request], warnings: list[Problem]) -> list[Object]:
@@ -132,6 +156,8 @@ class Applier:
                 request.options = {**request.options, "warnings": [], "warnsOfGates": True}
                 may_pass_later = request.verb == "create" and _may_pass_later(error, each, prerequisites)
                 problems += _validate_offline(each) if may_pass_later else _problems_from_error(each.item, error)
+                if self._dump is not None:  # a field that stays may be the cause
+                    problems += self._dump.doubts(each, self._live(each))
             if len(problems) >= PROBLEMS_MAX:
                 break
         if problems:

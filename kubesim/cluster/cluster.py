@@ -216,7 +216,9 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         self._intern = Interner()  # copies the user's values before they are stored
         self.supervisor = Supervisor(self.parts)
         cluster = weakref.proxy(self)  # a server replaces the supervisor later; a strong reference would be a cycle
-        self._applier = Applier(self.apiserver, self.parts.kubelets, lambda request: spawned.send(cluster.supervisor, request))
+        self._applier = Applier(
+            self.apiserver, self.parts.kubelets, lambda request: spawned.send(cluster.supervisor, request), self.config.snapshot
+        )
         self._is_served = parts is not None  # whether a server runs this control plane
         self._catch_up = CatchUp(self.parts, self.config.watch_latency_ns, self._is_served)
         self.journal = Journal(self.kernel)

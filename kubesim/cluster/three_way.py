@@ -12,6 +12,7 @@ import orjson
 
 from kubesim.api import schema
 from kubesim.api.meta import annotations_of, with_metadata
+from kubesim.api.patch_paths import child_field
 from kubesim.types import Object
 from kubesim.workload.exported import SERVER_FIELDS, without
 
@@ -68,6 +69,23 @@ def _restore_nulls(decoded: Any, written: Any) -> Any:
     return restored
 
 
+def with_null_fields(patch: Object, written: Object) -> Object:
+    """Add to a patch the fields that its manifest sets to null. Decoding has dropped them, but they remove the field, declared or not."""
+    metadata = {name: value for name, value in written["metadata"].items() if name in ("labels", "finalizers")}
+    return dict(_add_nulls(patch, {**without(written, "", ("status",)), "metadata": metadata}))
+
+
+def _add_nulls(patch: Any, written: Any) -> Any:
+    if patch is written or type(patch) is not type(written):
+        return patch
+    if isinstance(patch, list):  # the items to delete follow those of the manifest
+        return patch if None in written else [*map(_add_nulls, patch, written), *patch[len(written) :]]
+    if not isinstance(patch, dict):
+        return patch
+    nulls = {key: None for key, value in written.items() if value is None and key not in patch}
+    return {key: _add_nulls(value, written.get(key)) for key, value in patch.items()} | nulls
+
+
 def _without_server_fields(obj: Any) -> Any:
     return without(without(obj, "metadata", SERVER_FIELDS), "metadata.annotations", (LAST_APPLIED,))
 
@@ -101,11 +119,11 @@ def _patch(before: Any, after: Any, field: schema.Field | None) -> Any:
         result = dict(after)
         for key, value in after.items():
             if value != before.get(key):
-                result[key] = _patch(before.get(key), value, _child_field(field, key))
+                result[key] = _patch(before.get(key), value, child_field(field, key))
         for key, old in before.items():
             if key not in after:
                 result[key] = None
-            elif isinstance(old, list) and _is_merged_set(_child_field(field, key)):
+            elif isinstance(old, list) and _is_merged_set(child_field(field, key)):
                 removed = [each for each in old if each not in after[key]]
                 if removed:
                     result[f"$deleteFromPrimitiveList/{key}"] = removed
@@ -128,13 +146,3 @@ def _patch_list(before: list[Any], after: list[Any], field: schema.Field, key: s
     new = {each.get(key) for each in after if isinstance(each, dict)}
     kept = [_patch(old.get(each.get(key)), each, field.item) if isinstance(each, dict) else each for each in after]
     return [*kept, *({key: value, "$patch": "delete"} for value in old if value not in new)]
-
-
-def _child_field(field: schema.Field | None, key: str) -> schema.Field | None:
-    """Return the schema of ``key`` within a map (code "m") or a named type (code "@"), or None if it is unknown."""
-    if field is None:
-        return None
-    if field.code == "m":
-        return field.item
-    known = schema.definition(field.ref) if field.code == "@" else None
-    return known.fields.get(key) if known else None

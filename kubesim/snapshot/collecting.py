@@ -12,10 +12,12 @@ from kubesim.api import schema
 from kubesim.api.crd import karpenter
 from kubesim.api.crd.custom_kind import kind_of
 from kubesim.api.kinds.contract import Kind
-from kubesim.api.meta import key_of, with_metadata, without_field
+from kubesim.api.meta import key_of, with_annotations, with_metadata, without_field
 from kubesim.api.plain import Interner
 from kubesim.api.release import NEWEST
+from kubesim.apiserver.managed_fields import LAST_APPLIED
 from kubesim.snapshot.conforming import Conformer
+from kubesim.snapshot.declared import OUTLINE, with_outline
 from kubesim.snapshot.model import DEFINITIONS, UNREAD, Snapshot, SnapshotError
 from kubesim.snapshot.versions import known_kind, known_kinds
 from kubesim.types import Object
@@ -39,6 +41,7 @@ class Collector:
         self._conformer = Conformer()  # fits objects to their schemas, and drops unknown fields
         # The objects of kinds that are not built in, by (group, kind). They wait for ``finish``.
         self._custom: defaultdict[tuple[str, str], list[Object]] = defaultdict(list)
+        self._outlines: dict[tuple[str, str, str], str] = {}  # by API version, kind and key; see ``declared.py``
         # For the warnings: kinds in another API version, kinds that were left out, and objects that appeared twice.
         self._converted: set[str] = set()
         self._skipped: set[str] = set()
@@ -81,7 +84,10 @@ class Collector:
         if group_kind == ("", "Pod"):
             self.pod_sources.add(source)
         if "managedFields" in metadata:
+            self._note_outline(with_outline(obj, original=obj))
             obj = without_field(obj, ("metadata", "managedFields"))
+        else:
+            self._note_outline(obj)
         obj = self._intern(obj)
         kind = known_kind(version, obj["kind"])
         if kind is None:
@@ -95,6 +101,18 @@ class Collector:
                 problem = next((each for each in schema.check(obj, kind.schema) if each.kind == "type"), error)
                 raise SnapshotError(f"{source}: {kind.kind} {key_of(obj)}: {str(problem) or 'a list holds null'}") from None
             self._skipped.add(f"{kind.kind} ({version})")
+
+    def _note_outline(self, obj: Object) -> None:
+        annotations = obj["metadata"].get("annotations")
+        if isinstance(annotations, dict) and OUTLINE in annotations:
+            self._outlines[obj["apiVersion"], obj["kind"], key_of(obj)] = annotations[OUTLINE]
+
+    def restore_outlines(self) -> None:
+        """Put the outline of each object's declared fields into kubectl's annotation. A saved cluster must stay as it is instead."""
+        for objects in self.snapshot.objects.values() if self._outlines else ():
+            for key, obj in objects.items():
+                if outline := self._outlines.get((obj["apiVersion"], obj["kind"], key)):
+                    objects[key] = with_annotations(obj, {OUTLINE: None, LAST_APPLIED: outline})
 
     def _put(self, kind: Kind, obj: Object) -> None:
         """Store an object in the snapshot, with the apiVersion, namespace and defaults that its kind requires."""

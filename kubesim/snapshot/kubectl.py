@@ -10,6 +10,7 @@ from tempfile import TemporaryFile
 import orjson
 
 from kubesim.snapshot import SnapshotError, saved
+from kubesim.snapshot.declared import with_outline
 from kubesim.snapshot.parsing import documents
 from kubesim.snapshot.redaction import redact
 from kubesim.snapshot.versions import known_kinds
@@ -35,6 +36,7 @@ OPTIONAL = (  # resources that a simulation uses if the cluster has them
     "validatingadmissionpolicies.admissionregistration.k8s.io",
     "validatingadmissionpolicybindings.admissionregistration.k8s.io",
 )
+SELDOM_APPLIED = ("pods", "nodes", "replicasets.apps")  # their managed fields would make the longest lists much longer
 REQUEST_TIMEOUT = "2m"
 FORBIDDEN, UNKNOWN_RESOURCE = "(Forbidden)", "doesn't have a resource type"  # parts of kubectl's error messages
 ERROR_LINES_MAX = 12
@@ -76,9 +78,10 @@ class Dumper:
             self._progress(f"reading {resource} ({number} of {len(resources)})")
             for document in documents(self._list_resource(resource), f"kubectl get {resource}"):
                 for obj in document.get("items") or ():
-                    redact(obj, self._keep_values)
                     self.counts[obj["kind"]] += 1
-                    yield obj
+                    kept = {**obj, "metadata": dict(obj["metadata"])}  # ``redact`` changes these two levels in place
+                    redact(kept, self._keep_values)
+                    yield with_outline(kept, original=obj)
         if not self.counts:
             raise SnapshotError("kubectl cannot list any resource across namespaces; expected a context with read access to the cluster")
         if not self.counts["Node"]:
@@ -98,7 +101,8 @@ class Dumper:
         Any other failure raises SnapshotError. A default resource that was not forbidden is recorded as listed, so that a reader knows that
         the cluster has no other objects of that kind.
         """
-        status, output, lines = self._kubectl_get("--all-namespaces", "--output=json", *_timeout(), "--", resource)
+        managers = [] if resource in SELDOM_APPLIED else ["--show-managed-fields"]
+        status, output, lines = self._kubectl_get("--all-namespaces", "--output=json", *managers, *_timeout(), "--", resource)
         if status and any(FORBIDDEN in line for line in lines):
             if resource not in OPTIONAL:
                 self.warnings.append(f"listing {resource} was forbidden, so the dump lacks them")

@@ -62,6 +62,7 @@ def read_snapshot(
         check_namespaces(snapshot, is_must_gather)
         decide_release(snapshot, collector.headers)
         collector.warn_about_dropped_fields()
+        collector.restore_outlines()
         complete(snapshot, hold, replace_pods)  # fills in what the dump lacks
         add_missing_groups(snapshot)
     return snapshot

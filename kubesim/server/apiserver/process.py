@@ -156,7 +156,7 @@ class Process:
         try:
             show(f"applying {len(manifest.items):,} objects")
             warnings = [each for each in config.all_warnings() if each.source != "feature_gates"]  # the flags warn of those
-            Applier(plane.apiserver if plane else server, kubelets).apply(manifest, warnings)
+            Applier(plane.apiserver if plane else server, kubelets, snapshot=config.snapshot).apply(manifest, warnings)
             warn(deduplicate_warnings(warnings))
         except (ApiError, ValueError) as error:
             raise CannotStart(error.message if isinstance(error, ApiError) else str(error)) from None
