@@ -107,6 +107,7 @@ def expected_pod_counts(budget: Object, members: Members, view: View, fallback: 
     """Return (expected Pods, desired healthy Pods, names of unmanaged Pods, error or "").
 
     A non-zero ``fallback`` is used as the expected count if the scale of the Pods' controllers cannot be determined.
+    A Job is known to have none.
     """
     spec = budget["spec"]
     max_unavailable, min_available = spec.get("maxUnavailable"), spec.get("minAvailable")
@@ -116,12 +117,16 @@ def expected_pod_counts(budget: Object, members: Members, view: View, fallback: 
         return 0, 0, [], ""
     one_pod_per_owner = cached_pods(view, (next(iter(keys)) for keys in members.by_owner.values()))
     expected, unmanaged, error = expected_scale(one_pod_per_owner, view)
-    if error and not fallback:
+    if error and (not fallback or any(map(_is_of_job, one_pod_per_owner))):
         return 0, 0, [], error
     expected = fallback if error else expected
     if max_unavailable is not None:
         return expected, max(expected - scaled_value(max_unavailable, expected), 0), unmanaged, ""
     return expected, scaled_value(min_available, expected), unmanaged, ""
+
+
+def _is_of_job(pod: Object) -> bool:
+    return (controller_of(pod) or {}).get("apiVersion") == "batch/v1"
 
 
 def expected_scale(pods: Sequence[Object], view: View) -> tuple[int, list[str], str]:

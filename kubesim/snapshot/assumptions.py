@@ -29,6 +29,7 @@ from kubesim.controllers.node_lifecycle import LEASE_NAMESPACE, LEASES
 from kubesim.kernel.time import parse_time
 from kubesim.scheduler.state import is_terminal
 from kubesim.snapshot import checking, masks, networks, owners, profiles, references, shortened, storage, templates
+from kubesim.snapshot.images import FailingImages
 from kubesim.snapshot.model import DEFINITIONS, Snapshot, SnapshotError
 from kubesim.types import Object
 
@@ -175,8 +176,11 @@ def _mark_held(snapshot: Snapshot) -> None:
     live = [pod for pod in snapshot.all("pods") if pod["spec"].get("nodeName") and not is_terminal(pod)]
     snapshot.warn("terminating Pods stay and keep their resources", (key_of(pod) for pod in live if is_terminating(pod)))
     started = (pod for pod in owners.filter_active(live) if "startTime" in pod["status"])
-    unready = (key_of(pod) for pod in started if not is_true(pod, "Ready"))
-    snapshot.warn("Pods that are not ready stay so, but their replacements become ready", unready)
+    unready = [pod for pod in started if not is_true(pod, "Ready")]
+    images = FailingImages(snapshot)
+    broken = set(map(key_of, filter(images.of, unready)))
+    snapshot.warn("Pods that are not ready stay so, but their replacements become ready", set(map(key_of, unready)) - broken)
+    snapshot.warn("Pods whose image fails stay so, and in a what-if question their replacements fail too", broken, minor=True)
     pending = (pod for pod in snapshot.all("pods") if "nodeName" not in pod["spec"] and not is_terminal(pod))
     snapshot.warn("pending Pods are scheduled as soon as they fit", map(key_of, pending))
     owned = (key_of(pod) for pod in live if owner_references_of(pod) and controller_of(pod) is None)

@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 
+from kubesim.whatif.demand import MINIMUM_FIELDS
 from kubesim.whatif.findings import Finding, severity
 from kubesim.whatif.remedies import Remedy
 
@@ -11,9 +12,11 @@ from kubesim.whatif.remedies import Remedy
 APPLY = "apply"
 UPGRADE = "upgrade"
 ROLLOUT = "rollout"
+STOP_FIRST = "stop-first"
+BRIEF_SECONDS = 60  # a single replica that is away for less than this is only a minor finding
 SINGLE_REPLICA_KINDS = ("single", "brief")
 # A finding is also accepted under these kinds, of which its own is a special case. That keeps the ids of 0.7.0 valid, too.
-WIDER_KINDS = {"brief": ("single",), "single": ("down",), "colocated": ("down", "quorum")}
+WIDER_KINDS = {"brief": ("single",), "single": ("down",), "colocated": ("down", "quorum"), STOP_FIRST: ("single", "down")}
 
 
 @dataclass(kw_only=True)
@@ -46,8 +49,17 @@ def advise(finding: Finding, remedy: Remedy, step: str) -> Advice:
 
 def is_accepted_by(advice: Advice, pattern: str) -> bool:
     """Whether a pattern of ``--accept`` matches a finding."""
-    kinds = (advice.kind, *WIDER_KINDS.get(advice.kind, ()))
-    return any(fnmatchcase(f"{kind}:{advice.object}", pattern) for kind in kinds)
+    kinds = [advice.kind, *WIDER_KINDS.get(advice.kind, ())]
+    if is_minor(advice):
+        kinds.append("brief")
+    # The number of replicas may be set in an autoscaler, but it is the workload that is away.
+    objects = (advice.object, advice.subject) if advice.field in MINIMUM_FIELDS.values() else (advice.object,)
+    return any(fnmatchcase(f"{kind}:{name}", pattern) for kind in kinds for name in objects)
+
+
+def is_minor(finding: Finding) -> bool:
+    """Whether a finding fails only a strict check, because a single replica is away for under a minute."""
+    return finding.kind in ("brief", STOP_FIRST) and (finding.seconds or 0) < BRIEF_SECONDS
 
 
 def merged(findings: Iterable[Advice]) -> list[Advice]:

@@ -1,41 +1,49 @@
 """Turn what goes wrong in the steps of ``whatif.preflight`` into findings, each with its remedy from ``remedies.py``."""
 
 from collections import Counter
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 
-from kubesim._core.api.selector_index import SelectorIndex
-from kubesim.api import selectors
 from kubesim.api.documents import value_at
-from kubesim.api.meta import key_of, labels_of, namespace_of, uid_of
+from kubesim.api.meta import key_of, phase_of, uid_of
 from kubesim.cluster.cluster import Cluster
-from kubesim.cluster.draining import BUDGETS
 from kubesim.kernel.time import SECOND
+from kubesim.snapshot.model import list_briefly
 from kubesim.types import Object
 from kubesim.whatif import remedies
-from kubesim.whatif.advice import ROLLOUT, UPGRADE, Advice, advise
+from kubesim.whatif.advice import BRIEF_SECONDS, ROLLOUT, STOP_FIRST, UPGRADE, Advice, advise
+from kubesim.whatif.budgets import Budgets
 from kubesim.whatif.comparison import Comparison, Readiness
+from kubesim.whatif.demand import Minimum
 from kubesim.whatif.findings import Finding, downtime, severity, shortfalls
+from kubesim.whatif.job_pods import needs_scale
 from kubesim.whatif.outsiders import Outsiders
-from kubesim.whatif.pods import kind_of, node_of, seconds_pending, single_node_claims
-from kubesim.whatif.remedies import Remedy, Traits
+from kubesim.whatif.pods import is_movable, kind_of, node_of, seconds_pending, single_node_claims
+from kubesim.whatif.remedies import Remedy, Selection, Traits
+from kubesim.whatif.room import has_room_for
 from kubesim.whatif.upgrades import Batch
 
-BRIEF_SECONDS = 60  # a single replica that is away for less than this is only a minor finding
 QUORUM_SIZE_MIN = 3  # a smaller workload is not taken for a quorum
 
 
 class Adviser:
     """Keeps the worst finding of each workload in each step. ``packed`` are the workloads that were given their worst placement."""
 
-    def __init__(self, cluster: Cluster, comparison: Comparison, outsiders: Outsiders, packed: Collection[str]) -> None:
+    def __init__(
+        self,
+        cluster: Cluster,
+        comparison: Comparison,
+        outsiders: Outsiders,
+        budgets: Budgets,
+        packed: Collection[str],
+        minimums: Mapping[str, Minimum],
+    ) -> None:
         self._cluster = cluster
         self._comparison = comparison
         self._outsiders = outsiders
         self._packed = packed
         self._worst: dict[tuple[str, str], Advice] = {}  # by step and workload
-        self._budgets: SelectorIndex[str] = SelectorIndex()
-        for budget in cluster.objects(BUDGETS):
-            self._budgets.set(key_of(budget), selectors.from_object(budget["spec"].get("selector")), [namespace_of(budget)])
+        self._minimums = minimums
+        self.budgets = budgets
 
     @property
     def findings(self) -> list[Advice]:
@@ -47,12 +55,24 @@ class Adviser:
         known = self._worst.get((advice.step, advice.subject))
         if known is None or severity(advice) < severity(known):
             self._worst[advice.step, advice.subject] = advice
+        elif (known.kind, advice.kind) == ("blocked", "single"):  # the user should know what fails next
+            known.hint += f"; a single replica is then away for {downtime(advice.seconds)}, which --accept 'single:*' covers"
 
-    def budgets_of(self, pods: Iterable[Object]) -> list[Object]:
-        """Return the budgets that select any of the Pods."""
-        keys = {key for pod in pods for key in self._budgets.selecting(namespace_of(pod), labels_of(pod))}
-        budgets = (self._cluster.apiserver.peek(BUDGETS, *key.split("/")) for key in sorted(keys))
-        return list(filter(None, budgets))
+    def note_selected_jobs(self, nodes: Collection[str]) -> None:
+        """Add a finding for each workload on these nodes whose budget fails on the Pods of Jobs, or is met only while those run."""
+        for budget in self.budgets.with_jobs():
+            jobs = list_briefly(self.budgets.jobs_of(budget))
+            replicas = self.budgets.replicas_of(budget)
+            if jobs and needs_scale(budget):
+                cause = f"it also selects the Pods of {jobs}, and a Job has no scale"
+            elif jobs and len(replicas) <= budget["spec"].get("minAvailable", 0):
+                cause = f"the Pods of {jobs} count as available only while they run"
+            else:
+                continue
+            evicted = [pod for pod in replicas if node_of(pod) in nodes and is_movable(pod) and phase_of(pod) == "Running"]
+            for workload, pod in {self._comparison.name_of(pod): pod for pod in evicted}.items():
+                finding = Finding("blocked", workload, f"the budget {key_of(budget)} refuses every eviction: {cause}")
+                self._note(finding, self._for_refused_eviction(workload, pod))
 
     def note_obstacles(self, batch: Batch) -> None:
         """Add a finding for each Pod that kept a node from being emptied: it was not evicted, stayed terminating, or came back."""
@@ -81,11 +101,24 @@ class Adviser:
             remedy = remedies.for_failing_webhook(self._outsiders.configurations[webhook.hook["name"]])
         elif readiness.missing:  # the budget rightly waits for a replacement
             message += f", since {readiness.reason}"
-            remedy = remedies.for_missing_pods(workload, readiness, self._outsiders.configurations)
+            remedy = self._for_missing_pods(workload, readiness)
         else:
             self._outsiders.note_blocked(pod, budgets)
-            remedy = remedies.for_refused_eviction(workload, pod, self.budgets_of([pod]), self._traits(workload))
+            remedy = self._for_refused_eviction(workload, pod)
         self._note(Finding("blocked", workload, message), remedy)
+
+    def _for_missing_pods(self, workload: str, readiness: Readiness, in_rollout: bool = False) -> Remedy:
+        named_nodes = self._comparison.workloads[workload].named_nodes
+        if any(self._cluster.apiserver.peek("nodes", "", name) is None for name in named_nodes):
+            return remedies.for_named_node(workload)
+        return remedies.for_missing_pods(workload, readiness, self._outsiders.configurations, in_rollout, self._minimums.get(workload))
+
+    def _for_refused_eviction(self, workload: str, pod: Object) -> Remedy:
+        budgets = self.budgets.selecting([pod])
+        selection = remedies.NO_JOBS
+        if budgets and (jobs := self.budgets.jobs_of(budgets[-1])):
+            selection = Selection(len(self.budgets.replicas_of(budgets[-1])), jobs)
+        return remedies.for_refused_eviction(workload, pod, budgets, self._traits(workload), selection)
 
     def note_slow_pods(self, batch: Batch, started_ns: int, timeout_ns: int) -> None:
         """Add a finding for each evicted Pod that left its node later than the timeout after the drain had started."""
@@ -98,7 +131,7 @@ class Adviser:
             finding = Finding("slow", self._comparison.name_of(pod), f"the drain of {node_of(pod)} takes {downtime(seconds)}", seconds)
             finding.message += self._if_colocated(finding.subject)
             is_slow_to_stop = pod["spec"]["terminationGracePeriodSeconds"] * SECOND >= timeout_ns
-            self._note(finding, remedies.for_slow_drain(finding.subject, self.budgets_of([pod]), is_slow_to_stop))
+            self._note(finding, remedies.for_slow_drain(finding.subject, self.budgets.selecting([pod]), is_slow_to_stop))
 
     def note_unavailable(self, step: str, readiness: dict[str, Readiness]) -> None:
         """Add the workloads that lack Pods at the end of a step, and those that were down during it."""
@@ -108,7 +141,7 @@ class Adviser:
             if in_rollout and readiness[name].after >= readiness[name].before:
                 # The old Pods still serve, so nothing is lost but the rollout.
                 finding.kind = "rollout"
-            remedy = remedies.for_missing_pods(name, readiness[name], self._outsiders.configurations, in_rollout)
+            remedy = self._for_missing_pods(name, readiness[name], in_rollout)
             self.add(advise(finding, remedy, step))
         for name, each in readiness.items():
             if not each.missing and self._comparison.workloads[name].is_service:
@@ -119,12 +152,22 @@ class Adviser:
         finding = _interruption(name, readiness, workload.new())
         if finding is None:
             return
-        budgets = self.budgets_of(workload.initial.values())
+        if step == ROLLOUT and readiness.before == 1 and self._could_surge(name):
+            finding.kind = STOP_FIRST
+            finding.message = f"each rollout stops its only Pod first, which leaves {finding.message}"
+            self.add(advise(finding, remedies.for_stop_first(name, self._traits(name)), step))
+            return
+        budgets = self.budgets.selecting(workload.initial.values())
         if step == UPGRADE and (condition := self._if_colocated(name)):
             finding.message += condition
             finding.kind = finding.kind if budgets else "colocated"
         remedy = remedies.for_interruption(name, readiness, budgets, self._traits(name), in_rollout=step == ROLLOUT)
         self.add(advise(finding, remedy, step))
+
+    def _could_surge(self, name: str) -> bool:
+        """Whether a second Pod of a Deployment could start beside its only one. If not, stopping that first is the right strategy."""
+        pods = list(self._comparison.workloads[name].alive.values())
+        return kind_of(name) == "Deployment" and len(pods) == 1 and has_room_for(self._cluster, pods[0], 1)
 
     def _if_colocated(self, name: str) -> str:
         """Return the end of a message for a workload whose replicas were packed onto a node, or else the empty string."""
@@ -137,8 +180,10 @@ class Adviser:
         is_interchangeable = kind_of(name) in remedies.INTERCHANGEABLE
         has_volume = any(single_node_claims(self._cluster, pod) for pod in workload.initial.values())
         is_recreated = any(value_at(owner, "spec.strategy.type") == "Recreate" for owner in workload.owners.values())
+        minimum = self._minimums.get(name)  # a workload with an autoscaler is meant to have several replicas
         runs_alone = len(workload.initial) == 1 and (is_recreated or not is_interchangeable)
-        return Traits(shares_volume=is_interchangeable and has_volume, runs_alone=runs_alone)
+        jobs = sorted({job for owner in workload.owners.values() for job in self.budgets.jobs_beside(owner)})
+        return Traits(is_interchangeable and has_volume, runs_alone and not minimum, minimum, jobs)
 
 
 def _interruption(name: str, readiness: Readiness, replacements: Iterable[Object] = ()) -> Finding | None:

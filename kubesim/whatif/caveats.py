@@ -19,6 +19,7 @@ from kubesim.snapshot.model import Snapshot, list_briefly
 from kubesim.snapshot.start_ups import DumpedStartUps
 from kubesim.types import Object
 from kubesim.whatif.answer import Answer
+from kubesim.whatif.images import failing_images
 from kubesim.whatif.pods import has_scheduler, is_active, node_of, owner_uid, pods_on, workload_of
 from kubesim.whatif.self_check import placement_warnings
 
@@ -112,6 +113,7 @@ def _pod_warnings(cluster: Cluster, snapshot: Snapshot, pods: Collection[Object]
     schedulers = sorted({pod["spec"]["schedulerName"] for pod in pods if not has_scheduler(cluster, pod)})
     if schedulers:
         yield f"Pods of other schedulers stay pending unless the scheduler configuration has such a profile: {list_briefly(schedulers)}"
+    yield from _image_warnings(cluster, pods)
     if not snapshot.kinds:  # the cluster is not from a dump
         return
     # ``DumpedStartUps`` has the start-up times that the dump's Pods show. ``derived`` builds it once for each snapshot.
@@ -119,6 +121,17 @@ def _pod_warnings(cluster: Cluster, snapshot: Snapshot, pods: Collection[Object]
     workloads = sorted({workload_of(cluster, pod) for pod in unknown})
     if workloads:
         yield f"no dumped Pod shows how long these take to start, so their first probe succeeds: {list_briefly(workloads)}"
+
+
+def _image_warnings(cluster: Cluster, pods: Collection[Object]) -> list[str]:
+    """Name the failing images of these Pods' workloads. A healthy Pod may be replaced from a template that has such an image."""
+    images = failing_images(cluster)
+    if not images:
+        return []
+    workloads = {workload_of(cluster, pod) for pod in pods}
+    failing = filter(images.of, (*pods, *cluster.objects("pods")))
+    names = {image for pod in failing if workload_of(cluster, pod) in workloads for image in images.of(pod)}
+    return list_warnings({"no replacement becomes ready with an image that fails in the dump": sorted(names)})
 
 
 def _involved_keys(cluster: Cluster, pods: Collection[Object]) -> Iterator[str]:

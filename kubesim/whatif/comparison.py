@@ -15,6 +15,7 @@ from itertools import pairwise
 
 from kubesim._core.observe.tally import is_removal
 from kubesim.api.conditions import is_true
+from kubesim.api.documents import value_at
 from kubesim.api.meta import controller_of, is_terminating, key_of, uid_of
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.cluster import Cluster
@@ -99,6 +100,12 @@ class TrackedWorkload:
     def is_whole(self) -> bool:
         """Whether it has all the Pods that it should have, each of them ready, and no others."""
         return not self.leaving and len(self.ready) == self.wanted()
+
+    @property
+    def named_nodes(self) -> set[str]:
+        """The nodes that its templates name. Those of old ReplicaSets do not count."""
+        current = (owner for owner in self.owners.values() if owner["spec"].get("replicas") != 0)
+        return {value_at(owner, "spec.template.spec.nodeName") for owner in current} - {None, ""}
 
     def wanted(self) -> int:
         """Return how many ready Pods the workload should have now."""

@@ -3,14 +3,17 @@
 These commands count the Pods that a simulated cluster creates and schedules. Some workloads would get no Pods there, such as suspended Jobs
 and custom resources, and so would be missed. This module rewrites them so that they do, or reports them as uncounted.
 
+``preflight`` takes only the rewriting of what cannot be simulated, and plays Jobs, CronJobs and bare Pods as they are.
+
 The *demand* is here the Pods that the manifests will create. A workload is named by the key ``namespace/Kind/name``.
 """
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from kubesim.api.documents import value_at
-from kubesim.api.meta import annotations_of, name_of, namespace_of, with_annotations, with_field, without_field
+from kubesim.api.meta import annotations_of, controller_of, name_of, namespace_of, with_annotations, with_field, without_field
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.names import resource_of
 from kubesim.cluster.workload_checks import TEMPLATES
@@ -24,6 +27,15 @@ from kubesim.workload.manifests import Manifest
 # A custom resource with one of these fields anywhere in its spec probably creates Pods.
 WORKLOAD_FIELD_NAMES = frozenset(("containers", "replicas", "instances", "resources", "podTemplate", "image", "minReplicaCount"))
 SCALABLE_KINDS = ("Deployment", "StatefulSet", "ReplicaSet", "ReplicationController")
+MINIMUM_FIELDS = {"HorizontalPodAutoscaler": "spec.minReplicas", "ScaledObject": "spec.minReplicaCount"}
+
+
+class Minimum(NamedTuple):
+    """The fewest ``replicas`` that an autoscaler leaves a running workload, with the key of that ``autoscaler`` and its ``field``."""
+
+    replicas: int
+    autoscaler: str
+    field: str
 
 
 @dataclass
@@ -45,19 +57,20 @@ class Demand:
         return [*(f"{name} is not counted: {why}" for name, why in self.uncounted.items()), *self.rewritten]
 
 
-def schedulable_demand(cluster: Cluster, manifest: Manifest, will_be_applied: bool = False) -> Demand:
+def schedulable_demand(cluster: Cluster, manifest: Manifest, will_be_applied: bool = False, keeps_jobs: bool = False) -> Demand:
     """Rewrite a manifest so that all its Pods are created and scheduled.
 
     The caller either applies the result to the cluster, or only copies its Pod templates. If it ``will_be_applied``, Jobs and bare Pods
     never finish, because they would otherwise seem to fit by running one after another, and a custom workload counts only the replicas
-    that do not exist yet.
+    that do not exist yet. With ``keeps_jobs``, they finish, a suspended Job stays so, and CronJobs are kept.
     """
     demand = Demand(manifest)
-    minimums = _minimum_replicas([*cluster.objects(AUTOSCALERS), *(item.object for item in manifest.items)])
-    rewriter = _Rewriter(cluster, will_be_applied, demand)
+    minimums = autoscaler_minimums([*cluster.objects(AUTOSCALERS), *(item.object for item in manifest.items)])
+    rewriter = _Rewriter(cluster, will_be_applied, keeps_jobs, demand)
     items = []
     for item in manifest.items:
-        if rewritten := rewriter.rewrite(item.object, minimums.get(workload_key(item.object), 0)):
+        minimum = minimums.get(workload_key(item.object))
+        if rewritten := rewriter.rewrite(item.object, minimum.replicas if minimum else 0):
             items.append(item.with_object(rewritten))
     demand.manifest = replace(manifest, items=tuple(items))
     return demand
@@ -68,6 +81,7 @@ class _Rewriter(NamedTuple):
 
     cluster: Cluster
     will_be_applied: bool
+    keeps_jobs: bool
     demand: Demand
 
     def rewrite(self, obj: Object, minimum: int) -> Object | None:
@@ -76,6 +90,8 @@ class _Rewriter(NamedTuple):
         if kind is None:  # a custom resource
             is_workload = _has_key_at_any_depth(obj.get("spec"), WORKLOAD_FIELD_NAMES)
             return self._substitute(obj, max(replica_count(obj), minimum)) if is_workload else obj
+        if self.keeps_jobs and (kind.resource == "cronjobs.batch" or value_at(obj, "spec.suspend") is True):
+            return obj
         if kind.resource == "cronjobs.batch" and self.will_be_applied:
             self.demand.rewritten.append(f"{workload_key(obj)} is left out; give a Job to plan room for its Pods")
             return None
@@ -119,7 +135,7 @@ class _Rewriter(NamedTuple):
         if changes:
             self.demand.rewritten.append(f"{workload_key(obj)} is counted as if {' and '.join(changes)}")
         template = {**template, "spec": spec}
-        if self.will_be_applied and obj["kind"] in ("Job", "Pod"):
+        if self.will_be_applied and not self.keeps_jobs and obj["kind"] in ("Job", "Pod"):
             template = _never_finishing(template)
         return with_field(obj, tuple(path.split(".")), template) if path else template
 
@@ -146,13 +162,16 @@ class _Rewriter(NamedTuple):
 
 def scale_to_minimums(cluster: Cluster) -> None:
     """Scale workloads up to their HorizontalPodAutoscaler's ``minReplicas`` now. The controller does so even without metrics."""
-    for name, minimum in _minimum_replicas(list(cluster.objects(AUTOSCALERS))).items():
-        namespace, kind, object_name = name.split("/", 2)
-        if kind not in SCALABLE_KINDS:
-            continue
-        target = cluster.apiserver.peek(resource_of(cluster.apiserver, kind).name, namespace, object_name)
-        if target and 0 < replica_count(target) < minimum:  # the autoscaler leaves a workload with zero replicas alone
-            cluster.scale(kind, object_name, minimum, namespace)
+    for name, minimum in autoscaler_minimums(cluster.objects(AUTOSCALERS)).items():
+        target = scalable_object(cluster, name)
+        if target and 0 < replica_count(target) < minimum.replicas:  # the autoscaler leaves a workload with zero replicas alone
+            cluster.scale(target["kind"], name_of(target), minimum.replicas, namespace_of(target))
+
+
+def scalable_object(cluster: Cluster, workload: str) -> Object | None:
+    """Return the object of a workload, if it exists and a simulated controller scales it."""
+    namespace, kind, name = workload.split("/", 2)
+    return cluster.apiserver.peek(resource_of(cluster.apiserver, kind).name, namespace, name) if kind in SCALABLE_KINDS else None
 
 
 def deferred_workloads(cluster: Cluster) -> dict[str, str]:
@@ -178,17 +197,28 @@ def replica_count(obj: Object) -> int:
     return count if type(count) is int else 1
 
 
-def _minimum_replicas(objects: list[Object]) -> dict[str, int]:
-    """Return the minimum replicas by workload, from HorizontalPodAutoscalers and KEDA ScaledObjects."""
+def autoscaler_minimums(objects: Iterable[Object]) -> dict[str, Minimum]:
+    """Return the minimum of each workload that a HorizontalPodAutoscaler or a KEDA ScaledObject scales. The last one counts."""
     found = {}
     for obj in objects:
-        if obj["kind"] not in ("HorizontalPodAutoscaler", "ScaledObject"):
+        path = MINIMUM_FIELDS.get(obj["kind"])
+        if path is None or not isinstance(value_at(obj, "spec.scaleTargetRef"), dict):
             continue
-        minimum = value_at(obj, "spec.minReplicas") or value_at(obj, "spec.minReplicaCount")
-        target = value_at(obj, "spec.scaleTargetRef")
-        if type(minimum) is int and isinstance(target, dict):
-            found[f"{_namespace(obj)}/{target.get('kind', 'Deployment')}/{target.get('name')}"] = minimum
+        replicas = value_at(obj, path) or 1
+        owner = controller_of(obj) or {}
+        if type(replicas) is not int:
+            continue
+        if owner.get("kind") == "ScaledObject":  # KEDA would undo a change of its HorizontalPodAutoscaler
+            found[scale_target(obj)] = Minimum(replicas, f"{_namespace(obj)}/ScaledObject/{owner['name']}", MINIMUM_FIELDS["ScaledObject"])
+        else:
+            found[scale_target(obj)] = Minimum(replicas, workload_key(obj), path)
     return found
+
+
+def scale_target(autoscaler: Object) -> str:
+    """Return the workload that an autoscaler scales."""
+    target = autoscaler["spec"].get("scaleTargetRef", {})
+    return f"{_namespace(autoscaler)}/{target.get('kind', 'Deployment')}/{target.get('name')}"
 
 
 def _namespace(obj: Object) -> str:

@@ -44,6 +44,7 @@ HARMS = {  # by kind, the worst first
     "down": Harm("workload", "down for a while", False),
     "colocated": Harm("workload", "down if its replicas share a node", False),
     "slow": Harm("node", "slower than the timeout", False),
+    "stop-first": Harm("rollout", "with the only replica stopped first", False),
     "single": Harm("single replica", "away for one start", False),
     "brief": Harm("single replica", "away for under a minute", False),
     "unchecked": Harm("condition", "unchecked", False),

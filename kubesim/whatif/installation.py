@@ -3,19 +3,22 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
+from kubesim.api.conditions import is_true
 from kubesim.api.documents import value_at
-from kubesim.api.meta import annotations_of, name_of, namespace_of, phase_of, uid_of
+from kubesim.api.meta import name_of, namespace_of, phase_of, uid_of, with_field
 from kubesim.cluster.bundled_crds import BUNDLED_CRDS, DEFINITIONS
 from kubesim.cluster.cluster import Cluster
+from kubesim.snapshot.assumptions import AUTOSCALERS
 from kubesim.snapshot.model import list_briefly
 from kubesim.types import Object
 from kubesim.whatif import remedies
 from kubesim.whatif.advice import APPLY, Advice, advise
 from kubesim.whatif.caveats import list_warnings
 from kubesim.whatif.comparison import Comparison
-from kubesim.whatif.demand import scale_to_minimums, schedulable_demand, workload_key
+from kubesim.whatif.demand import autoscaler_minimums, scale_to_minimums, schedulable_demand, workload_key
 from kubesim.whatif.findings import shortfalls
 from kubesim.whatif.isolation import SETTLE_TIMEOUT, run_until_idle
+from kubesim.whatif.job_pods import is_hook, runs_on
 from kubesim.whatif.pods import node_of
 from kubesim.whatif.roomy import roomy_nodes, storage_classes
 from kubesim.whatif.shapes import CLASSES, SELDOM_GIVEN, add_prerequisites
@@ -25,6 +28,8 @@ from kubesim.workload.manifests import Item, Manifest
 from kubesim.workload.sources import is_installed
 
 NO_DUMP = "there is no dump, so the nodes are made up: large, in three zones, and with the labels that the Pods select"
+HOOK = "a hook, which is not run; if its Pods stay, they count for the budgets that select them"
+CRON_JOB = "a CronJob, which is not run; if its Pods stay, they count for the budgets that select them"
 
 
 class Installation:
@@ -33,6 +38,8 @@ class Installation:
     Attributes:
         not_played: The objects that were left out, each with the reason.
         packed: The workloads that have no Pod on a node yet, and so get the worst placement that they allow.
+        jobs: The Jobs and CronJobs as they were given, hooks included, by their keys.
+        minimums: That of each autoscaled workload, of the manifests or the cluster.
     """
 
     def __init__(self, cluster: Cluster, manifest: Manifest) -> None:
@@ -40,13 +47,21 @@ class Installation:
         self._manifest = manifest
         self.not_played: dict[str, str] = {}
         self.packed: set[str] = set()
-        hooks = self._leave_out(list(filter(_is_passing_hook, manifest.items)), "a Helm hook that does not stay after an installation")
-        demand = schedulable_demand(cluster, self._manifest, will_be_applied=True)
-        self._manifest = demand.manifest
-        self.not_played |= {workload_key(job): "a CronJob" for job in _of_kind("CronJob", manifest)} | demand.uncounted
+        objects = [item.object for item in manifest.items]
+        self.jobs = {workload_key(obj): obj for obj in objects if obj["apiVersion"] == "batch/v1"}
+        hooks = self._leave_out([item for item in manifest.items if is_hook(item.object) or not is_installed(item)], HOOK)
+        demand = schedulable_demand(cluster, self._manifest, will_be_applied=True, keeps_jobs=True)
+        self._manifest = replace(demand.manifest, items=tuple(map(_without_runs, demand.manifest.items)))
+        self.minimums = autoscaler_minimums([*cluster.objects(AUTOSCALERS), *objects])
+        for substitute, name in demand.substitutes.items():
+            if name in self.minimums:
+                self.minimums[substitute] = self.minimums.pop(name)
+        self.not_played |= {name: CRON_JOB for name, job in self.jobs.items() if job["kind"] == "CronJob"}
+        self.not_played |= {name: "it is suspended" for name, job in self.jobs.items() if value_at(job, "spec.suspend") is True}
+        self.not_played |= demand.uncounted
         undefined = self._leave_out(self._without_definition(), "its CustomResourceDefinition is not given")
         self.warnings = demand.warnings
-        self.warnings += list_warnings({"Helm hooks that do not stay after an installation are left out": list(map(name_of, hooks))})
+        self.warnings += list_warnings({"the runs of hooks are left out": list(map(name_of, hooks))})
         for kind in sorted({obj["kind"] for obj in undefined}):
             names = [name_of(obj) for obj in undefined if obj["kind"] == kind]
             self.warnings.append(f"the kind {kind} has no CustomResourceDefinition here, so these are left out: {list_briefly(names)}")
@@ -94,6 +109,7 @@ class Installation:
         self.packed = given.union(comparison.workloads) - placed
         Steering(self._cluster, comparison, order, self.packed)
         run_until_idle(self._cluster, SETTLE_TIMEOUT)
+        self._delete_earlier_hooks()
         if not self._manifest.items:
             return []
         comparison.start_over()
@@ -101,9 +117,21 @@ class Installation:
         readiness = comparison.result()
         findings = []
         for finding in shortfalls(readiness):
-            remedy = remedies.for_missing_pods(finding.subject, readiness[finding.subject], {}, in_rollout=finding.kind == "rollout")
+            name = finding.subject
+            if any(is_true(owner, "Failed") for owner in comparison.workloads[name].owners.values()):
+                remedy = remedies.for_failed_job(name)
+            else:
+                remedy = remedies.for_missing_pods(name, readiness[name], {}, finding.kind == "rollout", self.minimums.get(name))
             findings.append(advise(finding, remedy, APPLY))
         return findings
+
+    def _delete_earlier_hooks(self) -> None:
+        """Delete what the hooks of the last release have left, as Helm does before it runs them again."""
+        for job in list(self._cluster.objects("jobs.batch")):
+            given = self.jobs.get(workload_key(job))
+            if given and is_hook(given) and runs_on(given, "upgrade"):
+                self._cluster.delete("Job", name_of(job), namespace_of(job))
+                run_until_idle(self._cluster, SETTLE_TIMEOUT)
 
     def _undo_chance_placements(self, comparison: Comparison) -> None:
         """Delete the Pods of each workload that was dumped without any. They were placed while the dump was loaded, and do not run yet."""
@@ -125,15 +153,20 @@ class Installation:
         scale_to_minimums(cluster)
         await_rollouts(cluster, comparison, comparison.workloads)
         # No dump shows that the scripts of these Pods succeed.
-        self.warnings += [str(each) for each in cluster.warnings if each.code == "script-not-followed" and each not in known_warnings]
+        scripts = [each for each in cluster.warnings if each.code == "script-not-followed" and each not in known_warnings]
+        containers = ", ".join(sorted({each.message.split('"')[1] for each in scripts}))
+        if containers:
+            self.warnings.append(
+                f"the scripts of these containers are not followed to their end, so a failure would not show: {containers}"
+            )
 
 
 def _of_kind(kind: str, manifest: Manifest) -> list[Object]:
     return [item.object for item in manifest.items if item.object["kind"] == kind]
 
 
-def _is_passing_hook(item: Item) -> bool:
-    """Whether an object is a Helm hook that an installation does not run, or whose end it waits for."""
-    annotations = annotations_of(item.object)
-    is_hook = isinstance(annotations, dict) and "helm.sh/hook" in annotations
-    return not is_installed(item) or (is_hook and item.object["kind"] in ("Job", "Pod"))
+def _without_runs(item: Item) -> Item:
+    """Suspend a CronJob, like those of the cluster. ``job_pods.py`` accounts for its Pods."""
+    obj = item.object
+    is_cron_job = (obj["apiVersion"], obj["kind"]) == ("batch/v1", "CronJob") and isinstance(obj.get("spec"), dict)
+    return item.with_object(with_field(obj, ("spec", "suspend"), True)) if is_cron_job and not obj["spec"].get("suspend") else item

@@ -19,6 +19,7 @@ from kubesim.kernel.durations import Nanoseconds
 from kubesim.snapshot.owners import DAEMON_SETS
 from kubesim.snapshot.pod_mutations import dumped_workloads
 from kubesim.snapshot.start_ups import DumpedStartUps
+from kubesim.whatif.images import failing_images, inherit_failures
 
 SETTLE_TIMEOUT = "1m"  # how long work in progress may take to finish before an experiment
 SHARING_TRIALS_MIN = 20  # with this many copies or more, it pays to fill the cluster's caches before copying it
@@ -37,6 +38,7 @@ def run_on_copy(
 
     On the copy, the user's callbacks are removed, CronJobs are suspended, and work in progress gets a minute to finish. A node autoscaler
     removes no healthy node, and adds nodes only with ``autoscales``. Without ``settles``, the experiment must grant that minute itself.
+    New Pods fail on the images on which dumped Pods fail.
     """
 
     def prepare_and_run(cluster: Cluster) -> Result:
@@ -51,6 +53,7 @@ def run_on_copy(
             with suppress(ApiError):  # a CronJob from a dump may be invalid in the simulated version
                 cluster.patch("CronJob", name_of(cron_job), {"spec": {"suspend": True}}, namespace_of(cron_job))
         _stop_endpoint_controllers(cluster)
+        inherit_failures(cluster, failing_images(cluster))
         if settles:
             run_until_idle(cluster, SETTLE_TIMEOUT)
         return experiment(report)  # ``report`` sends a line of progress to the parent process

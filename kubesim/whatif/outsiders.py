@@ -29,6 +29,7 @@ from kubesim.snapshot.owners import creation_time
 from kubesim.snapshot.start_ups import workload_key
 from kubesim.types import Object
 from kubesim.whatif.admitters import Admitter, policies_of, webhooks_of
+from kubesim.whatif.images import failing_images
 
 
 class Outsiders:
@@ -60,7 +61,8 @@ class Outsiders:
         if any(text.startswith(UNREAD) for text in self._snapshot.warnings):
             self.unchecked["objects that kubesim cannot read"] = "the scheduler or a controller may depend on them"
         self._register_all(webhooks, list(policies_of(sources, self._snapshot)))
-        if self._snapshot.replaced_owners:
+        self._images = failing_images(cluster)
+        if self._snapshot.replaced_owners or self._images:
             cluster.apiserver.audit.append(WriteListener(self._on_pod_write, "pods"))
         _tie_autoscaler_to_its_pods(cluster)
 
@@ -178,12 +180,13 @@ class Outsiders:
         if not admitter.trust_names & self._trusted:
             self.unchecked.setdefault(admitter.name, effect)
 
-    # Operators
+    # Operators and registries
 
     def _on_pod_write(self, time_ns: int, request: Request, pod: Object, revision: int) -> None:
-        """Make an operator a condition as soon as one of its Pods is replaced by a copy."""
+        """Make an operator a condition as soon as one of its Pods is replaced by a copy, and a doubtful image once a Pod needs it."""
         if request.verb != "create" or request.subresource:
             return
+        self.unchecked |= self._images.doubts(pod)
         owner = controller_of(pod)
         if owner is not None and owner["uid"] in self._snapshot.replaced_owners:
             self.unchecked.setdefault(_operator_name(owner, pod), "it is not simulated, and its deleted Pods were replaced by copies")

@@ -2,7 +2,8 @@
 
 On a copy of the cluster, it applies the user's manifests, replaces the nodes one batch after another, and restarts each workload
 (``rehearsal.py``). With a target version, all of that is played twice, on the present and on the target version, to tell which problems
-are new. Findings that need the same change are merged into one.
+are new. If autoscalers may scale workloads down, it is also played at their minimums.
+Findings that need the same change are merged into one.
 """
 
 from collections.abc import Collection, Sequence
@@ -16,20 +17,26 @@ from kubesim.api.selectors import SelectorSource
 from kubesim.cluster.cluster import Cluster, Source
 from kubesim.cluster.config import Duration, duration_ns
 from kubesim.cluster.selecting import select_nodes
+from kubesim.drive.child_process import report
 from kubesim.report import Section
 from kubesim.report.units import format_count
-from kubesim.snapshot.model import Snapshot, list_briefly
+from kubesim.snapshot.images import FailingImages
+from kubesim.snapshot.model import list_briefly
 from kubesim.types import Object
 from kubesim.whatif import remedies
-from kubesim.whatif.advice import SINGLE_REPLICA_KINDS, UPGRADE, Advice, advise, is_accepted_by, merged
+from kubesim.whatif.advice import SINGLE_REPLICA_KINDS, UPGRADE, Advice, advise, is_accepted_by, is_minor, merged
 from kubesim.whatif.answer import Answer
 from kubesim.whatif.caveats import DisruptionCaveats, list_warnings
+from kubesim.whatif.demand import SCALABLE_KINDS, workload_key
 from kubesim.whatif.findings import Finding
-from kubesim.whatif.images import FailingImages
+from kubesim.whatif.images import failing_images, inherit_failures
 from kubesim.whatif.installation import Installation
 from kubesim.whatif.isolation import Progress, run_on_copy
+from kubesim.whatif.job_pods import job_pods
+from kubesim.whatif.minimums import above_minimum, only_at_minimum, scale_down
 from kubesim.whatif.outsiders import Outsiders
-from kubesim.whatif.rehearsal import Rehearsal
+from kubesim.whatif.pods import kind_of
+from kubesim.whatif.rehearsal import Premises, Rehearsal
 from kubesim.whatif.shapes import read_manifest
 from kubesim.whatif.steering import fix_latencies
 from kubesim.whatif.target_version import refused_objects, restarted, split_removed
@@ -62,12 +69,14 @@ class Preflight(Answer):
         target = f" to {self.target_version}" if self.target_version else ""
         played = f"Upgrading {format_count(len(self.nodes), 'node')}{target} and rolling out {format_count(self.rollouts, 'workload')}"
         harmful = [each for each in self.findings if each.harmful]
-        failing_singles = len(harmful) - len(problems)
+        failing_singles = sum(each.harmful for each in singles)
         counts = [format_count(len(harmful), "problem") if harmful else "no problem"]
         if failing_singles:
             counts[0] += f" ({format_count(failing_singles, 'single replica')})"
         if brief := len(singles) - failing_singles:
             counts.append(f"{format_count(brief, 'single replica')} away for under a minute")
+        if minor := sum(not each.harmful for each in problems):
+            counts.append(f"{format_count(minor, 'rollout')} with the only replica stopped first")
         if accepted:
             counts.append(f"{len(accepted):,} accepted")
         if self.not_played:
@@ -88,6 +97,8 @@ class Preflight(Answer):
         sections = []
         for number, each in enumerate(problems, 1):
             rows = [("What", _what_happens(each)), ("Change", f"{each.object}, {each.field}: {each.hint}")]
+            if not each.harmful:
+                rows.append(("Fails", "only with --strict, since it takes under a minute"))
             sections.append(Section(f"{number}. {each.id}", ("Step", each.step), rows))
         away = [(each.subject, "yes" if each.harmful else "no", f"{each.message}; {each.hint}") for each in singles]
         sections.append(Section(SINGLE_REPLICAS, ("Workload", "Fails", "What"), away))
@@ -118,7 +129,8 @@ def preflight(
 ) -> Preflight:
     """Play a rolling upgrade of the nodes on a copy of the cluster, and then a rollout of each workload.
 
-    A workload that the cluster runs is judged where it runs, and a new one by the worst placement that it allows.
+    A workload that the cluster runs is judged where it runs, and a new one by the worst placement that it allows. An autoscaled workload
+    is also judged at its minimum.
 
     Args:
         cluster: The cluster to examine, which is not modified; or the first manifest. Without a cluster or nodes, large ones are made up.
@@ -143,24 +155,25 @@ def preflight(
         raise ValueError(f"rolling is {rolling}; expected a number of extra nodes, or 0 for an upgrade in place")
     target = _target_release(cluster, target_version)
     # Two kinds of object are not applied: those of a removed API version, which become findings, and webhook configurations.
-    manifest, removed_api_findings = split_removed(cluster, read_manifest(*sources, recursive=recursive))
+    manifest, removed_api_findings = split_removed(cluster, read_manifest(*sources, recursive=recursive, all_hooks=True))
     manifest, webhooks = _split_webhooks(manifest)
     if any(item.object["kind"] == "Node" and uid_of(item.object) for item in manifest.items):  # only a server assigns a uid
         raise ValueError(f"{manifest.source} is the dump of a cluster; give it with --from, or load it with Cluster.from_snapshot")
     timeout_ns = duration_ns("timeout", timeout)
+    cron_jobs = {workload_key(each): each for each in cluster.objects("cronjobs.batch")}  # before the copy suspends them
 
     def experiment(show: Progress) -> Preflight:
-        images = FailingImages(cluster.config.snapshot or Snapshot(""))
-        _prepare_kubelets(cluster, images)
+        fix_latencies(cluster)
         installation = Installation(cluster, manifest)
         installation.add_nodes()
         apply_findings = installation.apply(_selected_nodes(cluster, selector))
         names = _selected_nodes(cluster, selector)  # a node autoscaler may have added some
         caveats = DisruptionCaveats(cluster, names)
-        steps = _Steps(names, rolling, timeout_ns, trust, webhooks, installation.packed, images)
+        jobs = job_pods(cluster, (cron_jobs | installation.jobs).values(), timeout_ns)
+        premises = Premises(installation.packed, jobs, installation.minimums)
+        steps = _Steps(names, rolling, timeout_ns, trust, webhooks, premises, failing_images(cluster))
         answer = _play_on_both(cluster, target, steps, show) if target else steps.play(cluster, show)
-        answer.warnings += [*installation.warnings, *images.warnings]
-        answer.unchecked |= images.unchecked
+        answer.warnings += installation.warnings
         answer.not_played |= installation.not_played
         answer.findings = merged([*removed_api_findings, *apply_findings, *answer.findings])
         _judge(answer, [accept] if isinstance(accept, str) else accept, strict)
@@ -180,25 +193,38 @@ class _Steps(NamedTuple):
     timeout_ns: int
     trust: Collection[str]
     webhooks: list[Object]
-    packed: Collection[str]
+    premises: Premises
     images: FailingImages
 
     def play(self, cluster: Cluster, show: Progress) -> Preflight:
         """Upgrade the nodes, and roll out the workloads. This changes the cluster."""
-        outsiders = Outsiders(cluster, self.trust, self.webhooks)  # notes the webhooks, policies and operators that could change the result
-        _prepare_kubelets(cluster, self.images)  # a cluster that was restarted has new ones
-        rehearsal = Rehearsal(cluster, outsiders, self.nodes, self.packed, self.timeout_ns, show)
-        rehearsal.upgrade(self.surge)
-        rehearsal.roll_out()
-        answer = Preflight(findings=rehearsal.findings, nodes=self.nodes, rollouts=rehearsal.rollout_count, unchecked=outsiders.unchecked)
-        answer.warnings = outsiders.warnings + list_warnings({"not rolled out": rehearsal.not_rolled_out})
-        answer.not_played = {name: f"not rolled out: {why}" for name, why in rehearsal.not_rolled_out.items()}
+        fix_latencies(cluster)  # a cluster that was restarted has new kubelets
+        inherit_failures(cluster, self.images)
+        minimums = above_minimum(cluster, self.premises.minimums)
+
+        def play_at_minimums(copy: Cluster) -> Preflight:
+            scale_down(copy, minimums, self.premises.packed)
+            return self._rehearse(copy, lambda text: report(f"at the autoscalers' minimums: {text}"), rollouts=minimums)
+
+        at_minimums = cluster.branch(play_at_minimums, progress=show) if minimums else None
+        answer = self._rehearse(cluster, show)
+        if at_minimums:
+            answer.findings += only_at_minimum(at_minimums.findings, answer.findings, minimums)
+            answer.unchecked = at_minimums.unchecked | answer.unchecked
+        for name, minimum in self.premises.minimums.items():
+            if kind_of(name) not in SCALABLE_KINDS:
+                answer.not_played[minimum.autoscaler] = f"no simulated controller scales {name} to its minimum"
         return answer
 
-
-def _prepare_kubelets(cluster: Cluster, images: FailingImages) -> None:
-    fix_latencies(cluster)
-    images.install(cluster)
+    def _rehearse(self, cluster: Cluster, show: Progress, rollouts: Collection[str] | None = None) -> Preflight:
+        outsiders = Outsiders(cluster, self.trust, self.webhooks)  # notes the webhooks, policies and operators that could change the result
+        rehearsal = Rehearsal(cluster, outsiders, self.nodes, self.premises, self.timeout_ns, show)
+        rehearsal.upgrade(self.surge)
+        rehearsal.roll_out(only=rollouts)
+        answer = Preflight(findings=rehearsal.findings, nodes=self.nodes, rollouts=rehearsal.rollout_count, unchecked=outsiders.unchecked)
+        answer.warnings = outsiders.warnings + rehearsal.budgets.warnings + list_warnings({"not rolled out": rehearsal.not_rolled_out})
+        answer.not_played = {name: f"not rolled out: {why}" for name, why in rehearsal.not_rolled_out.items()}
+        return answer
 
 
 def _selected_nodes(cluster: Cluster, selector: SelectorSource) -> list[str]:
@@ -254,5 +280,5 @@ def _judge(answer: Preflight, patterns: Collection[str], strict: bool) -> None:
         for finding in matches:
             finding.accepted = True
     for finding in answer.findings:
-        finding.harmful = not finding.accepted and (strict or finding.kind != "brief")
-    answer.findings.sort(key=lambda finding: (finding.accepted, finding.kind in SINGLE_REPLICA_KINDS))
+        finding.harmful = not finding.accepted and (strict or not is_minor(finding))
+    answer.findings.sort(key=lambda finding: (finding.accepted, is_minor(finding), finding.kind in SINGLE_REPLICA_KINDS))

@@ -7,6 +7,7 @@
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
+from typing import NamedTuple
 
 from kubesim.api.documents import value_at
 from kubesim.api.errors import ApiError
@@ -19,10 +20,12 @@ from kubesim.types import Object
 from kubesim.whatif import upgrades
 from kubesim.whatif.advice import ROLLOUT, UPGRADE, Advice
 from kubesim.whatif.adviser import Adviser
+from kubesim.whatif.budgets import Budgets
 from kubesim.whatif.comparison import Comparison
-from kubesim.whatif.demand import workload_key
+from kubesim.whatif.demand import Minimum, workload_key
 from kubesim.whatif.images import untried_images
 from kubesim.whatif.isolation import Progress
+from kubesim.whatif.job_pods import JobPods
 from kubesim.whatif.new_nodes import replacement_templates
 from kubesim.whatif.outsiders import Outsiders
 from kubesim.whatif.pods import is_movable, kind_of, node_of
@@ -37,8 +40,22 @@ SCREENED_PODS_MIN = 200  # a smaller cluster is played in full, which takes abou
 QUICK_BATCH_NS = NODE_TIME_NS + 30 * SECOND  # a batch with the joining of its fresh nodes, and a drain that waits for nothing
 
 
+class Premises(NamedTuple):
+    """What a rehearsal knows beyond the objects of its cluster.
+
+    Attributes:
+        packed: The workloads that were given their worst placement.
+        jobs: The Pods that Jobs have or will have.
+        minimums: That of each autoscaled workload.
+    """
+
+    packed: Collection[str]
+    jobs: Sequence[JobPods]
+    minimums: Mapping[str, Minimum]
+
+
 class Rehearsal:
-    """Plays the steps on a cluster. ``nodes`` are those to upgrade, and ``packed`` the workloads that were given their worst placement.
+    """Plays the steps on a cluster. ``nodes`` are those to upgrade.
 
     Attributes:
         rollout_count: How many rollouts were checked.
@@ -46,7 +63,7 @@ class Rehearsal:
     """
 
     def __init__(
-        self, cluster: Cluster, outsiders: Outsiders, nodes: list[str], packed: Collection[str], timeout_ns: int, show: Progress
+        self, cluster: Cluster, outsiders: Outsiders, nodes: list[str], premises: Premises, timeout_ns: int, show: Progress
     ) -> None:
         self._cluster = cluster
         self._outsiders = outsiders
@@ -54,7 +71,8 @@ class Rehearsal:
         self._timeout_ns = timeout_ns
         self._show = show
         self._comparison = Comparison(cluster)
-        self._adviser = Adviser(cluster, self._comparison, outsiders, packed)
+        self.budgets = Budgets(cluster, premises.jobs)
+        self._adviser = Adviser(cluster, self._comparison, outsiders, self.budgets, premises.packed, premises.minimums)
         self._steering = Steering(cluster, self._comparison, nodes)
         self._screen: Screen | None = None
         self.rollout_count = 0
@@ -72,6 +90,7 @@ class Rehearsal:
         """Upgrade the nodes with this many surge nodes, or in place."""
         size = surge or 1
         batches = [self._nodes[start : start + size] for start in range(0, len(self._nodes), size)]
+        self._adviser.note_selected_jobs(set(self._nodes))
         self._screen = self._new_screen(batches)
         if surge:
             self._replace_all(batches)
@@ -143,14 +162,16 @@ class Rehearsal:
 
     # The rollouts
 
-    def roll_out(self) -> None:
-        """Restart each workload in turn, as ``kubectl rollout restart`` does."""
+    def roll_out(self, only: Collection[str] | None = None) -> None:
+        """Restart each workload in turn, or ``only`` some, as ``kubectl rollout restart`` does."""
         objects = {workload_key(obj): obj for resource in ROLLED_OUT for obj in self._cluster.objects(resource)}
         self._comparison.start_over()
         for name, workload in self._comparison.workloads.items():
             if name not in objects and workload.alive and workload.is_service and kind_of(name) != "Node":
                 self.not_rolled_out[name] = "no simulated controller rolls it out"
         for number, (name, obj) in enumerate(objects.items(), 1):
+            if only is not None and name not in only:
+                continue
             self._show(f"rollout {number:,} of {len(objects):,}: {name}")
             if obstacle := self._obstacle_to_rollout(name, obj):
                 self.not_rolled_out[name] = obstacle

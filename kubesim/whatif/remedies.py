@@ -8,17 +8,24 @@ without a node, and how many were ready ``before`` the experiment. A *budget* is
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from kubesim.api.conditions import is_true
 from kubesim.api.meta import name_of
+from kubesim.api.quantity import scaled_value
+from kubesim.snapshot.model import list_briefly
 from kubesim.types import Object
 from kubesim.whatif.comparison import NO_CONTROLLER, Readiness
-from kubesim.whatif.demand import SCALABLE_KINDS, workload_key
+from kubesim.whatif.demand import SCALABLE_KINDS, Minimum, workload_key
+from kubesim.whatif.job_pods import needs_scale
 from kubesim.whatif.pods import CORDON, kind_of, node_of, tolerates_cordon
 
 INTERCHANGEABLE = ("Deployment", "ReplicaSet", "ReplicationController", "Rollout")  # the kinds whose Pods have no identity
+WITHOUT_JOBS = "{key: job-name, operator: DoesNotExist}"  # the expression with which a selector leaves out the Pods of Jobs
+# For a Deployment that its autoscaler may scale to one replica. The percentage is rounded down, to 0 for one replica only.
+AT_ANY_SIZE = "maxSurge: 1 and maxUnavailable: 50%"
+TEMPLATE_PATHS = {"Pod": "", "CronJob": "spec.jobTemplate.spec.template."}  # of the kinds that do not have it in "spec.template."
 
 
 class Remedy(NamedTuple):
@@ -35,10 +42,24 @@ class Traits(NamedTuple):
     Attributes:
         shares_volume: All its Pods name one volume that only a single node can use.
         runs_alone: It has one Pod, with an identity or the strategy Recreate. A second may split or corrupt its data.
+        minimum: That of its autoscaler, which would undo a change of ``replicas``.
+        jobs: The Jobs and CronJobs whose Pods its selector matches too.
     """
 
     shares_volume: bool
     runs_alone: bool
+    minimum: Minimum | None = None
+    jobs: Sequence[str] = ()
+
+
+class Selection(NamedTuple):
+    """What a budget selects: a number of ``replicas`` that should be ready, and the Pods of some ``jobs``."""
+
+    replicas: int
+    jobs: Sequence[str]
+
+
+NO_JOBS = Selection(0, ())  # without Jobs, a budget's status has the number of replicas
 
 
 def _in_template(field: str, hint: str) -> Remedy:
@@ -72,7 +93,9 @@ CAUSES = {
     r"node affinity/selector": _in_template("nodeSelector", "here and in the node affinity, select only labels that fresh nodes have"),
     r"untolerated taint": _in_template("tolerations", "tolerate the taints of the nodes that it needs"),
     NO_CONTROLLER: Remedy("{workload}", "metadata.ownerReferences", "run it from a Deployment, a StatefulSet or a Job"),
-    r"backoff limit": Remedy("{workload}", "spec.podFailurePolicy", "ignore Pods with the condition DisruptionTarget"),
+    r"backoff limit": Remedy(
+        "{workload}", "spec.podFailurePolicy", "in a new Job with restartPolicy Never, ignore Pods with the condition DisruptionTarget"
+    ),
 }
 UNKNOWN_CAUSE = Remedy("{workload}", "spec.template", "delete one of its Pods, and see why the next does not get ready")
 SURGE_REMEDIES = {  # (field, hint) by kind, for a rollout whose extra Pod has no room or cannot share a volume
@@ -81,7 +104,9 @@ SURGE_REMEDIES = {  # (field, hint) by kind, for a rollout whose extra Pod has n
 }
 
 
-def for_missing_pods(workload: str, readiness: Readiness, webhooks: Mapping[str, str], in_rollout: bool = False) -> Remedy:
+def for_missing_pods(
+    workload: str, readiness: Readiness, webhooks: Mapping[str, str], in_rollout: bool = False, minimum: Minimum | None = None
+) -> Remedy:
     """Return the remedy for a workload that lacks ready Pods. ``webhooks`` has the configuration of each webhook."""
     kind = kind_of(workload)
     called = re.search(r'failed calling webhook "(.+?)"', readiness.reason)
@@ -94,12 +119,26 @@ def for_missing_pods(workload: str, readiness: Readiness, webhooks: Mapping[str,
         field, hint = SURGE_REMEDIES[kind]
         if awaits_volume and kind == "Deployment":
             hint = "remove it and set the type Recreate, so that the old Pod releases the volume first"
+        elif _may_be_single(workload, minimum) and not is_single:
+            hint = f"set {AT_ANY_SIZE}, so that an old Pod makes room unless it is the only one"
         return Remedy(workload, field, f"{hint}; it is then away for one start" if is_single else hint)
     if kind == "DaemonSet" and "Insufficient" in readiness.reason:
         return Remedy(workload, "spec.template.spec.priorityClassName", "set system-node-critical, so that other Pods make room")
     remedy, name = _known_cause(readiness.reason)
     values = {"workload": workload, "namespace": workload.partition("/")[0], "name": name}
-    return Remedy(*(part.format(**values) for part in remedy))
+    remedy = Remedy(*(part.format(**values) for part in remedy))
+    if kind == "StatefulSet" and remedy.object == workload and not readiness.is_refused:
+        remedy = remedy._replace(hint=f"{remedy.hint}; then delete any Pod that is not ready, which would hold up the rollout")
+    return remedy._replace(field=remedy.field.replace("spec.template.", TEMPLATE_PATHS.get(kind, "spec.template.")))
+
+
+def _may_be_single(workload: str, minimum: Minimum | None) -> bool:
+    return kind_of(workload) == "Deployment" and minimum is not None and minimum.replicas == 1
+
+
+def for_failed_job(workload: str) -> Remedy:
+    """Return the remedy for a Job that fails although nothing has disturbed it."""
+    return Remedy(workload, "spec.template.spec.containers[]", "see why its Pods fail, or take longer than activeDeadlineSeconds")
 
 
 def _known_cause(reason: str) -> tuple[Remedy, str]:
@@ -116,8 +155,8 @@ def for_failing_webhook(configuration: str) -> Remedy:
     return Remedy(configuration, "webhooks[].failurePolicy", "keep it up with two replicas and a budget, or set Ignore if it is optional")
 
 
-def for_refused_eviction(workload: str, pod: Object, budgets: list[Object], traits: Traits) -> Remedy:
-    """Return the remedy for a Pod that its budgets do not let go."""
+def for_refused_eviction(workload: str, pod: Object, budgets: list[Object], traits: Traits, selection: Selection = NO_JOBS) -> Remedy:
+    """Return the remedy for a Pod that its budgets do not let go. ``selection`` is that of the last budget."""
     if not budgets:
         return Remedy(workload, "metadata", "try kubectl drain on its node, and see what refuses")
     budget = budgets[-1]
@@ -125,16 +164,55 @@ def for_refused_eviction(workload: str, pod: Object, budgets: list[Object], trai
     status = budget.get("status", {})
     if len(budgets) > 1:
         return Remedy(name, "spec.selector", f"narrow it; a Pod that {name_of(budgets[0])} selects too can never be evicted")
-    if not status.get("expectedPods"):
+    if selection.jobs and selection.replicas and needs_scale(budget):
+        return _for_selected_jobs(budget, selection, traits)
+    if not status.get("expectedPods") or (selection.jobs and needs_scale(budget)):
         return Remedy(name, _limit_field(budget), "use a whole number as minAvailable, since no controller says how many Pods to expect")
-    if status.get("desiredHealthy", 0) >= status["expectedPods"]:
-        minimum = budget["spec"].get("minAvailable")  # with a percentage or maxUnavailable, a further replica may not help
-        can_scale = isinstance(minimum, int) and not traits.shares_volume and not traits.runs_alone
-        alternative = f", or run {minimum + 1} replicas" if can_scale else ""
-        return Remedy(name, _limit_field(budget), f"allow one Pod to be unavailable{alternative}")
+    expected = selection.replicas if selection.jobs else status["expectedPods"]  # the status also counts finished Pods
+    if status.get("desiredHealthy", 0) >= expected:
+        return Remedy(name, _limit_field(budget), _how_to_loosen(budget, selection, traits))
     if not is_true(pod, "Ready"):
         return Remedy(name, "spec.unhealthyPodEvictionPolicy", "set AlwaysAllow, so that Pods that are not ready can go")
     return Remedy(name, _limit_field(budget), "get its other Pods ready first, or allow more to be unavailable")
+
+
+def _for_selected_jobs(budget: Object, selection: Selection, traits: Traits) -> Remedy:
+    """Return the remedy for a budget that fails on the Pods of Jobs. Other labels on the Jobs would not help while their old Pods stay."""
+    fewest = min(selection.replicas, traits.minimum.replicas) if traits.minimum else selection.replicas
+    hint = f"add {WITHOUT_JOBS} to its matchExpressions"
+    if _demands_all(budget, fewest):
+        hint += " and allow one Pod to be unavailable"
+    if fewest > 1:
+        hint += f", or give minAvailable: {fewest - 1} as its only limit"
+    return Remedy(workload_key(budget), "spec.selector", hint)
+
+
+def _demands_all(budget: Object, replicas: int) -> bool:
+    spec = budget["spec"]
+    if "maxUnavailable" in spec:
+        return scaled_value(spec["maxUnavailable"], replicas) == 0
+    return scaled_value(spec["minAvailable"], replicas) >= replicas
+
+
+def _how_to_loosen(budget: Object, selection: Selection, traits: Traits) -> str:
+    """Return the hint for a budget that demands all its Pods."""
+    hint = "allow one Pod to be unavailable"
+    if traits.minimum:
+        hint += f" at the autoscaler's minimum of {traits.minimum.replicas}"
+    required = budget["spec"].get("minAvailable")  # with a percentage or maxUnavailable, a further replica may not help
+    if isinstance(required, int) and not traits.shares_volume and not traits.runs_alone:
+        if traits.minimum:
+            hint += f", or raise {traits.minimum.field} of {traits.minimum.autoscaler} to {required + 1}"
+        else:
+            hint += f", or run {required + 1} replicas"
+    return hint + _if_jobs_match(selection.jobs)
+
+
+def _if_jobs_match(jobs: Sequence[str]) -> str:
+    """Return the end of a hint that may lead to a budget which needs the scale of these Jobs."""
+    if not jobs:
+        return ""
+    return f"; with maxUnavailable or a percentage, the selector needs {WITHOUT_JOBS}, or the Pods of {list_briefly(jobs)} block drains"
 
 
 def _limit_field(budget: Object) -> str:
@@ -152,6 +230,11 @@ def for_returned(workload: str, pod: Object) -> Remedy:
     """Return the remedy for a Pod that came back to a cordoned node."""
     if tolerates_cordon(pod):
         return Remedy(workload, "spec.template.spec.tolerations", f"do not tolerate {CORDON}")
+    return for_named_node(workload)
+
+
+def for_named_node(workload: str) -> Remedy:
+    """Return the remedy for a workload whose template names a node, which an upgrade drains or removes."""
     return Remedy(workload, "spec.template.spec.nodeName", "remove it, and let the scheduler choose")
 
 
@@ -170,15 +253,35 @@ def for_interruption(workload: str, readiness: Readiness, budgets: list[Object],
     if traits.runs_alone:
         return Remedy(workload, "spec.template", "accept this, or set up the application's own replication")
     if readiness.before == 1:
-        return Remedy(workload, "spec.replicas", "run two with a budget, if the application allows it")
+        return _for_single_replica(workload, budgets, traits)
     if in_rollout:
         field = "spec.strategy" if kind_of(workload) == "Deployment" else "spec.updateStrategy"
-        return Remedy(workload, field, "use RollingUpdate with maxUnavailable: 1, if two versions may run at once")
+        limits = AT_ANY_SIZE if _may_be_single(workload, traits.minimum) else "maxUnavailable: 1"
+        return Remedy(workload, field, f"use RollingUpdate with {limits}, if two versions may run at once")
     if budgets:
-        return Remedy(workload_key(budgets[0]), _limit_field(budgets[0]), "allow only one Pod to be unavailable")
+        hint = "allow only one Pod to be unavailable" + ("" if needs_scale(budgets[0]) else _if_jobs_match(traits.jobs))
+        return Remedy(workload_key(budgets[0]), _limit_field(budgets[0]), hint)
     namespace, kind, name = workload.split("/", 2)
     budget = f"{namespace}/PodDisruptionBudget/{name}"
     if kind in SCALABLE_KINDS:
-        return Remedy(budget, "spec.maxUnavailable", "create this budget for its Pods, with 1")
+        return Remedy(budget, "spec.maxUnavailable", "create this budget for its Pods, with 1" + _if_jobs_match(traits.jobs))
     # With maxUnavailable, a budget refuses every eviction unless the Pods' controller has a scale subresource.
     return Remedy(budget, "spec.minAvailable", f"create this budget for its Pods, with {readiness.before - 1}")
+
+
+def _for_single_replica(workload: str, budgets: list[Object], traits: Traits) -> Remedy:
+    # A second budget would block every eviction.
+    protection = f"and let the budget {name_of(budgets[0])} keep one" if budgets else "with a budget"
+    hint = f"run two {protection}, if the application allows it"
+    if not any(map(needs_scale, budgets)):
+        hint += _if_jobs_match(traits.jobs)
+    if traits.minimum:
+        return Remedy(traits.minimum.autoscaler, traits.minimum.field, hint)
+    return Remedy(workload, "spec.replicas", hint)
+
+
+def for_stop_first(workload: str, traits: Traits) -> Remedy:
+    """Return the remedy for a Deployment whose rollout stops its only Pod, although the new one could start beside it."""
+    limits = AT_ANY_SIZE if traits.minimum else "maxSurge: 1 and maxUnavailable: 0"
+    hint = f"use RollingUpdate with {limits}, so that the new Pod is ready first; accept this if two may not run at once"
+    return Remedy(workload, "spec.strategy", hint)

@@ -19,8 +19,8 @@ from kubesim.types import Object
 from kubesim.whatif.comparison import Comparison
 from kubesim.whatif.forecast import Forecast
 from kubesim.whatif.outsiders import Outsiders
-from kubesim.whatif.pods import has_scheduler, is_active, is_movable, kind_of, node_of, owner_uid, single_node_claims
-from kubesim.whatif.sampling import fits_quotas
+from kubesim.whatif.pods import has_scheduler, is_active, is_movable, kind_of, node_of, owner_uid
+from kubesim.whatif.room import fits_quotas, has_room_for
 
 Templates = Mapping[str, NodeTemplate]  # for each node of a batch, the template of its replacement
 
@@ -137,9 +137,7 @@ class Screen:
     def _has_room_to_roll(self, deployment: Object, pod: Object) -> bool:
         """Whether a Deployment keeps a Pod available, and its first wave fits beside the old Pods. Later waves get the room of those."""
         replicas = deployment["spec"]["replicas"]
-        if not is_rolling(deployment) or max_unavailable(deployment) >= replicas or single_node_claims(self._cluster, pod):
+        if not is_rolling(deployment) or max_unavailable(deployment) >= replicas:
             return False
         count = min(max_surge(deployment) + max_unavailable(deployment), replicas)
-        with self._forecast.trial() as trial:
-            has_room = trial.copies(pod, count).total() == count
-        return has_room and fits_quotas(self._cluster, namespace_of(pod), [pod] * count)
+        return has_room_for(self._cluster, pod, count)

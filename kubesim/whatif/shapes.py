@@ -51,9 +51,9 @@ class WorkloadTemplate(NamedTuple):
     claims: Sequence[Object]
 
 
-def read_manifest(*sources: Source, recursive: bool = False) -> Manifest:
-    """Read sources as ``Cluster.apply`` does. Raises ManifestError."""
-    return load(*sources, render=render, recursive=recursive)
+def read_manifest(*sources: Source, recursive: bool = False, all_hooks: bool = False) -> Manifest:
+    """Read sources as ``Cluster.apply`` does, or with ``all_hooks`` of a chart. Raises ManifestError."""
+    return load(*sources, render=render, recursive=recursive, all_hooks=all_hooks)
 
 
 def add_prerequisites(cluster: Cluster, manifest: Manifest, resources: Sequence[str] = SELDOM_GIVEN) -> None:

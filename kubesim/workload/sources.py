@@ -25,7 +25,7 @@ FOLDER_DEPTH_MAX = 32
 _parsed_texts: ContentCache[list[Document]] = ContentCache()
 
 
-def load(*sources: Any, render: Render, recursive: bool = False, intern: Interner | None = None) -> Manifest:
+def load(*sources: Any, render: Render, recursive: bool = False, intern: Interner | None = None, all_hooks: bool = False) -> Manifest:
     """Read sources into one manifest, in their order.
 
     Args:
@@ -33,11 +33,12 @@ def load(*sources: Any, render: Render, recursive: bool = False, intern: Interne
         render: Runs ``kubectl kustomize`` and ``helm template``.
         recursive: Also read the subfolders of a folder.
         intern: Makes deep copies of the objects, in which equal parts are shared.
+        all_hooks: Also read the hooks of a chart that an installation does not run.
 
     Raises:
         ManifestError: A source cannot be read, or files were given and no source holds an object.
     """
-    reader = _Reader(render, recursive)
+    reader = _Reader(render, recursive, all_hooks)
     intern = intern or Interner()
     parts: list[Manifest] = []
     for in_memory, group in groupby(_flattened(sources), is_object):
@@ -96,9 +97,10 @@ def _documents_of(text: str, source: str) -> list[Document]:
 class _Reader:
     """Reads paths and strings into manifests, and collects warnings about the files that it skips."""
 
-    def __init__(self, render: Render, recursive: bool) -> None:
+    def __init__(self, render: Render, recursive: bool, all_hooks: bool) -> None:
         self._render = render
         self._recursive = recursive
+        self._all_hooks = all_hooks
         self.warnings: list[Problem] = []
         self.empty: list[str] = []  # sources without a document, and a folder's files without a Kubernetes object
 
@@ -187,6 +189,8 @@ class _Reader:
     def _read_chart(self, path: Path) -> Manifest:
         text = self._render(["helm", "template", "--include-crds", _path_argument(path)], str(path))
         rendered = self._parse(text, f"{path} (rendered)")
+        if self._all_hooks:
+            return rendered
         return Manifest(rendered.source, tuple(filter(is_installed, rendered.items)), rendered.warnings)
 
 

@@ -1,0 +1,109 @@
+"""The Jobs whose Pods an upgrade can meet, and their effect on the budgets that select them, for ``whatif.preflight``.
+
+Unless its ``minAvailable`` is a whole number, a budget asks the controller of each Pod that it selects for its scale. A Job has none, so
+the budget refuses every eviction for as long as such a Pod exists, even a finished one. Whether a played upgrade meets that would be luck:
+a drain deletes the finished Pods of its node, and a CronJob makes new ones. So these Pods are counted by their labels.
+
+Upstream: pkg/controller/disruption/disruption.go (getExpectedPodCount); helm's pkg/action/hooks.go.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import NamedTuple
+
+from kubesim.api.documents import value_at
+from kubesim.api.meta import annotations_of, controller_of, is_terminating, labels_of, name_of
+from kubesim.cluster.cluster import Cluster
+from kubesim.controllers.cronjob.schedule import first_due
+from kubesim.kernel.time import SECOND, format_time
+from kubesim.types import Object
+from kubesim.whatif.demand import workload_key
+from kubesim.whatif.pods import workload_of
+from kubesim.workload.exported import JOB_LABELS
+
+HELM_HOOK = "helm.sh/hook"
+# The annotations, each with a word in it, by which a hook is deleted once it has succeeded.
+DELETE_POLICIES = {"helm.sh/hook-delete-policy": "hook-succeeded", "argocd.argoproj.io/hook-delete-policy": "HookSucceeded"}
+
+
+class JobPods(NamedTuple):
+    """The Pods of a Job or CronJob. They ``stay`` if one can be there for longer than a drain waits."""
+
+    workload: str
+    labels: Mapping[str, str]
+    stay: bool
+
+    @property
+    def namespace(self) -> str:
+        """Their namespace."""
+        return self.workload.partition("/")[0]
+
+
+def needs_scale(budget: Object) -> bool:
+    """Whether a budget asks the controllers of its Pods how many there should be."""
+    return "maxUnavailable" in budget["spec"] or isinstance(budget["spec"].get("minAvailable"), str)
+
+
+def is_hook(obj: Object) -> bool:
+    """Whether an object is a Job or Pod that a deploying tool runs to its end."""
+    annotations = annotations_of(obj)
+    is_marked = isinstance(annotations, dict) and (HELM_HOOK in annotations or _is_deleted_on_success(obj))
+    return is_marked and obj["kind"] in ("Job", "Pod")
+
+
+def _is_deleted_on_success(hook: Object) -> bool:
+    return any(word in str(annotations_of(hook).get(name)) for name, word in DELETE_POLICIES.items())
+
+
+def runs_on(job: Object, event: str) -> bool:
+    """Whether a Job runs on a release's "install" or "upgrade". A hook of Helm runs only before or after the events that it names."""
+    return event in str(annotations_of(job).get(HELM_HOOK, event))
+
+
+def job_pods(cluster: Cluster, objects: Iterable[Object], timeout_ns: int) -> list[JobPods]:
+    """Return the Pods that Jobs have in a cluster, and those that the Jobs and CronJobs among ``objects`` make at some time."""
+    found = list(_existing(cluster))
+    for obj in objects:
+        if value_at(obj, "spec.suspend") is True:
+            continue
+        if obj["kind"] == "CronJob":
+            spec = value_at(obj, "spec.jobTemplate.spec")
+            found.append(_of_template(obj, spec, stay=_keeps_runs(obj, cluster.kernel.now_ns, timeout_ns)))
+        elif runs_on(obj, "install") or runs_on(obj, "upgrade"):  # any Job but a hook has been played, so its Pods exist if they stay
+            stay = is_hook(obj) and not _is_deleted_on_success(obj) and _outlasts(obj.get("spec"), timeout_ns)
+            found.append(_of_template(obj, obj.get("spec"), stay))
+    return found
+
+
+def is_of_job(pod: Object) -> bool:
+    """Whether a Pod's controller is a Job."""
+    owner = controller_of(pod) or {}
+    return (owner.get("apiVersion"), owner.get("kind")) == ("batch/v1", "Job")
+
+
+def _existing(cluster: Cluster) -> Iterator[JobPods]:
+    for pod in filter(is_of_job, cluster.objects("pods")):
+        yield JobPods(workload_of(cluster, pod), labels_of(pod), stay=not is_terminating(pod))
+
+
+def _of_template(obj: Object, job_spec: Object | None, stay: bool) -> JobPods:
+    labels = value_at(job_spec, "template.metadata.labels")
+    declared = {name: str(value) for name, value in labels.items()} if isinstance(labels, dict) else {}
+    generated = {} if value_at(job_spec, "manualSelector") else dict.fromkeys(JOB_LABELS, name_of(obj))
+    return JobPods(workload_key(obj), generated | declared, stay)
+
+
+def _outlasts(job_spec: Object | None, span_ns: int) -> bool:
+    """Whether a finished Job is kept for at least this long."""
+    seconds = value_at(job_spec, "ttlSecondsAfterFinished")
+    return not isinstance(seconds, int) or seconds * SECOND >= span_ns
+
+
+def _keeps_runs(cron_job: Object, now_ns: int, timeout_ns: int) -> bool:
+    """Whether a CronJob keeps a finished Job until its next run, or for the timeout."""
+    spec = cron_job.get("spec") or {}
+    schedule = spec.get("schedule", "")
+    zone = spec.get("timeZone") or "UTC"
+    first_ns = first_due(schedule, zone, format_time(now_ns)) * SECOND
+    second_ns = first_due(schedule, zone, format_time(first_ns)) * SECOND
+    has_history = spec.get("successfulJobsHistoryLimit") != 0
+    return has_history and _outlasts(value_at(spec, "jobTemplate.spec"), min(second_ns - first_ns, timeout_ns))
