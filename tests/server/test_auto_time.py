@@ -104,6 +104,7 @@ def test_a_followed_log_of_a_finished_init_container_ends_at_once():
         served.cluster.advance("1m")
         with opened(served, f"{PODS}/p/log?follow=true&container=first") as log:
             assert log.read() == b"prepared\n"
+            assert log.headers["Content-Type"] == "text/plain"
         with opened(served, "/readyz?verbose") as checks:
             assert b"[+]etcd ok" in checks.read()
 

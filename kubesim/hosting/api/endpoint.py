@@ -11,17 +11,22 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import orjson
 
 from kubesim.hosting.process.variables import LOOPBACK
 from kubesim.types import Object
 
+if TYPE_CHECKING:
+    from kubesim.server.apiserver.auth.certificates import KeyPair
+
 
 class Endpoint:
     """A listening socket and its kubeconfig, which exist until ``close`` is called.
 
     Go programs need ``uses_tls``, because client-go sends a token only over TLS. Python's clients also send it over plain HTTP.
+    The kubeconfig also has a client certificate, since easykube accepts no token there.
     """
 
     tls: ssl.SSLContext | None
@@ -47,9 +52,27 @@ class Endpoint:
             "kind": "Config",
             "current-context": "kubesim",
             "clusters": [{"name": "kubesim", "cluster": {"server": self.url, **tls_fields}}],
-            "users": [{"name": "operator", "user": {"token": self.token}}],
+            "users": [{"name": "operator", "user": {"token": self.token, **_client_certificate()}}],
             "contexts": [{"name": "kubesim", "context": {"cluster": "kubesim", "user": "operator", "namespace": namespace}}],
         }
+
+
+@cache
+def _authority() -> "KeyPair":
+    from kubesim.server.apiserver.auth import certificates
+
+    return certificates.make_authority(is_always_valid=True)
+
+
+@cache
+def _client_certificate() -> dict[str, str]:
+    """Return the fields of a kubeconfig's user. All endpoints share them. Without kubesim[server] there are none, and no API to call."""
+    try:
+        from kubesim.server.apiserver.auth import certificates
+    except ImportError:
+        return {}
+    client = certificates.make_client(_authority(), "operator", (), is_always_valid=True)
+    return {"client-certificate-data": b64encode(client.certificate).decode(), "client-key-data": b64encode(client.key).decode()}
 
 
 @cache
@@ -58,9 +81,11 @@ def _tls_identity() -> tuple[bytes, bytes, ssl.SSLContext]:
     from kubesim.server.apiserver.auth import certificates  # needs the optional dependencies of kubesim[server]
     from kubesim.server.apiserver.http2_protocol import ALPN_PROTOCOLS
 
-    authority = certificates.make_authority(is_always_valid=True)
+    authority = _authority()
     server = certificates.make_server(authority, [LOOPBACK], is_always_valid=True)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.verify_mode = ssl.CERT_OPTIONAL
+    context.load_verify_locations(cadata=authority.certificate.decode())
     context.num_tickets = 0  # no client resumes a session
     context.set_alpn_protocols(ALPN_PROTOCOLS)  # over HTTP/1.1, each watch and each concurrent request costs a handshake
     with tempfile.NamedTemporaryFile(prefix="kubesim-", buffering=0) as file:

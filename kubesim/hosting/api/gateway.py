@@ -17,6 +17,7 @@ from kubesim.hosting.api.endpoint import Endpoint
 from kubesim.hosting.api.surroundings import AccountRbac
 from kubesim.hosting.cluster.supervisor import Supervisor
 from kubesim.hosting.process.loop import SteppedLoop
+from kubesim.hosting.process.variables import LOOPBACK
 from kubesim.server.apiserver.app import App, Receive, Scope, Send
 from kubesim.server.apiserver.auth.issuer import Issuer
 from kubesim.server.apiserver.auth.rbac import AlwaysAllow
@@ -82,6 +83,7 @@ class Gateway:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
         is_ordered = scope["type"] == "http" and scope["client"] is not None and scope["client"][1] in self.ordered_ports
+        self._add_token(scope)
         body, receive = await _read_ahead(receive)
         if is_ordered:
             released = asyncio.Event()
@@ -97,6 +99,20 @@ class Gateway:
         finally:
             if not is_ordered:
                 self.open_count -= 1
+
+    def _add_token(self, scope: Scope) -> None:
+        """Let the kubeconfig's client certificate stand for the token, in a request that has none.
+
+        A client cannot show it without TLS. There, it is enough that the simulated program itself has opened the connection.
+        """
+        has_certificate = scope.pop("kubesim.certificate", None) is not None
+        if any(name == b"authorization" for name, _ in scope["headers"]):
+            return
+        host, port = scope["client"] or ("", 0)
+        link = self.loop.links.by_ports.get((port, self.endpoint.port))
+        is_own_connection = host == LOOPBACK and link is not None and link.client.descriptor >= 0
+        if has_certificate or is_own_connection:
+            scope["headers"] = [*scope["headers"], (b"authorization", f"Bearer {self.endpoint.token}".encode())]
 
     def release(self) -> None:
         """Serve the waiting requests, in the order of their path, method, query and body."""

@@ -103,9 +103,10 @@ def make_server(authority: KeyPair, addresses: Sequence[str], is_always_valid: b
     return _issue(authority, _x509_name("kube-apiserver"), extensions, is_always_valid)
 
 
-def make_client(authority: KeyPair, common_name: str, organizations: Sequence[str]) -> KeyPair:
+def make_client(authority: KeyPair, common_name: str, organizations: Sequence[str], is_always_valid: bool = False) -> KeyPair:
     """Issue a client certificate. Kubernetes takes the common name as the user, and the organizations as the groups."""
-    return _issue(authority, _x509_name(common_name, organizations), [x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH])])
+    usage = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH])
+    return _issue(authority, _x509_name(common_name, organizations), [usage], is_always_valid)
 
 
 def _addresses_for_reissue(server: KeyPair, addresses: Sequence[str]) -> list[str]:

@@ -22,7 +22,7 @@ from kubesim.kubelet.shell.programs import WRITTEN_BYTES_MAX, CommandResult
 from kubesim.server.apiserver.call import Call
 from kubesim.server.apiserver.exec.containers import Containers, check_log_options, parse_log_option
 from kubesim.server.apiserver.exec.terminal import Terminal
-from kubesim.server.apiserver.responses import TEXT, Receive, Response, Send
+from kubesim.server.apiserver.responses import Receive, Response, Send
 
 if TYPE_CHECKING:
     from kubesim.server.apiserver.app import App
@@ -41,7 +41,7 @@ class StreamingResponse(NamedTuple):
     """A response whose body is sent as it is produced. If ``content_type`` is empty, no Content-Type is added to ``headers``."""
 
     chunks: AsyncIterator[bytes]
-    content_type: str = TEXT
+    content_type: str = "text/plain"  # of a log; upstream names no charset, and some clients compare the whole header
     status: int = 200
     headers: Sequence[tuple[str, str]] = ()
 
