@@ -15,6 +15,7 @@ from kubesim.testing.exploration.edits.differences import _is_larger_claim
 from kubesim.testing.exploration.edits.drawing import TEXTS, Drawing
 from kubesim.testing.exploration.explored_cluster import ExploredCluster
 from kubesim.testing.exploration.fields import Ignore
+from kubesim.testing.exploration.frameworks import KopfObserver
 from kubesim.testing.exploration.normalizer import NamePattern
 from kubesim.testing.exploration.stable_values import StableValues
 from kubesim.testing.exploration.state import State
@@ -88,6 +89,7 @@ def state_after(*objects, resource="secrets", patterns=(), scheduled=()):
         obj["metadata"]["uid"] = "u"
         writes.append(Write("operator", "update", resource, obj, 0, len(writes), 0, False, None))
     trace = SimpleNamespace(controller_writes=writes, scenario_writes=[], creations={"u": writes[0]}, scheduled=scheduled)
+    trace.kopf = KopfObserver()
     return State({"nodes": [], "pods": [], "services": [], resource: [objects[-1]]}, trace, Ignore(()), patterns)
 
 

@@ -20,10 +20,10 @@ def repairs(client, obj):
 @pytest.mark.parametrize("steps", [[site()], [site(), site(a=1), delete]])
 def test_a_dropped_watch_is_found_without_a_tailored_scenario(steps):
     found = violation(story(repairs, *steps), keep_going=True, **CHILDREN)
-    assert found.coverage.failed == {"missing-watch/ConfigMap/default/blog": 2}
+    assert found.coverage.failed == {"missing-watch/ConfigMap/default/blog": 3}
     assert violation(story(repairs, *steps), replay=found.replay).name == found.name
     covered = explore(story(repairs, *steps, owns=["ConfigMap"]), **CHILDREN)
-    assert covered.passed == 2 and "drift" not in covered.unchecked
+    assert covered.passed == 4 and "drift" not in covered.unchecked
 
 
 def test_a_child_that_is_never_repaired_is_named_as_not_checked():

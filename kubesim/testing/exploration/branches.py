@@ -21,7 +21,7 @@ from kubesim.drive.deadline import Deadline
 from kubesim.testing.exploration.run import Run
 from kubesim.testing.exploration.run_checker import RunChecker
 from kubesim.testing.exploration.trace import Trace
-from kubesim.testing.search.plan import CHILD_KINDS, Plan
+from kubesim.testing.search.plan import Plan
 from kubesim.testing.search.trial import Outcome, Trials, outcome_of
 
 REVISIONS_MIN = 1_000  # with fewer writes before a step, repeating them is faster than forking
@@ -51,7 +51,7 @@ class BranchingRunner:
 
     def _branching_step(self, plan: Plan) -> int | None:
         """Return the last step from which a plan can branch, if any."""
-        if not plan or plan[0].kind in CHILD_KINDS:  # ``children.py`` makes a run of its own to delete or edit a child
+        if not plan or plan[0].is_by_other_actor:  # ``actors`` makes runs of its own
             return None
         # With a watch that stays stalled into a later step (``through``), the steps before that one wait differently from the trunk's.
         if any(each.verb == "watch" and each.through for each in plan):

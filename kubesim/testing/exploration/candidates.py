@@ -85,8 +85,15 @@ def _plans_at_write(trace: Trace, point: FaultPoint) -> Iterator[Plan]:
         # Do not crash kopf between its patch of an object and that of the status. It would lose the status, which the user cannot fix.
         if not trace.kopf.is_between_patches(last_handled_request):
             yield (point.fault(kind, SHORT_FAULT_SECONDS),)
-    if point.request.verb == "update":  # cause the 409 with a concurrent write, since a real conflict also produces a watch event
+    if _can_conflict(trace, point):  # cause the 409 with a concurrent write, since a real conflict also produces a watch event
         yield (point.fault(api.CONCURRENT),)
+
+
+def _can_conflict(trace: Trace, point: FaultPoint) -> bool:
+    if point.request.verb != "patch":
+        return point.request.verb == "update"
+    write = trace.write_of(point)
+    return write is not None and write.has_precondition and not write.is_bookkeeping
 
 
 def _plans_at_event(point: FaultPoint) -> Iterator[Plan]:

@@ -7,11 +7,17 @@ of the second change. It begins after the last ``run_until`` between them, since
 from collections.abc import Iterator
 from itertools import pairwise
 
+from kubesim.api import meta
 from kubesim.cluster.cluster import USER
 from kubesim.faults import api
 from kubesim.kernel.time import MILLISECOND, MINUTE
+from kubesim.testing.exploration.fields import Ignore
+from kubesim.testing.exploration.run import Run
 from kubesim.testing.exploration.trace import Trace, Write
+from kubesim.testing.search.difference import Difference
 from kubesim.testing.search.plan import EARLY_CHANGE, Injection, Plan
+from kubesim.testing.search.report import Finding
+from kubesim.types import Object
 
 PAUSES_MAX = 3  # of those between the controllers' writes in one step, the longest get an early change
 DELAY_NS = 100 * MILLISECOND  # how far into a long pause the change comes
@@ -26,8 +32,11 @@ def early_change_plans(trace: Trace) -> Iterator[Plan]:
         conditions = trace.condition_steps.intersection(range(step, next_step))
         wait = range(max(conditions) + 1 if conditions else step, next_step)
         is_time_needed = depends_on_time and not trace.timed_steps.isdisjoint(wait)
-        if not is_time_needed and not _changes_a_result(trace, next_step):
-            yield from _plans_during_work(trace, wait)
+        awaited = _awaited_creations(trace, next_step)
+        if is_time_needed or awaited is None:
+            continue
+        yield from _plans_during_work(trace, wait, max((each.time_ns for each in awaited), default=0))
+        if not awaited:  # a restarted controller rightly sets up its object again, and so undoes the edit
             yield from _plans_during_downtime(trace, wait)
 
 
@@ -42,19 +51,55 @@ def _waits_for_timers(trace: Trace) -> bool:
     return False
 
 
-def _changes_a_result(trace: Trace, step: int) -> bool:
-    """Whether the scenario changes an object that others have made in this run, such as a Pod. It has to wait for that object."""
-    creations = (trace.creations.get(each.uid) for each in trace.scenario_writes if each.step == step)
-    return any(each is not None and each.user != USER for each in creations)
+def _awaited_creations(trace: Trace, step: int) -> list[Write] | None:
+    """Return how the controllers have created the objects that the scenario edits in ``step``.
+
+    Return None if it deletes such an object, sets its status, or changes one of a built-in controller. That takes the whole wait.
+    """
+    own_uids = {each.uid for each in trace.controller_creations}
+    creations = []
+    for write in trace.scenario_writes:
+        creation = trace.creations.get(write.uid)
+        if write.step == step and creation is not None and creation.user != USER:
+            if write.uid not in own_uids or write.verb.startswith(("delete", "create")) or write.verb.endswith("status"):
+                return None
+            creations.append(creation)
+    return creations
 
 
-def _plans_during_work(trace: Trace, wait: range) -> Iterator[Plan]:
+def without_overwritten_edits(differences: list[Difference], run: Run) -> list[Difference]:
+    """Drop the differences of a run in which a controller, still at work, has set its own fields again after an early edit, and warn.
+
+    Its own fields are the labels and annotations of an object that it has made, and what that object had before the edit.
+    """
+    if not any(each.kind == EARLY_CHANGE for each in run.plan):
+        return differences
+    own_uids = {each.uid for each in run.trace.controller_creations}
+    edits = {each.uid: each for each in run.trace.scenario_writes if each.step == run.injector.missed_steps.stop and each.uid in own_uids}
+    for difference in differences:
+        for obj in difference.found:
+            edit = edits.get(meta.uid_of(obj))
+            if edit is not None and (paths := sorted(difference.paths & _reset_paths(edit, obj, run.setup.ignore))):
+                summary = f"an edit of {paths[0]} of {difference.name} is kept, but is overwritten if it comes early"
+                run.warnings.append(Finding("overwrites", summary, symptom=f"{obj['kind']}.{paths[0]}"))
+                return []  # the other differences may follow from it
+    return differences
+
+
+def _reset_paths(edit: Write, obj: Object, ignore: Ignore) -> set[str]:
+    """Return the controller's own fields that an edit has changed, and that ``obj`` no longer has as edited."""
+    before, edited, now = (dict(ignore.fields(each)) for each in (edit.previous or edit.obj, edit.obj, obj))
+    own = {*before, *(path for path in edited if path.startswith(("metadata.labels.", "metadata.annotations.")))}
+    return {path for path in own if edited.get(path) not in (before.get(path), now.get(path))}
+
+
+def _plans_during_work(trace: Trace, wait: range, earliest_ns: int) -> Iterator[Plan]:
     """Yield plans that end the wait in a pause of the controllers, as while a Job runs or a handler sleeps."""
     for step in wait:
         start_ns, end_ns = trace.step_starts_ns[step : step + 2]
         write_times_ns = sorted({each.time_ns - start_ns for each in trace.controller_writes if each.step == step})
-        for time_ns in _times_in_pauses(write_times_ns):
-            if start_ns + time_ns < end_ns:
+        for time_ns in _times_in_pauses([each for each in write_times_ns if start_ns + each >= earliest_ns]):
+            if earliest_ns <= start_ns + time_ns // MILLISECOND * MILLISECOND and start_ns + time_ns < end_ns:
                 yield (Injection(EARLY_CHANGE, "scenario", after=step, through=wait.stop, wait_ms=time_ns // MILLISECOND),)
 
 

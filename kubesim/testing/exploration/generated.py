@@ -21,6 +21,7 @@ from kubesim.testing.exploration.normalizer import NamePattern
 from kubesim.testing.exploration.state import Mask, ObjectField, State
 from kubesim.testing.search.difference import Difference
 
+COPY_OF = "a copy of"  # begins the expected value of a copy that differs from its source
 COPY_CHARS_MIN = 6  # shorter values, such as revisions and ports, are often equal by chance
 # Matches a Unix time, a date such as 2024-01-31, or a time of day.
 TIME_LIKE = re.compile(r"(?<!\d)1[6-9]\d{8}|20\d\d[-/]?[01]\d[-/]?[0-3]\d|\d\d:\d\d:\d\d")
@@ -74,7 +75,7 @@ class GeneratedValues:
             if found and not _is_copied(originals, found) and not {source, copy} <= reported:
                 reported |= {source, copy}
                 found_text = ", ".join(value for _, value in state.values(*copy))
-                field = copy_path, f"a copy of {source_path} of {source_name}", found_text  # the path, what is expected, what is found
+                field = copy_path, f"{COPY_OF} {source_path} of {source_name}", found_text  # the path, what is expected, what is found
                 expected_objects, found_objects = ([obj for obj, _ in each.values(*copy)] for each in (reference, state))
                 yield Difference(copy_name, expected_objects, found_objects, [field])
 

@@ -63,6 +63,11 @@ class HealthCheck:
             for problem in controller.failures.problems():
                 yield Finding("failing", problem.message, symptom=problem.label), problem.code == FAILING
 
+    @property
+    def has_refused_writes(self) -> bool:
+        """Whether the apiserver keeps refusing a write."""
+        return any(len(errors) >= FAILURES_MAX for errors in self._refused.values())
+
     def serious_finding(self) -> Finding | None:
         """Return the first of the serious ``findings``."""
         return next((finding for finding, is_serious in self.findings() if is_serious), None)

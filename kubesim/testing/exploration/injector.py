@@ -29,6 +29,7 @@ from kubesim.testing.exploration.trace import Trace
 from kubesim.testing.search.plan import EARLY_CHANGE, LOSE_LEASE, Injection, Plan
 
 RESTART_KINDS = ("restart", "stale-restart")
+PROCESS_KINDS = ("crash", "pause", *RESTART_KINDS)
 
 
 class Injector:
@@ -99,7 +100,7 @@ class Injector:
 
         ``is_past_step_limit`` means that the scenario was ended early, so that this step is not the one for which they were planned.
         """
-        planned = [each for each in self.plan if each.is_at_step and each.after == self._trace.step and each.kind != EARLY_CHANGE]
+        planned = [each for each in self.plan if each.is_at_step and each.after == self._trace.step and each.kind in PROCESS_KINDS]
         faults = [] if is_past_step_limit else [each for each in planned if each.user in self._supervisor.controllers]
         if self._trace.step == self.missed_steps.stop:
             self.resume_controller()

@@ -15,6 +15,7 @@ from kubesim.faults.interceptor import RequestInfo
 from kubesim.hosting.cluster.progress import Progress
 from kubesim.kernel.time import SECOND
 from kubesim.testing.search.plan import Injection
+from kubesim.types import Object
 
 
 class FaultPoint(NamedTuple):
@@ -27,6 +28,7 @@ class FaultPoint(NamedTuple):
     revision: int  # of the store, before the request was executed
     number: int  # its position among all requests and events of the run
     time_ns: int  # since the cluster's start
+    target: Object | None = None  # for an update or a patch other than of a subresource, the object before it
 
     def fault(self, kind: str, seconds: int = 0) -> Injection:
         """Return a fault that is injected here."""

@@ -5,10 +5,10 @@ of one run. Each plan gets a *tier*, and a *family*, which is its kind of fault.
 
 - ``LIKELY``: the patterns behind most published bugs of operators. They are a crash or an error at each distinct write, a restart on a
   stale apiserver, a step of the test that the controller misses, and a change that comes early.
-- ``PLAUSIBLE``: mainly the other faults at those writes.
+- ``PLAUSIBLE``: mainly the other faults at those writes, and the writes of other actors.
 - ``UNLIKELY``: the remaining faults.
-- ``LAST``: deleting or editing an object that the controller has created. By then it may be known that the object stays missing, and it is
-  not reported again.
+
+The first plan of each kind of fault is moved forward, so that a short search tries every kind.
 
 A *point* is a request or a watch event in the ``Trace`` of the run without faults. Its *effect* is what the request has stored or run.
 """
@@ -19,9 +19,11 @@ from collections.abc import Hashable, Sequence
 from kubesim.faults import api
 from kubesim.testing.exploration.points import FaultPoint
 from kubesim.testing.exploration.trace import Trace
-from kubesim.testing.search.plan import CHILD_KINDS, EARLY_CHANGE, Injection, Plan
+from kubesim.testing.search.plan import EARLY_CHANGE, Injection, Plan, first_of_each_form
 
-LIKELY, PLAUSIBLE, UNLIKELY, LAST = range(4)
+LIKELY, PLAUSIBLE, UNLIKELY = range(3)
+UNMIXED_COUNT = 8  # this many plans keep their places
+MIXING_INTERVAL = 3  # after them, every third plan is of a new kind
 PLANS_PER_TURN = {api.CRASH_AFTER: 2, "stale-restart": 2}  # there are more of these than of the other likely faults
 DOWNTIME = "change-in-downtime"  # the family of the crashes that last until the next step
 FIRST_TURNS = {api.INTERNAL: 2, EARLY_CHANGE: 6, DOWNTIME: 6}  # these families leave the first runs to the others
@@ -58,7 +60,16 @@ def likeliest_first(plans: Sequence[Plan], trace: Trace) -> list[Plan]:
         plans_per_turn = PLANS_PER_TURN.get(family, 1)
         ranks[plan] = tier, FIRST_TURNS.get(family, 0) + turns[tier, family] // plans_per_turn
         turns[tier, family] += 1
-    return sorted(ranks, key=ranks.__getitem__)
+    return _with_each_form_early(sorted(ranks, key=ranks.__getitem__))
+
+
+def _with_each_form_early(plans: list[Plan]) -> list[Plan]:
+    late = [plan for plan in first_of_each_form(plans) if plan not in plans[:UNMIXED_COUNT]]
+    late.sort(key=lambda plan: not plan[0].is_by_other_actor)  # no other fault finds their bugs
+    positions: dict[Plan, float] = {plan: index for index, plan in enumerate(plans)}
+    for index, plan in enumerate(late):
+        positions[plan] = min(positions[plan], UNMIXED_COUNT + index * (MIXING_INTERVAL - 1) - 0.5)
+    return sorted(plans, key=positions.__getitem__)
 
 
 def _topic(fault: Injection, trace: Trace) -> Hashable:
@@ -88,8 +99,8 @@ def _classify(plan: Plan, trace: Trace, first_effects: set[int]) -> tuple[int, s
     if fault.kind == "stale-restart":
         is_distinct = any(each.number in first_effects for each in _points_of_stale_state(fault, trace))
         return (LIKELY if is_distinct else PLAUSIBLE), family
-    if fault.kind in CHILD_KINDS:  # it deletes or edits an object that the controller has created
-        return LAST, family
+    if fault.is_by_other_actor:
+        return (UNLIKELY if fault.seconds else PLAUSIBLE), f"other actor's {family}"
     if fault.kind == EARLY_CHANGE:
         return PLAUSIBLE, family
     if point is not None and fault.kind == api.CRASH_AFTER and fault.through == point.step + 1:

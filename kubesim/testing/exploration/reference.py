@@ -24,6 +24,7 @@ from functools import cached_property, partial
 from kubesim.api import meta
 from kubesim.hosting.contract import Capability
 from kubesim.testing.exploration.commands import ExpectedCommands
+from kubesim.testing.exploration.early_changes import without_overwritten_edits
 from kubesim.testing.exploration.generated import GeneratedValues
 from kubesim.testing.exploration.run import Run, Setup
 from kubesim.testing.exploration.skipped_steps import is_missing_due_to_skipped_step
@@ -48,6 +49,7 @@ class Reference:
     def __init__(self, run: Run, variation_count: int = SEED_VARIATION_COUNT) -> None:
         self.setup = run.setup
         self.state = run.state()
+        self.known_failures = {finding.symptom for finding, _ in run.health.findings()}
         self.controllers = dict(run.cluster.supervisor.controllers)
         self.is_deterministic = all(each.is_deterministic for each in self.controllers.values())
         self._variation_count = variation_count if self.is_deterministic else 1
@@ -154,9 +156,16 @@ class Reference:
             return []
         return self._unexplained_differences(run, self._state_an_hour_later, state)
 
+    def lasting_differences(self, state: State) -> list[Difference]:
+        """Return ``differences`` for a state that has had its extra hour."""
+        if self.matches_except_generated(state) or any(not self.differences_between(each, state) for each in self._reordered_states):
+            return []
+        return self.differences_between(self._state_an_hour_later, state)
+
     def _unexplained_differences(self, run: Run, reference: State, state: State) -> list[Difference]:
         """Return how ``state`` differs from ``reference``, apart from generated values and objects that a skipped step would have made."""
         differences = self.differences_between(reference, state)
+        differences = without_overwritten_edits(differences, run)
         return [each for each in differences if not is_missing_due_to_skipped_step(each, reference.trace, run)]
 
     def find_replaced_value(self, run: Run) -> Finding | None:

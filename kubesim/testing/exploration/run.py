@@ -14,7 +14,7 @@ A *variation* is a run with another seed, start time and revision numbers. Compa
 """
 
 import traceback
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 
@@ -371,8 +371,27 @@ class Run:
         if self.trace.burst_count > self.setup.max_writes:
             self._fail(self._hot_loop_finding(request.user, display_name(obj)))
         if self.setup.invariants and self._supervisor.controllers:
+            if self._excuses_invariants(request):
+                self.invariants.drop_failing(self.cluster)
+                return
             for finding in self.invariants.findings(self.cluster, f"{request.verb} {display_name(obj)} by {request.user}"):
                 self._fail(finding)
+
+    def _excuses_invariants(self, request: Request) -> bool:
+        """Whether an invariant that this write breaks says nothing about the controllers."""
+        return False
+
+    def lasting_failure(self, known_symptoms: Container[str]) -> Finding | None:
+        """Find work that is failing now, and still is an hour later."""
+        new_failures = [finding for finding, _ in self.health.findings() if finding.symptom not in known_symptoms]
+        if not new_failures:
+            return None
+        self.run_extra_hour()
+        for finding, is_serious in self.health.findings():
+            has_failed_again = finding not in new_failures  # a summary has the number of failures, so each further one changes the finding
+            if is_serious and has_failed_again and finding.symptom not in known_symptoms:
+                return finding._replace(places=[(finding.symptom, "")])
+        return self.finding  # the extra hour may have failed
 
     def _hot_loop_finding(self, user: str, object_name: str) -> Finding:
         """Return the finding for a controller that writes without a pause. After a fault, it is named after the last object written."""

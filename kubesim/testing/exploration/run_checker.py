@@ -21,7 +21,9 @@ from functools import cache, cached_property, partial
 
 from kubesim.faults.api import INTERNAL, LOST_ANSWER, READS, WRITES
 from kubesim.kernel.rng import Stream
-from kubesim.testing.exploration import children, fault_free, frameworks, generated, oracles, priorities, programs, script, symptoms
+from kubesim.testing.exploration import fault_free, frameworks, generated, oracles, priorities, programs, script, symptoms
+from kubesim.testing.exploration.actors import children, marks
+from kubesim.testing.exploration.actors.checker import ActorChecker
 from kubesim.testing.exploration.blind_spots import blind_spots
 from kubesim.testing.exploration.candidates import candidates
 from kubesim.testing.exploration.early_changes import early_change_plans
@@ -36,7 +38,7 @@ from kubesim.testing.exploration.step_states import StepStates
 from kubesim.testing.search.contract import Evidence, Subject
 from kubesim.testing.search.difference import Difference
 from kubesim.testing.search.errors import set_aside
-from kubesim.testing.search.plan import CHILD_KINDS, EXTENSIONS_PER_RUN, FAULTS_MAX, Plan, encode
+from kubesim.testing.search.plan import EXTENSIONS_PER_RUN, FAULTS_MAX, Plan, encode
 from kubesim.testing.search.report import MISSING_WATCH, Coverage, Finding, Violation
 
 RAN_AHEAD_REASON = "The controller was still recovering from a fault, or had missed what the scenario relies on."
@@ -72,6 +74,7 @@ class RunChecker(Subject):
         self.combinations = min((each.combinations for each in self.reference.controllers.values()), default=0)
         self._recovery = Recovery(self.reference)
         self._step_states = StepStates(run, self.reference, self._run_truncated)
+        self._actors = ActorChecker(run, self.reference, self._step_states.reference_at)
         self.revisions_at_forkable_steps = run.revisions_at_forkable_steps if self.reference.can_be_forked else {}
 
     def _run_fault_free(self, setup: Setup) -> Run:
@@ -80,7 +83,6 @@ class RunChecker(Subject):
         with run.cluster:
             run.play()
             self.violations = [*map(run.violation, fault_free.check(run, self.warnings))]
-            self._known_failures = {finding.symptom for finding, _ in run.health.findings()}
             self.warnings |= programs.caveats(run)
             self.fixed_ports = programs.ports(run)
             run.setup = replace(setup, without_webhook_server=run.without_webhook_server)  # for all further runs
@@ -96,13 +98,14 @@ class RunChecker(Subject):
         plans = candidates(self.trace, self.reference.controllers)
         plans += early_change_plans(self.trace)
         plans += children.child_plans(self.trace, self._step_states.steady_states)
+        plans += marks.mark_plans(self.reference.state)
         return list(dict.fromkeys(plans))
 
     def prioritize(self, plans: Sequence[Plan]) -> list[Plan]:
         return priorities.likeliest_first(priorities.without_repeats(plans, self.trace), self.trace)
 
     def conclude(self, coverage: Coverage, checked: Collection[str], has_time: bool) -> None:
-        coverage.unchecked = dict(blind_spots(self.reference.state, children.repaired_uids(self.trace, {*checked})))
+        coverage.unchecked = dict(blind_spots(self.reference.state, children.repaired_uids(self.trace, {*checked}))) | coverage.unchecked
         if self.trace.kopf.split_spans:  # the operator framework kopf has patched an object and its status separately
             coverage.warnings[frameworks.SPLIT_STATUS] = frameworks.EXPLANATIONS[frameworks.SPLIT_STATUS]
         if has_time:
@@ -149,8 +152,8 @@ class RunChecker(Subject):
         return reference_state.with_name_patterns(patterns).differences(state.with_name_patterns(patterns))
 
     def run(self, plan: Plan) -> Evidence:
-        if plan and plan[0].kind in CHILD_KINDS:  # it deletes or edits an object that the controller has created, and has its own check
-            return children.try_child(self.reference, plan[0])
+        if plan and plan[0].is_by_other_actor:
+            return self._actors.run(plan[0])
         return self.check(Run(self.setup, plan))
 
     def check(self, run: Run) -> Evidence:
@@ -214,16 +217,7 @@ class RunChecker(Subject):
 
     def _check_health(self, run: Run) -> Finding | None:
         """Find work that fails only after the faults, and is still failing an hour later."""
-        # ``_known_failures`` are the symptoms of the failures that the run without faults has too.
-        new_failures = [finding for finding, _ in run.health.findings() if finding.symptom not in self._known_failures]
-        if not new_failures or not self.reference.is_comparable(run):
-            return None
-        run.run_extra_hour()
-        for finding, is_serious in run.health.findings():
-            has_failed_again = finding not in new_failures  # a summary has the number of failures, so each further one changes the finding
-            if is_serious and has_failed_again and finding.symptom not in self._known_failures:
-                return finding._replace(places=[(finding.symptom, "")])
-        return run.finding  # the extra hour may have failed
+        return run.lasting_failure(self.reference.known_failures) if self.reference.is_comparable(run) else None
 
     def _extensions(self, run: Run) -> tuple[list[Plan], list[Plan]]:
         """Return two lists of plans that add one fault to the plan of a run.

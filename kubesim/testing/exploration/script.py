@@ -17,12 +17,16 @@ def follow(fault_free: Run, run: Run) -> None:
     ends_ns = [fault_free.cluster.start_ns, *fault_free.step_ends_ns]
     for step in range(run.trace.step, fault_free.trace.step):
         while writes and writes[0].step <= step:
-            old = writes.pop(0).request
-            request = Request(old.verb, old.resource, old.namespace, old.name, old.obj, old.subresource, old.options, USER)
-            run.cluster.apiserver.call(request)
+            repeat(writes.pop(0).request, run)
         if step + 1 == fault_free.trace.step:
             return  # ``Run.play`` adds the last step itself
         with run.step():
             Cluster.run_for(run.cluster, Nanoseconds(ends_ns[step + 1] - ends_ns[step]))
             if step in fault_free.steady_steps:
                 converge(run.cluster)
+
+
+def repeat(old: Request, run: Run) -> None:
+    """Send a recorded request of the scenario in ``run``. Raises ApiError."""
+    request = Request(old.verb, old.resource, old.namespace, old.name, old.obj, old.subresource, old.options, USER)
+    run.cluster.apiserver.call(request)

@@ -78,6 +78,10 @@ class StepStates:
                 return violation
         return None
 
+    def reference_at(self, step: int) -> Reference | None:
+        """Return the reference for a scenario that ends after ``step``, or None if that fails."""
+        return self._full_reference if step >= self._last_scenario_step else self._truncated_reference(step + 1)
+
     def _check_mismatch(self, mismatch: _Mismatch) -> Violation | None:
         """Return a violation if the mismatch lasts when the controller has time to catch up."""
         run, step, expected, found = mismatch

@@ -13,7 +13,7 @@ and ``KopfObserver`` recognizes what kopf, a Python framework for operators, doe
 
 from bisect import bisect
 from collections import Counter, deque
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from kubesim.api import meta
 from kubesim.apiserver.requests import Request
@@ -50,6 +50,14 @@ class Write(NamedTuple):
     def uid(self) -> str:
         """The uid of the object."""
         return meta.uid_of(self.obj)
+
+    @property
+    def has_precondition(self) -> bool:
+        """Whether an update or a patch names the resourceVersion on which it is based, or tests a field."""
+        body: Any = self.request.obj
+        if isinstance(body, list):  # a JSON patch
+            return any(each.get("op") == "test" or each.get("path") == "/metadata/resourceVersion" for each in body)
+        return bool((body.get("metadata") or {}).get("resourceVersion"))
 
     @property
     def object_key(self) -> tuple[str, str]:
@@ -180,6 +188,14 @@ class Trace:
         first = next((each for each in later_writes if (each.user, each.resource) == (point.request.user, point.request.resource)), None)
         return first if first is not None and effect == f"{first.verb} {display_name(first.obj)}" else None
 
+    def target_of(self, request: RequestInfo) -> Object | None:
+        """Return the object that an update or a patch is about to change. None for a subresource, and for any other request."""
+        if request.verb not in ("update", "patch") or request.subresource:
+            return None
+        server = self._cluster.apiserver
+        resource = server.registry.by_name.get(request.resource)
+        return None if resource is None else server.peek(resource.name, request.namespace if resource.namespaced else "", request.name)
+
     def count_of(self, fault: Injection) -> int:
         """Return how many of the requests or events that a fault counts have passed."""
         return self.counts[_fault_target(fault)]
@@ -235,6 +251,7 @@ class Trace:
             revision=self._cluster.parts.store.revision,
             number=self.counts.total(),
             time_ns=self._elapsed_ns,
+            target=self.target_of(request),
         )
         self._points_by_target[*_target(request), point.after] = point
         self.recorder.add(point, self._kernel.now_ns)

@@ -7,7 +7,7 @@ The *systematic* plans have a fault at each request and watch event of the run w
 run. Those that are ``aimed`` follow that run at once. The others come last, and are drawn at random from the ``extensions``.
 """
 
-from collections.abc import Collection, Hashable, Sequence
+from collections.abc import Collection, Hashable, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 
 from kubesim.testing.search.plan import Plan
@@ -28,6 +28,7 @@ class Evidence(NamedTuple):
         retry_extensions: Further such plans, whose added fault hits the first attempt to recover.
         edit_outcome: What has become of an edit, as ``Coverage.edits`` counts it. Empty for a fault.
         aimed: Plans whose second fault hits the code of recovery, each after a key for that code. A search tries one plan for each key.
+        unchecked: By name, the checks that cannot apply to such a run.
     """
 
     violation: Violation | None = None
@@ -40,6 +41,7 @@ class Evidence(NamedTuple):
     retry_extensions: Sequence[Plan] = ()
     edit_outcome: str = ""
     aimed: Sequence[tuple[Hashable, Plan]] = ()
+    unchecked: Mapping[str, str] = {}
 
 
 class Subject(Protocol):

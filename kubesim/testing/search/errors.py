@@ -66,17 +66,27 @@ class UserInvariants:
         self.is_checking = False
         self.unevaluated: dict[int, Exception | None] = dict.fromkeys(range(len(invariants)))
         self._invariants = invariants
+        self._active = dict(enumerate(invariants))
+        self._holding: set[int] = set()  # those that have held at the last write
+
+    def drop_failing(self, cluster: object) -> None:
+        """Stop checking the invariants that fail now, or do not find their object."""
+        list(self.findings(cluster, ""))
+        self._active = {index: each for index, each in self._active.items() if index in self._holding}
 
     def findings(self, cluster: object, write: str) -> Iterator[Finding]:
         """Yield a finding for each invariant that does not hold. ``write`` describes the last write."""
         summary = f"the invariant {{}} does not hold after {write}"  # ``invariant_finding`` puts the name in place of the braces
-        for index, invariant in enumerate(self._invariants):
+        self._holding.clear()
+        for index, invariant in self._active.items():
             self.is_checking = True
             try:
                 result = invariant(cluster)
                 self.unevaluated.pop(index, None)
                 if result is not None and result in (False,):  # ``in`` compares with ==, so numpy's False and 0 fail too
                     yield invariant_finding(self._invariants, index, summary)
+                else:
+                    self._holding.add(index)
             except BaseException as error:
                 if not is_failure(error):
                     raise

@@ -17,6 +17,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
+from itertools import islice
 from typing import Any
 
 from kubesim.drive.deadline import Deadline, TimeIsUp
@@ -24,8 +25,8 @@ from kubesim.drive.progress import Report, progress_display
 from kubesim.kernel.rng import Stream
 from kubesim.testing.search.contract import Subject
 from kubesim.testing.search.findings import Findings
-from kubesim.testing.search.plan import EDIT_KINDS, Plan, Replay, encode, moved_plans
-from kubesim.testing.search.report import Coverage, InconclusiveWarning, NoVerdict, Violation
+from kubesim.testing.search.plan import CHILD_KINDS, EDIT_KINDS, Plan, Replay, encode, first_of_each_form, moved_plans
+from kubesim.testing.search.report import MISSING_WATCH, Coverage, InconclusiveWarning, NoVerdict, Violation
 from kubesim.testing.search.selection import Selection
 from kubesim.testing.search.trial import Outcome
 from kubesim.testing.search.workers import ExecutorSpec, Runner, open_runner, serial_runner
@@ -104,6 +105,8 @@ class _Search:
         self._aimed_keys: set[Hashable] = set()  # the code of recovery that has had its second fault
         self._budget = subject.combinations if options.budget is None else options.budget  # the number of combinations to try
         self._findings = Findings(options.accept)
+        # A missing watch of a child waits for the other faults. If one of them loses that child, it is one finding, under that name.
+        self._postponed: list[Violation] | None = None
         self._checked: set[str] = set()  # what the runs have shown to work, in the subject's own terms, for ``Subject.conclude``
         self._planned_run_count = 1  # the total for the progress display; a replay starts with one run
         self._confirm_determinism = cache(self._repeat_fault_free)  # cached, so that only the first call repeats the run
@@ -178,9 +181,14 @@ class _Search:
         plans = self._systematic_plans()
         self._planned_run_count = len(plans) + self._budget
         tried_count = 0
+        last_other = next((plan for plan in reversed(plans) if plan[0].kind not in CHILD_KINDS), None)
+        self._postponed = None if last_other is None else []
         for outcome in self._try_plans(runner, plans):
             tried_count += 1
             self._try_combinations(runner, self._aimed_plans(outcome, len(plans)))
+            if outcome.plan == last_other:
+                self._report_postponed()
+        self._report_postponed()
         self._skip(plans[tried_count:])
         while not options.deadline.has_passed and (batch := self._draw_combinations()):
             self._try_combinations(runner, batch)
@@ -208,8 +216,9 @@ class _Search:
         self._coverage.excluded = len(possible) - len(plans)
         distinct = self._subject.prioritize(plans)
         self._coverage.repeats = len(plans) - len(distinct)
-        self._skip(distinct[max_runs:])
-        return distinct[:max_runs]
+        chosen = _within_limit(distinct, max_runs)
+        self._skip([plan for plan in distinct if plan not in chosen])
+        return [plan for plan in distinct if plan in chosen]
 
     def _skip(self, plans: Sequence[Plan]) -> None:
         """Count plans that will not be tried."""
@@ -269,8 +278,19 @@ class _Search:
         self._count(outcome)
         if evidence.violation is not None or any(each.oracle == "unrepeated" for each in evidence.doubts):
             self._confirm_determinism()
-        if evidence.violation is not None:
-            self._report(evidence.violation)
+        violation = evidence.violation
+        if violation is None:
+            return
+        violation.run_number = self._coverage.runs
+        if self._postponed is not None and violation.oracle == MISSING_WATCH and outcome.plan[0].kind in CHILD_KINDS:
+            self._postponed.append(violation)
+        else:
+            self._report(violation)
+
+    def _report_postponed(self) -> None:
+        violations, self._postponed = self._postponed, None
+        for violation in violations or ():
+            self._report(violation)
 
     def _count(self, outcome: Outcome) -> None:
         """Add a run's verdict, faults and warnings to the coverage, and report the progress."""
@@ -293,6 +313,7 @@ class _Search:
         for each in (*evidence.doubts, *evidence.warnings):
             coverage.warnings.setdefault(f"{each.oracle}/{each.symptom}".rstrip("/"), f"{each.summary} (replay: {replay})")
         self._checked.update(evidence.checked)
+        coverage.unchecked.update(evidence.unchecked)
         if self._progress is not None:
             self._progress(coverage.runs, self._planned_run_count)
 
@@ -304,12 +325,18 @@ class _Search:
 
     def _report(self, violation: Violation) -> None:
         """Add a violation to the findings. If it is new, raise it, or with ``keep_going`` pass it to ``on_finding``."""
-        violation.run_number = self._coverage.runs
         if self._findings.add(violation):
             if not self._options.keep_going:
                 raise violation
             if self._options.on_finding is not None:
                 self._options.on_finding(violation)
+
+
+def _within_limit(plans: Sequence[Plan], count: int) -> set[Plan]:
+    """Choose the first ``count`` plans. If there is room for every form of fault, the last ones give way to the missing forms."""
+    firsts = first_of_each_form(plans)
+    ordered = dict.fromkeys([*firsts, *plans] if len(firsts) <= count else plans)
+    return {*islice(ordered, count)}
 
 
 def _shortfall(coverage: Coverage, seed: int) -> str:

@@ -21,6 +21,8 @@ EDIT, DELETE_SAMPLE = EDIT_KINDS = ("edit", "delete-sample")  # with ``edits``, 
 DELETION = "deletion"  # the name of a ``DELETE_SAMPLE`` in ``edits=`` and in the report
 EARLY_CHANGE = "early-change"  # the scenario stops waiting, and makes its next change
 STEP_KINDS = ("crash", "pause", "restart", "stale-restart", EARLY_CHANGE, *CHILD_KINDS)
+LASTING = 1  # the variant of ``concurrent-write`` whose label, finalizer and taint stay
+EARLY = 2  # the variant of ``EDIT_CHILD`` that follows the child's creation at once
 FAULTS_MAX = 4  # a plan of this size is not extended
 EXTENSIONS_PER_RUN = 8  # an extension is a plan without a violation, plus one more fault
 MOVED_PLANS_MAX = 40
@@ -42,6 +44,7 @@ class Injection(NamedTuple):
         through: If not 0, the fault lasts until this many steps have finished.
         child: For ``CHILD_KINDS``, how many children of this resource the controller has created before the one that is hit.
         wait_ms: For ``EARLY_CHANGE``, how long the step lasts.
+        variant: ``LASTING``, ``EARLY`` or 0.
     """
 
     kind: str
@@ -54,6 +57,17 @@ class Injection(NamedTuple):
     through: int = 0
     child: int = 0
     wait_ms: int = 0
+    variant: int = 0
+
+    @property
+    def is_by_other_actor(self) -> bool:
+        """Whether the fault is a write that lasts."""
+        return self.kind in CHILD_KINDS or self.variant == LASTING
+
+    @property
+    def form(self) -> tuple[str, int, bool]:
+        """The kind of the fault with its variant. A short search tries each form."""
+        return self.kind, self.variant, self.kind == DELETE_CHILD and bool(self.seconds)
 
     @property
     def is_at_step(self) -> bool:
@@ -72,11 +86,12 @@ class Injection(NamedTuple):
             return f"{self.kind}: the change of step {self.through + 1} comes {self.wait_ms / 1000:g}s into step {self.after + 1}"
         what = "event" if self.verb == "watch" else self.verb
         place = f"step {self.after + 1}" if self.is_at_step else f"{what} {self.after + 1} of {self.resource}"
-        duration = f", for {self.seconds}s" if self.seconds else ""
+        duration = f", {'down ' if self.kind == DELETE_CHILD else ''}for {self.seconds}s" if self.seconds else ""
         span = f", until step {self.through + 1}" if self.through else duration
         lag = f", restarting on an apiserver {self.lag} revision(s) behind" if self.lag else ""
         child = f", child {self.child + 1} of {self.resource}" if self.kind in CHILD_KINDS else ""
-        return f"{self.kind} at {place} ({self.user}{span}{lag}{child})"
+        variant = {LASTING: ", lasting", EARLY: ", right after its creation"}.get(self.variant, "")
+        return f"{self.kind} at {place} ({self.user}{span}{lag}{child}{variant})"
 
 
 Plan = tuple[Injection, ...]
@@ -88,6 +103,15 @@ class Replay(NamedTuple):
     seed: int
     plan: Plan
     finding_part: str  # the first wrong field of its finding, such as ``end-state/Secret/default/admin/missing``; may be empty
+
+
+def first_of_each_form(plans: Iterable[Plan]) -> list[Plan]:
+    """Return the first plan with a single fault of each ``Injection.form``. Edits are no faults."""
+    firsts: dict[object, Plan] = {}
+    for plan in plans:
+        if len(plan) == 1 and plan[0].kind not in EDIT_KINDS:
+            firsts.setdefault(plan[0].form, plan)
+    return list(firsts.values())
 
 
 def shifted(plan: Plan, like: Injection, count: int) -> Plan:
@@ -112,7 +136,7 @@ def moved_plans(plan: Plan, candidates: Iterable[Plan]) -> list[Plan]:
 
 def _shapes(plan: Plan) -> list[object]:
     """Return for each fault what stays the same when it moves to another position."""
-    return [(fault.kind, fault.target, fault.through, bool(fault.lag)) for fault in plan]
+    return [(fault.form, fault.target, fault.through, bool(fault.lag)) for fault in plan]
 
 
 def _moved_to(beginning: Plan, plan: Plan) -> Plan:

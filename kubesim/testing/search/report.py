@@ -57,8 +57,8 @@ class Violation(PicklableError, AssertionError):
 
     Attributes:
         oracle: ``end-state``, ``missing-watch``, ``convergence``, ``hot-loop``, ``terminating``, ``leak``, ``data-loss``, ``recreated``,
-            ``replaced``, ``lost-command``, ``invariant``, ``scenario``, ``operator``, ``failing``, ``idle``, ``determinism``
-            or ``edit``.
+            ``replaced``, ``lost-command``, ``lost-update``, ``invariant``, ``scenario``, ``operator``, ``failing``, ``idle``,
+            ``determinism`` or ``edit``.
         name: The oracle, the object and the field, as ``end-state/Secret/default/admin/missing``. Findings are grouped and accepted by it.
         summary: What is wrong.
         faults: A minimal set of faults that reproduces it. Empty if the scenario fails without faults.

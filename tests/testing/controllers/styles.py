@@ -202,7 +202,7 @@ def polls_without_a_pause(fixed):
     def reconcile(client, obj):
         return None if ensure(client, job("build", obj))["status"].get("succeeded" if fixed else "complete") else "40ms"
 
-    return story(reconcile)
+    return story(reconcile, owns=["Job"])
 
 
 @case("scenario", "internal-error")

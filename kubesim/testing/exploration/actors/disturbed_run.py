@@ -1,0 +1,169 @@
+"""A run of ``explore`` in which another actor writes. It collects what ``checker.py`` judges once the cluster is closed."""
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import NamedTuple
+
+from kubesim.api.errors import ApiError
+from kubesim.apiserver.requests import Request
+from kubesim.cluster.cluster import Cluster
+from kubesim.kernel.durations import Nanoseconds
+from kubesim.testing.convergence import converge
+from kubesim.testing.exploration import oracles, script
+from kubesim.testing.exploration.reference import Reference
+from kubesim.testing.exploration.run import Run
+from kubesim.testing.exploration.state import State
+from kubesim.testing.search.plan import Plan
+from kubesim.testing.search.report import Finding, ReportData
+
+ACTOR = "fault"  # the API user of the other actor
+
+
+class Snapshot(NamedTuple):
+    """A state that may differ from that of the run without faults, with the report of the run up to then."""
+
+    state: State
+    report: ReportData
+
+
+class DisturbedRun(Run):
+    """A run that follows the scenario until ``fault_step`` begins. This base class disturbs nothing, and serves as the control run.
+
+    Attributes:
+        is_reached: Whether the actor has written.
+        is_undone: Whether the controller has undone that write, or need not. The objects must then be as without it.
+        response: What is wrong with the controller's response to that write itself.
+        snapshots: The states in that step which have differed from the run without faults for an hour.
+        failure: The check that has failed in that step.
+        later_failure: The check that has failed in the remaining steps.
+        is_script_refused: Whether the apiserver has refused a recorded write of those steps.
+        end: The state after them, if they were played.
+        report: The report of the run up to the end of that step, and ``final_report`` up to its end.
+    """
+
+    def __init__(self, fault_free: Run, reference: Reference, fault_step: int, plan: Plan = ()) -> None:
+        super().__init__(replace(fault_free.setup, step_limit=fault_step + 1, skips_last_wait=True))
+        self.expects_faults = True
+        self.injector.plan = plan  # for the report
+        self.fault_step = fault_step
+        self.is_reached = False
+        self.is_undone = True
+        self.response: Finding | None = None
+        self.snapshots: list[Snapshot] = []
+        self.failure: Finding | None = None
+        self.later_failure: Finding | None = None
+        self.is_script_refused = False
+        self.end: State | None = None
+        self._fault_free = fault_free
+        self._reference = reference
+
+    def play_all(self) -> None:
+        """Make the run, and close its cluster."""
+        with self.cluster:
+            with self._recording_failure():
+                self.setup.scenario(self.cluster)
+            self.setup = self._fault_free.setup
+            if self.finding is None:
+                with self._recording_failure(), self.step():
+                    self._disturb()
+            self.failure = self._failure()
+            self.report = self.report_data()
+            if self.failure is None and self.response is None and self.has_later_changes and self._goes_on:
+                self._play_remaining_steps()
+            self.final_report = self.report_data()
+
+    @property
+    def has_later_changes(self) -> bool:
+        """Whether the scenario writes anything after the step of the fault."""
+        return any(each.step > self.fault_step for each in self._fault_free.trace.scenario_writes)
+
+    @property
+    def _goes_on(self) -> bool:
+        """Whether the remaining steps can show something that no other run does."""
+        return True
+
+    def _disturb(self) -> None:
+        """Play the step of the fault."""
+        self._wait()
+        self.run_extra_hour()
+
+    def excuses(self, failure: Finding) -> bool:
+        """Whether a right controller may fail in this way, in the step of the fault."""
+        return False
+
+    def _has_checked_too_early(self) -> bool:
+        return False  # the scenario checks nothing after the fault
+
+    def _excuses_invariants(self, request: Request) -> bool:
+        return self.is_reached and request.user not in self._supervisor.controllers
+
+    @property
+    def _usual_wait_ns(self) -> int:
+        """How long the current step lasts without faults."""
+        step = self.trace.step
+        return self._fault_free.step_ends_ns[step] - self._fault_free.trace.step_starts_ns[step]
+
+    def _wait(self) -> None:
+        """Wait as the scenario does in the current step. Convergence stands for a condition, which may no longer come true."""
+        usual = self._fault_free.trace
+        if self.trace.step in usual.timed_steps | usual.condition_steps:
+            Cluster.run_for(self.cluster, Nanoseconds(self._usual_wait_ns))
+        if self.trace.step not in usual.timed_steps:
+            converge(self.cluster)
+
+    def _send(self, request: Request, description: str) -> bool:
+        """Make a write of the actor between two events. Return False if the apiserver or a webhook refuses it."""
+        self.trace.on_fault(description)
+        was_reached = self.is_reached
+        self.is_reached = True  # the invariants are called during the write
+        try:
+            self.cluster.apiserver.call(request)
+        except ApiError:
+            self.is_reached = was_reached
+            return False
+        return True
+
+    def _comes_true(self, condition: Callable[[], object]) -> bool:
+        """Return whether a condition holds now, or else an hour later."""
+        if not condition() and self.finding is None:
+            self.run_extra_hour()
+        return bool(condition())
+
+    def _matches(self, expected: State) -> bool:
+        state = self.state()
+        return not expected.differences(state) or not self._reference.differences_between(expected, state)
+
+    def _compare(self) -> None:
+        """Keep a snapshot unless the objects are as after this step without faults."""
+        expected = self._fault_free.step_states[self.fault_step]
+        if not self._comes_true(lambda: self._matches(expected)):
+            self.snapshots.append(Snapshot(self.state(), self.report_data()))
+
+    def _failure(self) -> Finding | None:
+        """Return the run's failure. If the cluster does not converge, work that keeps failing is the more useful thing to report."""
+        if self.finding is not None and self.finding.oracle != "convergence":
+            return self.finding
+        return self.lasting_failure(self._reference.known_failures) or self.finding
+
+    def _play_remaining_steps(self) -> None:
+        self.setup = replace(self.setup, invariants=())  # they may read variables that only the scenario keeps up to date
+        with self._recording_failure():
+            while self.trace.step < self._fault_free.trace.step:
+                writes = [each for each in self._fault_free.trace.scenario_writes if each.step == self.trace.step]
+                try:
+                    for write in writes:
+                        script.repeat(write.request, self)
+                except ApiError:  # the write has a name or a resourceVersion that is another one now
+                    self.is_script_refused = True
+                    return
+                with self.step():
+                    self._wait()
+        self._comes_true(lambda: self._matches(self._reference.state) if self.is_undone else not self._stuck())
+        self.later_failure = self._stuck() or self._failure() or oracles.combined(oracles.find_leaked(self.state()))
+        self.end = self.state()
+
+    def _stuck(self) -> Finding | None:
+        """Return a finding if an object that the scenario has deleted is stuck terminating."""
+        state = self.state()
+        deleted_uids = {each.uid for each in self.trace.scenario_writes if each.verb == "delete"}
+        return None if deleted_uids.isdisjoint(state.objects_by_uid) else oracles.combined(oracles.find_stuck(state))
