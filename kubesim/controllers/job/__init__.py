@@ -139,6 +139,8 @@ class JobController(ControllerBase):
             self._pod_builders.pop(key, None)
             return DONE
         pod_index = _pod_index_of(job, view)
+        if pod_index.released_uids:  # they would be counted twice; their events bring the next sync
+            return DONE
         ownership_changes = _adopt_and_release(job, pod_index, view)
         if ownership_changes:
             return Result(ownership_changes)

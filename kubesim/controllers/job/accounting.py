@@ -128,6 +128,8 @@ class Accounting:
         def on_released(request: Request, outcome: Object | ApiError) -> Sequence[Action]:
             if request_failed(outcome):
                 released_uids.discard(request.obj["metadata"]["uid"])
+            else:
+                self.pod_index.released_uids.append(request.obj["metadata"]["uid"])
             return ()
 
         def on_status_written(updated_job: Object) -> Sequence[Action]:

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator
 
 from kubesim.api.meta import phase_of
 from kubesim.api.selectors import from_object
+from kubesim.client.owners import controller_uid_of
 from kubesim.controllers.contract import View
 from kubesim.controllers.job.indexes import index_of
 from kubesim.controllers.job.pods import is_tracked, restarts_of
@@ -20,10 +21,12 @@ class PodIndex:
 
     __slots__ = (
         "_selector",
+        "_uid",
         "active",
         "active_count_by_index",
         "mismatched",
         "ready",
+        "released_uids",
         "restarts",
         "terminating_or_uncounted",
         "tracked_uids",
@@ -31,12 +34,16 @@ class PodIndex:
 
     def __init__(self, job: Object) -> None:
         self._selector = from_object(job["spec"]["selector"])
+        self._uid = job["metadata"]["uid"]
         self.active: dict[str, Object] = {}
         self.active_count_by_index: dict[int, int] = {}  # completion index -> number of active Pods
         self.ready = 0  # number of active Pods that are ready
         self.terminating_or_uncounted: dict[str, Object] = {}  # terminating Pods, and terminal ones that still have the finalizer
         self.mismatched: dict[str, Object] = {}  # owned Pods that no longer match the (immutable) selector
         self.tracked_uids: OrderedSet = {}  # of the Pods with the tracking finalizer
+        # Of the Pods that have lost the finalizer, but not yet in the cache. If that has removed a Pod, the response has no new
+        # resourceVersion for the runner to wait for. Upstream: finalizerExpectations.
+        self.released_uids: list[str] = []
         self.restarts: dict[str, int] = {}  # container restarts of each Running or Pending Pod that has any
 
     def update(self, keys: Iterable[str], view: View) -> None:
@@ -44,8 +51,10 @@ class PodIndex:
         for key in keys:
             self._remove(key)
             pod = view.get("pods", key)
-            if pod is not None:
+            if pod is not None and controller_uid_of(pod) == self._uid:
                 self._add(key, pod)
+        if self.released_uids:
+            self.released_uids = [uid for uid in self.released_uids if uid in self.tracked_uids]
 
     def all(self) -> Iterator[Object]:
         """Yield the terminating and uncounted terminal Pods, then the active ones."""

@@ -302,13 +302,13 @@ class _Sync:
     def repair_pod(self, pod: Object) -> list[Action]:
         """Repair a Pod's identity labels and the owner references of its PVCs, with an Event if its ordinal is in the desired range.
 
-        The PVCs of a Pending Pod are skipped, because the caller updates those.
+        The PVCs of a Pending Pod in that range are skipped, because the caller updates those.
         """
-        is_pending = pod_state_of(pod).phase == "Pending"
-        actions: list[Action] = [] if is_pending else [*ownership_updates(self.stateful_set, pod, self.view)]
         ordinal = ordinal_of(self.stateful_set, pod)
         if not in_range(self.stateful_set, ordinal):
-            return actions
+            return [*ownership_updates(self.stateful_set, pod, self.view)]
+        is_pending = pod_state_of(pod).phase == "Pending"
+        actions: list[Action] = [] if is_pending else [*ownership_updates(self.stateful_set, pod, self.view)]
         if not identity_matches(pod):
             name = pod["metadata"]["name"]
             body = {"metadata": {"labels": {NAME_LABEL: name, INDEX_LABEL: str(ordinal)}, "uid": pod["metadata"]["uid"]}}
