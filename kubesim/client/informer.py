@@ -212,6 +212,10 @@ class InformerFactory:
         self._started = False
         self._sync_callbacks: list[Callable[[], object]] = []
 
+    def revision_of(self, resource: str) -> int:
+        """Return the revision that the cache of a whole resource has reached, or 0 if there is no such cache."""
+        return self._unfiltered[resource].revision if resource in self._unfiltered else 0
+
     def informer(self, resource: str, *, namespace: str = "", label_selector: str = "", field_selector: str = "") -> Informer:
         """The shared informer of a resource (``plural`` or ``plural.group``) and selection."""
         selection = (resource, namespace, label_selector, field_selector)

@@ -39,6 +39,11 @@ class InterceptedLink:
         """The component's clock."""
         return self._inner.now_ns
 
+    @property
+    def is_halted(self) -> bool:
+        """Whether the client is paused or disconnected."""
+        return self._inner.is_halted
+
     def send(self, request: Request, done: Done | None = None) -> None:
         """Send a request, unless a fault refuses or loses it."""
         if self._inner.is_disconnected or request.resource == "events":

@@ -4,24 +4,50 @@ Each check returns one message per violation. Calling a rule, such as ``REPLICAS
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable
 
 from kubesim.api import meta
+from kubesim.testing.held_back import are_replicas_held_back, runs
+from kubesim.testing.promises.admission import may_refuse
+from kubesim.testing.promises.at_rest import violations
+from kubesim.testing.promises.state import REPLICA_SETS, SLICES, Lister
+from kubesim.testing.promises.terms import describe, has, images, is_active
 from kubesim.testing.rules import CAPACITY, ENDPOINTS, OWNERS, REPLICAS
 from kubesim.testing.watchdog import is_owned, is_terminal, overcommitted
 from kubesim.types import Object
 
-Lister = Callable[[str], Iterable[Object]]  # resource -> its objects, in all namespaces
-
 
 def broken(objects: Lister) -> list[str]:
-    """Run all checks of this module, and return the messages of the violations."""
-    return [*replica_sets(objects), *deployments(objects), *dangling(objects), *endpoints(objects), *overcommits(objects)]
+    """Run all checks of this module, and return the messages of the violations.
+
+    Pass ``cluster.objects`` itself. The checks then also know the time and the controllers that run, and leave out what a webhook, a gate,
+    a finalizer or a missing controller holds back.
+    """
+    return list(dict.fromkeys([*_availability(objects), *_consistency(objects), *promises(objects)]))
+
+
+def promises(objects: Lister) -> list[str]:
+    """Check what each built-in controller promises of a converged cluster. This holds even if nodes are down or Pods cannot run."""
+    return list(violations(objects))
+
+
+def _availability(objects: Lister) -> list[str]:
+    problems = [*replica_sets(objects), *deployments(objects)]
+    return [] if problems and are_replicas_held_back(objects) else problems
+
+
+def _consistency(objects: Lister) -> list[str]:
+    """These checks also judge a dump, and a controller of the user that replaces a built-in one."""
+    problems = overcommits(objects)
+    if runs(objects, "garbage-collector-controller") and not may_refuse(objects, ("pods", REPLICA_SETS), "DELETE"):
+        problems += dangling(objects)
+    if runs(objects, "endpointslice-controller") and not may_refuse(objects, (SLICES,), "CREATE", "UPDATE"):
+        problems += endpoints(objects)
+    return problems
 
 
 def replica_sets(objects: Lister) -> list[str]:
     """Check that a ReplicaSet's active Pods, status and spec agree, and all its Pods are available."""
-    active_pods = filter(_is_active, objects("pods"))
+    active_pods = filter(is_active, objects("pods"))
     active_counts = Counter(reference["uid"] for pod in active_pods for reference in meta.owner_references_of(pod))
     result = []
     for each in objects("replicasets.apps"):
@@ -29,7 +55,7 @@ def replica_sets(objects: Lister) -> list[str]:
         status = each.get("status") or {}
         counts = (active_counts[meta.uid_of(each)], status.get("replicas", 0), status.get("availableReplicas", 0))
         if counts != (wanted, wanted, wanted):
-            result.append(REPLICAS(f"{_name(each)} wants {wanted} Pods and has {counts} (active, in its status, available)"))
+            result.append(REPLICAS(f"{describe(each)} wants {wanted} Pods and has {counts} (active, in its status, available)"))
     return result
 
 
@@ -45,14 +71,16 @@ def deployments(objects: Lister) -> list[str]:
         owned = [candidate for candidate in replica_set_list if is_owned(candidate, each)]
         sizes = sorted((candidate["spec"]["replicas"] for candidate in owned), reverse=True)
         if sum(sizes) != wanted or sizes[:1] != [wanted]:  # one ReplicaSet must have all the replicas, and the others none
-            result.append(REPLICAS(f"{_name(each)} wants {wanted} Pods; its ReplicaSets want {sizes}"))
-        images = _images(each["spec"]["template"])
+            result.append(REPLICAS(f"{describe(each)} wants {wanted} Pods; its ReplicaSets want {sizes}"))
+        wanted_images = images(each["spec"]["template"])
         for candidate in owned:
-            if candidate["spec"]["replicas"] and _images(candidate["spec"]["template"]) != images:
-                result.append(REPLICAS(f"{_name(candidate)} has Pods but not the images of {_name(each)}"))
+            if candidate["spec"]["replicas"] and images(candidate["spec"]["template"]) != wanted_images:
+                result.append(REPLICAS(f"{describe(candidate)} has Pods but not the images of {describe(each)}"))
         status_counts = [status.get(key, 0) for key in ("replicas", "updatedReplicas", "readyReplicas", "availableReplicas")]
         if status_counts != [wanted] * 4 or status.get("observedGeneration") != each["metadata"]["generation"]:
-            result.append(REPLICAS(f"{_name(each)} wants {wanted} Pods; its status says {status_counts} (all, updated, ready, available)"))
+            result.append(
+                REPLICAS(f"{describe(each)} wants {wanted} Pods; its status says {status_counts} (all, updated, ready, available)")
+            )
     return result
 
 
@@ -62,8 +90,8 @@ def dangling(objects: Lister) -> list[str]:
     problems = []
     for obj in (*objects("replicasets.apps"), *objects("pods")):
         for reference in meta.owner_references_of(obj):
-            if reference["kind"] in ("Deployment", "ReplicaSet") and reference["uid"] not in uids:
-                problems.append(OWNERS(f"{_name(obj)} belongs to {reference['kind']} {reference['name']}, which is gone"))
+            if reference["kind"] in ("Deployment", "ReplicaSet") and reference["uid"] not in uids and not meta.is_terminating(obj):
+                problems.append(OWNERS(f"{describe(obj)} belongs to {reference['kind']} {reference['name']}, which is gone"))
     return problems
 
 
@@ -75,17 +103,17 @@ def endpoints(objects: Lister) -> list[str]:
         for endpoint in endpoint_slice.get("endpoints") or ():
             if (endpoint.get("conditions") or {}).get("ready", True):
                 addresses[key].extend(endpoint["addresses"])
-    pods = [*filter(_is_ready, objects("pods"))]
+    pods = [pod for pod in objects("pods") if is_active(pod) and has(pod, "Ready")]
     result = []
     for service in objects("services"):
         selector = service["spec"].get("selector")
-        if not selector:
+        if not selector or service["spec"].get("publishNotReadyAddresses") or service["spec"].get("type") == "ExternalName":
             continue
         namespace = meta.namespace_of(service)
         expected = sorted(pod["status"]["podIP"] for pod in pods if pod["metadata"]["namespace"] == namespace and _selects(selector, pod))
         actual = sorted(addresses[namespace, meta.name_of(service)])
         if actual != expected:
-            result.append(ENDPOINTS(f"{_name(service)} has the endpoints {actual}; its ready Pods are {expected}"))
+            result.append(ENDPOINTS(f"{describe(service)} has the endpoints {actual}; its ready Pods are {expected}"))
     return result
 
 
@@ -96,25 +124,8 @@ def overcommits(objects: Lister) -> list[str]:
         if pod["spec"].get("nodeName") and not is_terminal(pod):
             by_node[pod["spec"]["nodeName"]].append(pod)
     results = ((node, overcommitted(node, by_node[meta.name_of(node)])) for node in objects("nodes"))
-    return [CAPACITY(f"{_name(node)} is overcommitted: {excess}") for node, excess in results if excess]
-
-
-def _is_active(pod: Object) -> bool:
-    return not is_terminal(pod) and not meta.is_terminating(pod)
-
-
-def _is_ready(pod: Object) -> bool:
-    conditions = (pod.get("status") or {}).get("conditions") or ()
-    return _is_active(pod) and any(each["type"] == "Ready" and each["status"] == "True" for each in conditions)
+    return [CAPACITY(f"{describe(node)} is overcommitted: {excess}") for node, excess in results if excess]
 
 
 def _selects(selector: Object, pod: Object) -> bool:
     return selector.items() <= meta.labels_of(pod).items()
-
-
-def _images(template: Object) -> list[str]:
-    return [container["image"] for container in template["spec"]["containers"]]
-
-
-def _name(obj: Object) -> str:
-    return f"{obj.get('kind', 'object')} {meta.key_of(obj)}"

@@ -9,13 +9,16 @@ from hypothesis.stateful import initialize, precondition, rule
 
 from kubesim.api import meta
 from kubesim.apiserver.server import ApiServer
-from kubesim.cluster.cluster import Cluster
+from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.cluster.config import Nodes
 from kubesim.faults.registry import all_kinds
 from kubesim.testing import invariants, strategies
-from kubesim.testing.convergence import converge
+from kubesim.testing.convergence import converge, is_hot_loop
 from kubesim.testing.generate.requests import RequestFault, RequestFaults, request_faults
 from kubesim.testing.healing_machine import HealingMachine, seeds
+from kubesim.testing.held_back import has_obstacle, is_only_retrying
+from kubesim.testing.promises.at_rest import is_from_dump
+from kubesim.testing.promises.at_writes import WriteChecks
 from kubesim.testing.watchdog import Watchdog
 from kubesim.types import Object
 
@@ -54,6 +57,7 @@ class ClusterMachine(HealingMachine, is_built_in=True):
         self._drawn_options: dict[str, Any] = {}  # the arguments of ``Cluster`` that ``choose_seed`` has drawn
         self._added_nodes: list[str] = []  # the added nodes that are still there, oldest first
         self._added_count = 0  # how many were ever added, so that each gets a new name
+        self._is_held_back = False  # whether the cluster does nothing but retry what is rightly refused
         self._has_request_faults = not request_faults(self.fault_kinds).is_empty  # whether any of ``fault_kinds`` applies to requests
 
     def _initial_faults(self) -> st.SearchStrategy[list[RequestFault]]:
@@ -67,6 +71,8 @@ class ClusterMachine(HealingMachine, is_built_in=True):
         # The watchdog checks every write. It needs a single apiserver, because several would report their writes out of order.
         if isinstance(cluster.apiserver, ApiServer):
             cluster.apiserver.audit.append(Watchdog(cluster.apiserver))
+            if not is_from_dump(cluster):
+                WriteChecks(cluster).attach()
         self.setup()
         return cluster
 
@@ -78,18 +84,20 @@ class ClusterMachine(HealingMachine, is_built_in=True):
         """Prepare the new cluster. Override this method to apply CRDs and add controllers."""
 
     def check_converged(self) -> None:
-        """Check the workloads, owners, endpoints and node capacity once the cluster has recovered.
+        """Check the promises of the built-in controllers and the capacity of the nodes, once the cluster has recovered.
 
         Extend this method to check your own invariants.
         """
         objects = self.cluster.objects
-        problems = [*invariants.dangling(objects), *invariants.endpoints(objects), *invariants.overcommits(objects)]
+        problems = invariants._consistency(objects)
+        if self.cluster.converged or self._is_held_back:  # beside a CronJob, there may be work under way
+            problems += invariants.promises(objects)
         conditions = (each for pod in objects("pods") for each in pod["status"].get("conditions", ()))
         # Workloads can reach their replica counts only if all their Pods fit on the nodes.
         if not any(each.get("reason") == "Unschedulable" for each in conditions):
-            problems += [*invariants.replica_sets(objects), *invariants.deployments(objects)]
+            problems += invariants._availability(objects)
         if problems:
-            raise AssertionError("\n".join(problems))
+            raise AssertionError("\n".join(dict.fromkeys(problems)))
 
     @initialize(seed=seeds(2**32), shuffle_ties=st.booleans(), faults=_INITIAL_FAULTS)
     def choose_seed(self, seed: int, shuffle_ties: bool, faults: Sequence[RequestFault] = ()) -> None:
@@ -158,9 +166,18 @@ class ClusterMachine(HealingMachine, is_built_in=True):
         for name in list(cluster.parts.kubelets.nodes):
             cluster.parts.kubelets.restore(name)
         self._suspend_cron_jobs()
-        if not converge(cluster, "2h"):  # a controller has made a CronJob meanwhile, or resumed one
+        if not self._converge():  # a controller has made a CronJob meanwhile, or resumed one
             self._suspend_cron_jobs()
-            converge(cluster, "2h")
+            self._converge()
+
+    def _converge(self) -> bool:
+        try:
+            return converge(self.cluster, "2h")
+        except NotConverged as error:
+            self._is_held_back = not is_hot_loop(error) and has_obstacle(self.cluster) and is_only_retrying(self.cluster)
+            if not self._is_held_back:
+                raise
+        return True
 
     def _suspend_cron_jobs(self) -> None:
         for each in list(self.cluster.objects("cronjobs.batch")):

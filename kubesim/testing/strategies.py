@@ -3,7 +3,6 @@
 Needs the extra ``hypothesis``. A history is a list of steps; ``play`` performs one on a cluster.
 """
 
-from dataclasses import dataclass
 from typing import Any
 
 from kubesim.extras import needs
@@ -11,12 +10,10 @@ from kubesim.extras import needs
 with needs("hypothesis"):
     from hypothesis import strategies as st
 
-from kubesim.api.errors import ApiError
-from kubesim.cluster.cluster import Cluster
-from kubesim.testing import builders, scripts
 from kubesim.testing.generate.applications import applications
 from kubesim.testing.generate.custom import custom_objects
 from kubesim.testing.generate.faults import faults
+from kubesim.testing.generate.lifecycles import lifecycles
 from kubesim.testing.generate.objects import (
     IMAGES,
     STRATEGIES,
@@ -34,25 +31,17 @@ from kubesim.testing.generate.objects import (
 )
 from kubesim.testing.generate.quorum_faults import process_faults, quorum_faults
 from kubesim.testing.generate.requests import RequestFault
+from kubesim.testing.generate.steps import Step, play
 
 __all__ = [
     "IMAGES", "PAUSES", "STRATEGIES", "RequestFault", "Step", "applications", "cron_jobs", "custom_objects", "daemon_sets", "deployments",
-    "faults", "histories", "jobs", "nodes", "play", "pods", "process_faults", "quorum_faults", "replica_sets", "replication_controllers",
-    "rollouts", "stateful_sets", "workloads",
+    "faults", "histories", "jobs", "lifecycles", "nodes", "play", "pods", "process_faults", "quorum_faults", "replica_sets",
+    "replication_controllers", "rollouts", "stateful_sets", "workloads",
 ]  # fmt: skip
 
 NAMES = ("a", "b", "c")
 REPLICAS_MAX = 6
 PAUSES = ("0s", "1ms", "7ms", "50ms", "1s", "3s", "20s", "50s", "6m")
-
-
-@dataclass(frozen=True, slots=True)
-class Step:
-    """One step of a history: wait for ``pause``, then perform ``operation`` with ``arguments``. Nodes are numbered from 1."""
-
-    pause: str
-    operation: str
-    arguments: tuple[Any, ...]
 
 
 def _step(operation: str, *arguments: st.SearchStrategy[Any]) -> st.SearchStrategy[Step]:
@@ -74,32 +63,3 @@ def histories(node_count: int, steps_max: int = 12) -> st.SearchStrategy[list[St
         _step("restore", node_numbers),
     )
     return st.builds(lambda first, rest: [first, *rest], create, st.lists(any_step, max_size=steps_max - 1))
-
-
-def play(cluster: Cluster, step: Step) -> None:
-    """Run the cluster for the step's pause, then perform its operation. NotFound, AlreadyExists and Conflict errors are ignored."""
-    cluster.run_for(step.pause)
-    try:
-        _perform(cluster, step)
-    except ApiError as error:
-        if error.reason not in ("NotFound", "AlreadyExists", "Conflict"):
-            raise
-
-
-def _perform(cluster: Cluster, step: Step) -> None:
-    match step.operation, *step.arguments:
-        case "create", name, replicas, strategy:
-            if cluster.apiserver.peek("deployments.apps", "default", name) is None:
-                cluster.apply(builders.deployment(name, replicas, strategy=strategy, cpu="200m"))
-                cluster.apply(builders.service(name))
-        case "scale", name, replicas:
-            cluster.scale("Deployment", name, replicas)
-        case "update", name, image:
-            scripts.set_image(cluster, "Deployment", name, image)
-        case "delete", name:
-            cluster.delete("Deployment", name)
-        case "fail" | "restore", node_number:
-            action = cluster.fail_node if step.operation == "fail" else cluster.restore_node
-            action(cluster.config.nodes[node_number - 1]["metadata"]["name"])
-        case _:
-            raise ValueError(f"{step} is no step of a history")

@@ -10,6 +10,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from typing import Any
 
+from kubesim._core.observe.tally import WriteObserver
 from kubesim.api import meta, quantity
 from kubesim.api.resources import resources_from_devices
 from kubesim.apiserver.requests import Request
@@ -21,7 +22,7 @@ from kubesim.types import Object
 PHASE_ORDER = {"Pending": 0, "Unknown": 1, "Running": 1, "Succeeded": 2, "Failed": 2}
 
 
-class Watchdog:
+class Watchdog(WriteObserver):
     """Checks every write to an apiserver: ``apiserver.audit.append(Watchdog(apiserver))``."""
 
     def __init__(self, apiserver: ApiServer) -> None:
@@ -36,7 +37,13 @@ class Watchdog:
         for pod in apiserver.peek_all("pods"):
             self._check_pod(meta.key_of(pod), pod)
 
-    def __call__(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
+    def event_created(self, time_ns: int, write_labels: tuple[str, ...], event: object, revision: int) -> None:
+        """Check the revision of a new Event, without having the Event built."""
+        self.write_count += 1
+        assert revision >= self._revision, REVISIONS(f"revision {revision} of an Event comes after {self._revision}")
+        self._revision = revision
+
+    def on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
         """Check one write."""
         self.write_count += 1
         assert revision >= self._revision, REVISIONS(f"revision {revision} comes after {self._revision}: {request!r}")
@@ -152,12 +159,12 @@ def bounds(deployment: Object) -> tuple[int, int]:
     if strategy.get("type") == "Recreate":
         return 0, replicas
     rolling = strategy.get("rollingUpdate") or {}
-    surge = _resolve_percent(rolling.get("maxSurge", "25%"), replicas, round_up=True)
-    unavailable = _resolve_percent(rolling.get("maxUnavailable", "25%"), replicas, round_up=False)
+    surge = resolve_percent(rolling.get("maxSurge", "25%"), replicas, round_up=True)
+    unavailable = resolve_percent(rolling.get("maxUnavailable", "25%"), replicas, round_up=False)
     return (surge, unavailable) if surge or unavailable else (0, 1)
 
 
-def _resolve_percent(value: Any, replicas: int, round_up: bool) -> int:
+def resolve_percent(value: Any, replicas: int, round_up: bool) -> int:
     """Resolve a number or a percentage of ``replicas``, without the controller's function, whose rounding this checks."""
     if isinstance(value, int):
         return value

@@ -17,11 +17,13 @@ from kubesim.testing.builders import deployment, node, service
 from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.state import VOLATILE_FIELDS, State
 from kubesim.testing.exploration.trace import Trace
+from kubesim.testing.generate.themes import THEMES
 from kubesim.testing.invariants import broken
 from kubesim.testing.scripts import set_image
 from kubesim.testing.strategies import IMAGES, Step, histories, play, rollouts
 from kubesim.testing.watchdog import RollingUpdateBounds
 from tests import tally
+from tests.property.lifecycle import live
 from tests.resync import resync_cluster
 
 NODES = ClusterMachine.nodes
@@ -109,6 +111,20 @@ TestFaults = pytest.mark.slow(Faults.TestCase)
 TestFaults.settings = settings(SLOW, max_examples=EXAMPLES // 3, stateful_step_count=40)
 TestApplications = pytest.mark.slow(Applications.TestCase)
 TestApplications.settings = settings(SLOW, max_examples=EXAMPLES // 5, stateful_step_count=30)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("theme", THEMES)
+def test_every_controller_keeps_its_promises(theme):
+    """The controllers with the most branches get the most examples."""
+    share = 4 if theme in ("Deployment", "StatefulSet", "DaemonSet", "Job") else 10
+
+    @settings(SLOW, max_examples=EXAMPLES // share)
+    @given(strategies.lifecycles(theme))
+    def check(steps):
+        live(steps)
+
+    check()
 
 
 @pytest.mark.slow

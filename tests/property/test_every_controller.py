@@ -19,6 +19,7 @@ from kubesim.apiserver.requests import Request
 from kubesim.controllers import all_controllers
 from kubesim.kernel.time import EPOCH_NS
 from kubesim.selftest.lab import Lab, job, template, workload
+from kubesim.testing import invariants
 from kubesim.types import Object
 from tests import tally
 from tests.property.disturbed import Disturbed
@@ -162,6 +163,7 @@ class Trial(Disturbed):
         self.lab.run(300)
         late = [(verb, resource, obj["metadata"]["name"]) for verb, resource, obj in self.lab.writes[before:] if "leases" not in resource]
         assert late == [], "E13: writes in a converged cluster"
+        assert invariants.promises(self.lab.cluster.objects) == []
         shape = shape_of(self.lab)
         resync_lab(self.lab)
         return shape

@@ -1,0 +1,39 @@
+"""Which resources a cluster's webhooks and admission policies concern. They can keep a right controller from its promises."""
+
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+
+from kubesim.testing.promises.state import Lister
+from kubesim.testing.promises.terms import field
+from kubesim.types import Object
+
+GROUP = "admissionregistration.k8s.io"
+
+
+def may_mutate(objects: Lister, resources: Collection[str]) -> bool:
+    """Whether a write to one of ``resources`` may be stored otherwise than it was sent."""
+    return any(_concerns(rule, resources) for rule in _rules(objects, "mutating"))
+
+
+def may_refuse(objects: Lister, resources: Collection[str], *operations: str) -> bool:
+    """Whether one of these operations on one of ``resources`` may be refused."""
+    rules = [*_rules(objects, "mutating"), *_rules(objects, "validating")]
+    return any(_concerns(rule, resources) for rule in rules if {"*", *operations} & set(rule["operations"]))
+
+
+def _rules(objects: Lister, stage: str) -> Iterator[Object]:
+    with suppress(KeyError):  # a lister may have only some resources
+        for configuration in objects(f"{stage}webhookconfigurations.{GROUP}") or ():
+            for webhook in configuration.get("webhooks") or ():
+                yield from webhook.get("rules") or ()
+        for policy in objects(f"{stage}admissionpolicies.{GROUP}") or ():
+            yield from field(policy, "spec", "matchConstraints", "resourceRules", default=())
+
+
+def _concerns(rule: Object, resources: Collection[str]) -> bool:
+    plurals = {each.partition("/")[0] for each in rule["resources"]}
+    for resource in resources:
+        plural, _, group = resource.partition(".")
+        if plurals & {plural, "*"} and {group, "*"} & set(rule["apiGroups"]):
+            return True
+    return False

@@ -1,0 +1,68 @@
+"""Runs the checks of an idle cluster, and drops the violations for which a controller is not to blame."""
+
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+
+from kubesim.api import meta
+from kubesim.cluster.cluster import Cluster
+from kubesim.testing.promises.admission import may_mutate, may_refuse
+from kubesim.testing.promises.contract import AT_REST, Check
+from kubesim.testing.promises.state import Lister, State, Unknown
+from kubesim.testing.promises.terms import describe
+from kubesim.types import Object
+
+OPTIONAL_CONTROLLERS = ("ttl-controller", "service-cidr-controller", "validatingadmissionpolicy-status-controller", "service-lb-controller")
+
+
+def cluster_of(objects: Lister) -> Cluster | None:
+    """Return the cluster whose method ``objects`` is. It knows the time, and which controllers run."""
+    owner = getattr(objects, "__self__", None)
+    return owner if isinstance(owner, Cluster) else None
+
+
+def is_from_dump(cluster: Cluster) -> bool:
+    """Whether a cluster began with objects that its controllers leave as they are."""
+    return cluster.config.snapshot is not None
+
+
+def violations(objects: Lister, controllers: Collection[str] | None = None) -> Iterator[str]:
+    """Yield a message for each broken promise of ``controllers``; by default, of all that run."""
+    cluster = cluster_of(objects)
+    state = State(objects)
+    if cluster is not None:
+        if is_from_dump(cluster):
+            return
+        state = State(cluster.apiserver.peek_all, cluster.kernel.now_ns, cluster.config.release)
+        controllers = controllers or set(cluster.parts.controller_names)
+    for check in AT_REST:
+        if check.controller not in OPTIONAL_CONTROLLERS if controllers is None else check.controller in controllers:
+            yield from _run(check, state, objects)
+
+
+def _run(check: Check, state: State, objects: Lister) -> Iterator[str]:
+    try:
+        table = state.table(check.resource)
+    except Unknown:
+        return
+    for obj in table.values():
+        problems = check.problems(state, obj)
+        if problems and not _is_held_back(check, obj, state, objects):
+            yield from (check.rule(f"{describe(obj)} {each}") for each in problems)
+
+
+def _is_held_back(check: Check, obj: Object, state: State, objects: Lister) -> bool:
+    """Whether the apiserver refuses or changes the controller's writes. No check at rest compares a Pod with its template."""
+    resources = {check.resource, *(resource for resource, _ in state.reads)}
+    if may_mutate(objects, resources - {"pods"}) or may_refuse(objects, resources, "DELETE"):
+        return True
+    with suppress(Unknown):
+        namespace = state.get("namespaces", meta.namespace_of(obj))
+        if namespace is not None and meta.is_terminating(namespace):
+            return True
+    cluster = cluster_of(objects)
+    if cluster is None:
+        return may_refuse(objects, resources, "CREATE", "UPDATE")
+    worker = cluster.parts.controllers.worker(check.controller)
+    if worker.controller.resource == check.resource and worker.queue.retries(meta.key_of(obj)):
+        return True
+    return bool(worker.queue.waiting_count) and may_refuse(objects, resources, "CREATE", "UPDATE")

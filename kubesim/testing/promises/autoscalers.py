@@ -1,0 +1,108 @@
+"""The promises of HorizontalPodAutoscalers. The metrics are taken from the status."""
+
+from math import ceil
+
+from kubesim.api import meta
+from kubesim.testing import rules
+from kubesim.testing.promises.contract import Problems, Promises
+from kubesim.testing.promises.state import AUTOSCALERS, DEPLOYMENTS, REPLICA_SETS, RESOURCES, STATEFUL_SETS, State, Unknown, Write
+from kubesim.testing.promises.terms import count, field, has, is_active, selects
+from kubesim.types import Object
+
+promises = Promises("horizontal-pod-autoscaler-controller", AUTOSCALERS)
+TARGETS = (DEPLOYMENTS, REPLICA_SETS, STATEFUL_SETS, "replicationcontrollers")
+TOLERANCE = 0.1
+
+
+def _clamp(autoscaler: Object, replicas: int) -> int:
+    return min(max(replicas, autoscaler["spec"].get("minReplicas", 1)), autoscaler["spec"]["maxReplicas"])
+
+
+def _target(state: State, autoscaler: Object) -> Object:
+    reference = autoscaler["spec"]["scaleTargetRef"]
+    resource = RESOURCES.get(reference["kind"], "")
+    target = state.get(resource, reference["name"], autoscaler) if resource in TARGETS else None
+    if target is None or reference.get("apiVersion") != target["apiVersion"]:
+        raise Unknown
+    return target
+
+
+def _scales_within_limits(state: State, write: Write) -> Problems:
+    autoscaler = state.subject
+    if autoscaler is None:
+        return
+    before, after = write.old["spec"]["replicas"], write.new["spec"]["replicas"]
+    behavior = field(autoscaler, "spec", "behavior", "scaleUp" if after > before else "scaleDown", default={})
+    if after != _clamp(autoscaler, after):
+        yield f"gets {after} replicas, outside minReplicas and maxReplicas"
+    if not before and not has(autoscaler, "ScaledToZero"):
+        yield "was scaled to zero, so that autoscaling is off"
+    if before != _clamp(autoscaler, before):
+        return
+    if behavior.get("selectPolicy") == "Disabled" or (not behavior and after > max(2 * before, 4)):
+        yield f"goes from {before} to {after} replicas, against the scaling policies"
+    window = behavior.get("stabilizationWindowSeconds", 300 if after < before else 0)
+    is_unscaled = meta.generation_of(write.old) == 1 and not field(autoscaler, "status", "lastScaleTime")
+    is_first_target = write.old["metadata"]["creationTimestamp"] <= autoscaler["metadata"]["creationTimestamp"]
+    if is_unscaled and is_first_target and state.seconds_since(autoscaler["metadata"]["creationTimestamp"]) < window:
+        yield "is scaled within the stabilization window"
+    yield from _rate_problems(state, autoscaler, behavior, before, after)
+
+
+def _rate_problems(state: State, autoscaler: Object, behavior: Object, before: int, after: int) -> Problems:
+    """A policy limits the change since the start of its period. So only a first change in the period can be judged by itself."""
+    policies = behavior.get("policies") or ()
+    quiet_seconds = state.seconds_since(field(autoscaler, "status", "lastScaleTime", default=0))
+    if policies and all(quiet_seconds > each["periodSeconds"] + 1 for each in policies):
+        steps = [each["value"] if each["type"] == "Pods" else before * each["value"] // 100 + 1 for each in policies]
+        allowed = min(steps) if behavior.get("selectPolicy") == "Min" else max(steps)
+        if abs(after - before) > allowed:
+            yield f"goes from {before} to {after} replicas; the policies allow a step of {allowed}"
+
+
+for _resource in TARGETS:
+    promises.at_write(rules.AUTOSCALING, "update", resource=_resource)(_scales_within_limits)
+
+
+def _usage_ratio(autoscaler: Object) -> float:
+    """Return the highest ratio of a utilization to its target."""
+    targets = [field(each, "resource", "target", "averageUtilization") for each in autoscaler["spec"].get("metrics") or ()]
+    values = [
+        field(each, "resource", "current", "averageUtilization") for each in field(autoscaler, "status", "currentMetrics", default=())
+    ]
+    has_tolerance = any("tolerance" in each for each in field(autoscaler, "spec", "behavior", default={}).values())
+    if not targets or len(values) != len(targets) or None in targets + values or has_tolerance:
+        raise Unknown
+    return max(value / target for value, target in zip(values, targets, strict=True))
+
+
+@promises.at_write(rules.AUTOSCALING, "status")
+def _scales_towards_the_target(state: State, write: Write) -> Problems:
+    autoscaler = write.new
+    before, after = count(autoscaler, "currentReplicas"), count(autoscaler, "desiredReplicas")
+    if not state.earlier or before != _clamp(autoscaler, before):
+        return
+    if after < before and any(not each.get("type") for each in field(autoscaler, "status", "currentMetrics", default=())):
+        yield "has scaled down while a metric is missing"
+    elif after < before and _usage_ratio(autoscaler) >= 1 - TOLERANCE:
+        yield f"has scaled down at {_usage_ratio(autoscaler):.2f} of its target"
+    elif after > before and "behavior" in autoscaler["spec"] and _usage_ratio(autoscaler) <= 1 + TOLERANCE:
+        yield f"has scaled up at {_usage_ratio(autoscaler):.2f} of its target"
+
+
+@promises.at_rest(rules.AUTOSCALING)
+def _has_reached_the_target(state: State, autoscaler: Object) -> Problems:
+    target = _target(state, autoscaler)
+    replicas = target["spec"]["replicas"]
+    if not replicas:
+        return
+    if replicas != _clamp(autoscaler, replicas):
+        yield f"leaves {replicas} replicas, outside minReplicas and maxReplicas"
+        return
+    pods = [pod for pod in state.all("pods", target) if selects(target, pod)]
+    is_measured = len(pods) == replicas and all(is_active(pod) and has(pod, "Ready") for pod in pods) and has(autoscaler, "ScalingActive")
+    if is_measured and abs((ratio := _usage_ratio(autoscaler)) - 1) > TOLERANCE + 0.01:
+        wanted = _clamp(autoscaler, ceil(ratio * replicas))
+        policy = field(autoscaler, "spec", "behavior", "scaleUp" if wanted > replicas else "scaleDown", "selectPolicy")
+        if wanted != replicas and policy != "Disabled":
+            yield f"leaves {replicas} replicas at {ratio:.2f} of its target; expected {wanted}"

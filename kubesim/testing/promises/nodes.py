@@ -1,0 +1,160 @@
+"""The promises about nodes: their conditions and taints, and the Pods that must leave them."""
+
+from kubesim.api import meta
+from kubesim.kernel.time import parse_time
+from kubesim.testing import rules
+from kubesim.testing.promises.contract import Problems, Promises
+from kubesim.testing.promises.state import LEASES, State, Unknown, Write
+from kubesim.testing.promises.terms import condition, describe, field, has, is_active, taints, toleration_of
+from kubesim.testing.watchdog import is_terminal
+from kubesim.types import Object
+
+lifecycle = Promises("node-lifecycle-controller", "nodes")
+eviction = Promises("taint-eviction-controller", "pods")
+collector = Promises("pod-garbage-collector-controller", "pods")
+PREFIX = "node.kubernetes.io/"
+TAINTS = {  # the conditions that they stand for
+    f"{PREFIX}not-ready": ("Ready", "False"),
+    f"{PREFIX}unreachable": ("Ready", "Unknown"),
+    f"{PREFIX}memory-pressure": ("MemoryPressure", "True"),
+    f"{PREFIX}disk-pressure": ("DiskPressure", "True"),
+    f"{PREFIX}pid-pressure": ("PIDPressure", "True"),
+    f"{PREFIX}network-unavailable": ("NetworkUnavailable", "True"),
+}
+EVICTING = {f"{PREFIX}not-ready", f"{PREFIX}unreachable"}
+CORDONED = f"{PREFIX}unschedulable"
+GRACE_SECONDS = 50
+HEALTHY_ZONE_FAILURES_MAX = 2  # with more failed nodes, evictions may slow down or stop
+
+
+def _keys(node: Object | None, *effects: str) -> set[str]:
+    return {each["key"] for each in taints(node, *effects)}
+
+
+def _due_taints(node: Object) -> set[str]:
+    keys = {key for key, (type_, status) in TAINTS.items() if condition(node, type_).get("status") == status}
+    return keys | {CORDONED} if field(node, "spec", "unschedulable") else keys
+
+
+def _is_unreachable(node: Object | None) -> bool:
+    return condition(node or {}, "Ready").get("status") == "Unknown"
+
+
+def _node_of(state: State, pod: Object) -> Object | None:
+    return state.get("nodes", pod["spec"]["nodeName"]) if pod["spec"].get("nodeName") else None
+
+
+def _silent_seconds(state: State, node: Object) -> float:
+    lease = state.get(LEASES, f"kube-node-lease/{meta.name_of(node)}")
+    if lease is None or not field(lease, "spec", "renewTime"):
+        raise Unknown
+    return 0 if "kubesim.dev/standing-renewal" in meta.annotations_of(lease) else state.seconds_since(lease["spec"]["renewTime"])
+
+
+@lifecycle.at_rest(rules.NODE_TAINTS)
+def _mirrors_conditions(state: State, node: Object) -> Problems:
+    due, actual = _due_taints(node), _keys(node, "NoSchedule") & {*TAINTS, CORDONED}
+    if actual != due:
+        yield f"has the NoSchedule taints {sorted(actual)}; expected {sorted(due)}"
+    due, actual = due & EVICTING, _keys(node, "NoExecute") & EVICTING
+    if due:
+        nodes = state.all("nodes")
+        failed = sum(not has(each, "Ready") for each in nodes)
+        if any(f"{PREFIX}exclude-disruption" in meta.labels_of(each) for each in nodes):
+            return
+        if failed == len(nodes):
+            due = set()
+        elif failed > HEALTHY_ZONE_FAILURES_MAX:
+            due &= actual
+    if actual != due:
+        yield f"has the NoExecute taints {sorted(actual)}; expected {sorted(due)}"
+
+
+@lifecycle.at_rest(rules.NODE_TAINTS)
+def _notices_silence(state: State, node: Object) -> Problems:
+    heartbeat = condition(node, "Ready").get("lastHeartbeatTime", 0)
+    if not _is_unreachable(node) and min(_silent_seconds(state, node), state.seconds_since(heartbeat)) > 2 * GRACE_SECONDS:
+        yield "is silent, but its condition Ready is not Unknown"
+
+
+@lifecycle.at_rest(rules.NODE_TAINTS, "pods")
+def _marks_unreachable_pods(state: State, pod: Object) -> Problems:
+    node = _node_of(state, pod)
+    if node is not None and _is_unreachable(node) and has(pod, "Ready"):
+        yield f"is ready on the unreachable {describe(node)}"
+
+
+@lifecycle.at_write(rules.NODE_TAINTS, "status", "update")
+def _changes_nodes_for_a_reason(state: State, write: Write) -> Problems:
+    if _is_unreachable(write.new) and not _is_unreachable(write.old) and _silent_seconds(state, write.old) < GRACE_SECONDS:
+        yield "has renewed its Lease within the grace period"
+    for effect in ("NoSchedule", "PreferNoSchedule", "NoExecute"):
+        before, after = _keys(write.old, effect), _keys(write.new, effect)
+        if lost := before - after - {*TAINTS, CORDONED}:
+            yield f"loses the taints {sorted(lost)}"
+        if undue := after - before - _due_taints(write.old):
+            yield f"gets the taints {sorted(undue)} without their conditions"
+
+
+def _must_leave(state: State, pod: Object) -> list[Object]:
+    """Return the NoExecute taints of its node that a Pod does not tolerate for ever."""
+    pairs = [(taint, toleration_of(pod, taint)) for taint in taints(_node_of(state, pod), "NoExecute")]
+    return [taint for taint, toleration in pairs if toleration is None or "tolerationSeconds" in toleration]
+
+
+@eviction.at_write(rules.EVICTIONS, "delete")
+def _evicts_only_when_due(state: State, write: Write) -> Problems:
+    pod = write.old
+    reasons = _must_leave(state, pod)
+    if not reasons:
+        yield "tolerates its node"
+    elif all(toleration_of(pod, each) for each in reasons):
+        # The timer may have been set for a taint that another has replaced since.
+        seconds = min(each["tolerationSeconds"] for each in pod["spec"]["tolerations"] if "tolerationSeconds" in each)
+        start_ns = max(state.tainted_since_ns.get(pod["spec"]["nodeName"], 0), parse_time(pod["metadata"]["creationTimestamp"]))
+        if state.seconds_since(start_ns) < seconds and meta.generation_of(pod) <= 1:
+            yield f"has used only {state.seconds_since(start_ns):.0f} of its {seconds} tolerationSeconds"
+    if is_active(pod) and not has(pod, "DisruptionTarget"):
+        yield "lacks the condition DisruptionTarget"
+
+
+@eviction.at_rest(rules.EVICTIONS)
+def _evicts_when_due(state: State, pod: Object) -> Problems:
+    for taint in _must_leave(state, pod) if is_active(pod) else ():
+        yield f"stays on {pod['spec']['nodeName']} despite the taint {taint['key']}"
+
+
+def _is_abandoned(state: State, pod: Object) -> bool:
+    """Whether no kubelet will ever end a Pod."""
+    node = _node_of(state, pod)
+    if node is None:
+        return bool(pod["spec"].get("nodeName")) or meta.is_terminating(pod)
+    is_out_of_service = f"{PREFIX}out-of-service" in _keys(node, "NoSchedule", "PreferNoSchedule", "NoExecute")
+    return meta.is_terminating(pod) and is_out_of_service and not has(node, "Ready")
+
+
+@collector.at_write(rules.EVICTIONS, "status", "delete")
+def _collects_only_abandoned_pods(state: State, write: Write) -> Problems:
+    if not _is_abandoned(state, write.old):
+        state.all("pods")  # there is no verdict among so many Pods that ended ones are collected too
+        yield "is not abandoned"
+    elif write.action == "delete" and not is_terminal(write.old):
+        yield "is not marked as failed"
+
+
+@collector.at_rest(rules.EVICTIONS)
+def _collects_abandoned_pods(state: State, pod: Object) -> Problems:
+    if _is_abandoned(state, pod) and not (is_terminal(pod) and meta.is_terminating(pod) and meta.finalizers_of(pod)):
+        yield "has no kubelet to end it, and is not collected"
+
+
+@Promises("node-ipam-controller", "nodes").at_rest(rules.DEFAULTS)
+def _gives_a_pod_cidr(state: State, node: Object) -> Problems:
+    if not field(node, "spec", "podCIDR"):
+        yield "has no podCIDR"
+
+
+@Promises("ttl-controller", "nodes").at_rest(rules.DEFAULTS)
+def _gives_a_cache_ttl(state: State, node: Object) -> Problems:
+    if "node.alpha.kubernetes.io/ttl" not in meta.annotations_of(node):
+        yield "has no TTL annotation"

@@ -1,0 +1,181 @@
+"""The promises about Services: their EndpointSlices, their Endpoints and their load balancers."""
+
+from kubesim.api import meta
+from kubesim.testing import rules
+from kubesim.testing.promises.contract import Problems, Promises, wrong_fields
+from kubesim.testing.promises.state import SLICES, State, Unknown
+from kubesim.testing.promises.terms import describe, field, has, selects
+from kubesim.testing.watchdog import is_terminal
+from kubesim.types import Object
+
+slices = Promises("endpointslice-controller", "services")
+legacy = Promises("endpoints-controller", "services")
+mirroring = Promises("endpointslice-mirroring-controller", "services")
+ADDRESSES_MAX = 1_000
+
+
+def _selects_pods(service: Object) -> bool:
+    return bool(service["spec"].get("selector")) and service["spec"].get("type") != "ExternalName" and not meta.is_terminating(service)
+
+
+def _slices_of(state: State, service: Object, manager: str = "endpointslice-controller.k8s.io") -> list[Object]:
+    labels = {"kubernetes.io/service-name": meta.name_of(service), "endpointslice.kubernetes.io/managed-by": manager}.items()
+    return [each for each in state.all(SLICES, service) if labels <= meta.labels_of(each).items() and not meta.is_terminating(each)]
+
+
+def _address(service: Object, pod: Object) -> str:
+    """Return a Pod's address in the first IP family of a Service, or "" if the Pod is no endpoint."""
+    if not selects(service, pod) or is_terminal(pod):
+        return ""
+    is_ipv6 = _family(service) == "IPv6"
+    return next((each["ip"] for each in pod["status"].get("podIPs") or () if (":" in each["ip"]) == is_ipv6), "")
+
+
+def _family(service: Object) -> str:
+    return (service["spec"].get("ipFamilies") or ["IPv4"])[0]
+
+
+def _ports(service: Object, pod: Object) -> set[tuple[str, int]]:
+    result = set()
+    for port in service["spec"].get("ports") or ():
+        target = port["targetPort"]
+        number = _named_port(pod, target, port["protocol"]) if isinstance(target, str) else target
+        if number:
+            result.add((port.get("name", ""), number))
+    return result
+
+
+def _named_port(pod: Object, name: str, protocol: str) -> int:
+    sidecars = [each for each in pod["spec"].get("initContainers") or () if each.get("restartPolicy") == "Always"]
+    ports = [port for container in (*pod["spec"]["containers"], *sidecars) for port in container.get("ports") or ()]
+    return next((port["containerPort"] for port in ports if (port.get("name"), port["protocol"]) == (name, protocol)), 0)
+
+
+def _published_ports(holder: Object) -> set[tuple[str, int]]:
+    return {(port.get("name", ""), port.get("port")) for port in holder.get("ports") or ()}
+
+
+def _members(state: State, service: Object) -> dict[str, Object]:
+    """Return the Pods that are endpoints, by uid. Upstream's two controllers differ on a Pod whose node is gone."""
+    pods = {meta.uid_of(pod): pod for pod in state.all("pods", service) if _address(service, pod)}
+    if any(state.get("nodes", pod["spec"].get("nodeName", "")) is None for pod in pods.values()):
+        raise Unknown
+    return pods
+
+
+def _endpoint(state: State, service: Object, pod: Object) -> Object:
+    spec, is_serving, is_terminating = pod["spec"], has(pod, "Ready"), meta.is_terminating(pod)
+    is_ready = bool(service["spec"].get("publishNotReadyAddresses")) or (is_serving and not is_terminating)
+    return {
+        "addresses": [_address(service, pod)],
+        "conditions": {"ready": is_ready, "serving": is_serving, "terminating": is_terminating},
+        "hostname": spec.get("hostname") if spec.get("subdomain") == meta.name_of(service) else None,
+        "nodeName": spec["nodeName"],
+        "zone": field(state.get("nodes", spec["nodeName"]), "metadata", "labels", "topology.kubernetes.io/zone"),
+        "ports": _ports(service, pod),
+    }
+
+
+def _slice_problems(state: State, service: Object, endpoint_slice: Object, unlisted: dict[str, Object]) -> Problems:
+    """Compare a slice's endpoints with their Pods, and remove those from ``unlisted``."""
+    ports = _published_ports(endpoint_slice)
+    for endpoint in endpoint_slice.get("endpoints") or ():
+        pod = unlisted.pop(field(endpoint, "targetRef", "uid"), None)
+        if pod is None:
+            yield f"lists {endpoint['addresses']} twice, or for no Pod that is selected"
+            continue
+        for problem in wrong_fields({**endpoint, "ports": ports}, _endpoint(state, service, pod)):
+            yield f"has an endpoint for {describe(pod)} that {problem}"
+
+
+@slices.at_rest(rules.ENDPOINTS)
+def _slices_list_each_pod(state: State, service: Object) -> Problems:
+    if not _selects_pods(service):
+        return
+    unlisted = _members(state, service)
+    published = [each for each in _slices_of(state, service) if each["addressType"] == _family(service)]
+    for each in published:
+        yield from _slice_problems(state, service, each, unlisted)
+        if ("service.kubernetes.io/headless" in meta.labels_of(each)) != (service["spec"].get("clusterIP") == "None"):
+            yield f"and {describe(each)} disagree on being headless"
+        if not {key for key in meta.labels_of(service).items() if "kubernetes.io/" not in key[0]} <= meta.labels_of(each).items():
+            yield f"has not passed its labels on to {describe(each)}"
+    for pod in unlisted.values():
+        yield f"has no endpoint for {describe(pod)}"
+    if len(published) > 1 and not all(each.get("endpoints") for each in published):
+        yield "keeps an empty EndpointSlice beside others"
+
+
+@slices.at_child(rules.ENDPOINTS, "create", "update", resource=SLICES)
+def _writes_true_endpoints(state: State, service: Object, written: Object) -> Problems:
+    if written["addressType"] != _family(service):
+        return
+    unlisted = _members(state, service)
+    yield from _slice_problems(state, service, written, unlisted)
+    if not unlisted or any(meta.uid_of(each) != meta.uid_of(written) for each in _slices_of(state, service)):
+        return
+    for pod in unlisted.values():
+        if not written.get("endpoints") or _ports(service, pod) == _published_ports(written):
+            yield f"has no endpoint for {describe(pod)}"
+
+
+@legacy.at_child(rules.ENDPOINTS, "create", "update", resource="endpoints")
+def _writes_true_addresses(state: State, service: Object, endpoints: Object) -> Problems:
+    publishes_all = service["spec"].get("publishNotReadyAddresses")
+    expected, actual = [], []
+    for pod in _members(state, service).values():
+        if publishes_all or not meta.is_terminating(pod):
+            group = "addresses" if publishes_all or has(pod, "Ready") else "notReadyAddresses"
+            expected += [(_address(service, pod), port, group) for port in _ports(service, pod)]
+    for subset in endpoints.get("subsets") or ():
+        for group in ("addresses", "notReadyAddresses"):
+            actual += [(each["ip"], port, group) for each in subset.get(group) or () for port in _published_ports(subset)]
+    if sorted(actual) != sorted(expected) and len(expected) <= ADDRESSES_MAX:
+        yield f"has the Endpoints {sorted(actual)}; expected {sorted(expected)}"
+
+
+@legacy.at_rest(rules.ENDPOINTS)
+def _endpoints_list_each_pod(state: State, service: Object) -> Problems:
+    """As upstream, the controller does not notice that another client has put addresses of its own there."""
+    endpoints = state.get("endpoints", meta.key_of(service)) or {}
+    is_edited = any("targetRef" not in each for subset in endpoints.get("subsets") or () for each in subset.get("addresses") or ())
+    if _selects_pods(service) and not is_edited:
+        yield from _writes_true_addresses(state, service, endpoints)
+
+
+@legacy.at_rest(rules.ENDPOINTS, "endpoints")
+def _endpoints_go_with_their_service(state: State, endpoints: Object) -> Problems:
+    is_managed = meta.labels_of(endpoints).get("endpoints.kubernetes.io/managed-by") == "endpoint-controller"
+    if is_managed and not meta.is_terminating(endpoints) and state.get("services", meta.key_of(endpoints)) is None:
+        yield "has outlived its Service"
+
+
+@mirroring.at_rest(rules.ENDPOINTS)
+def _mirrors_custom_endpoints(state: State, service: Object) -> Problems:
+    endpoints = state.get("endpoints", meta.key_of(service))
+    is_skipped = field(endpoints, "metadata", "labels", "endpointslice.kubernetes.io/skip-mirror") == "true"
+    is_lock = field(endpoints, "metadata", "annotations", "control-plane.alpha.kubernetes.io/leader") is not None
+    subsets = () if service["spec"].get("selector") or is_skipped or is_lock else field(endpoints, "subsets", default=())
+    expected = {each["ip"] for subset in subsets for each in subset.get("addresses") or ()}
+    mirrors = _slices_of(state, service, "endpointslicemirroring-controller.k8s.io")
+    actual = {each["addresses"][0] for mirror in mirrors for each in mirror.get("endpoints") or () if field(each, "conditions", "ready")}
+    if actual != expected and len(expected) <= ADDRESSES_MAX and service["spec"].get("type") != "ExternalName":
+        yield f"has the mirrored endpoints {sorted(actual)}; expected {sorted(expected)}"
+
+
+@Promises("service-lb-controller", "services").at_rest(rules.DEFAULTS)
+def _has_a_load_balancer_while_wanted(state: State, service: Object) -> Problems:
+    spec = service["spec"]
+    if spec.get("loadBalancerClass") or spec.get("loadBalancerIP"):
+        return
+    if spec.get("type") == "LoadBalancer" and not meta.is_terminating(service):
+        if not field(service, "status", "loadBalancer", "ingress"):
+            yield "has no load balancer"
+    elif "service.kubernetes.io/load-balancer-cleanup" in meta.finalizers_of(service):
+        yield "keeps its load balancer"
+
+
+@Promises("service-cidr-controller", "servicecidrs.networking.k8s.io").at_rest(rules.DEFAULTS)
+def _marks_ranges_ready(state: State, cidr: Object) -> Problems:
+    if not meta.is_terminating(cidr) and not has(cidr, "Ready"):
+        yield "is not Ready"
