@@ -45,7 +45,7 @@ from kubesim.scheduler.runtime.decision import (
 )
 from kubesim.scheduler.runtime.explanation import Explanation
 from kubesim.scheduler.runtime.framework import Framework
-from kubesim.scheduler.state import Bools, IgnoredFields, PodInfo, WaitingPod, without_node
+from kubesim.scheduler.state import Bools, IgnoredFields, PodFactsCache, PodInfo, WaitingPod, without_node
 from kubesim.scheduler.trial import Trial
 from kubesim.types import Object
 
@@ -196,6 +196,7 @@ class SchedulingEngine(EngineState, Decider):
         """
         self._sampler.restart()
         self._states.clear()
+        self.memo = PodFactsCache()  # it is keyed by the identity of specs, and the next run has its own
         self.gangs.reset()
         self.waiting.on_decided = lambda _: None
         if not keeps_profiles or any(placer.python_counts for placer in self.placers.values()):

@@ -6,29 +6,29 @@ It wraps a ``SteppedReplay``, which replays a trace of jobs and pauses at each s
 import operator
 import warnings
 from collections.abc import Callable, Sequence
-from typing import Any, Literal, SupportsIndex, Unpack
+from copy import copy
+from typing import Any, Literal, Self, SupportsIndex, Unpack
 
 import numpy as np
 
-from kubesim.api.resources import PODS
+from kubesim._core.replay.episodes import Episode
 from kubesim.extras import require
 from kubesim.kernel.time import HOUR, SECOND
 from kubesim.scheduler.state import Bools
-from kubesim.studies.replay.amounts import resolve
-from kubesim.studies.replay.observations import JobChoice, NodeChoice, Observation
+from kubesim.studies.replay.first_warnings import FirstWarnings
+from kubesim.studies.replay.observations import JobChoice, NodeChoice, Observation, Reward, shown_resources
 from kubesim.studies.replay.options import SteppingOptions
 from kubesim.studies.replay.stepping import JOB, NODE, SteppedReplay
-from kubesim.studies.workload import plain_number
+from kubesim.studies.workload import Workload, plain_number
 from kubesim.workload.node_sources import Nodes
 from kubesim.workload.traces.csv_rows import Source
-from kubesim.workload.traces.trace import Trace
+from kubesim.workload.traces.trace import PODS_MAX, Trace
 
 require("gymnasium", extra="gym")  # if the module is missing, the ImportError names the extra that installs it
 
 import gymnasium  # noqa: E402
 from gymnasium import spaces  # noqa: E402
 
-Reward = Callable[[SteppedReplay, float], float]
 TraceFunction = Callable[[np.random.Generator], Trace | Source]
 SLOTS_MAX = 100_000
 EPISODE_DRAWS_MAX = 100  # attempts to draw a workload or a slice of the trace that leads to at least one decision
@@ -44,7 +44,7 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
 
     An action that the action mask forbids sets ``info["invalid_action"]``, and a default is used instead: the scheduler chooses the node,
     or the first feasible job starts. The ``info`` of the last step has the run's ``metrics``. An episode counts as truncated if the time
-    limit, the option ``until``, ends it.
+    limit, the option ``until``, ends it. Each warning of the runs is given once, as a Python warning.
 
     Args:
         trace: The jobs to schedule, as for the function ``replay``. Or a function that draws the jobs of each episode from the
@@ -87,55 +87,72 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
         self._draw = trace if callable(trace) else None
         first_trace = _drawn(trace, np.random.default_rng(0)) if callable(trace) else trace
         self.replay = SteppedReplay(first_trace, nodes, decisions=decisions, **options)
-        _check_count("slots", slots, SLOTS_MAX)
+        player = self.replay._player
+        check_count("slots", slots, SLOTS_MAX)
         if episode_jobs is not None:
-            _check_count("episode_jobs", episode_jobs, self.replay.whole_trace.job_count)
-        self._reward = reward
+            check_count("episode_jobs", episode_jobs, _job_count(self.replay._workload) if self._draw is None else PODS_MAX)
+        self._reward = None if reward is waiting_reward else reward  # compiled code has the default
         self._first_seed = seed
         self._episode_jobs = episode_jobs
-        self.resources = self.replay.trace.resources if resources is None else _shown_resources(resources, self.replay.trace)
+        self.resources = player.trace.resources if resources is None else shown_resources(resources, player.trace)
         self._shows_all_resources = resources is None
-        player = self.replay._player
-        self._encoding = NodeChoice(player, self.resources) if decisions == NODE else JobChoice(player, self.resources, int(slots))
-        self._encode_episode()
+        self._choice = NodeChoice(player, self.resources) if decisions == NODE else JobChoice(player, self.resources, int(slots))
+        self._has_nodes_of_trace = bool(player.trace.nodes)
+        self._warnings = FirstWarnings()
+        self._lacks_results = True  # the warnings about the nodes show only in results
+        self._follow_replay()
         if episode_jobs is None and self._draw is None:
             self._start_episode(None)  # so that a trace without any decision raises ValueError here, and not only in ``reset``
-        boxes = {name: spaces.Box(0, largest, shape) for name, (largest, shape) in self._encoding.bounds.items()}
-        self.observation_space = spaces.Dict({**boxes, "action_mask": spaces.MultiBinary(self._encoding.action_count)})
-        self.action_space = spaces.Discrete(self._encoding.action_count)
+        boxes = {name: spaces.Box(0, largest, shape) for name, (largest, shape) in self._choice.bounds.items()}
+        self.observation_space = spaces.Dict({**boxes, "action_mask": spaces.MultiBinary(self._choice.action_count)})
+        self.action_space = spaces.Discrete(self._choice.action_count)
+
+    def _sibling(self) -> Self:
+        """Return another environment like this new one. The two share what was read from the options, and give each warning once."""
+        other = copy(self)
+        other.replay = self.replay._sibling()
+        other._lacks_results = False
+        other._follow_replay()
+        return other
 
     def _start_episode(self, seed: int | None) -> slice | None:
         """Run to the first decision of an episode. Return the slice of the trace's jobs that it runs, or None for all jobs."""
+        replay = self.replay
         is_random = self._episode_jobs is not None or self._draw is not None
+        skipped_warnings: list[str] = []
         for _ in range(EPISODE_DRAWS_MAX if is_random else 1):
-            if self._draw is not None:
-                self.replay._load(_drawn(self._draw, self.np_random))
-            jobs = self._draw_slice()
-            if self.replay.reset(seed, jobs) is not None:
-                self._encode_episode()
+            workload = replay._workload if self._draw is None else replay._runs.read(_drawn(self._draw, self.np_random))
+            jobs = None if self._episode_jobs is None else self._draw_slice(_job_count(workload), int(self._episode_jobs))
+            if replay._reset(workload, seed, jobs) is not None:
+                self._follow_replay()
+                self._warnings.give(skipped_warnings, stacklevel=4)
                 return jobs
+            skipped_warnings += replay.results().warnings
         raise ValueError("the trace offers no decision: no job fits the nodes and the quotas, or none arrives before until")
 
-    def _draw_slice(self) -> slice | None:
-        if self._episode_jobs is None:
-            return None
-        job_count = self.replay.whole_trace.job_count
-        count = min(int(self._episode_jobs), job_count)
+    def _draw_slice(self, job_count: int, wanted_count: int) -> slice:
+        count = min(wanted_count, job_count)
         first = int(self.np_random.integers(job_count - count + 1))
         return slice(first, first + count)
 
-    def _encode_episode(self) -> None:
-        """Prepare the observations and the rewards of the replay's current run."""
-        player = self.replay._player
-        if player.trace.nodes:
-            self._encoding.check_nodes(player)
-        hidden = [name for name in player.trace.resources if name not in self.resources]
-        if hidden and self._shows_all_resources:
+    def _follow_replay(self) -> None:
+        """Make the replay's current run the episode."""
+        if self.replay._player.trace.nodes or self._has_nodes_of_trace:
+            self._choice.check_nodes(self.replay._player)
+        self._episode = self._choice.episode(self.replay, self._reward)
+
+    def _current_episode(self) -> Episode:
+        if self.replay._player is not self._episode.player:  # the caller has reset the replay itself
+            self._follow_replay()
+            self._warn_of_input()
+        return self._episode
+
+    def _warn_of_input(self) -> None:
+        texts = list(self.replay._run.input_warnings())
+        if self._shows_all_resources and (hidden := self._choice.hidden_resources(self.replay._player.trace)):
             advice = f"pass resources={[*self.resources, *hidden]} to SchedulingEnv"
-            warnings.warn(f"observations do not show {', '.join(hidden)}, which the first trace did not request; {advice}", stacklevel=4)
-        self._encoder = self._encoding.encoder(player)
-        self._encoded_player = player
-        self._waited_seconds = 0.0  # the total wait that earlier steps have already been charged for
+            texts.append(f"observations do not show {', '.join(hidden)}, which the first trace did not request; {advice}")
+        self._warnings.give(texts, stacklevel=4)
 
     def reset(self, *, seed: SupportsIndex | None = None, options: dict[str, Any] | None = None) -> tuple[Observation, dict[str, Any]]:
         """Start an episode. The seed decides its jobs (``info["jobs"]``) and the scheduler's ties.
@@ -143,37 +160,42 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
         It also decides the order of Pods if the option ``saturate`` is set, which ignores the trace's times and submits Pods in random
         order.
         """
+        info = self._reset(seed, options)
+        return self._episode.observe(self._choice.blank), info
+
+    def _reset(self, seed: SupportsIndex | None, options: dict[str, Any] | None) -> dict[str, Any]:
         if options:
-            warnings.warn(f"the options of reset have no effect: {', '.join(options)}; pass them to SchedulingEnv", stacklevel=2)
+            warnings.warn(f"the options of reset have no effect: {', '.join(options)}; pass them to SchedulingEnv", stacklevel=3)
         number = plain_number(self._first_seed if seed is None else seed)
         self._first_seed = None  # the constructor's seed applies only to the first reset
         super().reset(seed=number)
         jobs = self._start_episode(int(self.np_random.integers(2**31)) if number is None else number)
-        return self._encoder.observe(self.replay.decision), {} if jobs is None else {"jobs": (jobs.start, jobs.stop)}
+        self._warn_of_input()
+        return {} if jobs is None else {"jobs": (jobs.start, jobs.stop)}
 
     def step(self, action: Any) -> tuple[Observation, float, bool, bool, dict[str, Any]]:
         """Carry out an action, and run to the next decision."""
-        replay = self.replay  # its properties are bypassed here, to save their calls
-        if replay._player is not self._encoded_player:  # the caller has reset the replay itself
-            self._encode_episode()
-        choice, is_valid = self._encoder.decode(replay._decisions.current, _action_number(action, self._encoding.action_count))
-        decision = replay.step(choice)
-        before, self._waited_seconds = self._waited_seconds, replay._wait_tracker.total_seconds
-        reward = self._reward(replay, self._waited_seconds - before)
-        if reward is None:
-            raise TypeError("the function given as reward returned None; expected a number, also at the last step")
-        reward = float(reward)
-        observation = self._encoder.observe(decision)
-        if decision is not None:
-            return observation, reward, False, False, {"invalid_action": not is_valid}
-        info = {"invalid_action": not is_valid, "metrics": replay.results().metrics}
-        return observation, reward, not replay.truncated, replay.truncated, info
+        episode = self._current_episode()
+        outcome = episode.step(action_number(action, self._choice.action_count), self._choice.blank)
+        if episode.has_ended:
+            outcome[-1].update(self._finish(reports_metrics=True))
+        return outcome
+
+    def _finish(self, reports_metrics: bool) -> dict[str, Any]:
+        """Give the warnings of an episode that has ended, and return what its last info has in addition."""
+        run, player = self.replay._run, self.replay._player
+        may_results_warn = self._lacks_results or not player.done or run.cluster is not None
+        if not reports_metrics and not may_results_warn:
+            self._warnings.give(run.play_warnings(), stacklevel=4)
+            return {}
+        self._lacks_results = False
+        results = self.replay.results()
+        self._warnings.give([text for text in results.warnings if text not in player.engine.plugin_warnings()], stacklevel=3)
+        return {"metrics": results.metrics} if reports_metrics else {}
 
     def action_masks(self) -> Bools:
         """Return which actions are allowed. This is the method that sb3-contrib's MaskablePPO calls."""
-        if self.replay._player is not self._encoded_player:
-            self._encode_episode()
-        return self._encoder.observe(self.replay.decision)["action_mask"].view(bool)
+        return self._current_episode().observe(self._choice.blank)["action_mask"].view(bool)
 
 
 def _drawn(draw: TraceFunction, generator: np.random.Generator) -> Trace | Source:
@@ -183,14 +205,12 @@ def _drawn(draw: TraceFunction, generator: np.random.Generator) -> Trace | Sourc
     return trace
 
 
-def _shown_resources(names: Sequence[str], trace: Trace) -> tuple[str, ...]:
-    """Return the resources under the names that Pods have for them. Raises ValueError, or KeyError for an unknown one."""
-    if isinstance(names, str) or not len(names) or PODS in names:
-        raise ValueError(f'resources is {names!r}; expected a list of what jobs request, such as ["cpu", "memory", "gpu"]')
-    return tuple(resolve(name, trace)[0] for name in names)
+def _job_count(workload: Workload) -> int:
+    assert workload.trace is not None
+    return workload.trace.job_count
 
 
-def _action_number(action: Any, count: int) -> int:
+def action_number(action: Any, count: int) -> int:
     """Return an action as an int. It may be a numpy scalar, a whole float, or an array of one item."""
     try:
         number = operator.index(action)
@@ -202,9 +222,15 @@ def _action_number(action: Any, count: int) -> int:
     return number
 
 
-def _check_count(name: str, value: object, largest: int) -> None:
+def check_count(name: str, value: object, largest: int) -> None:
+    """Raise ValueError unless an argument is a whole number from 1 to ``largest``."""
     if isinstance(value, bool) or not isinstance(value, int | np.integer) or not 1 <= value <= largest:
         raise ValueError(f"{name} is {value!r}; expected a whole number from 1 to {largest:,}")
 
 
 gymnasium.register("kubesim/Scheduling-v0", entry_point=f"{__name__}:SchedulingEnv")
+gymnasium.register(
+    "kubesim/SchedulingVector-v0",  # an id of its own, because ``make_vec`` takes no wrappers for one with a vector entry point
+    entry_point=f"{__name__}:SchedulingEnv",
+    vector_entry_point="kubesim.studies.vector_environment:SchedulingVectorEnv",
+)

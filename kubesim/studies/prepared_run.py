@@ -111,23 +111,28 @@ class Run(NamedTuple):
         """Return the results of the run so far."""
         return self._pending_results(warnings).build()
 
+    def input_warnings(self) -> Sequence[str]:
+        """Return ``warnings``, without the ignored columns that the user's function that orders the batch queue has read after all."""
+        return drop_ignored_column_warnings(self.warnings, self.queues.columns.read) if self.queues else self.warnings
+
+    def play_warnings(self) -> list[str]:
+        """Return the warnings of the player and of the batch queue."""
+        of_player = self.player.warnings(self.until_ns) if self.player else ()
+        of_queue = self.queues.queue.decider.warnings() if self.queues and self.queues.queue else ()
+        return [*of_player, *of_queue]
+
     def _pending_results(self, warnings: Sequence[str]) -> PendingResults:
         if isinstance(self.player, DirectPlayer):
             tabulate = self.player.tabulation()
         else:
             tabulate = (self.player or cast("Cluster", self.cluster)).results
         engine = self.player.engine if self.player else cast("Cluster", self.cluster).parts.scheduler.engine
-        run_warnings = [*warnings, *engine.plugin_warnings()]
-        if self.player:
-            run_warnings += self.player.warnings(self.until_ns)
-        input_warnings = self.warnings
-        if self.queues:  # a column of the trace was not ignored after all if the user's function that orders the batch queue read it
-            input_warnings = drop_ignored_column_warnings(self.warnings, self.queues.columns.read)
-            run_warnings += self.queues.queue.decider.warnings() if self.queues.queue else ()
         fields = {"mode": self.mode, "mode_reason": self.mode_reason, "scheduler_routes": engine.routes()}
         fields["kubernetes_version"] = engine.config.release.version
         pod_count = self.player.trace.pod_count if self.player else 0
-        return PendingResults(tabulate, [*input_warnings, *run_warnings], fields, pod_count)
+        return PendingResults(
+            tabulate, [*self.input_warnings(), *warnings, *engine.plugin_warnings(), *self.play_warnings()], fields, pod_count
+        )
 
     def _run(self, progress: Callable[[], object] | None) -> None:
         if self.player is not None:

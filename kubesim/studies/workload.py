@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, SupportsIndex
 import numpy as np
 
 from kubesim.api.meta import name_of
-from kubesim.cluster.config import DEFAULT_NODES, ClusterConfig, Duration, configure, duration_ns
+from kubesim.cluster.config import DEFAULT_NODES, SEED_MAX, ClusterConfig, Duration, configure, duration_ns
 from kubesim.cluster.durations import unit_warning
 from kubesim.collector import long_call
 from kubesim.kubelet.config import KubeletConfig
@@ -32,7 +32,7 @@ from kubesim.studies.replay.direct.fixed_nodes import FixedNodes
 from kubesim.studies.replay.direct.player import DirectPlayer
 from kubesim.studies.replay.dispatch import ReplayConfig
 from kubesim.studies.replay.external.options import ExternalScheduler
-from kubesim.studies.replay.modes import AUTO, CLUSTER, DIRECT, choose_mode, cluster_requirements
+from kubesim.studies.replay.modes import AUTO, CLUSTER, DIRECT, ConfigChecks, choose_mode, cluster_requirements
 from kubesim.studies.replay.saturation import saturating_trace
 from kubesim.types import Object
 from kubesim.workload.node_pool import price_of
@@ -43,6 +43,8 @@ from kubesim.workload.traces.tables.headers import drop_ignored_column_warnings
 
 if TYPE_CHECKING:  # these import half of all modules, and direct mode needs none of them
     from kubesim.snapshot import Snapshot
+
+NO_TRACE_ON_DUMP = "a trace cannot run on a dump; expected one of them"
 
 
 @dataclass
@@ -72,6 +74,24 @@ class Workload(ClusterContents):
             items = tuple(replace(item, document=None) for item in self.manifest.items)
             state["manifest"] = replace(self.manifest, items=items)
         return state
+
+    def with_trace(self, trace: Trace | None, is_shared: bool) -> "Workload":
+        """Return a copy with another trace. It takes a tenth of the time of ``dataclasses.replace``."""
+        other = object.__new__(Workload)
+        vars(other).update(vars(self), trace=trace, is_trace_shared=is_shared, warnings=list(self.warnings))
+        return other
+
+    def read_trace(self, source: Any, nodes: Any, limit: int | None = None, saturate: float | None = None, **options: Any) -> None:
+        """Read the trace, which is to run on ``nodes``. ``options`` are those of the function ``read_trace``. Raises ValueError."""
+        if self.snapshot is not None:
+            raise ValueError(NO_TRACE_ON_DUMP)
+        if limit is not None and limit < 1:
+            raise ValueError(f"limit is {limit}; expected 1 or more")
+        needs_times = saturate is None or options.get("window") is not None
+        self.trace = _read_trace(source, nodes, warn=self.warnings.append, limit=limit, needs_times=needs_times, **options)
+        self.saturate = saturate
+        self.has_generated_nodes = isinstance(source, (str, Path))
+        self.is_trace_shared = isinstance(source, Trace)
 
     @long_call
     def configure(self, options: Mapping[str, Any]) -> ClusterConfig:
@@ -148,7 +168,7 @@ class Workload(ClusterContents):
             snapshot = rescheduling.with_pods_pending(snapshot, set(map(name_of, kept_nodes)))
         return {"nodes": 0 if nodes is None else nodes, "snapshot": snapshot, "start_ns": snapshot.now_ns}
 
-    def cluster_requirement(self, config: ClusterConfig) -> str:
+    def cluster_requirement(self, config: ClusterConfig, checks: ConfigChecks) -> str:
         """Return the first feature of this workload or of ``config`` that requires cluster mode, or "" if none does."""
         if self.trace is None:
             return "a workload that is no trace"
@@ -156,7 +176,7 @@ class Workload(ClusterContents):
         for description, given in other_inputs.items():
             if given:
                 return description
-        return next(cluster_requirements(config, self.trace, self.faults), "")
+        return next(cluster_requirements(config, checks, self.trace, self.faults), "")
 
     def start(
         self,
@@ -166,13 +186,15 @@ class Workload(ClusterContents):
         *,
         need: str = "",
         spare: FixedNodes | None = None,
+        checks: ConfigChecks | None = None,
     ) -> Run:
         """Prepare a run. Raises ValueError.
 
         A generated workload is sized for ``reference_nodes``, if given, so that it is the same on different nodes. ``need`` names a
-        feature for which the caller requires cluster mode. ``spare`` has the engine of an earlier run.
+        feature for which the caller requires cluster mode. ``spare`` has the engine of an earlier run, and ``checks`` are those of
+        ``config``, if the caller has kept them.
         """
-        run = self._start_without_queues(config, plain_number(seed), reference_nodes, need, spare)
+        run = self._start_without_queues(config, plain_number(seed), reference_nodes, need, spare, checks or ConfigChecks.of(config))
         if run.player is None or not isinstance(config, ReplayConfig):
             return run
         warnings = drop_ignored_column_warnings(run.warnings, used=config.attach_progress(run.player))
@@ -183,13 +205,13 @@ class Workload(ClusterContents):
         return run._replace(warnings=[*warnings, *queue_warnings], policy=config.policy, queues=queues)
 
     def _start_without_queues(
-        self, config: ClusterConfig, seed: int, reference_nodes: Sequence[Object], need: str, spare: FixedNodes | None
+        self, config: ClusterConfig, seed: int, reference_nodes: Sequence[Object], need: str, spare: FixedNodes | None, checks: ConfigChecks
     ) -> Run:
         """Choose the mode, and build the player or the cluster."""
-        mode, reason = choose_mode(self.mode, need or self.cluster_requirement(config))
+        mode, reason = choose_mode(self.mode, need or self.cluster_requirement(config, checks))
         nodes = reference_nodes or config.all_nodes
-        if seed is not config.seed:
-            config = replace(config, seed=seed)
+        if mode != DIRECT or type(seed) is not int or not 0 <= seed <= SEED_MAX:
+            config = replace(config, seed=seed)  # it checks the seed, but also each node
         trace = self.trace
         if trace is not None and self.is_trace_shared:  # compiled code trusts the arrays, and the results read them later
             trace = checked_copy(trace)
@@ -198,16 +220,17 @@ class Workload(ClusterContents):
         if trace is not None and isinstance(config, ReplayConfig):
             trace = config.trace_to_play(trace, may_add_nodes=self.manifest is not None)
         if trace is not None and mode == DIRECT:
-            warnings = [*self.warnings, *map(str, config.all_warnings())]
-            return Run(None, self.until_ns, DirectPlayer(config, trace, self.faults, spare), warnings, mode, reason)
-        return self._start_cluster(config, trace, nodes, reason)
+            warnings = [*self.warnings, *checks.read_warnings, *checks.warnings]
+            return Run(None, self.until_ns, DirectPlayer(config, seed, trace, self.faults, spare), warnings, mode, reason)
+        return self._start_cluster(config, checks, trace, nodes, reason)
 
-    def _start_cluster(self, config: ClusterConfig, trace: Trace | None, nodes: Sequence[Object], reason: str) -> Run:
+    def _start_cluster(self, config: ClusterConfig, checks: ConfigChecks, trace: Trace | None, nodes: Sequence[Object], reason: str) -> Run:
         from kubesim.cluster.cluster import Cluster
         from kubesim.studies import rescheduling
         from kubesim.studies.replay.trace_player import ClusterPlayer
 
-        if not self.cluster_requirement(config):
+        warnings = [*self.warnings, *checks.read_warnings]
+        if not self.cluster_requirement(config, checks):
             # This is a plain trace, whose Pods all use one image. Reporting it in each Node's status would only slow down the run.
             config = replace(config, kubelet=KubeletConfig(report_images=False))
         cluster = Cluster(config=config)
@@ -217,10 +240,10 @@ class Workload(ClusterContents):
             from kubesim.studies.replay.external.player import start_replay
 
             player = start_replay(cluster, trace, external, partial(self.apply, cluster, nodes))
-            return Run(cluster, self.until_ns, player, self.warnings, CLUSTER, reason)
+            return Run(cluster, self.until_ns, player, warnings, CLUSTER, reason)
         playback = self.apply(cluster, nodes)  # creates the manifests' objects and the generated Deployments, and schedules the faults
         cluster_player = None if trace is None else ClusterPlayer(cluster, trace)
-        return Run(cluster, self.until_ns, cluster_player, self.warnings, CLUSTER, reason, playback=playback)
+        return Run(cluster, self.until_ns, cluster_player, warnings, CLUSTER, reason, playback=playback)
 
 
 def plain_number(value: Any) -> Any:
@@ -268,16 +291,13 @@ def read_workload(
     if trace is None and (limit is not None or saturate is not None):
         raise ValueError("limit and saturate apply to a trace, and there is none")
     if snapshot and trace is not None:
-        raise ValueError("a trace cannot run on a dump; expected one of them")
+        raise ValueError(NO_TRACE_ON_DUMP)
     if reschedule and not snapshot:
         raise ValueError("reschedule needs a dump")
     if changes and (reschedule or not snapshot):
         raise ValueError("changes follow the dump as it is; expected a dump, and no reschedule")
-    if limit is not None and limit < 1:
-        raise ValueError(f"limit is {limit}; expected 1 or more")
 
     workload = Workload.read(manifests, pods, faults, recursive, create_namespaces)
-    workload.saturate = saturate
     workload.mode = mode
     workload.until_ns = None if until is None else duration_ns("until", until)
     demand_end_ns = workload.read_demand(demand)
@@ -286,12 +306,7 @@ def read_workload(
     elif problem := unit_warning("until", until):
         workload.warnings.append(str(problem))
     if trace is not None:
-        needs_times = saturate is None or trace_options.get("window") is not None
-        workload.trace = _read_trace(
-            trace, nodes, warn=workload.warnings.append, limit=limit, needs_times=needs_times, status=status, **trace_options
-        )
-        workload.has_generated_nodes = isinstance(trace, str | Path)
-        workload.is_trace_shared = isinstance(trace, Trace)
+        workload.read_trace(trace, nodes, limit, saturate, status=status, **trace_options)
     else:
         _reject_trace_options(trace_options)
 

@@ -56,9 +56,9 @@ def make_nodes(nodes: Any, warn: Warn = warnings.warn) -> list[Object]:
 
 
 def _is_columns(nodes: object) -> bool:
-    """Return whether this is a table of nodes as arrays or lists by column name."""
+    """Return whether this is a table of nodes as arrays or lists by column name, or as a record array."""
     if not isinstance(nodes, Mapping):
-        return False
+        return bool(hasattr(nodes, "dtype") and getattr(nodes.dtype, "names", None))
     sizes = [values for name, values in nodes.items() if str(name).lower().startswith(("cpu", "cores", "mem"))]
     return any(isinstance(values, list | tuple) or getattr(values, "ndim", 0) for values in sizes)
 

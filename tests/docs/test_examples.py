@@ -7,6 +7,7 @@ import pytest
 
 NEED_A_TRACE = {"openb.py"}
 SMALLER = {
+    "learn_placement.py": {"round_count": 2, "env_count": 4, "test_batches": 1},
     "tune_weights.py": {"candidate_count": 3, "training_count": 3, "test_count": 5},
     "availability.py": {"seeds": 20},
     "checkpoints.py": {"work": 200 * 3600},

@@ -1,24 +1,22 @@
-from typing import Any, Literal
+from collections.abc import Callable, Sequence
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
-from kubesim._core.replay.feed import TraceFeed
+from kubesim._core.replay.episodes import Episode
 
-class Encoder:
+HOURS_MAX: float
+
+class EncodedEpisode(Episode):
     def __init__(
         self,
-        player: TraceFeed,
-        blank: dict[str, Any],
-        column_R: NDArray[np.int64],
-        whole_R: NDArray[np.float64],
-        features: NDArray[np.float32],
+        replay: object,
+        reward: Callable[[Any, float], float] | None,
+        action_count: int,
+        resources: Sequence[tuple[int, int, float]],
+        requests: NDArray[np.int64],
     ) -> None: ...
 
-class NodeEncoder(Encoder):
-    def observe(self, decision: object) -> dict[str, Any]: ...
-    def decode(self, decision: object, action: int) -> tuple[int | None, bool]: ...
-
-class JobEncoder(Encoder):
-    def observe(self, decision: object) -> dict[str, Any]: ...
-    def decode(self, decision: object, action: int) -> tuple[int | Literal["wait"] | None, bool]: ...
+class NodeEpisode(EncodedEpisode): ...
+class JobEpisode(EncodedEpisode): ...

@@ -1,126 +1,177 @@
-"""Write the observations and action masks of ``SchedulingEnv``. ``studies/replay/observations.py`` describes them.
+"""The observations, masks and actions of the two kinds of episode. ``studies/replay/observations.py`` describes them.
 
-Each observation has new arrays, since agents store them. Array suffixes: Q waiting jobs, K actions. The reference implementation is in
-tests/studies/test_episodes.py.
+Array suffixes: Q waiting jobs, K actions. The reference implementation is in tests/property/test_environments.py.
 """
 
 cimport cython
+from cpython.mem cimport PyMem_Free, PyMem_Malloc
 from libc.stdint cimport int64_t, uint8_t
 from libc.string cimport memcpy
 
 from kubesim._core.replay.buffers cimport memory_of
-from kubesim._core.replay.feed cimport TraceFeed
+from kubesim._core.replay.episodes cimport Episode, Observations
+from kubesim._core.replay.feed cimport NEVER
+from kubesim._core.replay.single_pods cimport SinglePods
 from kubesim._core.scheduler.placement cimport Rows
 
 cdef double HOUR_SECONDS = 3600
+cdef double ENDLESS_HOURS = 1e6  # more than a replay can last
+
+HOURS_MAX = ENDLESS_HOURS
+
+cdef enum:  # the positions of the arrays in an observation
+    REQUEST, FREE, QUEUED, DURATION, WAIT, TIME, JOB_MASK
+    NODE_MASK = 3
+
+cdef struct Shown:  # a resource
+    Py_ssize_t column  # in the node table
+    Py_ssize_t index   # in the trace; -1 if no job requests it
+    double whole       # the amount that is shown as 1
 
 
-cdef inline float *floats_of(array, Py_ssize_t count) except? NULL:
-    return <float *> memory_of(array, count * sizeof(float))
+cdef inline float *floats_of(Observations observations, int array, Py_ssize_t count) except? NULL:
+    return <float *> observations.part(array, count * sizeof(float))
 
 
-cdef class Encoder:
-    """The observations of one episode.
+cdef class EncodedEpisode(Episode):
+    """``resources`` has the fields of a ``Shown`` for each column of an observation, and ``requests`` a row for each Pod or job."""
 
-    Args:
-        player: The replay.
-        blank: An observation of nothing, whose arrays are copied.
-        column_R: Each resource's column in the node table.
-        whole_R: The amount of each that is shown as 1.
-        features: A row for each Pod or job, with its requests as they are shown. That of a job ends with its duration.
-    """
-
-    cdef TraceFeed feed
     cdef Rows rows
-    cdef list copiers  # (name, the method that copies its blank array)
-    cdef const int64_t[::1] column_R
-    cdef const double[::1] whole_R
-    cdef const float[:, ::1] features
+    cdef Shown *shown_R
+    cdef const int64_t[:, :] requests
     cdef Py_ssize_t node_count, width, last_action
 
-    def __init__(self, player, dict blank not None, column_R, whole_R, features):
-        self.feed, self.rows, self.node_count = player, player.engine.core.rows, player.engine.row_count
-        self.copiers = [(name, array.copy) for name, array in blank.items()]
-        self.column_R, self.whole_R, self.features = column_R, whole_R, features
-        self.width, self.last_action = len(column_R), len(blank["action_mask"]) - 1
-        if len(whole_R) != self.width or features.shape[1] < self.width or not all(0 <= each < self.rows.column_count for each in column_R):
-            raise ValueError("expected a column of the node table, a whole amount and a feature for each resource")
+    def __init__(self, replay, reward, Py_ssize_t action_count, resources, requests):
+        Episode.__init__(self, replay, reward)
+        engine = replay._player.engine
+        self.rows, self.node_count, self.requests, self.last_action = engine.core.rows, engine.row_count, requests, action_count - 1
+        self.shown_R = <Shown *> PyMem_Malloc(len(resources) * sizeof(Shown))
+        if self.shown_R == NULL:
+            raise MemoryError
+        for column, index, whole in resources:
+            if not (0 <= column < self.rows.column_count and index < self.requests.shape[1]):
+                raise ValueError("expected a column of the node table and of the requests for each resource")
+            self.shown_R[self.width] = Shown(column, index, whole)
+            self.width += 1
 
-    cdef dict new_observation(self):
-        return {name: copy() for name, copy in self.copiers}
+    def __dealloc__(self):
+        PyMem_Free(self.shown_R)
 
-    cdef inline int64_t free(self, Py_ssize_t row, Py_ssize_t resource) noexcept:
-        return self.rows.allocatable_NR[row, self.column_R[resource]] - self.rows.used_NR[row, self.column_R[resource]]
-
-    cdef int copy_request(self, Py_ssize_t index, float *request_R) except -1:
-        if not 0 <= index < self.features.shape[0]:
-            raise IndexError(f"{index} is no Pod or job of this episode")
-        memcpy(request_R, &self.features[index, 0], self.width * sizeof(float))
+    cdef int write_request(self, Py_ssize_t item, float *request_R) except -1:
+        cdef Py_ssize_t resource
+        cdef Shown shown
+        if not 0 <= item < self.requests.shape[0]:
+            raise IndexError(f"{item} is no Pod or job of this episode")
+        for resource in range(self.width):
+            shown = self.shown_R[resource]
+            if shown.index >= 0:
+                request_R[resource] = min(self.requests[item, shown.index] / shown.whole, 1)
         return 0
 
 
 @cython.final
-cdef class NodeEncoder(Encoder):
+cdef class NodeEpisode(EncodedEpisode):
     """Action ``n`` chooses the node with index ``n``, and action N leaves the choice to the scheduler."""
 
-    def observe(self, decision):
-        """Return the observation at a ``Decision``, or for None at the end."""
-        cdef dict observation = self.new_observation()
-        cdef float *free_NR = floats_of(observation["free"], self.node_count * self.width)
-        cdef Py_ssize_t row, resource
-        for row in range(self.node_count):
-            for resource in range(self.width):
-                free_NR[row * self.width + resource] = <float> self.free(row, resource) / <float> self.whole_R[resource]
-        if decision is not None:
-            self.copy_request(decision.index, floats_of(observation["request"], self.width))
-            mask_K = memory_of(observation["action_mask"], self.node_count + 1)
-            memcpy(mask_K, memory_of(decision.feasible, self.node_count), self.node_count)
-        return observation
+    cdef const uint8_t *feasible_N(self) except? NULL:
+        """Return which nodes can take the Pod, or NULL if there is no decision."""
+        if type(self.decisions) is SinglePods:
+            return NULL if (<SinglePods> self.decisions).paused is None else (<SinglePods> self.decisions).feasible_N
+        decision = self.decisions.current
+        return NULL if decision is None else <uint8_t *> memory_of(decision._feasible, self.node_count)
 
-    def decode(self, decision, Py_ssize_t action):
-        """Return the argument of ``SteppedReplay.step`` for an action, and whether the action is allowed."""
-        if decision is not None and 0 <= action < self.node_count and (<uint8_t *> memory_of(decision.feasible, self.node_count))[action]:
-            return action, True
-        return None, action == self.last_action
+    cdef bint act(self, Py_ssize_t action) except -1:
+        cdef const uint8_t *feasible_N = self.feasible_N()
+        cdef bint is_feasible = feasible_N != NULL and 0 <= action < self.node_count and feasible_N[action]
+        if type(self.decisions) is SinglePods:  # as ``replay.step`` would, but without a ``Decision``
+            (<SinglePods> self.decisions).choose(action if is_feasible else -1)
+            self.has_ended = (<SinglePods> self.decisions).paused is None
+            if self.has_ended:
+                self.replay._end()
+        else:
+            self.has_ended = self.replay.step(action if is_feasible else None) is None
+        return is_feasible or action == self.last_action
+
+    cdef int write(self, Observations observations) except -1:
+        cdef float *free_NR = floats_of(observations, FREE, self.node_count * self.width)
+        cdef Py_ssize_t row, resource, column, pod, width = self.width, count = self.node_count, stride = self.rows.used_NR.shape[1]
+        cdef const int64_t *allocatable = &self.rows.allocatable_NR[0, 0]
+        cdef const int64_t *used = &self.rows.used_NR[0, 0]
+        cdef float whole
+        for resource in range(width):
+            column, whole = self.shown_R[resource].column, self.shown_R[resource].whole
+            for row in range(count):
+                free_NR[row * width + resource] = <float> (allocatable[row * stride + column] - used[row * stride + column]) / whole
+        cdef const uint8_t *feasible_N = self.feasible_N()
+        if feasible_N == NULL:
+            return 0
+        memcpy(observations.part(NODE_MASK, count + 1), feasible_N, count)
+        pod = (<SinglePods> self.decisions).paused.info.index if type(self.decisions) is SinglePods else self.decisions.current.index
+        return self.write_request(pod, floats_of(observations, REQUEST, width))
 
 
 @cython.final
-cdef class JobEncoder(Encoder):
-    """Action ``k`` starts the job in slot ``k``, and the last action waits."""
+cdef class JobEpisode(EncodedEpisode):
+    """Action ``k`` starts the job in slot ``k``, and the last action waits. One that is not allowed starts the first job that can start."""
 
-    def observe(self, decision):
-        """Return the observation at a ``JobDecision``, or for None at the end."""
-        cdef dict observation = self.new_observation()
-        cdef double total, now = (self.feed.kernel.now_ns - self.feed.origin_ns) / 1e9
-        cdef float *free_R = floats_of(observation["free"], self.width)
-        cdef Py_ssize_t row, resource
-        floats_of(observation["time"], 1)[0] = now / HOUR_SECONDS
+    cdef const int64_t[:] duration_ns_J, time_limit_ns_J
+
+    def __init__(self, replay, reward, action_count, resources, requests):
+        EncodedEpisode.__init__(self, replay, reward, action_count, resources, requests)
+        self.duration_ns_J, self.time_limit_ns_J = self.player.trace.duration_ns_J, self.player.trace.time_limit_ns_J
+
+    cdef bint act(self, Py_ssize_t action) except -1:
+        decision = self.decisions.current
+        choice = None if decision is None else self.allowed_choice(decision, action)
+        cdef bint is_allowed = choice is not None
+        if decision is not None and not is_allowed:
+            choice = decision._feasible.argmax()
+        self.has_ended = self.replay.step(choice) is None
+        return is_allowed
+
+    cdef object allowed_choice(self, decision, Py_ssize_t action):
+        """Return the argument of ``SteppedReplay.step`` for an action, or None if the action is not allowed."""
+        if action == self.last_action:
+            return "wait" if decision.can_wait else None
+        cdef Py_ssize_t count = len(decision._feasible)
+        cdef const uint8_t *feasible_Q = <uint8_t *> memory_of(decision._feasible, count)
+        cdef list shown = self.shown_positions(feasible_Q, count)
+        return shown[action] if 0 <= action < len(shown) and feasible_Q[<Py_ssize_t> shown[action]] else None
+
+    cdef int write(self, Observations observations) except -1:
+        cdef double total, now = (self.player.kernel.now_ns - self.player.origin_ns) / 1e9
+        cdef float *free_R = floats_of(observations, FREE, self.width)
+        cdef Py_ssize_t row, resource, column
+        floats_of(observations, TIME, 1)[0] = now / HOUR_SECONDS
         for resource in range(self.width):
-            total = 0
+            total, column = 0, self.shown_R[resource].column
             for row in range(self.node_count):
-                total += self.free(row, resource)
-            free_R[resource] = max(total / self.whole_R[resource], 0)
-        if decision is not None:
-            self.fill_slots(observation, decision, now)
-        return observation
+                total += self.rows.allocatable_NR[row, column] - self.rows.used_NR[row, column]
+            free_R[resource] = max(total / self.shown_R[resource].whole, 0)
+        decision = self.decisions.current
+        return 0 if decision is None else self.fill_slots(observations, decision, now)
 
-    cdef int fill_slots(self, dict observation, decision, double now) except -1:
-        cdef Py_ssize_t slot, position, job, count = len(decision.feasible), slots = self.last_action
-        cdef const uint8_t *feasible_Q = <uint8_t *> memory_of(decision.feasible, count)
+    cdef int fill_slots(self, Observations observations, decision, double now) except -1:
+        cdef Py_ssize_t slot, position, job, count = len(decision._feasible), slots = self.last_action
+        cdef const uint8_t *feasible_Q = <uint8_t *> memory_of(decision._feasible, count)
         cdef const int64_t *job_Q = <int64_t *> memory_of(decision.jobs.index, count * sizeof(int64_t))
-        cdef float *request_KR = floats_of(observation["request"], slots * self.width)
-        cdef float *duration_K = floats_of(observation["duration"], slots)
-        cdef float *wait_K = floats_of(observation["wait"], slots)
-        cdef uint8_t *mask_K = <uint8_t *> memory_of(observation["action_mask"], slots + 1)
-        floats_of(observation["queued"], 1)[0] = count
+        cdef float *request_KR = floats_of(observations, REQUEST, slots * self.width)
+        cdef float *duration_K = floats_of(observations, DURATION, slots)
+        cdef float *wait_K = floats_of(observations, WAIT, slots)
+        cdef uint8_t *mask_K = <uint8_t *> observations.part(JOB_MASK, slots + 1)
+        floats_of(observations, QUEUED, 1)[0] = count
         mask_K[slots] = decision.can_wait
         for slot, position in enumerate(self.shown_positions(feasible_Q, count)):
             job = job_Q[position]
-            self.copy_request(job, &request_KR[slot * self.width])
-            duration_K[slot] = self.features[job, self.features.shape[1] - 1]
-            wait_K[slot] = (now - self.feed.arrival_ns_J[job] / 1e9) / HOUR_SECONDS
+            self.write_request(job, &request_KR[slot * self.width])
+            duration_K[slot] = self.estimated_hours(job)
+            wait_K[slot] = (now - self.player.arrival_ns_J[job] / 1e9) / HOUR_SECONDS
             mask_K[slot] = feasible_Q[position]
         return 0
+
+    cdef double estimated_hours(self, Py_ssize_t job) noexcept:
+        cdef int64_t time_ns = self.duration_ns_J[job] if self.time_limit_ns_J[job] == NEVER else self.time_limit_ns_J[job]
+        return ENDLESS_HOURS if time_ns == NEVER else min(time_ns / 1e9 / HOUR_SECONDS, ENDLESS_HOURS)
 
     cdef list shown_positions(self, const uint8_t *feasible_Q, Py_ssize_t count):
         """Return the queue positions of the jobs in the slots, in ascending order. Jobs that can start get a slot first."""
@@ -133,16 +184,3 @@ cdef class JobEncoder(Encoder):
                 spare_count -= not feasible_Q[position]
                 shown.append(position)
         return shown
-
-    def decode(self, decision, Py_ssize_t action):
-        """Like ``NodeEncoder.decode``. An action that is not allowed starts the first job that can start."""
-        if decision is None:
-            return None, False
-        if action == self.last_action and decision.can_wait:
-            return "wait", True
-        cdef Py_ssize_t count = len(decision.feasible)
-        cdef const uint8_t *feasible_Q = <uint8_t *> memory_of(decision.feasible, count)
-        cdef list shown = self.shown_positions(feasible_Q, count)
-        if 0 <= action < len(shown) and feasible_Q[<Py_ssize_t> shown[action]]:
-            return shown[action], True
-        return int(decision.feasible.argmax()), False

@@ -1,19 +1,17 @@
 """The way from one choice of a node to the next, in a direct replay where a choice only binds one Pod at once.
 
 That rules out gangs, batch queues, custom plugins, and scheduling cycles that take time. ``studies/replay/decisions.py:DecisionLoop`` is
-the general way. It takes over at a Pod that fits nowhere, and at the end. In cluster mode it does all, and so serves as the reference.
+the general way. It has the same methods, and serves as the reference.
 """
 
 cimport cython
 from cpython.number cimport PyNumber_AsSsize_t
-from libc.stdint cimport int64_t, uint8_t
+from libc.stdint cimport uint8_t
 from libc.string cimport memchr
 
 from kubesim._core.replay.buffers cimport memory_of
-from kubesim._core.replay.feed cimport TraceFeed
-from kubesim._core.scheduler.batches cimport BatchRunner
-from kubesim._core.scheduler.pods cimport PodInfo
-from kubesim._core.scheduler.waiting cimport QueuedPod
+
+NO_DECISION = "the replay has ended, has not begun, or was interrupted; call reset()"
 
 cdef object new_object = object.__new__
 
@@ -28,52 +26,113 @@ cpdef Py_ssize_t feasible_index(choice, feasible) except -2:
     return index if 0 <= index < count and (<uint8_t *> memory_of(feasible, count))[index] and type(choice) is not bool else -1
 
 
+cpdef object checked_row(choice, decision):
+    """Return the answer to a ``Decision`` as a row or None. Raises ValueError if it is neither."""
+    if choice is None:
+        return None
+    cdef Py_ssize_t row = feasible_index(choice, decision._feasible)
+    if row < 0:
+        raise ValueError(f"{choice!r} is no feasible row for {decision}; expected an index at which feasible is true, or None")
+    return row
+
+
 @cython.final
 cdef class SinglePods:
-    """Makes the decisions, of the class ``kind``, for a ``DirectPlayer`` on which ``prepare_stops`` was called."""
+    """Makes the decisions, of the class ``kind``, for a ``DirectPlayer`` on which ``prepare_stops`` was called.
 
-    cdef TraceFeed feed
-    cdef BatchRunner batches
-    cdef object scheduler, kind, feasible_N, run_batch
-    cdef list node_names
-    cdef int64_t last_stop_ns
+    Either ``advance`` and ``step`` pause the scheduler at each Pod that fits somewhere, or the scheduler calls ``chosen_node``.
+    """
 
     def __init__(self, player not None, kind):
-        self.feed, self.scheduler, self.kind, self.last_stop_ns = player, player.scheduler, kind, player.last_stop_ns
-        self.batches, self.run_batch = self.scheduler.batches, self.scheduler.batches.run
-        self.feasible_N, self.node_names = player.engine.filters.feasible_N, player.amounts.table.names
+        self.feed, self.kind, self.last_stop_ns = player, kind, player.last_stop_ns
+        self.batches = player.scheduler.batches
+        self.run_batch, self.python_cycle = self.batches.run, self.batches.python_cycle
+        self.node_names = player.engine.node_table().names
+        self.batches.lift_batch_limit()
+
+    cdef bint filter_nodes(self, PodInfo info) except -1:
+        """Set ``feasible`` for a Pod, and return whether it fits on some node."""
+        cycle = self.batches.cycles.get(info.facts.scheduler_name)
+        self.feasible = None if cycle is None else cycle.feasible(info)
+        if self.feasible is None:
+            self.feasible = self.feed.engine.filters.feasible_N(info)
+        self.feasible_N = <uint8_t *> memory_of(self.feasible, len(self.node_names))
+        return memchr(self.feasible_N, True, len(self.node_names)) != NULL
 
     cdef object decision_for(self, PodInfo info):
-        """Return the decision about a Pod, or None if it fits nowhere."""
-        cycle = self.batches.cycles.get(info.facts.scheduler_name)
-        feasible = None if cycle is None else cycle.feasible(info)
-        if feasible is None:
-            feasible = self.feasible_N(info)
-        if not memchr(memory_of(feasible, len(self.node_names)), True, len(self.node_names)):
-            return None
-        feasible.setflags(False)
         decision = new_object(self.kind)  # as its constructor would, without a call into Python
         decision._player, decision.index = self.feed, info.index
-        decision.feasible = decision._feasible = feasible
+        decision.feasible = decision._feasible = self.feasible
+        self.feasible.setflags(False)
         return decision
 
     def chosen_node(self, choose, PodInfo info not None):
         """Return the name of the node whose row ``choose`` returns for a Pod's decision, or None."""
-        decision = self.decision_for(info)
-        row = None if decision is None else choose(decision)
+        row = choose(self.decision_for(info)) if self.filter_nodes(info) else None
         return None if row is None else self.node_names[row]
 
-    def bind_and_advance(self, row):
-        """Bind the Pod at which the scheduler has paused to a feasible row. Return the next decision, or None if there is none yet."""
-        cdef QueuedPod queued = self.scheduler.paused_pod
+    # ---- pausing -------------------------------------------------------------------------------------------------------------
+
+    @property
+    def current(self):
+        """The open decision, or None."""
+        if self.decision is None and self.paused is not None:
+            self.decision = self.decision_for(self.paused.info)
+        return self.decision
+
+    def advance(self):
+        """Run to the first decision, and return it, or None."""
+        self.batches.python_cycle, self.batches.may_pause = self._offer, True
+        self.run_to_pause()
+        return self.current
+
+    def step(self, choice):
+        """Make the open decision, and return the next, or None."""
+        row = None if self.paused is None else checked_row(choice, self.current)
+        self.choose(-1 if row is None else row)
+        return self.current
+
+    def close(self):
+        """Let the scheduler run on without pausing."""
+        self.batches.python_cycle, self.batches.may_pause = self.python_cycle, False
+
+    def _offer(self, QueuedPod queued not None, count_max):
+        """Pause at a popped Pod, or leave it to the scheduler if it fits nowhere. Return the number of Pods handled."""
+        if self.filter_nodes(queued.info):
+            self.paused, self.batches.is_busy, self.feed.kernel.stop_requested = queued, True, True
+        else:
+            self.delegate(queued)
+        return 1
+
+    cdef int delegate(self, QueuedPod queued) except -1:
+        if not self.batches.attempt_compiled(queued):
+            self.batches.may_pause = False
+            self.python_cycle(queued, 1)
+            self.batches.may_pause = True
+        return 0
+
+    cdef int choose(self, Py_ssize_t row) except -1:
+        """Bind the paused Pod to a feasible row, or with -1 leave it to the scheduler. Then run to the next pause, or to the end."""
+        cdef QueuedPod queued = self.paused
         if queued is None:
-            raise RuntimeError("the scheduler has not paused")
-        self.scheduler.paused_pod, self.batches.is_busy = None, False
-        self.batches.outcomes.bind(queued, self.node_names[row])
+            raise RuntimeError(NO_DECISION)
+        self.paused, self.decision, self.batches.is_busy = None, None, False
+        if row < 0:
+            self.delegate(queued)
+        else:
+            self.batches.outcomes.bind(queued, self.node_names[row])
         self.run_batch()
-        if not self.batches.is_busy:  # it has not paused again at once
+        return self.run_to_pause()
+
+    cdef int run_to_pause(self) except -1:
+        try:
+            if self.paused is None and self.feed.ended_count < self.feed.size_J.shape[0]:  # the first ``run_to_stop``, without Python
+                self.feed.kernel.stop_requested = False
+                self.feed.kernel.dispatch(self.last_stop_ns, -1, True)
             self.feed.kernel.stop_requested = False
-            self.feed.kernel.dispatch(self.last_stop_ns, -1, True)
-            self.feed.kernel.stop_requested = False
-        queued = self.scheduler.paused_pod
-        return None if queued is None else self.decision_for(queued.info)
+            while self.paused is None and self.feed.run_to_stop():
+                pass
+        except BaseException:
+            self.paused = None  # an interrupted replay does not go on
+            raise
+        return 0

@@ -11,7 +11,9 @@ from kubesim._core.replay.feed cimport COMPLETED, NEVER, TIMED_OUT, TraceFeed
 
 import numpy as np
 
-cdef int64_t SECOND = 1_000_000_000
+cdef enum:
+    SECOND = 1_000_000_000
+    EXACT_SECONDS = 9_000_000  # a double holds the nanoseconds of any shorter time
 
 
 @cython.final
@@ -33,10 +35,10 @@ cdef class WaitTracker:
     cdef int64_t[::1] since_ns_P    # when its wait has begun; NEVER while it is bound
     cdef Py_ssize_t arrived_count   # how many arrivals the sum includes
     cdef int64_t open_count
-    cdef object offset_ns           # it may exceed 64 bits
+    cdef int64_t offset_seconds, offset_ns  # the offset is their sum, which in nanoseconds may exceed 64 bits
 
     def __init__(self, TraceFeed feed not None, bint counts_gangs_once):
-        self.feed, self.counts_gangs_once, self.offset_ns = feed, counts_gangs_once, 0
+        self.feed, self.counts_gangs_once = feed, counts_gangs_once
         self.is_elastic = feed.trace.inelastic is not None
         self.since_ns_P = np.array(feed.trace.nominal.arrival_ns_P, np.int64)
         feed.on_bind.append(self._on_bind)
@@ -51,7 +53,11 @@ cdef class WaitTracker:
         for job in range(self.arrived_count, self.feed.arrived_count):
             self.change(1 if self.counts_gangs_once and self.feed.gang_J[job] else self.feed.size_J[job], self.feed.arrival_ns_J[job])
         self.arrived_count = self.feed.arrived_count
-        return (<object> self.open_count * self.now_ns() + self.offset_ns) / SECOND
+        cdef int64_t seconds = self.open_count * (self.now_ns() // SECOND) + self.offset_seconds
+        cdef int64_t rest_ns = self.open_count * (self.now_ns() % SECOND) + self.offset_ns
+        if seconds + rest_ns // SECOND < EXACT_SECONDS:
+            return (seconds * SECOND + rest_ns) / <double> SECOND
+        return (<object> seconds * SECOND + rest_ns) / SECOND
 
     cdef inline int64_t now_ns(self) noexcept:
         return self.feed.kernel.now_ns - self.feed.origin_ns
@@ -59,7 +65,8 @@ cdef class WaitTracker:
     cdef int change(self, int64_t count, int64_t time_ns) except -1:
         """Note that ``count`` waits start at a time, or stop if it is negative."""
         self.open_count += count
-        self.offset_ns -= <object> count * time_ns
+        self.offset_seconds -= count * (time_ns // SECOND)
+        self.offset_ns -= count * (time_ns % SECOND)
         return 0
 
     cdef inline bint leads_unit(self, Py_ssize_t pod) noexcept:

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from kubesim._core.replay.single_pods import SinglePods, feasible_index
+from kubesim._core.replay.single_pods import NO_DECISION, SinglePods, checked_row, feasible_index
 from kubesim.api.gpus import share_of
 from kubesim.api.plain import copy
 from kubesim.api.resources import PODS
@@ -167,7 +167,6 @@ class DecisionLoop:
         self._offers_nodes = offers_nodes
         self._queue = queue
         self.current: AnyDecision | None = None
-        self._single_pods = None if _needs_offers(player) else SinglePods(player, Decision)
         if offers_nodes:
             self._offers.start_offering()
         if queue is not None:
@@ -189,13 +188,8 @@ class DecisionLoop:
 
     def step(self, choice: Any) -> AnyDecision | None:
         """Call ``decide``, and return the result of ``advance``."""
-        current = self.current
-        if self._single_pods is None or type(current) is not Decision or (row := feasible_index(choice, current._feasible)) < 0:
-            self.decide(choice)
-            return self.advance()
-        self.current = None  # in case of an exception, as in ``decide``
-        self.current = self._single_pods.bind_and_advance(row)
-        return self.current or self.advance()
+        self.decide(choice)
+        return self.advance()
 
     def close(self) -> None:
         """Let the batch queue run on without pausing."""
@@ -208,13 +202,13 @@ class DecisionLoop:
         # the middle of a choice, such as a plugin's or Ctrl-C.
         current = self.current
         if isinstance(current, Decision):
-            row = _checked_row(choice, current)
+            row = checked_row(choice, current)
             self.current = None
             self._offers.choose(row)
         elif isinstance(current, JobDecision):
             self._decide_job(current, choice)
         elif current is None:
-            raise RuntimeError("the replay has ended, has not begun, or was interrupted; call reset()")
+            raise RuntimeError(NO_DECISION)
         else:
             assert self._queue is not None and isinstance(self._queue.decider, Allocations)
             self._queue.decider.plan(choice)
@@ -240,6 +234,14 @@ class DecisionLoop:
             raise ValueError(f'{choice!r} is no feasible job for {current}; expected an index at which feasible is true, "wait" or None')
 
 
+def decision_loop(player: Player, until_ns: int | None, offers_nodes: bool, queue: AttachedQueue | None) -> DecisionLoop | SinglePods:
+    """Return a ``DecisionLoop``, or its compiled equivalent if each decision only binds one Pod."""
+    if not offers_nodes or _needs_offers(player):
+        return DecisionLoop(player, until_ns, offers_nodes, queue)
+    player.prepare_stops(until_ns)
+    return SinglePods(player, Decision)
+
+
 def run_policy(player: Player, until_ns: int | None, policy: Policy, progress: Callable[[], object] | None = None) -> None:
     """Call ``policy`` to choose the node of every Pod, and ``progress`` with each choice. Raises PluginError for an invalid choice."""
 
@@ -248,7 +250,7 @@ def run_policy(player: Player, until_ns: int | None, policy: Policy, progress: C
         if progress is not None:
             progress()
         try:
-            return _checked_row(choice, decision)
+            return checked_row(choice, decision)
         except ValueError as error:
             raise PluginError(f"the policy {getattr(policy, '__name__', policy)}: {error}") from None
 
@@ -273,15 +275,6 @@ def _run_without_pauses(player: Player, until_ns: int | None, choose: Policy) ->
     """Let the scheduler's compiled loop call ``choose``."""
     player.prepare_stops(until_ns)
     player.scheduler.use_chosen_nodes(partial(SinglePods(player, Decision).chosen_node, choose))
-    player.scheduler.batches.lift_batch_limit()
     while player.run_to_stop():
         pass
     player.scheduler.use_chosen_nodes(None)
-
-
-def _checked_row(choice: Any, decision: Decision) -> int | None:
-    if choice is None:
-        return None
-    if (row := feasible_index(choice, decision._feasible)) < 0:
-        raise ValueError(f"{choice!r} is no feasible row for {decision}; expected an index at which feasible is true, or None")
-    return row

@@ -6,7 +6,8 @@ too. Mode "auto" selects direct mode unless the input uses something that only a
 A trace's arrays with the suffix ``_J`` have one value per job. If the trace was given as Pod manifests, ``trace.objects`` has them.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple, Self
 
 from kubesim.cluster.config import ClusterConfig
 from kubesim.scheduler import GpuDevices, Plugin
@@ -47,8 +48,20 @@ def choose_mode(mode: str, cluster_requirement: str) -> tuple[str, str]:
     return DIRECT, "nothing needs a cluster"
 
 
-def cluster_requirements(config: ClusterConfig, trace: Trace, faults: Scenario | None = None) -> Iterator[str]:
-    """Yield a description of each feature of the configuration, the trace and the faults that direct mode does not model."""
+class ConfigChecks(NamedTuple):
+    """What follows from a configuration alone. Finding it takes O(nodes), so many short runs share it."""
+
+    requirements: list[str]  # its features that direct mode does not model
+    read_warnings: Sequence[str]  # from reading the options, unless the configuration or the workload has them
+    warnings: list[str]  # the configuration's own
+
+    @classmethod
+    def of(cls, config: ClusterConfig, read_warnings: Sequence[str] = ()) -> Self:
+        """Check a configuration."""
+        return cls(_config_requirements(config), read_warnings, list(map(str, config.all_warnings())))
+
+
+def _config_requirements(config: ClusterConfig) -> list[str]:
     is_used_by_feature = {  # description of a feature -> whether it is used
         "a kubelet model": not isinstance(config.model, InstantModel) or config.kubelet is not None,
         "control_planes and etcd_members": config.is_spread,  # the control plane has several hosts
@@ -58,10 +71,16 @@ def cluster_requirements(config: ClusterConfig, trace: Trace, faults: Scenario |
         "controllers": config.controllers != "*",
         "record": not config.record,  # only a cluster can turn off the recording of results
         "scheduler extenders": config.scheduler is not None and config.scheduler.extenders,
-        "an autoscaler with Pods that are given as objects": config.autoscaler is not None and trace.objects is not None,
         "nodes that are given as unhealthy": not_ready_warnings(config.nodes),
     }
-    yield from (feature for feature, is_used in is_used_by_feature.items() if is_used)
+    return [feature for feature, is_used in is_used_by_feature.items() if is_used]
+
+
+def cluster_requirements(config: ClusterConfig, checks: ConfigChecks, trace: Trace, faults: Scenario | None = None) -> Iterator[str]:
+    """Yield a description of each feature of the configuration, the trace and the faults that direct mode does not model."""
+    yield from checks.requirements
+    if config.autoscaler is not None and trace.objects is not None:
+        yield "an autoscaler with Pods that are given as objects"
     if faults:
         yield from (f"faults of the kind {kind}" for kind in faults.kinds() if kind not in DIRECT_FAULTS)
     for plugin in config.scheduler_plugins:

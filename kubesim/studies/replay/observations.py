@@ -1,50 +1,82 @@
-"""The observations and actions of the Gymnasium environment ``SchedulingEnv``.
+"""The observations and actions of the Gymnasium environments.
 
-The environment pauses a trace replay at each decision. ``NodeChoice`` handles decisions that choose a Pod's node, and ``JobChoice``
-those that choose the next job to start. Each has the shapes of the arrays, and gives every episode a compiled encoder that fills them.
+An environment pauses a trace replay at each decision. ``NodeChoice`` handles decisions that choose a Pod's node, and ``JobChoice``
+those that choose the next job to start. Each has the shapes of the arrays, and gives every run a compiled ``Episode`` that fills them.
 
-Array suffixes give the dimensions: N nodes, R resources of the trace, P Pods, K slots (the waiting jobs that the agent is shown).
+Array suffixes give the dimensions: N nodes, R resources that are shown, K slots (the waiting jobs that the agent is shown).
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import numpy as np
 
-from kubesim._core.replay.encoders import JobEncoder, NodeEncoder
-from kubesim.kernel.time import HOUR, SECOND
+from kubesim._core.replay.encoders import HOURS_MAX, JobEpisode, NodeEpisode
+from kubesim._core.replay.episodes import Episode
+from kubesim.api.gpus import GPU, SHARE_RESOURCE
+from kubesim.api.resources import PODS
 from kubesim.scheduler.state import Ints
+from kubesim.studies.replay.amounts import resolve
 from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.studies.replay.player import Player
+from kubesim.studies.replay.stepping import SteppedReplay
+from kubesim.workload.traces.trace import Trace
 
 Observation = dict[str, Any]
+Reward = Callable[[SteppedReplay, float], float]
 Bounds = dict[str, tuple[float, tuple[int, ...]]]  # the name of an observation's array -> (its largest value, its shape)
-HOUR_SECONDS = HOUR // SECOND
-HOURS_MAX = 1e6  # more than a replay can last; also the duration of a job that never ends
 QUEUED_MAX = 1e8
+GPU_NAMES = (GPU, SHARE_RESOURCE)
 
 
-class _Choice:
-    """The nodes of an environment, and the resources that it shows."""
+def shown_resources(names: Sequence[str], trace: Trace) -> tuple[str, ...]:
+    """Return the resources under the names that Pods have for them. Raises ValueError, or KeyError for an unknown one."""
+    if isinstance(names, str) or not len(names) or PODS in names:
+        raise ValueError(f'resources is {names!r}; expected a list of what jobs request, such as ["cpu", "memory", "gpu"]')
+    return tuple(SHARE_RESOURCE if name == "gpu" and GPU in names else resolve(name, trace)[0] for name in names)
+
+
+class Choice:
+    """The nodes of an environment, and the resources that it shows.
+
+    Only a trace with fractions of a GPU requests ``SHARE_RESOURCE``, so each episode decides anew where its GPUs are read. A column of
+    GPUs counts both whole ones and fractions, except that of ``GPU`` if there is another.
+    """
 
     action_count: int
-    bounds: Bounds
+    bounds: Bounds  # in the order in which the compiled episodes expect the arrays
+    blank: Observation  # an observation of nothing
+    _whole: dict[str, float]  # by resource, the amount that is shown as 1
 
     def __init__(self, player: Player, resources: Sequence[str]) -> None:
         self._resources = resources
-        self._capacity_NR = self._capacity(player)
+        self._name_of_all_gpus = SHARE_RESOURCE if SHARE_RESOURCE in resources else GPU
+        self._readable = [*resources, *GPU_NAMES] if self._name_of_all_gpus in resources else list(resources)
+        self._capacities = self._capacities_of(player)
 
-    def _columns(self, player: Player) -> Ints:
-        return np.array([player.engine.resource_column(name) for name in self._resources])
-
-    def _capacity(self, player: Player) -> Ints:
-        columns = self._columns(player)  # first, since adding a column may replace the array
-        return player.amounts.table.allocatable_NR[: player.engine.row_count].take(columns, axis=1)
+    def _capacities_of(self, player: Player) -> dict[str, Ints]:
+        columns = {name: player.engine.resource_column(name) for name in self._readable}  # first, since a new one may replace the array
+        return {name: player.amounts.table.allocatable_NR[: player.engine.row_count, column].copy() for name, column in columns.items()}
 
     def check_nodes(self, player: Player) -> None:
         """Raise ValueError if a replay has other nodes than the first one."""
-        if not np.array_equal(self._capacity(player), self._capacity_NR):
+        if not all(map(np.array_equal, self._capacities_of(player).values(), self._capacities.values())):
             raise ValueError("an environment has fixed spaces, but this episode's trace has other nodes; pass nodes= to SchedulingEnv")
+
+    def hidden_resources(self, trace: Trace) -> list[str]:
+        """Return what a trace requests, and no column shows."""
+        return [name for name in trace.resources if name not in self._readable]
+
+    def episode(self, replay: SteppedReplay[Any], reward: Reward | None) -> Episode:
+        """Return the episode of a replay's current run."""
+        raise NotImplementedError
+
+    def _sources(self, player: Player) -> list[tuple[int, int, float]]:
+        """Return for each shown resource its column in the node table, its index in the trace or -1, and the amount that is shown as 1."""
+        requested, column_of = player.trace.resources, player.engine.resource_column
+        gpu_name = SHARE_RESOURCE if SHARE_RESOURCE in requested else GPU
+        names = [gpu_name if name == self._name_of_all_gpus else name for name in self._resources]
+        return [(column_of(name), requested.index(name) if name in requested else -1, self._whole[name]) for name in names]
 
     def _blank_observation(self) -> Observation:
         mask = np.zeros(self.action_count, np.int8)
@@ -52,26 +84,26 @@ class _Choice:
         return {name: np.zeros(shape, np.float32) for name, (_, shape) in self.bounds.items()} | {"action_mask": mask}
 
 
-class NodeChoice(_Choice):
+class NodeChoice(Choice):
     """An action for each node. Each amount is a fraction of the largest node's amount of that resource."""
 
     def __init__(self, player: Player, resources: Sequence[str]) -> None:
         super().__init__(player, resources)
-        self._largest_R = np.maximum(self._capacity_NR.max(axis=0, initial=0), 1).astype(float)
-        shape = self._capacity_NR.shape
+        self._whole = {name: float(capacity_N.max(initial=1)) for name, capacity_N in self._capacities.items()}
+        shape = (player.engine.row_count, len(resources))
         self.action_count = shape[0] + 1
         self.bounds = {"request": (1, shape[1:]), "free": (1, shape), "allocatable": (1, shape)}
-        self._blank = self._blank_observation()
-        self._blank["allocatable"][:] = self._capacity_NR.astype(np.float32) / self._largest_R.astype(np.float32)
+        self.blank = self._blank_observation()
+        for column, name in enumerate(resources):
+            self.blank["allocatable"][:, column] = self._capacities[name].astype(np.float32) / np.float32(self._whole[name])
 
-    def encoder(self, player: Player) -> NodeEncoder:
-        """Return the encoder of an episode."""
-        request_PR = np.array([player.amounts.requests_P(name) for name in self._resources]).T
-        features = np.ascontiguousarray(request_PR * (1 / self._largest_R), np.float32)
-        return NodeEncoder(player, self._blank, self._columns(player), self._largest_R, features)
+    def episode(self, replay: SteppedReplay[Any], reward: Reward | None) -> Episode:
+        """Return the episode of a replay's current run."""
+        player = replay._player
+        return NodeEpisode(replay, reward, self.action_count, self._sources(player), player.trace.requests_PR)
 
 
-class JobChoice(_Choice):
+class JobChoice(Choice):
     """An action for each slot. Amounts are fractions of the whole cluster, times are hours, and empty slots are 0.
 
     The slots contain waiting jobs in the queue's order. If more than K jobs wait, those that can start are preferred.
@@ -79,17 +111,14 @@ class JobChoice(_Choice):
 
     def __init__(self, player: Player, resources: Sequence[str], slots: int) -> None:
         super().__init__(player, resources)
-        self._total_R = np.maximum(self._capacity_NR.sum(axis=0, dtype=float), 1)
-        width = len(self._total_R)
+        self._whole = {name: max(float(capacity_N.sum(dtype=float)), 1) for name, capacity_N in self._capacities.items()}
+        width = len(resources)
         self.action_count = slots + 1
         self.bounds = {"request": (1, (slots, width)), "free": (1, (width,)), "queued": (QUEUED_MAX, (1,))}
         self.bounds |= {"duration": (HOURS_MAX, (slots,)), "wait": (HOURS_MAX, (slots,)), "time": (HOURS_MAX, (1,))}
-        self._blank = self._blank_observation()
+        self.blank = self._blank_observation()
 
-    def encoder(self, player: Player) -> JobEncoder:
-        """Return the encoder of an episode."""
-        jobs = JobColumns(player.trace)
-        request_RJ = [np.minimum(jobs.request_J(name) / total, 1) for name, total in zip(self._resources, self._total_R)]
-        hours_J = np.minimum(jobs.seconds_J["estimate"] / HOUR_SECONDS, HOURS_MAX)
-        features = np.array([*request_RJ, hours_J], np.float32).T.copy()
-        return JobEncoder(player, self._blank, self._columns(player), self._total_R, features)
+    def episode(self, replay: SteppedReplay[Any], reward: Reward | None) -> Episode:
+        """Return the episode of a replay's current run."""
+        player = replay._player
+        return JobEpisode(replay, reward, self.action_count, self._sources(player), JobColumns(player.trace).total_JR)

@@ -205,7 +205,7 @@ class Player(TraceFeed):
             yield f"{self.first_of(self.abandoned)} was interrupted {SETBACKS_MAX:,} times in a row without saving work, and was given up"
         if until_ns is None and (blocked := self.blocked_jobs()):
             yield f"{self.first_of(blocked)} did not start, because a job that it comes after did not end"
-        if self.offers.dead_end_count:
+        if "offers" in vars(self) and self.offers.dead_end_count:
             times = format_count(self.offers.dead_end_count, "time")
             yield f"the nodes chosen for the first Pods of a gang left no room for the others, so the scheduler placed it ({times})"
 
@@ -270,5 +270,6 @@ class Player(TraceFeed):
 
     def _prepare_run(self, until_ns: int | None) -> None:
         self.stops_when_done = until_ns is None
-        self.offers.stop_offering()
+        if "offers" in vars(self):  # it is created on first use
+            self.offers.stop_offering()
         self.kernel.stopped()  # clears the stop flag

@@ -8,6 +8,7 @@ import io
 import pickle
 from collections.abc import Mapping, Sized
 from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import Any
 
 import numpy as np
@@ -19,6 +20,7 @@ from kubesim.scheduler import configure_scheduler
 from kubesim.studies import variant
 from kubesim.studies.prepared_run import Run
 from kubesim.studies.replay.direct.fixed_nodes import FixedNodes
+from kubesim.studies.replay.modes import ConfigChecks
 from kubesim.studies.workload import Workload
 
 NODES_MAX = 1000  # an engine of this size takes about 2 MB
@@ -41,10 +43,16 @@ class Setup:
     scheduler_key: bytes | None
     spare: FixedNodes | None = None
 
+    @cached_property
+    def checks(self) -> ConfigChecks:
+        """Those of ``config``. The options of a replay change none of them."""
+        return ConfigChecks.of(self.config)
+
     def keep(self, run: Run) -> None:
         """Offer this setup to the next call, with the engine of a run that has ended."""
         if self.cluster_key is not None and run.cluster is None and len(self.config.nodes) <= NODES_MAX:
-            _last[None] = Setup(self.config, self.cluster_key, self.scheduler_key, run.give_up_engine())
+            self.spare = run.give_up_engine()
+            _last[None] = self
 
 
 def take_setup(workload: Workload, options: Mapping[str, Any]) -> Setup:

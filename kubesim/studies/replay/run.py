@@ -123,7 +123,7 @@ def replay(
     if callable(progress):
         run = workload.start(config, seed, need="progress=")  # ``need`` names an argument that requires cluster mode
         return run.finish(partial(progress, cast("Cluster", run.cluster)))
-    return _play(workload.start(config, seed, spare=setup.spare), setup, progress).build()
+    return _play(workload.start(config, seed, spare=setup.spare, checks=setup.checks), setup, progress).build()
 
 
 _DEFAULTS = {name: parameter.default for name, parameter in signature(replay).parameters.items()}

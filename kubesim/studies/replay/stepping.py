@@ -4,10 +4,10 @@ It works like the function ``kubesim.replay``, but has the ``reset`` and ``step`
 Internally, a *player* submits the jobs as virtual time passes, and a ``DecisionLoop`` runs the player until the next decision.
 """
 
-from collections.abc import Callable
-from dataclasses import replace
-from functools import partial
-from typing import Any, Generic, Literal, SupportsIndex, TypeVar, Unpack, overload
+from copy import deepcopy
+from typing import Any, Generic, Literal, Self, SupportsIndex, TypeVar, Unpack, overload
+
+import numpy as np
 
 from kubesim._core.replay.waits import WaitTracker
 from kubesim.drive.branching import Branching
@@ -18,19 +18,16 @@ from kubesim.scheduler import NodeTable
 from kubesim.studies.prepared_run import Run
 from kubesim.studies.replay.batch.allocation import AllocationDecision, Allocator, Answer
 from kubesim.studies.replay.batch.options import BatchQueue
-from kubesim.studies.replay.decisions import Decision, DecisionLoop, JobDecision
-from kubesim.studies.replay.direct.fixed_nodes import FixedNodes
+from kubesim.studies.replay.decisions import Decision, JobDecision, decision_loop
 from kubesim.studies.replay.dispatch import ReplayConfig
-from kubesim.studies.replay.options import SteppingOptions, WorkloadOptions
-from kubesim.studies.workload import Workload, plain_numbers, read_workload
+from kubesim.studies.replay.options import SteppingOptions
+from kubesim.studies.replay.run_factory import Configuration, RunFactory
+from kubesim.studies.workload import Workload, plain_numbers
 from kubesim.workload.node_sources import Nodes
+from kubesim.workload.traces.consistency import checked_copy
 from kubesim.workload.traces.csv_rows import Source
 from kubesim.workload.traces.reading import Trace
 
-# The options that go to ``read_workload``. All others configure the cluster.
-WORKLOAD_OPTIONS = frozenset(
-    (*WorkloadOptions.__annotations__, "manifests", "pods", "recursive", "create_namespaces", "snapshot", "reschedule")
-)
 NODE, JOB, BOTH, ALLOCATION = DECISION_KINDS = ("node", "job", "both", "allocation")
 Asked = TypeVar("Asked")  # the class of the decisions
 
@@ -100,52 +97,36 @@ class SteppedReplay(Branching, Generic[Asked]):
             raise ValueError(f"decisions is {decisions!r}; expected one of {', '.join(DECISION_KINDS)}")
         settings = plain_numbers({"nodes": nodes, **options})
         _complete_queue(settings, decisions)
-        workload_options = {name: settings.pop(name) for name in WORKLOAD_OPTIONS & settings.keys()}
-        self._read: Callable[..., Workload] = partial(read_workload, nodes=settings["nodes"], **workload_options)
-        self._settings = settings
-        self._workload = self._read(trace=trace)
-        self._configure(self._workload)
+        self._runs = RunFactory(settings)
+        self._workload = self._runs.read(trace)
         self._decision_kind = decisions
         self._seed = seed
-        self._is_whole = self._workload.saturate is None
-        self._spare: FixedNodes | None = None
-        queue = self._config.queue if isinstance(self._config, ReplayConfig) else None
+        config = self._runs.configuration(self._workload).config
+        queue = config.queue if isinstance(config, ReplayConfig) else None
         if decisions in (JOB, BOTH) and (not isinstance(queue, BatchQueue) or queue.suspend):
             raise ValueError(f'decisions="{decisions}" needs a batch queue without suspend; expected a queue such as "fifo"')
-        self._follow(self._new_run(self._workload, seed, jobs=None))
+        self._follow(*self._runs.start(self._workload, seed, None), jobs=None)
 
     def __repr__(self) -> str:
-        return f"<SteppedReplay of {self.trace.pod_count:,} Pods at {self.time:g} s>"
+        return f"<SteppedReplay of {self._player.trace.nominal.pod_count:,} Pods at {self.time:g} s>"
 
-    def _configure(self, workload: Workload) -> None:
-        warning_count = len(workload.warnings)
-        self._config = workload.configure(self._settings)
-        self._configured_for = workload.trace_needs()
-        self._config_warnings = workload.warnings[warning_count:]
-        del workload.warnings[warning_count:]
+    def _sibling(self) -> Self:
+        """Return another replay of this trace. The two share their options, and the engines of the runs that have ended."""
+        other = object.__new__(type(self))
+        vars(other).update(vars(self))
+        other._follow(*self._runs.start(self._workload, self._seed, None), jobs=None)
+        return other
 
-    def _load(self, trace: Trace | Source) -> None:
-        """Read the trace of the next ``reset``, for an environment, which needs its length first."""
-        self._workload = self._read(trace=trace)
-
-    def _new_run(self, workload: Workload, seed: SupportsIndex, jobs: slice | None) -> Run:
-        """Prepare a run beside the current one, which an error leaves as it is. So two engines take turns."""
-        assert workload.trace is not None
-        if workload.trace_needs() != self._configured_for:
-            self._configure(workload)
-        trace = workload.trace if jobs is None else workload.trace.excerpt(jobs)
-        workload = replace(workload, trace=trace, is_trace_shared=True, warnings=[*workload.warnings, *self._config_warnings])
-        spare, self._spare = self._spare, None
-        return workload.start(self._config, seed, spare=spare)
-
-    def _follow(self, run: Run) -> None:
+    def _follow(self, run: Run, configuration: Configuration, jobs: slice | None) -> None:
         assert run.player is not None
-        self._run, self._player = run, run.player
+        self._run, self._player, self._configuration = run, run.player, configuration
+        self._is_whole = jobs is None and self._workload.saturate is None
+        self._shown_part: Trace | None = None
         queues = self._run.queues
         offers_nodes = self._decision_kind in (NODE, BOTH)
         self._wait_tracker = WaitTracker(self._player, counts_gangs_once=not offers_nodes)
         queue = queues.queue if queues and self._decision_kind != NODE else None
-        self._decisions = DecisionLoop(self._player, self._run.until_ns, offers_nodes=offers_nodes, queue=queue)
+        self._decisions = decision_loop(self._player, self._run.until_ns, offers_nodes, queue)
         self._is_truncated = self._has_begun = self._has_ended = self._has_shown_table = False
 
     def _branch_kernel(self) -> Kernel:
@@ -154,9 +135,13 @@ class SteppedReplay(Branching, Generic[Asked]):
 
     @property
     def whole_trace(self) -> Trace:
-        """The complete trace, even if ``reset`` has selected a slice of its jobs."""
-        assert self._workload.trace is not None
-        return self._workload.trace
+        """The complete trace, even if ``reset`` has selected a slice of its jobs. A change to it applies from the next ``reset``."""
+        trace = self._workload.trace
+        assert trace is not None
+        if not self._workload.is_trace_shared:  # until now, the runs have used it without a copy or a check
+            trace = _editable_copy(trace)
+            self._workload = self._workload.with_trace(trace, is_shared=True)
+        return trace
 
     @property
     def wait_seconds(self) -> float:
@@ -176,7 +161,11 @@ class SteppedReplay(Branching, Generic[Asked]):
     @property
     def trace(self) -> Trace:
         """The trace of this run. A change to it applies from the next ``reset``. With a slice of jobs or ``saturate``, it is read-only."""
-        return self.whole_trace if self._is_whole else self._player.trace.nominal
+        if self._is_whole:
+            return self.whole_trace
+        if self._shown_part is None:
+            self._shown_part = checked_copy(self._player.trace.nominal)
+        return self._shown_part
 
     @property
     def table(self) -> NodeTable:
@@ -205,15 +194,17 @@ class SteppedReplay(Branching, Generic[Asked]):
         Raises:
             ValueError: For bad input. The current run can go on.
         """
-        workload = self._workload if trace is None else self._read(trace=trace)
+        return self._reset(self._workload if trace is None else self._runs.read(trace), seed, jobs)
+
+    def _reset(self, workload: Workload, seed: SupportsIndex | None, jobs: slice | None) -> Asked | None:
+        """Prepare the new run beside the current one, which an error leaves as it is. So two engines take turns."""
         seed = self._seed if seed is None else seed
-        run = self._new_run(workload, seed, jobs)
+        run, configuration = self._runs.start(workload, seed, jobs)
         was_interrupted = self._has_begun and not self._has_ended and self.decision is None
         if not was_interrupted and not self._has_shown_table:
-            self._spare = self._run.give_up_engine()
+            self._configuration.spare = self._run.give_up_engine()
         self._workload, self._seed = workload, seed
-        self._is_whole = jobs is None and workload.saturate is None
-        self._follow(run)
+        self._follow(run, configuration, jobs)
         self._has_begun = True
         if self._decisions.advance() is None:
             self._end()
@@ -247,6 +238,12 @@ class SteppedReplay(Branching, Generic[Asked]):
     def results(self) -> Results:
         """Return the results of the run so far."""
         return self._run.results(self._run.fault_warnings() if self._has_ended else [])
+
+
+def _editable_copy(trace: Trace) -> Trace:
+    fields = {name: getattr(trace, name) for name in trace.__dataclass_fields__}
+    arrays = {name: value.copy() for name, value in fields.items() if isinstance(value, np.ndarray)}
+    return trace._copy_with(**arrays, templates=deepcopy(trace.templates), owners=list(trace.owners))
 
 
 def _complete_queue(settings: dict[str, Any], decisions: str) -> None:

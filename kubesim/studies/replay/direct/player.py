@@ -10,6 +10,7 @@ The other compiled parts are ``Progress``, the work that each job has done; ``Di
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from hashlib import blake2b
+from itertools import count
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
@@ -65,14 +66,14 @@ class DirectPlayer(Player):
     has_indexed_infos = True  # the scheduler's record of a Pod has the Pod's index in the trace
 
     @long_creation
-    def __init__(self, config: ClusterConfig, trace: Trace, faults: Scenario | None = None, spare: FixedNodes | None = None) -> None:
+    def __init__(self, config: ClusterConfig, seed: int, trace: Trace, faults: Scenario | None, spare: FixedNodes | None) -> None:
         may_nodes_change = faults is not None or config.autoscaler is not None
         needs_kubelet_fields = may_nodes_change or _selects_beta_labels(trace)
         may_share_engine = not needs_kubelet_fields and trace.objects is None and trace.inelastic is None
         if spare is not None and not (may_share_engine and spare.suits(config, trace)):
             spare = None
 
-        kernel = Kernel(config.seed, config.start_ns)
+        kernel = Kernel(seed, config.start_ns)
         origin_ns = config.start_ns + BOOT_NS + (config.watch_latency_ns if config.nodes else 0)  # when the trace starts
         steps = Steps(kernel)
         progress = Progress(steps, trace)
@@ -117,8 +118,7 @@ class DirectPlayer(Player):
 
     def _take_over_nodes(self, spare: FixedNodes) -> None:
         self._node_history = spare.versions.states
-        for name in self._node_history:
-            self._attempt_log.add_node(name)
+        self._attempt_log.node_numbers.update(zip(self._node_history, count()))
 
     def give_up_engine(self) -> FixedNodes | None:
         """End this run, and return its engine for another; None if that cannot serve one. Old decisions go on showing this run."""

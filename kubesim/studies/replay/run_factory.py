@@ -1,0 +1,108 @@
+"""``RunFactory``: the options of a ``SteppedReplay``, read once, from which it starts a run of any trace."""
+
+from collections.abc import Iterator, Mapping
+from copy import copy, deepcopy
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, SupportsIndex
+
+import numpy as np
+
+from kubesim.api.files import load_document
+from kubesim.api.problems import Problem
+from kubesim.cluster.config import ClusterConfig
+from kubesim.studies.prepared_run import Run
+from kubesim.studies.replay.direct.fixed_nodes import FixedNodes
+from kubesim.studies.replay.modes import ConfigChecks
+from kubesim.studies.workload import Workload, read_workload
+from kubesim.workload.node_sources import GeneratedNodes, make_nodes
+from kubesim.workload.pools import describes_pools
+from kubesim.workload.traces.csv_rows import Source
+from kubesim.workload.traces.trace import Trace
+
+# The options that apply to reading each trace, and the other ones of ``read_workload``. All the rest configure the cluster.
+TRACE_OPTIONS = ("trace_format", "columns", "machine", "window", "warm_start", "load", "limit", "saturate")
+WORKLOAD_OPTIONS = ("faults", "until", "mode", "manifests", "pods", "recursive", "create_namespaces", "snapshot", "reschedule")
+DOCUMENT_OPTIONS = ("scheduler_config", "quotas", "pools", "nodes")  # each takes a file, or that file's content
+CONFIGURATIONS_MAX = 4  # with and without gangs, and fractions of a GPU
+
+
+@dataclass
+class Configuration:
+    """A cluster's configuration for the traces whose ``Workload.trace_needs`` are ``needs``, and the engine of a run that has ended."""
+
+    needs: tuple[object, ...]
+    config: ClusterConfig
+    checks: ConfigChecks
+    spare: FixedNodes | None = None
+
+
+class RunFactory:
+    """Keeps its own copy of the options, since a later trace may need another configuration. Several replays can share one factory."""
+
+    def __init__(self, options: Mapping[str, Any]) -> None:
+        settings = dict(options)
+        self._without_trace = read_workload(**{name: settings.pop(name) for name in WORKLOAD_OPTIONS if name in settings})
+        self._trace_options = {name: _copied(settings.pop(name)) for name in TRACE_OPTIONS if name in settings}
+        self._node_warnings: list[str] = []
+        nodes = self._read_nodes(settings.pop("nodes"), settings.get("autoscaler") is not None and settings.get("pools") is None)
+        self._settings = {"nodes": nodes, **_copied(settings)}
+        self._configurations: list[Configuration] = []
+
+    def _read_nodes(self, nodes: Any, may_be_pools: bool) -> Any:
+        def warn(text: str) -> None:
+            self._node_warnings.append(str(Problem("nodes", text.removeprefix("nodes: "))))
+
+        if nodes is None or isinstance(nodes, int) or (may_be_pools and describes_pools(nodes)):
+            return _copied(nodes)
+        return GeneratedNodes(make_nodes(nodes, warn))
+
+    def read(self, trace: Trace | Source) -> Workload:
+        """Return the workload of a trace. Raises ValueError."""
+        if trace is None:
+            raise ValueError("trace is None; expected a file, a table or a Trace")
+        workload = self._without_trace.with_trace(None, is_shared=False)
+        workload.read_trace(trace, self._settings["nodes"], **self._trace_options)
+        return workload
+
+    def configuration(self, workload: Workload) -> Configuration:
+        """Return the configuration that a workload needs. Raises ValueError."""
+        needs = workload.trace_needs()
+        for each in self._configurations:
+            if each.needs == needs:
+                return each
+        scratch = copy(workload)
+        scratch.warnings = []
+        config = scratch.configure(self._settings)
+        self._keep_contents_of_files(config)
+        checks = ConfigChecks.of(config, [*scratch.warnings, *self._node_warnings])
+        self._configurations.insert(0, Configuration(needs, config, checks))
+        del self._configurations[CONFIGURATIONS_MAX:]
+        return self._configurations[0]
+
+    def _keep_contents_of_files(self, config: ClusterConfig) -> None:
+        """Replace the files among the options. The first configuration reads the files themselves, so that its errors name their lines."""
+        for name in DOCUMENT_OPTIONS:
+            if isinstance(path := self._settings.get(name), str | Path) and Path(path).expanduser().is_file():
+                self._settings[name] = load_document(path).value
+        self._settings["images"] = config.images
+
+    def start(self, workload: Workload, seed: SupportsIndex, jobs: slice | None) -> tuple[Run, Configuration]:
+        """Prepare a run. Its configuration takes the engine back as ``spare``. Raises ValueError."""
+        assert workload.trace is not None
+        configuration = self.configuration(workload)
+        if jobs is not None:
+            workload = workload.with_trace(workload.trace.excerpt(jobs), workload.is_trace_shared)
+        spare, configuration.spare = configuration.spare, None
+        return workload.start(configuration.config, seed, spare=spare, checks=configuration.checks), configuration
+
+
+def _copied(value: Any) -> Any:
+    """Copy the containers in an option. Functions, classes and other objects stay the caller's."""
+    if isinstance(value, Mapping):
+        return {name: _copied(item) for name, item in value.items()}
+    if isinstance(value, list | Iterator):
+        return list(map(_copied, value))
+    if type(value) is tuple:
+        return tuple(map(_copied, value))
+    return deepcopy(value) if isinstance(value, np.ndarray | set) else value
