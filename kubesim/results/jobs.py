@@ -79,11 +79,6 @@ class Jobs:
         """Return how many jobs are in each state. A state without jobs may be absent."""
         return _counts(self._state)
 
-    def pod_table_columns(self) -> dict[str, Any]:
-        """Return the columns that a replay adds to the Pods table."""
-        pod_A = self._pods.trace_pod_A
-        return {"job": partial(_job_of_attempts, self.trace, pod_A), "attempt": partial(_attempt_numbers, pod_A)}
-
     def _count_by_job(self, is_counted_A: Any) -> Any:
         return np.bincount(self._job_T[is_counted_A[self._attempts]], minlength=self.count)
 
@@ -172,6 +167,11 @@ class Jobs:
 
 def _job_names(trace: Trace, count: int) -> DictEncoded:
     return DictEncoded(np.arange(count), trace.job_names())
+
+
+def pod_table_columns(trace: Trace, pod_A: Any) -> dict[str, Any]:
+    """Return the columns that a replay adds to the Pods table."""
+    return {"job": partial(_job_of_attempts, trace, pod_A), "attempt": partial(_attempt_numbers, pod_A)}
 
 
 def _job_of_attempts(trace: Trace, pod_A: Any) -> DictEncoded:

@@ -20,7 +20,7 @@ from kubesim.observe.recorder import Recorder
 from kubesim.results.accounting import accounting
 from kubesim.results.attempts import Attempts, Submitted, Times
 from kubesim.results.columns import in_units, seconds
-from kubesim.results.jobs import Jobs
+from kubesim.results.jobs import Jobs, pod_table_columns
 from kubesim.results.metrics import statistics
 from kubesim.results.node_history import NodeHistory, Nodes, NodeVersions
 from kubesim.results.oversized import oversized
@@ -78,10 +78,14 @@ def tabulate_replay(
     end_ns: int,
     warnings: Iterable[object],
     faults: Iterable["Entry"] = (),
+    is_played_whole: bool = False,
 ) -> Results:
-    """Return the results of a direct replay that ended at ``end_ns``. All times count from the start of the trace."""
+    """Return the results of a direct replay that ended at ``end_ns``. All times count from the start of the trace.
+
+    ``is_played_whole`` says that all jobs of the input have completed, so that no warning needs their outcomes.
+    """
     pods = from_attempts(trace, attempts, nodes.names)
-    return _Tables(pods, nodes, end_ns, partial(_faults_table, list(faults), 0), (trace, times)).results(warnings)
+    return _Tables(pods, nodes, end_ns, partial(_faults_table, list(faults), 0), (trace, times)).results(warnings, is_played_whole)
 
 
 class _Tables:
@@ -90,7 +94,8 @@ class _Tables:
     def __init__(
         self, pods: PodColumns, nodes: NodeVersions, end_ns: int, faults: Callable[[], Table], replayed: tuple[Trace, Times] | None
     ) -> None:
-        trace, times = replayed or (None, None)
+        self._replayed = replayed
+        self._trace = trace = None if replayed is None else replayed[0]
         self._end_ns = end_ns
         self._all_faults = faults
         self._may_end_early = trace is not None and trace.inelastic is not None  # before an allocator's last rounds
@@ -100,10 +105,18 @@ class _Tables:
             pods = since_arrival(pods, trace)
             self._first_arrival_ns = trace.arrival_ns_J.item(0)
         self._pods = pods
-        self._outcomes = pods.outcomes()
-        self._jobs = None if trace is None or times is None else Jobs(trace, pods, self._outcomes, times, end_ns)
 
-    def results(self, warnings: Iterable[object]) -> Results:
+    @cached_property
+    def _outcomes(self) -> PodOutcomes:
+        return self._pods.outcomes()
+
+    @cached_property
+    def _jobs(self) -> Jobs:
+        assert self._replayed is not None
+        trace, times = self._replayed
+        return Jobs(trace, self._pods, self._outcomes, times, self._end_ns)
+
+    def results(self, warnings: Iterable[object], is_played_whole: bool = False) -> Results:
         builders: dict[str, Callable[[], object]] = {
             "pods": self._pods_table,
             "nodes": lambda: self._history.nodes_table(),  # noqa: PLW0108 - the history is built on first use
@@ -111,10 +124,13 @@ class _Tables:
             "faults": self._faults,
             "metrics": self._metrics,
         }
-        if self._jobs is not None:
-            builders |= {"jobs": self._jobs.table, "accounting": partial(accounting, self._jobs.trace.nominal, self._jobs.count)}
-        reading = None if self._jobs is None else self._jobs.trace.nominal.reading
-        return Results._on_demand(builders, reading=reading, warnings=[*map(str, warnings), *self._warnings()])
+        texts = [*map(str, warnings), *self._warnings()]
+        if self._trace is None:
+            return Results._on_demand(builders, reading=None, warnings=texts)
+        nominal = self._trace.nominal
+        builders["jobs"] = lambda: self._jobs.table()  # noqa: PLW0108
+        builders["accounting"] = lambda: accounting(nominal, self._jobs.count)
+        return Results._on_demand(builders, reading=nominal.reading, warnings=texts if is_played_whole else texts + self._job_warnings())
 
     def _warnings(self) -> Iterator[str]:
         prices = self._nodes.prices
@@ -122,10 +138,11 @@ class _Tables:
             yield f"{unpriced:,} of {len(prices):,} nodes have no price and count as free"
         if self._first_arrival_ns > self._end_ns:
             yield f"the run ended before the first arrival, at {self._first_arrival_ns / 1e9:,.0f} s; a time window moves it to 0"
-        if (jobs := self._jobs) is not None:
-            too_large = oversized(jobs.trace.nominal, jobs.table(), self._nodes.objects) if jobs.outcomes.pending_count else []
-            yield from too_large
-            yield from unplayed_warnings(jobs, has_oversized=bool(too_large))
+
+    def _job_warnings(self) -> list[str]:
+        jobs = self._jobs
+        too_large = oversized(jobs.trace.nominal, jobs.table(), self._nodes.objects) if jobs.outcomes.pending_count else []
+        return [*too_large, *unplayed_warnings(jobs, has_oversized=bool(too_large))]
 
     @cached_property
     def _history(self) -> NodeHistory:
@@ -136,26 +153,26 @@ class _Tables:
         """Return all metrics by name. One that is undefined for this run is None."""
         counts = self._outcomes.counts()
         waits = statistics("wait_{}_seconds", self._outcomes.waits())
-        of_jobs = {} if self._jobs is None else self._jobs.outcomes.pod_counts(counts) | self._jobs.metrics()
+        of_jobs = {} if self._trace is None else self._jobs.outcomes.pod_counts(counts) | self._jobs.metrics()
         return {**counts, **waits, "makespan_seconds": self._outcomes.makespan(), **self._history.metrics(), **of_jobs}
 
     def _pods_table(self) -> Table:
-        columns = _pod_columns(self._pods, self._outcomes)
-        return Table(columns if self._jobs is None else columns | self._jobs.pod_table_columns())
+        columns = _pod_columns(self._pods, lambda: self._outcomes.waits())  # noqa: PLW0108
+        return Table(columns if self._trace is None else columns | pod_table_columns(self._trace, self._pods.trace_pod_A))
 
     def _faults(self) -> Table:
         faults = self._all_faults()
         return faults.take(np.flatnonzero(faults.array("start") <= self._end_ns / 1e9)) if self._may_end_early else faults
 
 
-def _pod_columns(pods: PodColumns, outcomes: PodOutcomes) -> dict[str, Any]:
+def _pod_columns(pods: PodColumns, waits: Callable[[], Any]) -> dict[str, Any]:
     return {
         "namespace": pods.namespace,
         "name": pods.name,
         "owner": pods.owner,
         "priority": pods.priority,
         **{name: partial(seconds, getattr(pods, f"{name}_ns_A")) for name in ("created", "bound", "ready", "ended")},
-        "wait": outcomes.waits,
+        "wait": waits,
         "node": pods.node,
         "preempted": partial(pods.reason.where, PREEMPTED.__eq__),
         "phase": pods.phase,

@@ -197,6 +197,8 @@ class SchedulingEngine(EngineState, Decider):
         self._sampler.restart()
         self._states.clear()
         self.memo = PodFactsCache()  # it is keyed by the identity of specs, and the next run has its own
+        self.table.pod_log.drop_all()
+        self.table.start_log.drop_all()
         self.gangs.reset()
         self.waiting.on_decided = lambda _: None
         if not keeps_profiles or any(placer.python_counts for placer in self.placers.values()):

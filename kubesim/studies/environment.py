@@ -184,7 +184,7 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
     def _finish(self, reports_metrics: bool) -> dict[str, Any]:
         """Give the warnings of an episode that has ended, and return what its last info has in addition."""
         run, player = self.replay._run, self.replay._player
-        may_results_warn = self._lacks_results or not player.done or run.cluster is not None
+        may_results_warn = self._lacks_results or not player.is_played_whole
         if not reports_metrics and not may_results_warn:
             self._warnings.give(run.play_warnings(), stacklevel=4)
             return {}

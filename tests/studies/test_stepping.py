@@ -64,7 +64,7 @@ def test_the_environment_passes_gymnasiums_checker():
         checker.check_env(SchedulingEnv(TRACE, 4))
 
 
-@pytest.mark.filterwarnings("ignore:.* is too large for these nodes")
+@pytest.mark.filterwarnings("ignore:.* is too large for these nodes", "ignore:only .* of the work")
 def test_the_rewards_add_up_to_the_wait_and_can_be_replaced():
     pytest.importorskip("gymnasium")
     from kubesim.studies.environment import SchedulingEnv

@@ -74,7 +74,13 @@ def test_each_warning_of_the_runs_is_given_once(mode):
     with pytest.warns(UserWarning) as caught:
         play(gymnasium.make_vec("kubesim/SchedulingVector-v0", 1 if mode == "sync" else 2, mode, **options), 30)
     texts = " ".join(str(each.message) for each in caught)
-    assert [texts.count(word) for word in ("colour", "tag1", "tag2", "too large")] == [1] * len(caught)
+    assert [texts.count(word) for word in ("colour", "tag1", "tag2", "too large", "of the work")] == [1] * len(caught)
+
+
+def test_an_episode_whose_jobs_all_end_can_have_a_warning():
+    workloads = iter([two_jobs(), two_jobs(), two_jobs(time_limit="1s")])
+    with pytest.warns(UserWarning, match="time limit cut short"):
+        play(SchedulingVectorEnv(1, lambda rng: next(workloads), NODES), 5)
 
 
 @pytest.mark.parametrize("actions", [[0], [0, 4], [0, -1], [0, 0.5], [0, None], 0, [[0, 0], [0, 0]]])

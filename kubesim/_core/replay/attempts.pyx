@@ -8,7 +8,7 @@ of the replay. Its times count from the start of the trace, and ``NEVER`` marks 
 
 cimport cython
 
-from kubesim._core.replay.feed cimport NEVER, STARTING, UNSCHEDULED
+from kubesim._core.replay.feed cimport COMPLETED, NEVER, STARTING, UNSCHEDULED
 
 from operator import attrgetter
 
@@ -101,6 +101,13 @@ cdef class AttemptLog:
                 if attempt is not None and attempt.node != NEVER:
                     self.by_node.setdefault(attempt.node, set()).add(attempt)
         return sorted(self.by_node.get(self.node_numbers[name], ()), key=attrgetter("binding"))
+
+    def completed_count(self):
+        """Return how many attempts have done all their work."""
+        cdef Py_ssize_t number, count = 0
+        for number in range(len(self.by_number)):
+            count += self.log_FA[STATE, number] == COMPLETED
+        return count
 
     def columns(self):
         """Return a view (F, A) of the log, which has the numeric fields of ``Attempts``."""

@@ -21,6 +21,7 @@ cdef extern from "Python.h":
 
 cdef enum:
     LINE_BYTES = 64  # the size of a cache line
+    EXITS_MIN = 256  # the records of fewer running Pods stay in the cache
 
 
 cdef inline void prefetch_lines(const void *address, int count) noexcept:
@@ -35,13 +36,15 @@ cdef inline void prefetch_exits(Progress progress, TraceFeed feed, AttemptLog lo
     cdef PyObject **attempt_P = PySequence_Fast_ITEMS(log.by_pod)
     cdef PyObject *attempt
     cdef PyObject *info
-    for index in range(7, min(count, 15)):  # the fourth level: the pointer to the Attempt
+    if count < EXITS_MIN:
+        return
+    for index in range(7, 15):  # the fourth level: the pointer to the Attempt
         pod = progress.exits.heap[index].key
         prefetch(attempt_P + pod)
         prefetch(&feed.job_P[pod])
-    for index in range(3, min(count, 7)):  # the third level: the Attempt
+    for index in range(3, 7):  # the third level: the Attempt
         prefetch_lines(attempt_P[progress.exits.heap[index].key], 2)
-    for index in range(min(count, 3)):
+    for index in range(3):
         pod = progress.exits.heap[index].key
         attempt = attempt_P[pod]
         if attempt == <PyObject *> None:

@@ -48,6 +48,11 @@ cdef class ChangeLog:
             del self.entries[end - self.start :]
             self.end = end
 
+    def drop_all(self):
+        """Drop all entries. A reader that has not seen them takes every row as changed."""
+        self.entries.clear()
+        self.start = self.end
+
     def since(self, int64_t position):
         """Return the entries from a position on, or None if some were dropped. O(these entries)."""
         return None if position < self.start else self.entries[position - self.start :]

@@ -21,6 +21,7 @@ from libc.float cimport DBL_MAX
 from libc.math cimport INFINITY
 from libc.stddef cimport ptrdiff_t
 from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.string cimport memcmp
 
 from kubesim._core.scheduler.kernels cimport (
     BLOCK_ROWS, CAPACITY_RATIO, LANES_MAX, LEAST_ALLOCATED, MOST_ALLOCATED, SCORE_MAX, TERMS_MAX, Kernels, Query, Term,
@@ -50,6 +51,8 @@ cdef enum:
 cdef double FIT_MAX = 2.0**52
 cdef double SCORED_MAX = 2.0**46
 cdef double PAIR_MAX = 2.0**43
+
+cdef char NO_NODES[LANES_MAX]  # zeros: ``alive_N`` of an empty group
 
 LEAST, MOST, RATIO = LEAST_ALLOCATED, MOST_ALLOCATED, CAPACITY_RATIO
 ROWS_PER_BLOCK = BLOCK_ROWS
@@ -391,10 +394,13 @@ cdef class ResourceScores:
 
 cdef void update_column(ResourceScores scores, Column column, Kernel kernel) noexcept:
     """Run a kernel on the rows that changed since the column was computed, or on all rows if its position is -1."""
-    cdef Py_ssize_t block, row
+    cdef Py_ssize_t block, row, end
     cdef int64_t position
     if column.position < 0:
-        kernel(&scores.query, column.values, 0, scores.size)
+        end = scores.size if column is scores.base else end_of_nodes(scores)
+        kernel(&scores.query, column.values, 0, end)
+        for row in range(end, scores.size):
+            column.values[row] = -INFINITY
         if column.maxima is not None:
             column.maxima.position = -1
     elif scores.rows.position - column.position <= FEW_CHANGES:
@@ -407,6 +413,14 @@ cdef void update_column(ResourceScores scores, Column column, Kernel kernel) noe
             if scores.block_changed_at[block] > column.position:
                 update_block(scores, column, kernel, block * BLOCK_ROWS)
     column.position = scores.rows.position
+
+
+cdef inline Py_ssize_t end_of_nodes(ResourceScores scores) noexcept:
+    """Return the end of the last group of rows that has a node. In a small cluster, most of the only block is empty."""
+    cdef Py_ssize_t end = scores.size
+    while end and not memcmp(&scores.rows.alive_N[end - LANES_MAX], NO_NODES, LANES_MAX):
+        end -= LANES_MAX
+    return end
 
 
 cdef inline void update_block(ResourceScores scores, Column column, Kernel kernel, Py_ssize_t first_row) noexcept:

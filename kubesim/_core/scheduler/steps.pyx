@@ -162,7 +162,7 @@ cdef class SpreadFilter(Step):
 
 
 cdef class Sample(Step):
-    """percentageOfNodesToScore: keeps only the first ``wanted`` feasible rows of ``order`` (int64).
+    """percentageOfNodesToScore: keeps only the first ``wanted`` feasible rows of ``order`` (int64), which has all nodes.
 
     The search begins at index ``start`` and wraps around. Afterwards ``start`` points past the last row that was examined.
     """
@@ -183,6 +183,9 @@ cdef class Sample(Step):
         cdef Py_ssize_t row, found = 0
         cdef Py_ssize_t count = self.order.shape[0]
         cdef Py_ssize_t position = <size_t> self.start % count
+        if self.wanted >= count:  # as in any cluster of under 100 nodes
+            self.start = position
+            return 0
         cdef double *totals = scan.totals.values
         cdef double *kept = scan.scored.values  # scratch space for the new totals; rows that are not examined stay at -inf
         for row in range(scan.size):

@@ -157,6 +157,11 @@ class Player(TraceFeed):
         """Whether every job has ended, or only random failures keep the replay from being idle."""
         return self.done or self._futile_count >= FUTILE_FAILURES_MAX
 
+    @property
+    def is_played_whole(self) -> bool:
+        """Whether every job of the input is known to have completed. The results then have no warning about jobs."""
+        return False
+
     def _on_fault(self) -> None:
         """Count a fault, and stop a run in which nothing happens except that nodes fail and recover.
 

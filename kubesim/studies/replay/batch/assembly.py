@@ -133,7 +133,7 @@ def _strategy(player: Player, queue: BatchQueue, nodes: QueueNodes, fit: FitTest
     if queue.suspend:
         return SuspendingStrategy(fit, order, nodes.shape_J, queue.blocking, quota)
     reservations = Reservations(fit, nodes.add_timeline(), queue.backfill == CONSERVATIVE) if queue.backfill else None
-    return InOrderStrategy(fit, order, nodes.shape_J, queue.blocking, reservations, _may_preempt(player))
+    return InOrderStrategy(fit, order, nodes.shape_J, queue.blocking, reservations, _may_preempt(player, nodes.has_other_pods))
 
 
 def _job_sizes(player: Player, queue: BatchQueue, nodes: QueueNodes) -> Ints:
@@ -201,9 +201,11 @@ def _has_complex_constraints(pod: Object) -> bool:
     return has_pod_affinity or has_ports or any(spec.get(field) for field in ("topologySpreadConstraints", "volumes", "resourceClaims"))
 
 
-def _may_preempt(player: Player) -> Bools:
+def _may_preempt(player: Player, has_other_pods: bool) -> Bools:
     """Return whether the Pods of each job may preempt other Pods."""
-    is_enabled = player.engine.has_post_filter
+    priorities = {each.spec.get("priority") or 0 for each in player.trace.templates}
+    may_have_victims = has_other_pods or player.trace.objects is not None or len(priorities) > 1
+    is_enabled = may_have_victims and player.engine.has_post_filter
     may_preempt_T = np.array([is_enabled and each.spec.get("preemptionPolicy") != "Never" for each in player.trace.templates], bool)
     return np.asarray(may_preempt_T[player.trace.template_J])
 

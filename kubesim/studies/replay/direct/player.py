@@ -164,6 +164,13 @@ class DirectPlayer(Player):
             digest.update(column_A.astype("<i8"))
         return digest.hexdigest()
 
+    @property
+    def is_played_whole(self) -> bool:
+        """Whether every job of the input has completed."""
+        trace = self.trace
+        is_whole = trace.inelastic is None and not trace.left_out
+        return is_whole and self.done and self._attempt_log.completed_count() == trace.pod_count
+
     def run(self, until_ns: int | None = None, progress: Callable[[], object] | None = None) -> None:
         """Run until ``until_ns`` after the start of the trace, or to the end if it is None."""
         self._prepare_run(until_ns)
@@ -199,7 +206,7 @@ class DirectPlayer(Player):
         tabulate = partial(tabulate_replay, trace, attempts, times, warnings=[*warnings, *self._node_warnings()], faults=fault_log)
         if self.autoscaler is None:
             nodes = NodeVersions(self._node_history) if self._fixed_nodes is None else self._fixed_nodes.versions
-            return partial(tabulate, nodes, self.now_ns - self.idle_ns)
+            return partial(tabulate, nodes, self.now_ns - self.idle_ns, is_played_whole=self.is_played_whole)
         scaling = self.autoscaler.history
         billed_nodes = NodeVersions(scaling.states_for_billing(self._node_history, self.origin_ns))
         end_ns = self.now_ns
