@@ -1,92 +1,144 @@
-"""Short replays from arrays, against a plain numpy loop that makes the same choices; and the memory of many episodes."""
+"""Short replays and vector environments, against hand-written loops that make the same choices; and the memory of many episodes."""
 
-import heapq
+import gc
 import os
 import time
-from collections.abc import Callable
-from functools import partial
+from collections.abc import Callable, Mapping
+from functools import cache, partial
 from typing import Any
 
 import click
 import numpy as np
 
 import kubesim
-from bench.figures import peak_memory_bytes
+from bench.figures import figure, peak_memory_bytes
+from bench.peers.episode_loops import NODE_GIB, NODE_MILLI, Jobs, batched_loop, by_bound, by_numpy, by_scores, event_loop, fullest
 
-NODE_COUNT, NODE_MILLI, NODE_GIB = 20, 32_000, 128
-NODES = [{"name": f"{row:02}", "cpu_milli": NODE_MILLI, "memory_gib": NODE_GIB} for row in range(NODE_COUNT)]
+FEW_NODES = 20
 PACKING = {"scoringStrategy": {"type": "MostAllocated", "resources": [{"name": "cpu", "weight": 1}]}}
 SCORES = {"score": {"disabled": [{"name": "*"}], "enabled": [{"name": "NodeResourcesFit"}]}}
-CONFIG = {"profiles": [{"plugins": SCORES, "pluginConfig": [{"name": "NodeResourcesFit", "args": PACKING}]}]}
-Jobs = dict[str, Any]
+PROFILE = {"plugins": SCORES, "pluginConfig": [{"name": "NodeResourcesFit", "args": PACKING}]}
+CONFIG = {"percentageOfNodesToScore": 100, "profiles": [PROFILE]}
+JOBS_PER_ROUND = 5000
+VECTOR_SIZES = ((8, 100), (64, 100), (16, 1000))  # (environments, jobs)
 
 
-def draw_jobs(rng: np.random.Generator, count: int) -> Jobs:
-    """Return jobs that fill 40 % of the nodes. They arrive on even seconds and last an odd number, so no end meets an arrival."""
-    times = {"arrival": 2 * rng.geometric(1 / 7, count).cumsum(), "duration": 2 * rng.integers(0, 600, count) + 1}
+@cache
+def nodes_of(count: int) -> list[dict[str, Any]]:
+    """Return equal nodes, each named after its row."""
+    return [{"name": f"{row:03}", "cpu_milli": NODE_MILLI, "memory_gib": NODE_GIB} for row in range(count)]
+
+
+def draw_jobs(rng: np.random.Generator, count: int, node_count: int = FEW_NODES) -> Jobs:
+    """Return jobs that fill up to 40 % of the nodes. They arrive on even seconds and last an odd number, so no end meets an arrival."""
+    times = {"arrival": 2 * rng.geometric(1 / 7, count).cumsum(), "duration": 2 * rng.integers(0, 30 * node_count, count) + 1}
     return times | {"cpu_milli": 100 * rng.integers(1, 120, count), "memory_gib": rng.integers(1, 24, count)}
 
 
-def fullest(free_milli: Any, milli: int, feasible: Any) -> int:
-    """Return the feasible node whose cpu is then used most, in whole percent."""
-    return int(np.where(feasible, 100 * (NODE_MILLI - free_milli + milli) // NODE_MILLI, -1).argmax())
-
-
-def plain_loop(jobs: Jobs) -> list[int]:
-    """Return each job's node. It has no queue, since every job fits on arrival."""
-    cpu, memory = np.full(NODE_COUNT, NODE_MILLI), np.full(NODE_COUNT, NODE_GIB)
-    running: list[tuple[int, int, int, int]] = []
-    rows = []
-    for arrival, duration, milli, gib in zip(*(column.tolist() for column in jobs.values())):
-        while running and running[0][0] <= arrival:
-            _, row, freed_milli, freed_gib = heapq.heappop(running)
-            cpu[row] += freed_milli
-            memory[row] += freed_gib
-        row = fullest(cpu, milli, (cpu >= milli) & (memory >= gib))
-        cpu[row] -= milli
-        memory[row] -= gib
-        heapq.heappush(running, (arrival + duration, row, milli, gib))
-        rows.append(row)
-    return rows
-
-
-def replayed(jobs: Jobs, reads_metrics: bool = False, **options: Any) -> list[int]:
-    """Return each job's node."""
-    results = kubesim.replay(jobs, NODES, scheduler_config=CONFIG, tie_break="first", **options)
+def replayed(jobs: Jobs, node_count: int = FEW_NODES, reads_metrics: bool = False, **options: Any) -> Any:
+    """Return the name of each job's node."""
+    results = kubesim.replay(jobs, nodes_of(node_count), scheduler_config=CONFIG, tie_break="first", **options)
     assert not reads_metrics or results.metrics["jobs_unfinished"] == 0
-    return list(map(int, results.pods["node"]))
+    return results.pods["node"]
 
 
-WAYS: dict[str, Callable[[Jobs], list[int]]] = {
-    "Plain loop": plain_loop,
+LOOPS = {"Lists": by_scores, "Lists, pruned": by_bound, "numpy": by_numpy}
+WAYS: dict[str, Callable[[Jobs, int], Any]] = {
+    **{name: partial(event_loop, choose=choose) for name, choose in LOOPS.items()},
     "`replay`": replayed,
     "With all metrics": partial(replayed, reads_metrics=True),
     "With a `policy`": partial(replayed, policy=lambda decision: fullest(decision.free("cpu"), decision.request("cpu"), decision.feasible)),
 }
 
 
-def milliseconds(workloads: list[Jobs]) -> list[float]:
-    """Return the CPU time of an episode in each way, and check that all choose the same nodes."""
-    times, choices = [], []
-    for way in WAYS.values():
-        start = time.process_time()
-        choices.append(list(map(way, workloads)))
-        times.append(1000 * (time.process_time() - start) / len(workloads))
-    assert all(each == choices[0] for each in choices)
-    return times
+def median_seconds(ways: Mapping[str, Callable[[], Any]], rounds: int) -> dict[str, float]:
+    """Return the CPU time of each way, and check that all choose the same nodes."""
+    times: dict[str, list[float]] = {name: [] for name in ways}
+    for _ in range(rounds):
+        choices = []
+        for name, way in ways.items():
+            start = time.process_time()
+            choices.append(way())
+            gc.collect(1)  # each way pays for its own garbage
+            times[name].append(time.process_time() - start)
+        assert all(np.array_equal(np.array(each, int), choices[0]) for each in choices)
+    return {name: float(np.median(each)) for name, each in times.items()}
+
+
+def replay_row(node_count: int, job_count: int, rounds: int) -> str:
+    """Return the milliseconds of an episode in each way."""
+
+    def play_all(way: Callable[[Jobs, int], Any]) -> Any:
+        return [way(jobs, node_count) for jobs in workloads]
+
+    workloads = [draw_jobs(np.random.default_rng(seed), job_count, node_count) for seed in range(max(JOBS_PER_ROUND // job_count, 1))]
+    replayed(workloads[0], node_count)  # builds the engine
+    seconds = median_seconds({name: partial(play_all, way) for name, way in WAYS.items()}, rounds)
+    ratio = seconds["`replay`"] / min(seconds[name] for name in LOOPS)
+    cells = " | ".join(figure(1e3 * each / len(workloads)) for each in seconds.values())
+    return f"| {node_count} | {job_count:,} | {cells} | {ratio:.2g} |"
+
+
+def vector_way(mode: str, env_count: int, job_count: int) -> Callable[..., Any]:
+    """Return a function that plays one episode in each environment."""
+    import gymnasium
+
+    def play(seed: int | None = 0) -> Any:
+        seen, _ = envs.reset(seed=seed)
+        rows = []
+        for _ in range(job_count):
+            left_milli = np.rint(NODE_MILLI * (seen["free"][:, :, 0] - seen["request"][:, :1])).astype(int)
+            rows.append(fullest(left_milli, 0, seen["action_mask"][:, :-1]))
+            seen, _, terminated, _, _ = envs.step(rows[-1])
+        assert terminated.all()
+        return np.transpose(rows)
+
+    env_id = "kubesim.studies.environment:kubesim/SchedulingVector-v0"
+    envs = gymnasium.make_vec(env_id, env_count, mode, trace=partial(draw_jobs, count=job_count), nodes=nodes_of(FEW_NODES))
+    for _ in range(2):  # builds the engines
+        envs.reset()
+    return play
+
+
+def vector_row(env_count: int, job_count: int, rounds: int) -> str:
+    """Return the microseconds of a decision in each way, with the drawing of the jobs, the resets and the policy."""
+
+    def workloads() -> list[Jobs]:
+        return [draw_jobs(np.random.default_rng(seed), job_count) for seed in range(env_count)]
+
+    ways = {
+        "lists": lambda: [event_loop(jobs, FEW_NODES, by_bound) for jobs in workloads()],
+        "batched": lambda: batched_loop(workloads(), FEW_NODES),
+        **{mode: vector_way(mode, env_count, job_count) for mode in ("vector_entry_point", "sync")},
+    }
+    cells = " | ".join(figure(1e6 * each / (env_count * job_count)) for each in median_seconds(ways, rounds).values())
+    return f"| {env_count} | {job_count:,} | {cells} |"
+
+
+def print_memory(name: str, play_ten: Callable[[], object], episode_count: int) -> None:
+    """Print the peak memory after each fifth of the episodes."""
+    for fifth in range(1, 6):
+        for _ in range(episode_count // 50):
+            play_ten()
+        click.echo(f"{name}, {fifth * episode_count // 5:,} episodes: {peak_memory_bytes(os.getpid()) / 1e6:.1f} MB")
 
 
 @click.command()
-@click.option("--rounds", default=5, help="The best round counts.")
+@click.option("--rounds", default=5, help="The median round counts; 0 measures only the memory.")
 @click.option("--episodes", default=10_000, help="Episodes for the measurement of memory.")
-def main(rounds: int, episodes: int) -> None:
-    """Print the peak memory after each fifth of many episodes, and then the time of an episode of 100, 1,000 and 10,000 jobs."""
-    rng = np.random.default_rng(0)
-    for number in range(1, episodes + 1):
-        replayed(draw_jobs(rng, 100), reads_metrics=True)
-        if 5 * number % episodes == 0:
-            click.echo(f"{number:,} episodes: {peak_memory_bytes(os.getpid()) / 1e6:.1f} MB")
-    click.echo(f"| Jobs | {' | '.join(WAYS)} |")
-    for count in (100, 1000, 10_000):
-        times = [milliseconds([draw_jobs(rng, count) for _ in range(10_000 // count)]) for _ in range(rounds)]
-        click.echo(f"| {count:,} | {' | '.join(f'{each:.3g} ms' for each in np.min(times, axis=0))} |")
+@click.option("--nodes", "node_counts", multiple=True, type=int, default=(20, 100, 500), help="The sizes of the replays' clusters.")
+def main(rounds: int, episodes: int, node_counts: tuple[int, ...]) -> None:
+    """Print the peak memory over many episodes, the milliseconds of a replay, and the microseconds of a step."""
+    if episodes:
+        rng = np.random.default_rng(0)
+        print_memory("replay", lambda: [replayed(draw_jobs(rng, 100), reads_metrics=True) for _ in range(10)], episodes)
+        print_memory("vector environment", partial(vector_way("vector_entry_point", 10, 100), seed=None), episodes)
+    if not rounds:
+        return
+    click.echo(f"| Nodes | Jobs | {' | '.join(WAYS)} | `replay` over the fastest loop |")
+    for node_count in node_counts:
+        for job_count in (100, 1000, 10_000):
+            click.echo(replay_row(node_count, job_count, rounds))
+    click.echo("| Environments | Jobs | Lists, pruned | Batched numpy | `SchedulingVectorEnv` | `SyncVectorEnv` |")
+    for env_count, job_count in VECTOR_SIZES:
+        click.echo(vector_row(env_count, job_count, rounds))

@@ -162,7 +162,7 @@ cdef class SpreadFilter(Step):
 
 
 cdef class Sample(Step):
-    """percentageOfNodesToScore: keeps only the first ``wanted`` feasible rows of ``order`` (int64), which has all nodes.
+    """percentageOfNodesToScore: keeps only the first ``wanted`` feasible rows of ``order`` (int64). The filters reject all others.
 
     The search begins at index ``start`` and wraps around. Afterwards ``start`` points past the last row that was examined.
     """
