@@ -3,7 +3,8 @@
 The patch contains every field of the new configuration. A field that only the old one had becomes a null, or a ``$patch: delete`` in a list
 with a merge key. The apiserver completes the three-way merge when it applies the patch to the live object.
 
-Upstream: apimachinery/pkg/util/strategicpatch (CreateThreeWayMergePatch). Unlike upstream, unchanged fields are sent too.
+Upstream: apimachinery/pkg/util/strategicpatch (CreateThreeWayMergePatch). Unlike upstream, unchanged fields are sent too, where that
+is harmless.
 """
 
 from typing import Any
@@ -38,7 +39,9 @@ class LastApplied:
             before = orjson.loads(annotations_of(live).get(LAST_APPLIED, ""))
         except orjson.JSONDecodeError:
             before = self._too_large_to_annotate.get(live["metadata"]["uid"], {})
-        return _annotated(patch_of(_without_server_fields(before), _annotated(obj, None), definition), _annotation(obj))
+        patch = patch_of(_without_server_fields(before), _annotated(obj, None), definition)
+        patch = _without_ambiguous_lists(patch, live, schema.Field("@", ref=definition))
+        return _annotated(patch, _annotation(obj))
 
     def record(self, obj: Object, stored: Object) -> None:
         """Note that ``obj`` was applied and became ``stored``."""
@@ -133,6 +136,36 @@ def _patch(before: Any, after: Any, field: schema.Field | None) -> Any:
     if isinstance(after, list) and isinstance(before, list) and field is not None and field.merge_key:
         return _patch_list(before, after, field, field.merge_key)
     return after
+
+
+def _without_ambiguous_lists(patch: Any, live: Any, field: schema.Field | None) -> Any:
+    """Leave out each unchanged list whose items share a merge key, as port 53 for TCP and UDP. Both would be merged into the first."""
+    if field is None or not isinstance(patch, dict) or not isinstance(live, dict):
+        return patch
+    result = dict(patch)
+    for name, value in patch.items():
+        child = child_field(field, name) if isinstance(value, dict | list) else None
+        if child is None or not live.get(name):
+            continue
+        if not child.merge_key:
+            result[name] = _without_ambiguous_lists(value, live[name], child)
+            continue
+        by_key = {each.get(child.merge_key): each for each in live[name]}
+        if len(by_key) < len(live[name]) and _changes_nothing(value, live[name], child.merge_key):
+            del result[name]
+        else:
+            result[name] = [_without_ambiguous_lists(each, by_key.get(each.get(child.merge_key)), child.item) for each in value]
+    return result
+
+
+def _changes_nothing(items: list[Object], live_items: list[Object], key: str) -> bool:
+    """Whether some live item has the values of each item of a patch. A null does not count if another item with its key sets that field."""
+    set_fields = {(item.get(key), name) for item in items for name, value in item.items() if value is not None}
+    for item in items:
+        wanted = {name: value for name, value in item.items() if value is not None or (item.get(key), name) not in set_fields}
+        if not any(wanted == {name: live.get(name) for name in wanted} for live in live_items):
+            return False
+    return True
 
 
 def _is_merged_set(field: schema.Field | None) -> bool:

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from kubesim.api.documents import value_at
-from kubesim.api.meta import annotations_of, controller_of, name_of, namespace_of, with_annotations, with_field, without_field
+from kubesim.api.meta import annotations_of, name_of, namespace_of, with_annotations, with_field, without_field
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.names import resource_of
 from kubesim.cluster.workload_checks import TEMPLATES
@@ -205,14 +205,21 @@ def autoscaler_minimums(objects: Iterable[Object]) -> dict[str, Minimum]:
         if path is None or not isinstance(value_at(obj, "spec.scaleTargetRef"), dict):
             continue
         replicas = value_at(obj, path) or 1
-        owner = controller_of(obj) or {}
         if type(replicas) is not int:
             continue
-        if owner.get("kind") == "ScaledObject":  # KEDA would undo a change of its HorizontalPodAutoscaler
-            found[scale_target(obj)] = Minimum(replicas, f"{_namespace(obj)}/ScaledObject/{owner['name']}", MINIMUM_FIELDS["ScaledObject"])
+        if scaled_object := _keda_owner(obj):  # KEDA would undo a change of its HorizontalPodAutoscaler
+            found[scale_target(obj)] = Minimum(replicas, f"{_namespace(obj)}/ScaledObject/{scaled_object}", MINIMUM_FIELDS["ScaledObject"])
         else:
             found[scale_target(obj)] = Minimum(replicas, workload_key(obj), path)
     return found
+
+
+def _keda_owner(autoscaler: Object) -> str | None:
+    """Return the name of the ScaledObject that has made an autoscaler. A manifest has not been validated yet."""
+    owners = autoscaler["metadata"].get("ownerReferences")
+    if not isinstance(owners, list):
+        return None
+    return next((each.get("name") for each in owners if value_at(each, "kind") == "ScaledObject"), None)
 
 
 def scale_target(autoscaler: Object) -> str:

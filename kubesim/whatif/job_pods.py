@@ -63,12 +63,13 @@ def job_pods(cluster: Cluster, objects: Iterable[Object], timeout_ns: int) -> li
     """Return the Pods that Jobs have in a cluster, and those that the Jobs and CronJobs among ``objects`` make at some time."""
     found = list(_existing(cluster))
     for obj in objects:
-        if value_at(obj, "spec.suspend") is True:
+        is_released = runs_on(obj, "install") or runs_on(obj, "upgrade")
+        if not is_released or value_at(obj, "spec.suspend") is True:
             continue
         if obj["kind"] == "CronJob":
             spec = value_at(obj, "spec.jobTemplate.spec")
             found.append(_of_template(obj, spec, stay=_keeps_runs(obj, cluster.kernel.now_ns, timeout_ns)))
-        elif runs_on(obj, "install") or runs_on(obj, "upgrade"):  # any Job but a hook has been played, so its Pods exist if they stay
+        else:  # any Job but a hook has been played, so its Pods exist if they stay
             stay = is_hook(obj) and not _is_deleted_on_success(obj) and _outlasts(obj.get("spec"), timeout_ns)
             found.append(_of_template(obj, obj.get("spec"), stay))
     return found
@@ -101,8 +102,8 @@ def _outlasts(job_spec: Object | None, span_ns: int) -> bool:
 def _keeps_runs(cron_job: Object, now_ns: int, timeout_ns: int) -> bool:
     """Whether a CronJob keeps a finished Job until its next run, or for the timeout."""
     spec = cron_job.get("spec") or {}
-    schedule = spec.get("schedule", "")
-    zone = spec.get("timeZone") or "UTC"
+    schedule = str(spec.get("schedule"))
+    zone = str(spec.get("timeZone") or "UTC")
     first_ns = first_due(schedule, zone, format_time(now_ns)) * SECOND
     second_ns = first_due(schedule, zone, format_time(first_ns)) * SECOND
     has_history = spec.get("successfulJobsHistoryLimit") != 0

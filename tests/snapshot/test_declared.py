@@ -88,6 +88,17 @@ def test_what_another_client_has_added_stays(tool, flags, tmp_path):
     assert [("resources" in each, "maxSurge" in each) for each in doubts(loaded)] == ([] if tool == "kubectl" else [(True, True)])
 
 
+@pytest.mark.parametrize("tool", TOOLS)
+def test_a_port_for_two_protocols_stays_as_it_is(tool):
+    """CoreDNS has such ports, whose merge key is the same."""
+    container = {"ports": [{"name": "tcp", "containerPort": 53}, {"name": "udp", "containerPort": 53, "protocol": "UDP"}]}
+    cluster = deploy(Cluster(1), tool, web({"nodeSelector": {"disk": "ssd"}}, container))
+    loaded = Cluster.from_snapshot([with_outline(redacted(each), each) for each in dump(cluster, "Node", "Deployment")])
+    for _ in range(2):
+        loaded.apply(web(container=container))
+    assert "nodeSelector" not in pod_spec(loaded) and pod_spec(loaded)["containers"] == pod_spec(cluster)["containers"]
+
+
 def older_dump(*objects):
     return Cluster.from_snapshot(list(map(redacted, dump(deploy(Cluster(1), "kubectl", *objects).run_for("1m")))))
 

@@ -138,6 +138,21 @@ def test_stopping_the_only_replica_first_fails_from_a_minute_on_and_released_ids
     assert not whatif.preflight(Cluster(2), objects, strict=True, accept=f"{away.kind}:default/Deployment/web").harmful
 
 
+def test_the_minimum_of_kedas_autoscaler_is_changed_in_its_scaled_object():
+    owner = {"apiVersion": "keda.sh/v1alpha1", "kind": "ScaledObject", "name": "queue", "uid": "1", "controller": True}
+    scaler = with_metadata(autoscaler("web", minReplicas=1), ownerReferences=[owner])
+    (finding,) = whatif.preflight(Cluster.from_snapshot([*dump(installed(GUARDED)), scaler])).findings
+    assert (finding.id, finding.field) == ("brief:default/ScaledObject/queue", "spec.minReplicaCount")
+
+
+@pytest.mark.parametrize(
+    ("bad", "field"), [(cron_job("nightly"), "schedule"), (with_metadata(autoscaler("web"), ownerReferences=5), "ownerReferences")]
+)
+def test_a_malformed_object_is_named(bad, field):
+    with pytest.raises(ValueError, match=field):
+        whatif.preflight(Cluster(1), bad)
+
+
 def test_scripts_that_are_not_followed_share_one_warning():
     waiting = [{"name": name, "image": "tools:1", "command": ["sh", "-c", f"until ping {name}; do :; done"]} for name in ("db", "queue")]
     answer = whatif.preflight(Cluster(1), deployment("web", 1, initContainers=waiting))
