@@ -1,163 +1,129 @@
-"""Puts over gRPC by 1, 16 and 128 clients, to ``kubesim etcd`` and to the ``etcd`` on PATH.
+"""Writes through Go's clientv3, to ``kubesim etcd`` and to a real etcd.
 
-Every put is read back, and both servers must end with the same content.
+The client is ``peers/etcd_client``. Every write is read back. Linux only.
 """
 
-import hashlib
+import json
+import os
 import shutil
-import statistics
+import socket
+import subprocess
 import sys
 import tempfile
-from base64 import b64decode, b64encode
-from contextlib import ExitStack
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from itertools import product
 from pathlib import Path
-from typing import Any, NamedTuple
+from statistics import mean
+from typing import NamedTuple
 
 import click
 
-from bench.etcd_load import VALUE, key_of, run
-from bench.etcd_null import NullServer
-from bench.figures import cpu_seconds, figure, markdown
-from tests.server.etcd.members import Debian, Member, Zygote
+from bench.figures import ROOT, figure, markdown
 
-PUTS = {1: 2_000, 16: 8_000, 128: 12_800}
-PREFIX, PREFIX_END = b"/registry/load/", b"/registry/load0"
-PAGE_KEYS = 2_000
-
-
-class Load(NamedTuple):
-    """What one kind of load came to: medians of the rounds."""
-
-    rate: float
-    p99_seconds: float
-    cpu_seconds_per_put: float
+CLIENT = ROOT / ".build" / "etcd-client"
+KUBESIM = [sys.executable, "-m", "kubesim", "etcd"]
+WRITES = {"Put of 256 bytes": ["-value-bytes=256"], "Kubernetes' transaction, 2 KB": ["-value-bytes=2048", "-txn"]}
+WRITES_PER_ROUND = 5_120
+READY_TEXTS = ("serves clients at", "ready to serve client")
+POLL_SECONDS = 0.02
+START_SECONDS_MAX = 120
 
 
-class Bench:
-    """One server under one kind of load, round after round; at the end every put must be there."""
+class Round(NamedTuple):
+    """The figures of one round, in the order of the table's columns."""
 
-    def __init__(self, member: Any, clients: int) -> None:
-        self.member, self.clients = member, clients
-        self.found: list[dict[str, float]] = []
-        self.cpu_seconds: list[float] = []
-        self.puts = int(run(member.url, clients, PUTS[clients] // 4)["puts"])  # warm
-
-    def round(self) -> None:
-        """Load it once."""
-        before = cpu_seconds(self.process)
-        found = run(self.member.url, self.clients, PUTS[self.clients])
-        self.cpu_seconds.append((cpu_seconds(self.process) - before) / found["puts"])
-        self.found.append(found)
-        self.puts += int(found["puts"])
-
-    @property
-    def process(self) -> int:
-        """The server's process."""
-        return self.member.process if isinstance(self.member.process, int) else self.member.process.pid
-
-    def load(self) -> Load:
-        """The medians."""
-        return Load(
-            statistics.median(each["puts_per_second"] for each in self.found),
-            statistics.median(each["p99_seconds"] for each in self.found),
-            statistics.median(self.cpu_seconds),
-        )
-
-    def check(self) -> str:
-        """Read everything back, and return the digest of all keys, values and versions. Raises AssertionError when a put is missing."""
-        revision = int(self.member.status()["header"]["revision"])
-        assert revision == 1 + self.puts, f"{self.puts} puts made {revision - 1} revisions"
-        digest, key, versions = hashlib.sha256(), PREFIX, 0
-        while key:
-            request = {"key": b64encode(key).decode(), "range_end": b64encode(PREFIX_END).decode(), "limit": str(PAGE_KEYS)}
-            answer = self.member.post("/v3/kv/range", **request)
-            for record in answer["kvs"]:
-                key = b64decode(record["key"])
-                assert b64decode(record["value"]) == VALUE, f"{key!r} has another value"
-                versions += int(record["version"])
-                digest.update(key + b" " + record["version"].encode() + b"\n")
-            key = key + b"\0" if answer.get("more") else b""
-        assert versions == self.puts, f"{self.puts} puts, and the versions of all keys add up to {versions}"
-        rounds = [PUTS[self.clients] // 4, *[PUTS[self.clients]] * len(self.found)]
-        assert digest.hexdigest() == expected_digest(self.clients, rounds), "the keys are not those that were put"
-        return digest.hexdigest()[:12]
+    cpu_us: float
+    writes_per_second: float
+    p99_ms: float
 
 
-def expected_digest(clients: int, rounds: list[int]) -> str:
-    """The digest of what some rounds of load leave behind, reckoned without a server."""
-    version: dict[bytes, int] = {}
-    for puts in rounds:
-        for client in range(clients):
-            for count in range(-(-puts // clients)):
-                key = key_of(client, count)
-                version[key] = version.get(key, 0) + 1
-    digest = hashlib.sha256()
-    for key in sorted(version):
-        digest.update(key + b" %d\n" % version[key])
-    return digest.hexdigest()
+class Server(NamedTuple):
+    """A running member."""
+
+    pid: int
+    url: str
+
+    def cpu_seconds(self) -> float:
+        """Wait for the child that writes a snapshot, if there is one. Return the CPU time of all threads and children."""
+        children = Path(f"/proc/{self.pid}/task/{self.pid}/children")
+        while children.exists() and children.read_text(encoding="ascii"):
+            time.sleep(POLL_SECONDS)
+        fields = Path(f"/proc/{self.pid}/stat").read_text(encoding="ascii").rpartition(")")[2].split()
+        child_seconds = (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
+        cpu_clock = ~self.pid << 3 | 2  # what clock_getcpuclockid returns; the ticks in /proc are too coarse for a round
+        return time.clock_gettime(cpu_clock) + child_seconds
+
+    def run_client(self, flags: list[str]) -> dict[str, float]:
+        """Return what the client prints."""
+        return json.loads(subprocess.check_output([CLIENT, f"-endpoint={self.url}", *flags]))
+
+    def measure(self, flags: list[str], write_count: int) -> Round:
+        """Run one round."""
+        before = self.cpu_seconds()
+        found = self.run_client(flags)
+        cpu_seconds = self.cpu_seconds() - before
+        return Round(cpu_seconds / write_count * 1e6, found["writes_per_second"], found["p99_seconds"] * 1e3)
+
+
+def reserve_url(stack: ExitStack) -> str:
+    """Return a loopback URL whose port the system gives to no other program."""
+    reserved = stack.enter_context(socket.socket())
+    reserved.bind(("127.0.0.1", 0))
+    reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    return f"http://127.0.0.1:{reserved.getsockname()[1]}"
+
+
+@contextmanager
+def serving(command: list[str], is_synced: bool) -> Iterator[Server]:
+    """Run one member on a new directory."""
+    with ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=CLIENT.parent)))  # /tmp may be in memory, with no fsync
+        url, peer_url, log = reserve_url(stack), reserve_url(stack), folder / "log"
+        flags = [f"--data-dir={folder}/data", f"--unsafe-no-fsync={not is_synced}"]
+        flags += [f"--listen-client-urls={url}", f"--advertise-client-urls={url}", f"--initial-cluster=default={peer_url}"]
+        flags += [f"--listen-peer-urls={peer_url}", f"--initial-advertise-peer-urls={peer_url}"]
+        environment = {name: value for name, value in os.environ.items() if not name.startswith("ETCD_")}
+        with log.open("wb") as output:
+            process = stack.enter_context(subprocess.Popen([*command, *flags], stdout=output, stderr=output, env=environment))
+        stack.callback(process.kill)
+        deadline = time.monotonic() + START_SECONDS_MAX
+        while not any(text in log.read_text(encoding="utf-8") for text in READY_TEXTS):
+            if process.poll() is not None or time.monotonic() > deadline:
+                raise click.ClickException(f"{' '.join(command)} does not start:\n{log.read_text(encoding='utf-8')[-2000:]}")
+            time.sleep(POLL_SECONDS)
+        yield Server(process.pid, url)
+
+
+def compare(servers: list[Server], flags: list[str], write_count: int, round_count: int) -> list[Round]:
+    """Return each server's means. The servers take turns, and a first round warms them up."""
+    loads = [[*flags, f"-writes={write_count}", f"-prefix=/registry/load/{number}/"] for number in range(round_count + 1)]
+    rounds: dict[Server, list[Round]] = {server: [] for server in servers}
+    for load, server in product(loads, servers):
+        rounds[server].append(server.measure(load, write_count))
+    for load, server in product(loads, servers):
+        assert server.run_client([*load, "-check"])["revision"] == 1 + write_count * len(loads)
+    return [Round(*map(mean, zip(*rounds[server][1:], strict=True))) for server in servers]
 
 
 @click.command()
-@click.option("--rounds", type=click.IntRange(1), default=5, help="Load each server so often, and take the median.")
-@click.option("--scale", type=click.FloatRange(0.1), default=1.0, help="Multiply the number of puts in a round.")
-def main(rounds: int, scale: float) -> None:
-    """Print the rate, the latency and the CPU time of both servers."""
-    PUTS.update({clients: int(count * scale) for clients, count in PUTS.items()})
-    click.echo(measure(rounds))
-
-
-def measure(rounds: int) -> str:
-    """Measure, and return the table."""
-    if not shutil.which("etcd"):
-        sys.exit("this benchmark needs etcd on PATH")
-    servers = ["kubesim", "etcd"]
-    loads: dict[tuple[str, int, bool], Load] = {}
-    with ExitStack() as stack, tempfile.TemporaryDirectory() as folder:
-        zygote = Zygote()
-        stack.callback(zygote.close)
-        for clients in PUTS:
-            kinds = [(server, is_synced) for server in servers for is_synced in ((False, True) if clients == 128 else (False,))]
-            benches = {}
-            for server, is_synced in kinds:
-                place = Path(folder) / f"{server}-{clients}-{is_synced}"
-                place.mkdir()
-                flags = {} if is_synced else {"unsafe_no_fsync": "true"}
-                member = Debian(place, **flags) if server == "etcd" else Member(zygote, place, **flags)
-                benches[server, is_synced] = Bench(member.start(), clients)
-            for _ in range(rounds):  # one after the other, so that a busy minute is everybody's
-                for bench in benches.values():
-                    bench.round()
-            digests = {bench.check() for bench in benches.values()}
-            assert len(digests) == 1, f"the servers do not hold the same: {digests}"
-            for (server, is_synced), bench in benches.items():
-                loads[server, clients, is_synced] = bench.load()
-                bench.member.kill()
-        null = NullServer()
-        stack.callback(null.close)
-        layer = {clients: _null_cpu(null, clients) for clients in PUTS}
-    return _grpc_table(loads, layer)
-
-
-def _null_cpu(null: NullServer, clients: int) -> float:
-    """The CPU time of a call that does nothing, over the same HTTP/2 and gRPC."""
-    run(null.url, clients, PUTS[clients] // 4)
-    found = []
-    for _ in range(3):
-        before = cpu_seconds(null.process)
-        puts = run(null.url, clients, PUTS[clients])["puts"]
-        found.append((cpu_seconds(null.process) - before) / puts)
-    return statistics.median(found)
-
-
-def _grpc_table(loads: dict[tuple[str, int, bool], Load], layer: dict[int, float]) -> str:
+@click.option("--etcd", default="etcd", metavar="PROGRAM", help="The real etcd; by default the one on PATH.")
+@click.option("--callers", type=click.IntRange(1), default=64, help="Concurrent callers, which share a connection.")
+@click.option("--rounds", type=click.IntRange(1), default=3, help="Load each server so often, and take the mean.")
+@click.option("--scale", type=click.FloatRange(0.1), default=1.0, help="Multiply the number of writes in a round.")
+def main(etcd: str, callers: int, rounds: int, scale: float) -> None:
+    """Print the CPU time, the rate and the latency of both servers. It needs Go, and builds the client first."""
+    for program in ("go", etcd):
+        if not shutil.which(program):
+            raise click.UsageError(f"this benchmark needs {program}, which was not found")
+    subprocess.run(["go", "build", "-buildvcs=false", "-o", CLIENT, "."], cwd=ROOT / "bench/peers/etcd_client", check=True)
     rows = []
-    for clients, is_synced in [*((clients, False) for clients in PUTS), (128, True)]:
-        own, etcd = loads["kubesim", clients, is_synced], loads["etcd", clients, is_synced]
-        name = f"{clients} client{'s' * (clients > 1)}, {'fsync, group commit' if is_synced else 'no fsync'}"
-        rows.append([name, *_cells(own), f"{layer[clients] / own.cpu_seconds_per_put:.0%}", *_cells(etcd), figure(own.rate / etcd.rate)])
-    costs = ("p99", "CPU per put")
-    return markdown(("puts of 256 bytes", "kubesim/s", *costs, "of it HTTP/2 and gRPC", "etcd/s", *costs, "kubesim / etcd"), rows)
-
-
-def _cells(load: Load) -> list[str]:
-    return [figure(load.rate), f"{load.p99_seconds * 1e3:.1f} ms", f"{load.cpu_seconds_per_put * 1e6:.0f} µs"]
+    for (name, flags), is_synced in product(WRITES.items(), (False, True)):
+        with serving(KUBESIM, is_synced) as own, serving([etcd], is_synced) as real:
+            ours, theirs = compare([own, real], [*flags, f"-callers={callers}"], round(WRITES_PER_ROUND * scale), rounds)
+        cells = [f"{figure(one)}; {figure(other)}" for one, other in zip(ours, theirs, strict=True)]
+        rows.append([name, "yes" if is_synced else "no", *cells, figure(theirs.cpu_us / ours.cpu_us)])
+    version = subprocess.check_output([etcd, "--version"], text=True).splitlines()[0].split()[-1]
+    click.echo(f"Each cell has kubesim etcd first, and then etcd {version}.\n")
+    click.echo(markdown(("Write", "fsync", "CPU µs", "Writes/s", "p99 ms", "etcd's CPU / ours"), rows))

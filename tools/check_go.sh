@@ -7,7 +7,7 @@ if ! command -v go >/dev/null; then
 fi
 export GOGC=400  # with a cold cache, the compiler and vet then need a fifth less CPU time
 overlay=$("${1:-.venv/bin/python}" -m tools.go_overlay .build/go)
-for module in $(find kubesim examples tests -name go.mod -exec dirname {} \;); do
+for module in $(find kubesim examples tests bench -name go.mod -exec dirname {} \;); do
     (cd "$module" && go vet -overlay "$overlay" ./...)
     unformatted=$("$(go env GOROOT)/bin/gofmt" -l "$module")
     test -z "$unformatted" || { echo "run gofmt on: $unformatted"; exit 1; }

@@ -17,10 +17,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from bench.etcd_load import PUT, Client, Refused, put_message
 from kubesim.etcd.wire.codec import decode, encode
 from kubesim.etcd.wire.schema import MESSAGES
 from tests.server.etcd.members import Member, Zygote
+from tests.server.etcd.plain_client import PUT, Client, Refused, put_message
 
 RANGE = "/etcdserverpb.KV/Range"
 CLIENTS = 16
