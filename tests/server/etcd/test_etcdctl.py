@@ -23,7 +23,9 @@ pytestmark = pytest.mark.skipif(
     not (shutil.which("etcd") and shutil.which("etcdctl")), reason="etcd-server and etcd-client of Debian are not installed"
 )
 
-TIMEOUT_SECONDS = 40
+TIMEOUT_SECONDS = 300  # only a hang takes so long
+# By default etcdctl gives a login 2 s and a command 5 s, which a busy machine can spend on one password.
+PATIENCE = {f"ETCDCTL_{name}_TIMEOUT": f"{TIMEOUT_SECONDS}s" for name in ("DIAL", "COMMAND", "KEEPALIVE")}
 
 
 @dataclass
@@ -48,7 +50,7 @@ class Side:
 
     def popen(self, words: tuple[str, ...]) -> "subprocess.Popen[str]":
         """Start etcdctl."""
-        environment = {**os.environ, "ETCDCTL_API": "3", **self.environment}
+        environment = {**os.environ, "ETCDCTL_API": "3", **PATIENCE, **self.environment}
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
         return subprocess.Popen(self.command(words), cwd=self.folder, env=environment, text=True, **pipes)  # type: ignore[call-overload,no-any-return]
 
@@ -109,7 +111,7 @@ class Real:
         for index, (client, peer) in enumerate(zip(self.clients, self.peers, strict=True)):
             command = ["etcd", "--name", f"n{index}", "--data-dir", str(folder / f"n{index}"), "--initial-cluster", cluster]
             command += ["--listen-client-urls", client, "--advertise-client-urls", client, "--unsafe-no-fsync"]
-            command += ["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--log-level", "error"]
+            command += ["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--log-level", "error", "--bcrypt-cost", "4"]
             with (folder / f"n{index}.log").open("wb") as log:
                 self.processes.append(subprocess.Popen(command, env=environment, stdout=log, stderr=log))
 
@@ -228,7 +230,7 @@ SESSIONS: dict[str, list[str | tuple[str, str]]] = {
         "|4 watch w/b --rev={revision} -- echo seen",
     ],
     "lease": [
-        "lease grant 100>lease:lease (\\w+) granted",
+        "lease grant 10000>lease:lease (\\w+) granted",
         "put l/a 1 --lease={lease}",
         "put l/b 2 --lease={lease}",
         "get l/a -w json",

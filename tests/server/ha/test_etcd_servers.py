@@ -1,6 +1,8 @@
 """``kubesim serve --etcd-servers``: on Debian's etcd, over a restart of the server, and the flags that cannot be."""
 
+import math
 import shutil
+import socket
 import subprocess
 import time
 from collections.abc import Iterator
@@ -132,15 +134,22 @@ def test_endpoints_are_read() -> None:
         ({"etcd_servers": "http://a:1", "etcd_certfile": "x"}, "--etcd-certfile and --etcd-keyfile go together"),
         ({"etcd_servers": "https://a:1", "etcd_cafile": "/nowhere/ca"}, "the certificates for --etcd-servers: No such file or directory"),
         ({"etcd_cafile": "x"}, "--etcd-cafile is 'x'; it requires --etcd-servers"),
-        ({"etcd_servers": "http://127.0.0.1:1"}, "--etcd-servers http://127.0.0.1:1: there is no connection available"),
     ],
 )
-def test_flags_that_cannot_be_are_one_sentence(flags: dict[str, str], expected: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("kubesim.server.etcd.client.TIMEOUT_SECONDS", 0.2)
+def test_flags_that_cannot_be_are_one_sentence(flags: dict[str, str], expected: str) -> None:
     with pytest.raises((BadFlags, CannotStart)) as error:
         run(Flags(port=0, **flags))
     assert str(error.value).startswith(expected)
     assert "\n" not in str(error.value)
+
+
+def test_an_etcd_that_refuses_connections_is_one_sentence(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("kubesim.server.etcd.client.RETRY_SECONDS", math.inf)  # no retry fits before any deadline
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        url = f"http://127.0.0.1:{reserved.getsockname()[1]}"
+        with pytest.raises(CannotStart, match=f"^--etcd-servers {url}: there is no connection available.*$"):
+            run(Flags(port=0, etcd_servers=url))
 
 
 def test_manifests_are_for_kubectl(monkeypatch: pytest.MonkeyPatch) -> None:
