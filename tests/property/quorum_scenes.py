@@ -5,7 +5,7 @@ Each takes the quorum, its leader and one other member. None asserts anything, s
 
 from contextlib import suppress
 
-from kubesim.etcd import Compacted, Put, Range, Unavailable
+from kubesim.etcd import Compacted, EtcdError, Put, Range, Unavailable
 
 LARGER_THAN_A_MESSAGE = "x" * 1_100_000
 
@@ -121,6 +121,43 @@ def disturb_forwarded_writes(quorum, leader, follower):
         quorum.run_for("1s")
 
 
+def remove_an_absent_member(quorum, leader, follower):
+    """A member is removed while it is cut off: a voter if there is one to spare, and otherwise a new learner."""
+    with suppress(EtcdError):  # the change may be refused
+        voters = [each for each in quorum.members if not quorum.status(each).is_learner]
+        learners = [each for each in quorum.members if each not in voters]
+        if len(voters) > 3:
+            absent = follower
+        else:
+            absent = learners[0] if learners else quorum.add_member(learner=True)
+        quorum.run_for("200ms").partition(absent, duration="1s")
+        quorum.remove_member(absent)
+
+
+def read_while_links_stall(quorum, leader, follower, stall_after_ms, lateness_ms):
+    """The leader's links stall during a follower's read, and then it is paused. Messages reach it long after their repeats.
+
+    Meanwhile the others elect a leader and write. The links to them take ``lateness_ms`` longer than the reader's, and soon twice that.
+    """
+    others = [each for each in quorum.members if each not in (leader, follower)]
+
+    def slow_links(reader_ms, others_ms, duration):
+        quorum.slow_link(leader, f"{reader_ms}ms", duration, to=follower)
+        for other in others:
+            quorum.slow_link(leader, f"{others_ms}ms", duration, to=other)
+
+    slow_links(100, 300, f"{stall_after_ms}ms")
+    with suppress(Unavailable):
+        quorum.client("scene", members=follower, timeout=f"{stall_after_ms}ms").get("key/scene")
+    slow_links(4_000, 4_000 + lateness_ms, "5s")
+    quorum.run_for("100ms").pause(leader, "5500ms")
+    quorum.run_for("100ms")
+    slow_links(4_000, 4_000 + 2 * lateness_ms, "5s")
+    quorum.run_for("2500ms")
+    put_many(quorum, follower, 1)
+    quorum.client("scene", members=leader, timeout="4s").get("key/scene")
+
+
 SCENES = (
     compact_at_a_deletion,
     catch_up_by_snapshot,
@@ -131,4 +168,5 @@ SCENES = (
     elect_over_slow_links,
     renew_through_an_election,
     disturb_forwarded_writes,
+    remove_an_absent_member,
 )

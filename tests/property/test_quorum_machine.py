@@ -13,8 +13,8 @@ from kubesim.etcd import Compacted, Delete, Key, LeaseNotFound, Put, Range, Unav
 from kubesim.quorum import aimed_faults
 from kubesim.testing import QuorumMachine, strategies
 from kubesim.testing.generate.quorum_faults import KINDS
-from tests.etcd.schedules.bugs import BUGS
-from tests.property.quorum_scenes import SCENES
+from tests.etcd.schedules.bugs import MACHINE_BUGS
+from tests.property.quorum_scenes import SCENES, read_while_links_stall
 
 pytestmark = pytest.mark.slow
 EXAMPLES = settings().max_examples // 8  # ``make soak`` has ten times as many
@@ -73,13 +73,23 @@ class Everything(QuorumMachine):
 
     @rule(follower_index=st.integers(0, 1))
     def play_scene(self, follower_index):
+        self.play(next(self.scenes), follower_index)
+
+    @rule(
+        follower_index=st.integers(0, 1),
+        stall_after_ms=st.sampled_from([250, 210, 290, 150, 350]),
+        lateness_ms=st.sampled_from([300, 400, 100]),
+    )
+    def stall_links(self, follower_index, **timing):
+        self.play(read_while_links_stall, follower_index, **timing)
+
+    def play(self, scene, follower_index, **arguments):
         quorum = self.quorum
-        scene = next(self.scenes)
         event(f"scene: {scene.__name__}")
         with suppress(Unavailable, Compacted, LeaseNotFound, TimeoutError):  # other faults may cut it short
             leader = quorum.run_until(lambda _: quorum.leader, "15s").leader
             followers = [each for each in quorum.members if each != leader]
-            scene(quorum, leader, followers[follower_index % len(followers)])
+            scene(quorum, leader, followers[follower_index % len(followers)], **arguments)
 
     def check_converged(self):
         for writer in self.writers:
@@ -89,6 +99,8 @@ class Everything(QuorumMachine):
         client.put("key/last", "")
         self.quorum.run_until(lambda _: b"key/last" in self.keys)
         assert self.keys == {each.key: each.value for each in client.range(prefix="key/")}
+        running = [host for host, machine in self.quorum._environment.etcd.machines.items() if machine.member.is_running]
+        assert len(running) == len(self.quorum.members), f"a removed member still runs among {running}"
 
 
 TestEverything = Everything.TestCase
@@ -114,22 +126,30 @@ def test_the_same_holds_after_one_fault_of_every_kind(kinds, aimed_kinds, data):
         machine.teardown()
 
 
-def finds(bug):
-    without_shrinking = settings(TestEverything.settings, phases=[Phase.generate], report_multiple_bugs=False, database=None)
+def finds(bug, examples=EXAMPLES):
+    without_shrinking = settings(
+        TestEverything.settings, max_examples=examples, phases=[Phase.generate], report_multiple_bugs=False, database=None
+    )
     with bug.switched_on():
         try:
             run_state_machine_as_test(Everything, settings=without_shrinking)
-        except (AssertionError, KeyError):  # the mirror raises KeyError for a deletion that comes twice
+        except (
+            AssertionError,
+            KeyError,
+            TimeoutError,
+        ):  # the mirror raises KeyError for a deletion that comes twice, or may never converge
             return True
     return False
 
 
-def test_a_planted_bug_fails_the_machine():
-    [bug] = [each for each in BUGS if each.name == "snapshots-without-leases"]
-    assert finds(bug)
+@pytest.mark.parametrize("name", ["snapshots-without-leases", "repeats-a-read-id", "misses-its-removal"])
+def test_a_planted_bug_fails_the_machine(name):
+    """The search stops at the first failure. It may take more examples than the property, so that no seed is unlucky."""
+    [bug] = [each for each in MACHINE_BUGS if each.name == name]
+    assert finds(bug, examples=60)
 
 
 @pytest.mark.skipif(EXAMPLES < 100, reason="takes minutes; `make soak` runs it")
 def test_nearly_all_planted_bugs_fail_the_machine():
-    missed = [bug.name for bug in BUGS if not finds(bug)]
+    missed = [bug.name for bug in MACHINE_BUGS if not finds(bug)]
     assert len(missed) <= 2, missed
