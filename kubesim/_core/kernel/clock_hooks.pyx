@@ -5,6 +5,7 @@ so its C function pointer is replaced instead, as time-machine does for the wall
 """
 
 import time
+from importlib.util import module_from_spec
 
 from cpython.object cimport PyObject
 
@@ -23,7 +24,9 @@ cdef extern from "Python.h":
 cdef enum:
     SLEEP, MONOTONIC, MONOTONIC_NS, PERF_COUNTER, PERF_COUNTER_NS, FUNCTION_COUNT
 
-cdef tuple functions = (time.sleep, time.monotonic, time.monotonic_ns, time.perf_counter, time.perf_counter_ns)
+# A test may have mocked the module before this import. The functions of a new copy share their C function pointers with the real ones.
+cdef object unmocked = module_from_spec(time.__spec__)
+cdef tuple functions = (unmocked.sleep, unmocked.monotonic, unmocked.monotonic_ns, unmocked.perf_counter, unmocked.perf_counter_ns)
 cdef kubesim_function[FUNCTION_COUNT] originals
 cdef tuple hooks = None
 

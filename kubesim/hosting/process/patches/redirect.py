@@ -6,6 +6,8 @@ The replacement is installed globally, but checks the calling thread and calls t
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import wraps
+from itertools import starmap
+from operator import is_
 from types import FunctionType
 from typing import Any
 
@@ -78,17 +80,23 @@ class Redirects:
     def __init__(self, replacements: Iterable[Replacement], runtime_type: type = object) -> None:
         self._replacements = [*replacements]
         self._runtime_type = runtime_type
+        self._places = [(owner, name) for owner, name, _ in self._replacements]
+        self._installed: list[object] = []  # what was in these places after the last ``renew``
 
     def __enter__(self) -> None:
         self.renew()
 
     def renew(self) -> None:
-        """Install each replacement that is not in place, over whatever is."""
+        """Install each replacement that is not in place, over whatever is. Every round calls this, and nearly always all are."""
+        if self._installed and all(map(is_, starmap(getattr, self._places), self._installed)):
+            return
         for owner, name, function in self._replacements:
             if _patch_of(owner, name)[0] is not function:
                 setattr(owner, name, _dispatcher(owner, name, function, self._runtime_type))
+        self._installed = [*starmap(getattr, self._places)]
 
     def __exit__(self, *_: object) -> None:
+        self._installed = []
         for owner, name, function in reversed(self._replacements):
             while (patch := _patch_of(owner, name))[0] is function:
                 _restore(owner, name, patch[1])
