@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from kubesim._core.etcd.devices import LogWriter
 from kubesim.etcd.raft import EMPTY_SNAPSHOT, Entry, HardState, MemoryStorage, Snapshot
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MICROSECOND
@@ -94,69 +95,24 @@ class DiskStorage(MemoryStorage):
         return self.snapshot_state if self.make_snapshot is None else self.make_snapshot()
 
 
-class Disk:
-    """One member's disk. It does one write at a time."""
+class Disk(LogWriter):
+    """One member's disk. The compiled base class has ``write``."""
+
+    profile: DiskProfile
+    storage: DiskStorage
 
     def __init__(self, kernel: Kernel, name: str, profile: DiskProfile | None = None) -> None:
         self.profile = profile or DiskProfile()
         self.records: list[Record] = []
-        self.synced_count = 0  # how many of ``records`` are durable
+        self.synced_count = 0
         self.storage = DiskStorage()
         self.backend_size = BackendSize()
         self._kernel = kernel
         self._random = kernel.rng(f"disk/{name}")
         self._stalled_until_ns = 0
-        self._fsync_handle = 0  # the kernel's handle of the fsync in progress, or 0
+        self._fsync_handle = 0
 
     # -- writes
-
-    def write(
-        self,
-        snapshot: Snapshot | None,
-        entries: tuple[Entry, ...],
-        hard_state: HardState | None,
-        must_sync: bool,
-        done: Callable[[], object],
-    ) -> bool:
-        """Append the snapshot, the entries and the hard state to the log.
-
-        Return True if an fsync was started, in which case ``done()`` is called when it ends. Otherwise ``done`` is never called.
-        """
-        records = self.records
-        if snapshot is not None:
-            records.append(snapshot)
-        records.extend(entries)
-        if hard_state is not None:
-            if len(records) > self.synced_count and type(records[-1]) is HardState:
-                records.pop()  # unsynced, and superseded by this one
-            records.append(hard_state)
-        if not must_sync and snapshot is None:
-            if hard_state is not None:
-                self.storage.hard_state = hard_state
-            return False
-        self._fsync_handle = self._kernel.at(self._fsync_end_ns(), self._synced, snapshot, entries, hard_state, done)
-        return True
-
-    def _fsync_end_ns(self) -> int:
-        profile = self.profile
-        jitter_ns = self._random.between(0, profile.jitter_ns) if profile.jitter_ns else 0
-        return max(self._kernel.now_ns, self._stalled_until_ns) + profile.fsync_ns + jitter_ns
-
-    def _synced(
-        self, snapshot: Snapshot | None, entries: tuple[Entry, ...], hard_state: HardState | None, done: Callable[[], object]
-    ) -> None:
-        """Finish an fsync and publish its records to ``storage``, or postpone both if the disk has stalled meanwhile."""
-        if self._kernel.now_ns < self._stalled_until_ns:
-            self._fsync_handle = self._kernel.at(self._stalled_until_ns, self._synced, snapshot, entries, hard_state, done)
-            return
-        self._fsync_handle = 0
-        self.synced_count = len(self.records)
-        if hard_state is not None:
-            self.storage.hard_state = hard_state
-        if snapshot is not None:
-            self.storage.apply_snapshot(snapshot)
-        self.storage.append(entries)
-        done()
 
     def save_snapshot(self, index: int, make: Callable[[], Snapshot], keep_count: int) -> None:
         """Save the snapshot that ``make()`` returns for ``index``, and keep only ``keep_count`` entries before it.

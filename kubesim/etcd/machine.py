@@ -3,10 +3,12 @@
 Raft messages travel as ``Message`` objects. All other messages are tuples whose first field names their kind.
 """
 
+from collections import OrderedDict
 from collections.abc import Iterable
 from functools import partial
 from typing import Any
 
+from kubesim._core.etcd.devices import Port
 from kubesim.etcd.disk import Disk
 from kubesim.etcd.member import Member, Observer
 from kubesim.etcd.member_settings import MemberSettings
@@ -14,11 +16,10 @@ from kubesim.etcd.membership import MemberInfo
 from kubesim.etcd.raft import ConfChange, Message, messages
 from kubesim.etcd.service import Service
 from kubesim.etcd.streams import Streams
-from kubesim.kernel.network import Link, Network
+from kubesim.kernel.network import Network
 
 TOKEN = "etcd-cluster"  # etcd's --initial-cluster-token, from which member IDs are derived
 FORWARDED_MAX = 1_000  # how many forwarded requests are kept to detect duplicates
-FORWARDED_TYPES = (messages.PROPOSE, messages.READ_INDEX)
 REFUSALS = {"request": "refused", "watch": "watch_refused"}  # a client's message kind -> the reply while the member is stopped
 
 
@@ -41,16 +42,17 @@ class Machine:
         self.host = info.host
         self.network = network
         self.peers = list(peers)
-        self.member = Member(network.kernel, info, disk, self.send, settings, observer)
+        port = Port(network, self.host, self._receive)
+        self.send = port.send
+        self.member = port.member = Member(network.kernel, info, disk, self.send, settings, observer)
         # An idle cluster skips simulating its heartbeats. It must catch up on them before the member fails or its clock is skewed.
         self.member.before_fault = self.member.clock.before_skew = network.announce_fault
         self.member.on_message["request"] = self.request
         self.service = Service(self.member, TOKEN)  # serves the clients' requests
         self.streams = Streams(self.member)  # serves their watches
-        self._links: dict[str, Link] = {}  # by destination
         self._booted_ns = 0
-        self._forwarded: dict[Any, None] = {}  # an ordered set of the latest requests received from other members
-        network.add_host(self.host, self.receive)
+        self._forwarded: OrderedDict[Any, None] = OrderedDict()  # the latest requests received from other members
+        network.add_host(self.host, port.receive)
 
     def boot(self) -> None:
         """Start the member."""
@@ -60,22 +62,9 @@ class Machine:
         # Announce the member's name and client URLs to the cluster, provided that the member's process is running.
         self.member.call_in_process(self.service.publish)
 
-    def send(self, destination: str, message: Any) -> None:
-        """Send a message for the member. A request that is forwarded to the leader gets its send time, to detect duplicates."""
-        link = self._links.get(destination)
-        if link is None:
-            if not self.network.has_host(destination):
-                return  # a member that was added and has not been started yet
-            link = self._links[destination] = self.network.link(self.host, destination)
-        if type(message) is Message and message.type in FORWARDED_TYPES:
-            message = ("to_leader", self.network.kernel.now_ns, message)
-        link.send(message)
-
-    def receive(self, source: str, message: Any) -> None:
-        """Pass a network message to the member. If the member is stopped, refuse a client's request or watch."""
-        if type(message) is Message:
-            self.member.receive(source, message)
-        elif message[0] == "to_leader":
+    def _receive(self, source: str, message: tuple[Any, ...]) -> None:
+        """Pass a message that is not Raft's to the member. If the member is stopped, refuse a client's request or watch."""
+        if message[0] == "to_leader":
             _, sent_ns, request = message
             self._deliver_once(source, sent_ns, request)
         elif self.member.is_running:
@@ -96,8 +85,8 @@ class Machine:
         if sent_ns > self._booted_ns and key not in self._forwarded:
             self._forwarded[key] = None
             if len(self._forwarded) > FORWARDED_MAX:
-                del self._forwarded[next(iter(self._forwarded))]
-            self.member.receive(source, message)
+                self._forwarded.popitem(last=False)
+            self.member.loop.receive(source, message)
 
     def request(self, source: str, request_id: int, request: tuple[Any, ...], serializable: bool) -> None:
         """Handle the request of a client."""

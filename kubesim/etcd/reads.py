@@ -49,7 +49,7 @@ class LinearizableReads:
         self._contexts: list[Any] = []  # of the attempts of the round in flight; empty if there is no such round
         self._attempt_count = 0
         self._timer_handles: tuple[int, int] = (0, 0)  # (the retry timer, the timeout)
-        self._awaiting_apply: list[tuple[int, list[ReadCallback]]] = []  # (read index, callbacks), by ascending index
+        self.awaiting_apply: list[tuple[int, list[ReadCallback]]] = []  # (read index, callbacks), by ascending index
 
     def add(self, done: ReadCallback) -> None:
         """Call ``done(None)`` once a read of the local state is linearizable, or ``done(error)`` if the round fails."""
@@ -81,14 +81,14 @@ class LinearizableReads:
         """Handle the result of a round. Its reads may run once the member has applied ``index``."""
         if context not in self._contexts:
             return  # that round has already ended
-        self._awaiting_apply.append((index, self._end_round()))
+        self.awaiting_apply.append((index, self._end_round()))
         self.applied()
         self._begin_next_round()
 
     def applied(self) -> None:
         """Call back the reads whose index the member has now applied."""
-        while self._awaiting_apply and self._awaiting_apply[0][0] <= self._member.applied_index:
-            _, callbacks = self._awaiting_apply.pop(0)
+        while self.awaiting_apply and self.awaiting_apply[0][0] <= self._member.applied_index:
+            _, callbacks = self.awaiting_apply.pop(0)
             for done in callbacks:
                 done(None)
 
@@ -118,7 +118,7 @@ class LinearizableReads:
 
     def drop(self) -> list[ReadCallback]:
         """Drop all reads, and return their callbacks."""
-        waiting = [done for _, callbacks in self._awaiting_apply for done in callbacks] + self._current_round + self._next_round
-        self._awaiting_apply, self._current_round, self._next_round = [], [], []
+        waiting = [done for _, callbacks in self.awaiting_apply for done in callbacks] + self._current_round + self._next_round
+        self.awaiting_apply, self._current_round, self._next_round = [], [], []
         self._contexts = []
         return waiting

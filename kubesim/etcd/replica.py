@@ -18,7 +18,6 @@ from kubesim.etcd.membership import Members
 from kubesim.etcd.raft import (
     LEADER,
     NONE,
-    NORMAL,
     ConfChange,
     ConfState,
     Entry,
@@ -62,23 +61,14 @@ class Replica(MemberProcess):
         """Stop the process."""
         raise NotImplementedError
 
-    # -- applying
+    # -- applying; the ``ReadyLoop`` sets ``applied_index`` and calls these
 
-    def _apply(self, entries: tuple[Entry, ...]) -> None:
-        """Apply committed entries, release the reads that waited for them, and save a snapshot if one is due."""
-        for entry in entries:
-            _, self.applied_index, entry_type, data, _ = entry  # (term, index, type, data, size)
-            if entry_type != NORMAL:
-                self._apply_conf_change(entry)
-            elif data is not None:
-                self._apply_proposal(entry, data)
-            else:
-                self._apply_empty(entry)
-            if not self.is_running:
-                return  # a callback has stopped the member
-        self.reads.applied()
+    def after_applying(self, last_entry: Entry) -> None:
+        """Release the reads that waited for a batch of entries, and save a snapshot if one is due."""
+        if self.reads.awaiting_apply:
+            self.reads.applied()
         storage = self.disk.storage
-        if storage.snapshot_state.index + self.settings.snapshot_count <= self.applied_index and self._is_durable(entries[-1]):
+        if storage.snapshot_state.index + self.settings.snapshot_count <= self.applied_index and self._is_durable(last_entry):
             self._save_backend_size()
             self.disk.save_snapshot(self.applied_index, self._snapshot, self.settings.catch_up_count)
             self._last_snapshot = None
@@ -93,7 +83,7 @@ class Replica(MemberProcess):
     def _leads_alone(self) -> bool:
         return self.established_term > 0 and len(self.members.by_id) == 1
 
-    def _apply_empty(self, entry: Entry) -> None:
+    def apply_empty(self, entry: Entry) -> None:
         """Apply the empty entry that begins a term. A leader that applies its own has applied all entries of older terms."""
         if self.observer is not None:
             self.observer.applied(self, entry, None, None)
@@ -103,7 +93,8 @@ class Replica(MemberProcess):
             for listener in self.on_term_established:
                 listener()
 
-    def _apply_proposal(self, entry: Entry, proposal: Proposal) -> None:
+    def apply_proposal(self, entry: Entry, proposal: Proposal) -> None:
+        """Execute a committed request."""
         request = proposal.request
         if not isinstance(request, Request):
             request = named(request)
@@ -119,7 +110,7 @@ class Replica(MemberProcess):
             request.message.clear()  # only its bytes are needed from now on, and the log keeps thousands of entries
         self._report_result(entry, proposal, response, error)
 
-    def _apply_conf_change(self, entry: Entry) -> None:
+    def apply_conf_change(self, entry: Entry) -> None:
         """Change the configuration, unless the change has become invalid since it was proposed."""
         change: ConfChange = entry.data
         proposal: Proposal = change.context
@@ -178,7 +169,7 @@ class Replica(MemberProcess):
             self._last_snapshot = Snapshot(self.applied_index, self.node.raft.log.term(self.applied_index), self._conf_state, data)
         return self._last_snapshot
 
-    def _restore(self, snapshot: Snapshot) -> None:
+    def restore(self, snapshot: Snapshot) -> None:
         """Replace the state by the leader's snapshot."""
         self.applied_index = snapshot.index
         self.state = State()

@@ -86,7 +86,8 @@ class Service:
 
         Raises ValueError for an unknown kind of request.
         """
-        request = named(request)
+        if not isinstance(request, Request):
+            request = named(request)
         kind = request.kind
         member = self.member
         if not member.is_running:

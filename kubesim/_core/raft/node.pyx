@@ -12,45 +12,30 @@ Upstream: raft/rawnode.go, doc.go.
 
 from libc.stdint cimport int64_t
 
+from kubesim._core.etcd.named_tuples cimport build
 from kubesim._core.raft cimport roles
 from kubesim._core.raft.fields cimport Incoming, index_of, new_entry, new_message, total_size, unpack
 from kubesim._core.raft.log cimport RaftLog
 from kubesim._core.raft.state cimport Raft
 
 from kubesim._core.raft import messages
-from kubesim._core.raft.messages import (
-    APPEND_THREAD,
-    APPLY_THREAD,
-    NONE,
-    NORMAL,
-    PROPOSE,
-    STORAGE_APPEND_RESPONSE,
-    STORAGE_APPLY_RESPONSE,
-    Entry,
-    HardState,
-    Message,
-    RaftError,
-    Ready,
-    SoftState,
-)
+from kubesim._core.raft.messages import Entry, Message, RaftError, SoftState
 
-cdef object new_tuple = tuple.__new__  # builds a NamedTuple without the overhead of its constructor
+# Every step uses these, and an imported name would be looked up each time.
+cdef object APPEND_THREAD = messages.APPEND_THREAD, APPLY_THREAD = messages.APPLY_THREAD, NONE = messages.NONE
+cdef object HardState = messages.HardState, Ready = messages.Ready
+cdef str NORMAL = messages.NORMAL, PROPOSE = messages.PROPOSE
+cdef str STORAGE_APPEND_RESPONSE = messages.STORAGE_APPEND_RESPONSE, STORAGE_APPLY_RESPONSE = messages.STORAGE_APPLY_RESPONSE
 cdef frozenset LOCAL_TYPES = messages.LOCAL_TYPES
 cdef frozenset RESPONSE_TYPES = messages.RESPONSE_TYPES
 
 
+cdef inline bint differs(one, other) except -1:
+    return one is not other and one != other
+
+
 cdef class Node:
     """The interface of one member to its storage and its network."""
-
-    cdef readonly Raft raft
-    cdef bint is_async
-    cdef list messages_for_advance  # the member's messages to itself, which advance() processes
-    # The soft and hard state as of the last Ready.
-    cdef object lead            # the leader's ID
-    cdef str role
-    cdef int64_t term
-    cdef object vote
-    cdef int64_t commit
 
     def __init__(self, Raft raft not None):
         self.raft = raft
@@ -60,7 +45,7 @@ cdef class Node:
 
     # -- input
 
-    def tick(self):
+    cpdef tick(self):
         """Advance the logical clock by one tick."""
         roles.tick(self.raft)
 
@@ -87,7 +72,7 @@ cdef class Node:
         """Switch to the configuration of a committed change. The host calls this when it applies the entry."""
         return self.raft.apply_conf_change(change)
 
-    def step(self, message):
+    cpdef step(self, message):
         """Process a message from another member. Raises RaftError: local_message, peer_not_found, proposal_dropped."""
         cdef Incoming incoming = unpack(message)
         if incoming.sender not in (APPEND_THREAD, APPLY_THREAD):
@@ -126,7 +111,7 @@ cdef class Node:
 
     # -- output
 
-    def has_ready(self):
+    cpdef bint has_ready(self) except -1:
         """Whether ``ready()`` would return any work."""
         cdef Raft raft = self.raft
         if raft.messages or raft.messages_after_append or raft.read_states:
@@ -137,34 +122,34 @@ cdef class Node:
             return True
         return raft.log.has_committed_entries(allow_unstable=not self.is_async)
 
-    def ready(self):
+    cpdef ready(self):
         """Return the pending work as a Ready, and mark it as handed to the host."""
         cdef Raft raft = self.raft
         cdef tuple entries = raft.log.next_unstable_entries()
         cdef tuple committed = raft.log.next_committed_entries(allow_unstable=not self.is_async)
         snapshot = raft.log.next_unstable_snapshot()
         soft = SoftState(raft.lead, raft.role) if self.soft_state_changed() else None
-        hard = new_tuple(HardState, (raft.term, raft.vote, raft.log.committed)) if self.hard_state_changed() else None
-        must_sync = len(entries) > 0 or self.term != raft.term or self.vote != raft.vote
+        hard = build(HardState, (raft.term, raft.vote, raft.log.committed)) if self.hard_state_changed() else None
+        must_sync = len(entries) > 0 or self.term != raft.term or differs(self.vote, raft.vote)
         if self.is_async:
             self.queue_storage_messages(entries, hard, snapshot, committed)
         else:
             self.queue_responses(snapshot, committed)
-        ready = new_tuple(Ready, (soft, hard, entries, snapshot, committed, tuple(raft.messages), tuple(raft.read_states), must_sync))
+        ready = build(Ready, (soft, hard, entries, snapshot, committed, tuple(raft.messages), tuple(raft.read_states), must_sync))
         self.accept_ready(committed)
         return ready
 
-    def advance(self):
+    cpdef advance(self):
         """Report that the last Ready is handled."""
         local_messages, self.messages_for_advance = self.messages_for_advance, []
         for message in local_messages:
             self.step_local(message)
 
     cdef bint soft_state_changed(self) except -1:
-        return self.role != self.raft.role or self.lead != self.raft.lead
+        return differs(self.role, self.raft.role) or differs(self.lead, self.raft.lead)
 
     cdef bint hard_state_changed(self) except -1:
-        return self.commit != self.raft.log.committed or self.term != self.raft.term or self.vote != self.raft.vote
+        return self.commit != self.raft.log.committed or self.term != self.raft.term or differs(self.vote, self.raft.vote)
 
     cdef int record_reported_state(self) except -1:
         self.lead = self.raft.lead
@@ -177,9 +162,12 @@ cdef class Node:
     cdef int accept_ready(self, tuple committed) except -1:
         cdef Raft raft = self.raft
         self.record_reported_state()
-        raft.messages = []
-        raft.messages_after_append = []
-        raft.read_states = []
+        if raft.messages:
+            raft.messages = []
+        if raft.messages_after_append:
+            raft.messages_after_append = []
+        if raft.read_states:
+            raft.read_states = []
         raft.log.accept_unstable()
         if committed:
             raft.log.accept_applying(index_of(committed[len(committed) - 1]), total_size(committed), allow_unstable=not self.is_async)

@@ -2,9 +2,10 @@
 
 import pytest
 
+from tests.etcd.reference.ready_loop import ReadyLoop
 from tests.etcd.schedules.bugs import BUGS
 from tests.etcd.schedules.drawing import draw_schedule, shrink, try_schedule
-from tests.etcd.schedules.schedules import ClusterSettings, Schedule, Step, run_schedule
+from tests.etcd.schedules.schedules import ClusterSettings, Run, Schedule, Step, run_schedule
 
 
 @pytest.mark.slow
@@ -17,6 +18,22 @@ def test_drawn_schedules_break_nothing() -> None:
 def test_a_schedule_decides_everything() -> None:
     assert draw_schedule(7) == draw_schedule(7) != draw_schedule(8)
     assert run_schedule(draw_schedule(7)) == run_schedule(draw_schedule(7))
+
+
+def trace_of(schedule: Schedule) -> tuple:
+    """The outcome, and each Raft message with its time."""
+    run, sent = Run(schedule), []
+    run.checks.sending = lambda member, message: sent.append((run.kernel.now_ns, message[:6], len(message.entries), message.commit))
+    return run.run(), run.cluster.network.counts, sent
+
+
+@pytest.mark.parametrize("seed", range(100, 112))
+def test_the_compiled_loop_of_readys_equals_its_reference(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    drawn = draw_schedule(seed)
+    schedule = drawn._replace(steps=(*drawn.steps, Step("remove", target=seed % 3, pace=4)))
+    compiled = trace_of(schedule)
+    monkeypatch.setattr("kubesim.etcd.member.ReadyLoop", ReadyLoop)
+    assert trace_of(schedule) == compiled
 
 
 def test_a_member_alone_reads_what_it_had_answered_before_a_power_cut() -> None:

@@ -149,7 +149,7 @@ MISSES_ITS_REMOVAL = Bug(
     origin="etcd-7512",
     what="a member that was removed while it was away runs forever",
     rules=("liveness",),
-    patches=(Patch(Member, "_accept_unknown_sender", _ignore_removed_senders),),
+    patches=(Patch(Member, "accept_unknown_sender", _ignore_removed_senders),),
 )
 MEMBER_BUGS = (
     Bug(
@@ -157,7 +157,7 @@ MEMBER_BUGS = (
         origin="etcd-13766",
         what="the index of an entry is saved before its effects",
         rules=("K1", "K2", "K9", "K10"),
-        patches=(Patch(Replica, "_apply_proposal", _skip_first_entry_after_restart),),
+        patches=(Patch(Replica, "apply_proposal", _skip_first_entry_after_restart),),
     ),
     Bug(
         # Compaction removes the newest record if it is a delete. A restart then derives too low a revision from the remaining records.
@@ -172,7 +172,7 @@ MEMBER_BUGS = (
         origin="etcd-18667",
         what="a transaction that reads a compacted revision fails only on the member that serves it",
         rules=("K1", "K2", "K10"),
-        patches=(Patch(Replica, "_apply_proposal", _strip_compacted_ranges),),
+        patches=(Patch(Replica, "apply_proposal", _strip_compacted_ranges),),
     ),
     Bug(
         name="snapshots-without-leases",

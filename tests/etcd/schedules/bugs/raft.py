@@ -10,10 +10,10 @@ exception.
 
 from typing import Any
 
-from kubesim.etcd import member
+from kubesim._core.etcd.ready_loop import ReadyLoop
+from kubesim.etcd import cluster, member
 from kubesim.etcd.disk import Disk, Recovered
-from kubesim.etcd.member import Member
-from kubesim.etcd.raft import NONE, Message, Node, Raft, RaftLog, Snapshot, messages
+from kubesim.etcd.raft import NONE, Message, Node, Raft, RaftLog, Ready, Snapshot, messages
 from tests.etcd.schedules.bugs.switch import Bug, Patch
 
 
@@ -78,6 +78,12 @@ class _WritesWithoutTerm(Node):
         return tuple(message._replace(term=0) for message in super().write_responses(snapshot))
 
 
+class _SendsBeforeFsync(ReadyLoop):
+    def handle(self, ready: Ready) -> None:
+        self.send_all(ready.messages)
+        super().handle(ready._replace(messages=()))
+
+
 def _forget_vote(original: Any) -> Any:
     def recover(self: Disk) -> Recovered:
         recovered = original(self)
@@ -88,23 +94,13 @@ def _forget_vote(original: Any) -> Any:
     return recover
 
 
-def _send_before_fsync(original: Any) -> Any:
-    def handle_ready(self: Member, ready: Any) -> None:
-        self._send_all(ready.messages)
-        original(self, ready._replace(messages=()))
+class _IgnoresFsync(Disk):
+    """Lets an fsync complete without raising ``synced_count``, the number of records that survive a power failure."""
 
-    return handle_ready
-
-
-def _ignore_fsync(original: Any) -> Any:
-    """Let an fsync complete without raising ``synced_count``, the number of records that survive a power failure."""
-
-    def synced(self: Disk, *arguments: Any) -> None:
+    def _synced(self, *arguments: Any) -> None:
         before = self.synced_count
-        original(self, *arguments)
+        super()._synced(*arguments)
         self.synced_count = before
-
-    return synced
 
 
 RAFT_BUGS = (
@@ -141,14 +137,14 @@ RAFT_BUGS = (
         "etcd-14370",
         "acknowledgements are sent before the state is durable",
         ("S9", "S8"),
-        (Patch(Member, "_handle_ready", _send_before_fsync),),
+        (_use_subclass(_SendsBeforeFsync),),
     ),
     Bug(
         "fsync-does-nothing",
         "LazyFS",
         "data confirmed by fsync is lost in a power failure",
         ("S5", "S9", "AssertionError"),
-        (Patch(Disk, "_synced", _ignore_fsync),),
+        (Patch(cluster, "Disk", lambda original: _IgnoresFsync),),
     ),
     Bug(
         "reads-without-a-quorum",
