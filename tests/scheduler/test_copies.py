@@ -70,6 +70,6 @@ def test_repeated_reads_make_no_new_copies():
     engine.add_node(builders.node("a"))
     for number in range(100):
         engine.add_pod(builders.pod(f"web-{number}", cpu="1", nodeName="a"))
-    for _ in range(2):
+    for _ in range(3):
         held = engine.pods("a")
     assert peak_bytes(lambda: engine.pods("a")) < peak_bytes(lambda: deepcopy(held)) / 50

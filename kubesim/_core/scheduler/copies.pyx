@@ -35,6 +35,7 @@ cdef extern from "Python.h":
     uint64_t dict_version(PyObject *dict)
     Py_ssize_t Py_REFCNT(PyObject *value)
     bint PyDict_CheckExact(PyObject *value)
+    void prefetch "__builtin_prefetch"(const void *address) noexcept
 
 
 @cython.final
@@ -50,6 +51,13 @@ cdef class Copy:
 
     def __dealloc__(self):
         PyMem_Free(self.stamps)
+
+    cdef void load(self) noexcept:
+        """Begin to load what ``is_like_new`` reads. In a large engine, each container would be a cache miss."""
+        cdef Py_ssize_t index
+        prefetch(self.stamps)
+        for index in range(PyList_GET_SIZE(self.containers)):
+            prefetch(PyList_GET_ITEM(self.containers, index))
 
     cdef bint is_like_new(self) noexcept:
         cdef const uint64_t *stamp = self.stamps
@@ -105,19 +113,21 @@ cdef Py_ssize_t collect(value, list containers) except -1:
 
 
 cdef object copy_at(list kept, Py_ssize_t index, original):
-    """Return a copy of ``original``. ``kept[index]`` has the last ``Copy`` that was made in this place, or None."""
-    cdef Copy last = <Copy> kept[index]
+    """Return a copy of ``original``.
+
+    ``kept[index]`` tells what was last read in this place: None, an object that was read once, or the ``Copy`` of one that was read again.
+    """
+    cdef Copy last = <Copy> kept[index] if type(kept[index]) is Copy else None
     if last is not None and last.original is original:
         if last.is_like_new():
             return last.containers[0]
         if last.previous is not None and last.previous.is_like_new():
             return last.previous.containers[0]
         last.previous = None
-    else:
-        last = None
+    elif kept[index] is not original or type(original) is not dict or not HAS_DICT_VERSIONS:
+        kept[index] = original
+        return copy(original)
     value = copy(original)
-    if not HAS_DICT_VERSIONS or type(value) is not dict:
-        return value
     cdef Copy made = Copy.__new__(Copy)
     made.original, made.containers, made.previous = original, [], last
     made.record(collect(value, made.containers))
@@ -130,7 +140,7 @@ cdef class Copies:
     """Copies from a node table's lists ``nodes`` and ``pods``. It keeps up to two for each object that was last read in each row."""
 
     cdef list table_nodes, table_pods
-    cdef list kept_nodes  # a ``Copy`` or None for each row
+    cdef list kept_nodes  # for each row; see ``copy_at``
     cdef dict kept_pods   # row -> such a list for its Pods
 
     def __init__(self, list nodes not None, list pods not None):
@@ -159,13 +169,15 @@ cdef class Copies:
         cdef list kept = self.kept_pods.get(row)
         if kept is None or len(kept) != len(pods):
             kept = self.kept_pods[row] = aligned(kept or [], pods)
+        for each in kept:
+            if type(each) is Copy:
+                (<Copy> each).load()
         for index in range(len(pods)):
             pods[index] = copy_at(kept, index, pods[index])
         return pods
 
 
 cdef list aligned(list kept, list originals):
-    """Return the kept ``Copy`` of each original, or None."""
-    cdef Copy each
-    cdef dict by_original = {id(each.original): each for each in kept if each is not None}
+    """Return what is kept for each original, or None."""
+    cdef dict by_original = {id((<Copy> each).original if type(each) is Copy else each): each for each in kept}
     return [by_original.get(id(original)) for original in originals]
