@@ -2,6 +2,7 @@
 cimport cython
 
 from kubesim._core.replay.feed cimport TraceFeed
+from kubesim._core.replay.waits cimport WaitTracker
 
 cdef enum:
     ARRAYS_MAX = 8  # in an observation
@@ -20,7 +21,8 @@ cdef class Observations:
 cdef class Episode:
     cdef readonly TraceFeed player
     cdef readonly bint has_ended
-    cdef object replay, decisions, waits, reward_function
+    cdef object replay, decisions, reward_function
+    cdef WaitTracker waits
     cdef double waited_seconds  # the total wait that earlier steps have been charged for
 
     cdef bint act(self, Py_ssize_t action) except -1

@@ -55,7 +55,7 @@ cdef class Episode:
 
     cdef double reward(self) except? -1:
         cdef double before = self.waited_seconds
-        self.waited_seconds = self.waits.total_seconds
+        self.waited_seconds = self.waits.total()
         if self.reward_function is None:
             return -(self.waited_seconds - before) * 1e9 / 3600e9
         reward = self.reward_function(self.replay, self.waited_seconds - before)
@@ -117,7 +117,7 @@ def step_all(list episodes not None, actions, dict blank not None, restart, fini
         episode = <Episode?> episodes[index]
         if episode.has_ended:
             episode = episodes[index] = <Episode?> restart(index, infos)
-        elif episode.replay._player is not episode.player:  # its engine may serve another run by now
+        elif episode.waits.is_closed:  # its engine may serve another run by now
             raise RuntimeError(f"episode {index} was reset on its own; call reset() of the vector environment")
         else:
             acted_B[index] = has_any_acted = True

@@ -18,8 +18,8 @@ cdef class SinglePods:
     cdef list node_names
     cdef int64_t last_stop_ns
     cdef QueuedPod paused     # the Pod that waits for a choice, or None
-    cdef object feasible      # whether each node can take it, as a bool array
-    cdef const uint8_t *feasible_N  # that array's memory
+    cdef uint8_t *feasible_N  # whether each node can take it
+    cdef Py_ssize_t node_count  # the length of that array
     cdef object decision      # about that Pod; None until it is asked for
 
     cdef bint filter_nodes(self, PodInfo info) except -1

@@ -5,14 +5,18 @@ the general way. It has the same methods, and serves as the reference.
 """
 
 cimport cython
+from cpython.mem cimport PyMem_Free, PyMem_Realloc
 from cpython.number cimport PyNumber_AsSsize_t
 from libc.stdint cimport uint8_t
-from libc.string cimport memchr
+from libc.string cimport memchr, memcpy
 
 from kubesim._core.replay.buffers cimport memory_of
 
+from numpy import dtype, frombuffer
+
 NO_DECISION = "the replay has ended, has not begun, or was interrupted; call reset()"
 
+cdef object BOOL = dtype(bool)
 cdef object new_object = object.__new__
 
 
@@ -50,20 +54,31 @@ cdef class SinglePods:
         self.node_names = player.engine.node_table().names
         self.batches.lift_batch_limit()
 
+    def __dealloc__(self):
+        PyMem_Free(self.feasible_N)
+
     cdef bint filter_nodes(self, PodInfo info) except -1:
-        """Set ``feasible`` for a Pod, and return whether it fits on some node."""
+        """Fill ``feasible_N`` for a Pod, and return whether it fits on some node.
+
+        Keeping the scheduler's array instead would cost a vector environment several cache misses in each step.
+        """
+        cdef void *resized
+        if self.feasible_N == NULL or self.node_count != len(self.node_names):
+            resized = PyMem_Realloc(self.feasible_N, len(self.node_names))
+            if resized == NULL:
+                raise MemoryError
+            self.feasible_N, self.node_count = <uint8_t *> resized, len(self.node_names)
         cycle = self.batches.cycles.get(info.facts.scheduler_name)
-        self.feasible = None if cycle is None else cycle.feasible(info)
-        if self.feasible is None:
-            self.feasible = self.feed.engine.filters.feasible_N(info)
-        self.feasible_N = <uint8_t *> memory_of(self.feasible, len(self.node_names))
-        return memchr(self.feasible_N, True, len(self.node_names)) != NULL
+        feasible = None if cycle is None else cycle.feasible(info)
+        if feasible is None:
+            feasible = self.feed.engine.filters.feasible_N(info)
+        memcpy(self.feasible_N, memory_of(feasible, self.node_count), self.node_count)
+        return memchr(self.feasible_N, True, self.node_count) != NULL
 
     cdef object decision_for(self, PodInfo info):
         decision = new_object(self.kind)  # as its constructor would, without a call into Python
         decision._player, decision.index = self.feed, info.index
-        decision.feasible = decision._feasible = self.feasible
-        self.feasible.setflags(False)
+        decision.feasible = decision._feasible = frombuffer(self.feasible_N[: self.node_count], BOOL)  # a read-only copy
         return decision
 
     def chosen_node(self, choose, PodInfo info not None):

@@ -26,16 +26,8 @@ cdef class WaitTracker:
 
     Attributes:
         bound_seconds: The sum of the waits that have ended with a binding.
+        is_closed: Whether a reset has replaced the run.
     """
-
-    cdef readonly double bound_seconds
-    cdef TraceFeed feed
-    cdef bint counts_gangs_once
-    cdef bint is_elastic            # whether an allocator may resize the jobs
-    cdef int64_t[::1] since_ns_P    # when its wait has begun; NEVER while it is bound
-    cdef Py_ssize_t arrived_count   # how many arrivals the sum includes
-    cdef int64_t open_count
-    cdef int64_t offset_seconds, offset_ns  # the offset is their sum, which in nanoseconds may exceed 64 bits
 
     def __init__(self, TraceFeed feed not None, bint counts_gangs_once):
         self.feed, self.counts_gangs_once = feed, counts_gangs_once
@@ -49,6 +41,9 @@ cdef class WaitTracker:
     @property
     def total_seconds(self):
         """The sum of all waits, including those that have not ended."""
+        return self.total()
+
+    cdef double total(self) except? -1:
         cdef Py_ssize_t job
         for job in range(self.arrived_count, self.feed.arrived_count):
             self.change(1 if self.counts_gangs_once and self.feed.gang_J[job] else self.feed.size_J[job], self.feed.arrival_ns_J[job])
@@ -59,7 +54,7 @@ cdef class WaitTracker:
             return (seconds * SECOND + rest_ns) / <double> SECOND
         return (<object> seconds * SECOND + rest_ns) / SECOND
 
-    cdef inline int64_t now_ns(self) noexcept:
+    cdef int64_t now_ns(self) noexcept:
         return self.feed.kernel.now_ns - self.feed.origin_ns
 
     cdef int change(self, int64_t count, int64_t time_ns) except -1:
@@ -69,10 +64,10 @@ cdef class WaitTracker:
         self.offset_ns -= count * (time_ns % SECOND)
         return 0
 
-    cdef inline bint leads_unit(self, Py_ssize_t pod) noexcept:
+    cdef bint leads_unit(self, Py_ssize_t pod) noexcept:
         return self.feed.progress.pod_P[pod].unit == pod
 
-    cdef inline bint is_tracked(self, Py_ssize_t pod) noexcept:
+    cdef bint is_tracked(self, Py_ssize_t pod) noexcept:
         """An allocator changes the size of a job, so only its first Pod counts. The others may not have existed while it waited."""
         return 0 <= pod < self.since_ns_P.shape[0] and (not self.is_elastic or self.leads_unit(pod))
 

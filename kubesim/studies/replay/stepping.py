@@ -200,6 +200,7 @@ class SteppedReplay(Branching, Generic[Asked]):
         """Prepare the new run beside the current one, which an error leaves as it is. So two engines take turns."""
         seed = self._seed if seed is None else seed
         run, configuration = self._runs.start(workload, seed, jobs)
+        self._wait_tracker.is_closed = True
         was_interrupted = self._has_begun and not self._has_ended and self.decision is None
         if not was_interrupted and not self._has_shown_table:
             self._configuration.spare = self._run.give_up_engine()
