@@ -195,7 +195,7 @@ def _counts(state: DictEncoded) -> dict[str, int]:
 def _metrics(state: DictEncoded, columns: Mapping[str, JobColumn]) -> dict[str, Any]:
     """Return the metrics of some jobs. The tables that earlier releases have saved lack some columns."""
     counts = _counts(state)
-    metrics = {
+    metrics: dict[str, Any] = {
         "jobs": len(state.codes),
         "jobs_unscheduled": counts.get("Pending", 0),
         "jobs_timed_out": counts.get("TimedOut", 0),
