@@ -62,10 +62,10 @@ def history(seed, is_checked):
 def test_vector_portable_and_numpy_cycles_agree(seed, monkeypatch):
     vector = history(seed, is_checked=True)
     monkeypatch.setattr(Placer, "is_portable", True)
-    assert SchedulingEngine().placers["default-scheduler"].scan.resources.instruction_set == "portable"
+    assert SchedulingEngine().placers["default-scheduler"].scanner.scan.resources.instruction_set == "portable"
     assert history(seed, is_checked=True) == vector
     monkeypatch.setattr(Planner, "plan", lambda *_: None)
-    monkeypatch.setattr(Planner, "fixed_plan", lambda *_: None)
+    monkeypatch.setattr(Planner, "fixed_plan", lambda *_: "the test")
     assert history(seed, is_checked=False) == vector
 
 
@@ -109,9 +109,8 @@ def test_the_search_by_bounds_chooses_as_the_full_pass(kernels, seed, version):
         obj["spec"] |= rng.choice([{}, {"nodeSelector": {"pool": "a"}}])
         info = searching.memo.info(obj)
         rows.append(searching.placers["default-scheduler"].compiled.choose(info))
-        placer, info = full.placers["default-scheduler"], full.memo.info(obj)
-        placer._score(info, placer._filter(info))
-        assert rows[-1] == placer.scan.select()
+        scanner, info = full.placers["default-scheduler"].scanner, full.memo.info(obj)
+        assert rows[-1] == scanner.select(info, scanner.filter(info))
         for engine in engines if rows[-1] >= 0 else ():
             engine.add_pod(pod(f"p{index}", *requests, on=f"n{rows[-1]}"))
             if index % 100 == 0:

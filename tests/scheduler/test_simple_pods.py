@@ -6,6 +6,7 @@ from random import Random
 
 import pytest
 
+from kubesim._core.scheduler.cycle import Undecided
 from kubesim._core.scheduler.scan import UNDECIDED
 from kubesim.api.gpus import DEVICES_ANNOTATION, GPU, SHARE_LABEL
 from kubesim.scheduler import PluginConfig, Profile, SchedulerConfig, SchedulingEngine
@@ -27,8 +28,11 @@ class NoCompiledCycle:
     def reject(self, *_):
         return None
 
+    def attempt(self, *_):
+        return Undecided("the test")
+
     fits = choose
-    attempt = filter_step = feasible = reject
+    filter_step = feasible = reject
 
 
 def random_config(rng, seed):

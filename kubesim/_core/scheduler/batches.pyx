@@ -11,7 +11,7 @@ from cpython.pyport cimport PY_SSIZE_T_MAX
 from libc.stdint cimport int64_t
 
 from kubesim._core.kernel.event_queue cimport EventQueue, Wakeup
-from kubesim._core.scheduler.cycle cimport CompiledCycle
+from kubesim._core.scheduler.cycle cimport CompiledCycle, Undecided
 from kubesim._core.scheduler.failure cimport Failure
 from kubesim._core.scheduler.outcomes cimport Outcomes
 from kubesim._core.scheduler.pods cimport PodInfo
@@ -79,7 +79,7 @@ cdef class BatchRunner:
         if info.facts.group:
             return 0 if self.gang_index is None else self.bind_gang(cycle, queued)
         outcome = cycle.attempt(info) if self.measure is None else self.measure((<object> cycle).attempt, info)
-        if outcome is None:
+        if type(outcome) is Undecided:
             return 0
         if type(outcome) is Failure:
             self.outcomes.reject(queued, outcome)
@@ -104,7 +104,7 @@ cdef class BatchRunner:
         for queued in members:
             self.queue.take(queued.info.uid)
             node_name = cycle.attempt(queued.info, may_reject=False)
-            if node_name is None:
+            if type(node_name) is Undecided:
                 raise AssertionError(f"{queued.info} does not fit, though its gang does")
             self.outcomes.bind(queued, node_name)
         return len(members)

@@ -1,7 +1,7 @@
 """The scheduler's compiled fast path: choose a node for a Pod, or build its failure message and select its preemption victims.
 
 Where it cannot decide, the methods return UNDECIDED or None, and the caller runs the reference implementation,
-``SchedulingEngine.decide``. ``Placer.python_reason`` names the cause.
+``SchedulingEngine.decide``. The step that gives up records its reason, which ``attempt`` returns.
 Nothing here changes the cluster; ``outcomes.pyx`` acts on the results.
 
 1. ``choose`` looks up the steps for the Pod's *node rules* (``FixedPlan``), which are its node selector, node affinity and tolerations, and
@@ -45,6 +45,20 @@ cdef enum:
     PROBED_BUCKETS = 4
     LIMITS_MAX = 64  # each takes up to about 20 bytes per node and limit
     PLUGIN_FEATURES = HOST_PORTS | STORAGE | DEVICES  # Python plugins supply the steps for these
+
+# Reasons to give up. The ``CycleSource`` returns these and others in place of what it cannot describe.
+HAS_DEVICES = "ResourceClaims"
+NAMES_NODE = "names its node"
+NO_NODES = "no nodes"
+OTHER = "unusual amounts, or a full diagnosis"
+
+
+@cython.final
+cdef class Undecided:
+    """The outcome of an attempt that the Python cycle must make."""
+
+    def __init__(self, str reason not None):
+        self.reason = reason
 
 
 @cython.final
@@ -138,9 +152,9 @@ cdef class CachedRules:
     """What is cached for one set of node rules, until a node changes. Each field is computed when it is first needed."""
 
     cdef object rules
-    cdef bint has_plan, has_mask  # whether the field was computed; it may still be None
     cdef FixedPlan plan           # None if the profile has further plugins
     cdef Mask mask                # the nodes that the rules allow; None if the profile has other filters
+    cdef str why_no_plan, why_no_mask  # None until the field was computed and stayed None
     cdef FailureMessages messages
     cdef dict failures            # ``failure_key`` -> the ``Failure`` of a Pod without a nomination for which preemption finds no node
 
@@ -164,15 +178,19 @@ cdef class CompiledCycle:
             self.gpus = availability.gpus = self.table.gpus
 
     cpdef object attempt(self, PodInfo info, bint may_reject=True):
-        """Run and count a whole cycle. Return the name of the Pod's node, its ``Failure``, or None if the Python cycle must decide."""
+        """Run and count a whole cycle. Return the name of the Pod's node, its ``Failure``, or ``Undecided``."""
         cdef Py_ssize_t row = self.decide(info)
         if row >= 0:
             self.placed_count += 1
             return self.availability.names[row]
-        cdef Failure failure = self.reject(info) if row == NO_ROW and may_reject else None
-        if failure is not None and failure.victims:
+        if row == NO_ROW and not may_reject:
+            return Undecided(OTHER)
+        cdef Failure failure = self.reject(info) if row == NO_ROW else None
+        if failure is None:
+            return Undecided(self.reason)
+        if failure.victims:
             self.preempting_count += 1
-        elif failure is not None:
+        else:
             self.rejected_count += 1
         return failure
 
@@ -197,7 +215,7 @@ cdef class CompiledCycle:
             return UNDECIDED
         own_plan = None
         if info.facts.features & PLUGIN_FEATURES:
-            own_plan = self.source.own_plan(info)
+            own_plan = unless_reason(self, self.source.own_plan(info))
             if own_plan is None:
                 return UNDECIDED
         # Without nominated Pods, a ``NodeFits`` is used only if it is already cached.
@@ -215,12 +233,15 @@ cdef class CompiledCycle:
         cdef tuple later = plan.later + relations.scores
         if own_plan is not None:
             filters, later = filters + own_plan.filters, later + own_plan.scores
-        return plan.scan.choose(info.facts.demand, filters + relations.filters, later)
+        cdef Py_ssize_t row = plan.scan.choose(info.facts.demand, filters + relations.filters, later)
+        if row == UNDECIDED:
+            give_up(self, OTHER)
+        return row
 
     cpdef int fits(self, PodInfo info, Py_ssize_t row) except -3:
         """Return whether the Pod fits on one row together with the Pods that are nominated to it, or UNDECIDED."""
-        cdef CachedRules rules = cached_rules(self, info)
-        if rules is None or info.facts.features & DEVICES:
+        cdef CachedRules rules = rules_without_devices(self, info)
+        if rules is None:
             return UNDECIDED
         cdef Demand demand = required_demand(self, rules, info)
         if demand is None:
@@ -238,8 +259,8 @@ cdef class CompiledCycle:
 
     def filter_step(self, PodInfo info not None):
         """Return the effect of nominated Pods as one step, valid until the next call; None if the Python cycle must apply it."""
-        cdef CachedRules rules = cached_rules(self, info)
-        return None if rules is None or info.facts.features & DEVICES else nominated_step(self, rules, info)
+        cdef CachedRules rules = rules_without_devices(self, info)
+        return None if rules is None else nominated_step(self, rules, info)
 
     def verdicts(self, PodInfo info not None):
         """Return a copy of the verdict of each row (fits.pxd), as the bytes of uint64s, for a Pod that ``reject`` has just rejected."""
@@ -280,16 +301,18 @@ cdef class CompiledCycle:
 
     cpdef Failure reject(self, PodInfo info):
         """Return the ``Failure`` of a Pod that fits on no node, with its message and victims; None if the Python cycle must do so."""
-        cdef CachedRules rules = cached_rules(self, info)
-        if rules is None or info.facts.features & DEVICES:
+        cdef CachedRules rules = rules_without_devices(self, info)
+        if rules is None:
             return None
         cdef NodeFits fits = complete_fits(self, rules, info)
-        if fits is None or fits.feasible_count:
+        if fits is None:
             return None
+        if fits.feasible_count:
+            return give_up(self, OTHER)
         if rules.messages is None:
             rules.messages, rules.failures = self.source.failure_messages(info), {}
-        if not rules.messages.node_count:  # the cluster has no nodes
-            return None
+        if not rules.messages.node_count:
+            return give_up(self, NO_NODES)
         key = None if fits.counts[CANDIDATE_BIT] or info.nominated_name() else failure_key(fits)
         cdef Failure failure = rules.failures.get(key)
         if failure is not None:
@@ -301,7 +324,7 @@ cdef class CompiledCycle:
         failure.lacks_resources = lacks_resources(fits)
         failure.post_filter_message = run_post_filter(self, info, fits, rules.messages, failure)
         if failure.post_filter_message is None:
-            return None
+            return give_up(self, OTHER)
         failure.message = rules.messages.filters_message(fits)
         if failure.post_filter_message:
             failure.message = f"{failure.message} {failure.post_filter_message}"
@@ -311,13 +334,23 @@ cdef class CompiledCycle:
         return failure
 
 
+cdef inline object give_up(CompiledCycle cycle, str reason):
+    """Record why the Python cycle is needed, and return None."""
+    cycle.reason = reason
+
+
+cdef inline object unless_reason(CompiledCycle cycle, answer):
+    """Return an answer of the ``CycleSource``, or give up if it is a reason."""
+    return give_up(cycle, answer) if type(answer) is str else answer
+
+
 # ---- what is cached for node rules and for requests ----------------------------------------------------------------------------
 
 
 cdef CachedRules cached_rules(CompiledCycle cycle, PodInfo info):
     """Return the cache entry for a Pod's node rules, or None if the Pod has a node name."""
     if info.node_name:
-        return None
+        return give_up(cycle, NAMES_NODE)
     if info.facts.demand is None:
         cycle.table.demand(info.facts)  # computes and stores ``info.facts.demand``
     cdef Py_ssize_t capacity = cycle.availability.rows.count_N.shape[0]
@@ -336,11 +369,16 @@ cdef CachedRules cached_rules(CompiledCycle cycle, PodInfo info):
     return rules
 
 
+cdef inline CachedRules rules_without_devices(CompiledCycle cycle, PodInfo info):
+    """Like ``cached_rules``, for the work that no limit can do for devices."""
+    return give_up(cycle, HAS_DEVICES) if info.facts.features & DEVICES else cached_rules(cycle, info)
+
+
 cdef FixedPlan plan_for(CompiledCycle cycle, CachedRules rules, PodInfo info):
     """Return the steps of a Pod's node rules, or None if the profile needs further plugins for it."""
-    if not rules.has_plan:
-        rules.plan = cycle.source.fixed_plan(info)
-        rules.has_plan = True
+    if rules.plan is None:
+        rules.plan = unless_reason(cycle, rules.why_no_plan or cycle.source.fixed_plan(info))
+        rules.why_no_plan = cycle.reason if rules.plan is None else None
     return rules.plan
 
 
@@ -349,7 +387,7 @@ cdef tuple limit_rules_of(CompiledCycle cycle, PodInfo info):
     cdef tuple rules = cycle.planner.plan(info).limit_rules()
     if not rules and not info.facts.features & (HOST_PORTS | STORAGE):
         return rules
-    cdef tuple earlier_rules = cycle.source.limits.rules(info)
+    cdef tuple earlier_rules = unless_reason(cycle, cycle.source.limits.rules(info))
     return None if earlier_rules is None else earlier_rules + rules
 
 
@@ -403,19 +441,21 @@ cdef inline int64_t gpu_need(CompiledCycle cycle, PodInfo info) except -1:
 
 cdef Demand required_demand(CompiledCycle cycle, CachedRules rules, PodInfo info):
     """Return the requests that must fit on a node, or None if these requests and ``rules.mask`` do not suffice to filter the nodes."""
-    if not rules.has_mask:
-        rules.mask = cycle.source.mask(info)
-        rules.has_mask = True
     if rules.mask is None:
-        return None
+        rules.mask = unless_reason(cycle, rules.why_no_mask or cycle.source.mask(info))
+        if rules.mask is None:
+            rules.why_no_mask = cycle.reason
+            return None
     # ``source.fitted`` returns the requests without the resources that NodeResourcesFit is configured to ignore.
     # It is skipped if the rules have a ``FixedPlan``, whose scan also filters by all of the Pod's requests.
     cdef Demand demand = info.facts.demand if rules.plan is not None else cycle.source.fitted(info)
     cdef Py_ssize_t index
     for index in range(demand.size):
         if demand.amounts[index] < 0:
-            return None
-    return demand if demand.size <= AMOUNTS_MAX else None  # a ``NodeFits`` has only this many bits for insufficient resources
+            return give_up(cycle, OTHER)
+    if demand.size > AMOUNTS_MAX:  # a ``NodeFits`` has only this many bits for insufficient resources
+        return give_up(cycle, OTHER)
+    return demand
 
 
 cdef NodeFits node_fits_for(CompiledCycle cycle, CachedRules rules, PodInfo info, Limits limits, bint must_compute):

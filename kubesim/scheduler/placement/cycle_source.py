@@ -8,6 +8,7 @@ affinity), it calls ``CycleSource`` and caches what that returns:
 - ``failure_messages``: how to word the FailedScheduling message if no node fits.
 
 ``fitted`` gives the requests of a Pod that must fit on a node. ``own_plan`` and ``limits`` cover its host ports, volumes and devices.
+In place of what it cannot describe, a method returns the reason (routes.py).
 """
 
 from collections.abc import Callable
@@ -22,6 +23,7 @@ from kubesim._core.scheduler.placement import Demand
 from kubesim.kernel.rng import Stream
 from kubesim.scheduler.framework.contract import PostFilterResult, Prepared
 from kubesim.scheduler.framework.diagnosis import Diagnosis, histogram_of
+from kubesim.scheduler.placement import routes
 from kubesim.scheduler.placement.limit_source import LIMIT_MESSAGES, LimitSource
 from kubesim.scheduler.placement.plan import Plan
 from kubesim.scheduler.placement.relation_source import RELATION_PLUGINS
@@ -46,16 +48,16 @@ class CycleSource:
     Args:
         framework: The profile's plugins, and the table of nodes that they read.
         stream: The random generator that picks the node at which preemption starts its search. With None, it starts at the first node.
-        fixed_plan: A function that returns a Pod's filter and score steps if all Pods with the same node rules share them, else None.
-        own_plan: A function that returns the steps for a Pod's host ports, volumes and devices, or None.
+        fixed_plan: A function that returns a Pod's filter and score steps if all Pods with the same node rules share them.
+        own_plan: A function that returns the steps for a Pod's host ports, volumes and devices.
     """
 
     def __init__(
         self,
         framework: Framework,
         stream: Stream | None,
-        fixed_plan: Callable[[PodInfo], FixedPlan | None],
-        own_plan: Callable[[PodInfo], Plan | None],
+        fixed_plan: Callable[[PodInfo], FixedPlan | str],
+        own_plan: Callable[[PodInfo], Plan | str],
     ) -> None:
         self._framework = framework
         self._stream = stream
@@ -96,11 +98,6 @@ class CycleSource:
             for plugin in framework.post_filter
         )
 
-    @property
-    def can_reject(self) -> bool:
-        """Whether the compiled cycle can reject and preempt in this profile."""
-        return self._resources_fit_plugin is not None
-
     def later_diagnosis(self, pod: PodInfo, verdicts: bytes) -> Callable[[], Diagnosis]:
         """Return a function that builds the diagnosis of a Pod that was just rejected, whatever has changed by the time it is called."""
         return partial(self._diagnosis, pod, self._framework.verdicts.of(pod).frozen(), verdicts)
@@ -118,22 +115,23 @@ class CycleSource:
         # A diagnosis whose codes are all known reads only which rows have a node, and ``by_rules`` has that.
         return Diagnosis(cast("NodeTable", by_rules), filters, node_names=None, restricting_plugins=(), pre_filter=None, known_codes=codes)
 
-    def mask(self, pod: PodInfo) -> NodeVerdicts | None:
-        """Return the nodes that a Pod's node rules allow.
-
-        Return None if the compiled cycle cannot be used: the profile is unsupported, or the Pod's node affinity selects nodes by name.
-        """
-        if self._resources_fit_plugin is None or pod.facts.node_rules.selects_by_name:
-            return None
+    def mask(self, pod: PodInfo) -> NodeVerdicts | str:
+        """Return the nodes that a Pod's node rules allow."""
+        framework = self._framework
+        if self._resources_fit_plugin is None:
+            plugins = framework.pre_filter + framework.filter + framework.post_filter
+            return routes.CUSTOM if any(plugin in framework.custom for plugin in plugins) else routes.PROFILE
+        if pod.facts.node_rules.selects_by_name:
+            return routes.NAMES_NODE
         return self._framework.verdicts.of(pod)
 
     def fitted(self, pod: PodInfo) -> Demand:
-        """Return the requests that NodeResourcesFit checks, without the resources that it ignores. ``mask(pod)`` must not be None."""
+        """Return the requests that NodeResourcesFit checks, without the resources that it ignores. The Pod must have a ``mask``."""
         assert self._resources_fit_plugin is not None
         return self._resources_fit_plugin.without_ignored(self._framework.table.demand(pod.facts))
 
     def failure_messages(self, pod: PodInfo) -> FailureMessages:
-        """Return the object that builds a Pod's FailedScheduling message. ``mask(pod)`` must not be None."""
+        """Return the object that builds a Pod's FailedScheduling message. The Pod must have a ``mask``."""
         rejections = list(self._framework.verdicts.of(pod).rejections())
         histogram = histogram_of((rejection, count) for _, rejection, count in rejections)
         plugins = {plugin for plugin, _, _ in rejections}

@@ -1,6 +1,6 @@
 """The part of ``SchedulingEngine`` that decides about parsed Pods, one at a time or in *runs* of identical ones (runs.py).
 
-It tries the compiled cycle first, and counts the attempts that need Python. The scheduling loop calls it directly.
+The scheduling loop calls it directly.
 """
 
 from collections import Counter
@@ -10,72 +10,30 @@ from itertools import takewhile
 
 from kubesim._core.scheduler.assumptions import Assumptions
 from kubesim._core.scheduler.nominator import Nominator
-from kubesim.scheduler.framework.contract import CycleError
-from kubesim.scheduler.placement.cycle_source import as_decision
 from kubesim.scheduler.placement.placer import Placer
 from kubesim.scheduler.placement.routes import Routes
 from kubesim.scheduler.placement.runs import is_alike
-from kubesim.scheduler.preemption.nominations import Nominations
 from kubesim.scheduler.runtime.cycle import SignatureState, SignatureStateCache
-from kubesim.scheduler.runtime.decision import (
-    FAILED,
-    SCHEDULED,
-    ScheduleResult,
-    unschedulable,
-)
+from kubesim.scheduler.runtime.decision import SCHEDULED, ScheduleResult
 from kubesim.scheduler.runtime.framework import Framework
-from kubesim.scheduler.state import HOST_PORTS, STORAGE, NodeTable, PodInfo
+from kubesim.scheduler.state import HOST_PORTS, STORAGE, PodInfo
 
 
 class Decider:
-    """Turns what each profile's ``Placer`` finds into a ``ScheduleResult``. The engine sets the attributes."""
+    """Passes each Pod, or run of Pods, to the ``Placer`` of its profile. The engine sets the attributes."""
 
-    table: NodeTable
     nominator: Nominator
     assumptions: Assumptions
     frameworks: dict[str, Framework]
     placers: dict[str, Placer]
     _states: SignatureStateCache
-    _nominations: Nominations
 
     def decide(self, info: PodInfo, *, brief: bool = False) -> ScheduleResult:
         """Return the decision for a Pod without assuming it or evicting any victim. The Pod's profile must exist.
 
         With ``brief``, a rejection may lack its per-node diagnosis, and a preemption lists only the chosen candidate.
         """
-        placer = self.placers[info.facts.scheduler_name]
-        outcome = placer.compiled.attempt(info, brief)
-        if isinstance(outcome, str):
-            decision = ScheduleResult(info, SCHEDULED, outcome)
-            decision.is_nominated = outcome == info.nominated_node
-        elif outcome is not None:
-            decision = as_decision(info, outcome, self.frameworks[info.facts.scheduler_name])
-        else:
-            decision = self._decide_in_python(info, placer, brief)
-            decision.python_reason = placer.python_reason(info, has_node=bool(decision.node_name))
-            placer.python_counts[decision.python_reason] += 1
-        return decision
-
-    def _decide_in_python(self, info: PodInfo, placer: Placer, brief: bool) -> ScheduleResult:
-        node_name = info.nominated_node  # as upstream, the nominated node is tried first
-        if node_name and placer.fits(info, node_name):
-            decision = ScheduleResult(info, SCHEDULED, node_name)
-            decision.is_nominated = True
-            return decision
-        try:
-            row = placer.choose(info)
-        except CycleError as error:
-            decision = ScheduleResult(info, FAILED, message=str(error))
-            decision.awaited_plugins = error.plugins
-            return decision
-        if row >= 0:
-            return ScheduleResult(info, SCHEDULED, self.table.names[row] or "")
-        # No node fits.
-        rejection = placer.rejection(info) if brief else None
-        if rejection is not None:
-            return rejection
-        state = self._state(info)
-        return unschedulable(info, state, self._nominations.diagnosis(state, info))
+        return self.placers[info.facts.scheduler_name].decide(info, brief)
 
     def decide_run(self, run: list[PodInfo]) -> list[ScheduleResult]:
         """Return the decisions for one or more leading Pods of a run (``run_of``).
@@ -137,13 +95,9 @@ class Decider:
         """
         facts = run[0].facts
         framework = self.frameworks[facts.scheduler_name]
-        if (
-            len(run) < 2
-            or self.nominator
-            or facts.features & (HOST_PORTS | STORAGE)
-            or framework.custom
-            or framework.has_post_selection_plugins(run[0])
-        ):
+        if len(run) < 2 or self.nominator or framework.custom:
+            return 0
+        if facts.features & (HOST_PORTS | STORAGE) or framework.has_post_selection_plugins(run[0]):
             return 0
         return self.placers[facts.scheduler_name].place(run, self.assumptions.assume_at)
 

@@ -7,6 +7,7 @@ import numpy as np
 from kubesim._core.scheduler import limits
 from kubesim._core.scheduler.changes import RowChanges
 from kubesim.scheduler.framework.contract import Plugin, Prepared, Rejection
+from kubesim.scheduler.placement import routes
 from kubesim.scheduler.plugins import inter_pod_affinity as affinity
 from kubesim.scheduler.plugins import pod_topology_spread as spread
 from kubesim.scheduler.plugins.gpu_devices import GpuDevices
@@ -55,16 +56,16 @@ class LimitSource:
         volume_logs = [plugin.log for plugin in active.filter if isinstance(plugin, NodeVolumeLimits)]
         self.changes = RowChanges(framework.table, (framework.table.pod_log, *volume_logs))
 
-    def rules(self, pod: PodInfo) -> Rules | None:
-        """Return the rules for a Pod's host ports and volumes, or None if only the numpy plugins can say why it does not fit."""
+    def rules(self, pod: PodInfo) -> Rules | str:
+        """Return the rules for a Pod's host ports and volumes, or the reason why only the numpy plugins can reject it."""
         if not self.has_known_order:
-            return None
+            return routes.PROFILE
         ports = pod.facts.host_ports
         rules: Rules = ((limits.PortLimit, ports),) if ports and NodePorts in self._filters else ()
         for plugin in self._volume_plugins if pod.facts.features & STORAGE else ():
             volume_rules = self._volume_rules(plugin, pod)
             if volume_rules is None:
-                return None
+                return routes.HAS_VOLUMES
             rules += volume_rules
         return rules
 

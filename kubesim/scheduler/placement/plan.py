@@ -21,6 +21,7 @@ from kubesim._core.scheduler.resources import LEAST, ResourceScores
 from kubesim._core.scheduler.scan import Step
 from kubesim._core.scheduler.steps import Reject, Score
 from kubesim.scheduler.framework.contract import Normalization, Plugin, Prepared, Scope, Skip
+from kubesim.scheduler.placement import routes
 from kubesim.scheduler.placement.relation_source import RELATION_PLUGINS, RelationSource, find_plugin
 from kubesim.scheduler.plugins.node_resources_balanced_allocation import NodeResourcesBalancedAllocation
 from kubesim.scheduler.plugins.node_resources_fit import NodeResourcesFit
@@ -109,31 +110,44 @@ class Planner:
         by_rules, by_pod = self._stages_of(pod)
         plan = self._rules_plan(pod, by_rules)
         relations = self.relations.plan(pod)
-        if plan is not None and (relations.filters or relations.scores):
+        if isinstance(plan, str):
+            return None
+        if relations.filters or relations.scores:
             plan = Plan(plan.filters + relations.filters, plan.scores + relations.scores, plan.node_names)
-        return plan if by_pod is None else self._extended(plan, pod, by_pod)
+        if by_pod is not None:
+            plan = self._extended(plan, pod, by_pod)
+        return None if isinstance(plan, str) else plan
 
-    def fixed_plan(self, pod: PodInfo) -> Plan | None:
-        """Return the plan of stage 1, or None if the Pod names its node or has plugins in stage 3 that the compiled cycle does not know."""
+    def fixed_plan(self, pod: PodInfo) -> Plan | str:
+        """Return the plan of stage 1, or the reason why the compiled cycle cannot choose nodes for the Pod's node rules."""
         by_rules, by_pod = self._stages_of(pod)
+        for plugin, _ in by_pod.filters + by_pod.scores if by_pod else ():
+            if not self._is_known(plugin):
+                return self._reason_of(plugin)
         if pod.facts.node_rules.selects_by_name:
-            return None
-        if by_pod is not None and not all(self._is_known(plugin) for plugin, _ in by_pod.filters + by_pod.scores):
-            return None
+            return routes.NAMES_NODE
+        if self.fit is None or self.fit.ignores_resources:
+            return routes.PROFILE
         return self._rules_plan(pod, by_rules)
+
+    def _reason_of(self, plugin: Plugin) -> str:
+        """Return the reason for a plugin that has no steps for a Pod."""
+        if plugin in self._framework.custom:
+            return routes.CUSTOM
+        return {DEVICES: routes.HAS_DEVICES, STORAGE: routes.HAS_VOLUMES}.get(plugin.feature, routes.PROFILE)
 
     def _is_known(self, plugin: Plugin) -> bool:
         """The compiled cycle filters by GPUs itself, and asks for the ``own_plan`` of a Pod with host ports, volumes or devices."""
         is_in_own_plan = bool(plugin.feature & (HOST_PORTS | STORAGE | DEVICES)) and plugin not in self._framework.custom
         return is_in_own_plan or plugin is self._framework.gpu_devices
 
-    def own_plan(self, pod: PodInfo) -> Plan | None:
-        """Return the plan of stage 3 alone, or None if steps cannot express it."""
+    def own_plan(self, pod: PodInfo) -> Plan | str:
+        """Return the plan of stage 3 alone, or the reason why steps cannot express it."""
         _, by_pod = self._stages_of(pod)
         if pod.facts.features & DEVICES and self._framework.objects.device_classes_for(pod.facts.requests.real):
-            return None  # which of its requests must fit depends on the node
+            return routes.HAS_DEVICES  # which of its requests must fit depends on the node
         plan = self._empty_plan if by_pod is None else self._extended(self._empty_plan, pod, by_pod)
-        return None if plan is None or plan.python_scores else plan
+        return self._reason_of(plan.python_scores[0]) if isinstance(plan, Plan) and plan.python_scores else plan
 
     def _stages_of(self, pod: PodInfo) -> Stages:
         self._domains.refresh()
@@ -158,29 +172,27 @@ class Planner:
         self._stages[features] = stages
         return stages
 
-    def _rules_plan(self, pod: PodInfo, stage: Stage | None) -> Plan | None:
+    def _rules_plan(self, pod: PodInfo, stage: Stage | None) -> Plan | str:
         """Return the cached plan of stage 1."""
         if stage is None:
             return self._empty_plan
         return self._domains.cached(pod.facts.node_rules, self._build_rules_plan, pod, stage)
 
-    def _build_rules_plan(self, pod: PodInfo, stage: Stage) -> Plan | None:
+    def _build_rules_plan(self, pod: PodInfo, stage: Stage) -> Plan | str:
         if pod.facts.node_rules.selects_by_name:  # PreFilter narrows the nodes, or rejects the Pod
             return self._extended(self._empty_plan, pod, stage)
         filter_steps, score_steps = self._framework.verdicts.of(pod).steps()  # the node rule plugins' cached results
         return Plan(filter_steps, score_steps, node_names=None)
 
-    def _extended(self, base: Plan | None, pod: PodInfo, stage: Stage) -> Plan | None:
-        """Return a copy of ``base`` with the steps of a stage added, or None if the Pod cannot have a plan."""
-        if base is None:
-            return None
+    def _extended(self, base: Plan, pod: PodInfo, stage: Stage) -> Plan | str:
+        """Return a copy of ``base`` with the steps of a stage added, or the reason why the Pod cannot have a plan."""
         plan = Plan(base.filters, base.scores, base.node_names)
         for plugin, has_steps in stage.filters:
             steps = plugin.group_filters(pod, self._domains) if has_steps else None
             if steps:
                 plan.filters += tuple(steps)
             elif steps is None and not self._add_filter(plan, plugin, pod):
-                return None
+                return self._reason_of(plugin)
         for plugin, has_steps in stage.scores:
             steps = plugin.group_scores(pod, self._domains, self._framework.weights[plugin.name]) if has_steps else None
             if steps:

@@ -2,14 +2,13 @@
 
 from dataclasses import dataclass, field
 
-# The reasons, in the order in which ``Placer.python_reason`` tests them.
+from kubesim._core.scheduler import cycle
+
+# Why the compiled cycle gives up. It finds the first four itself, and gets the others from its ``CycleSource``.
+HAS_DEVICES, NAMES_NODE, NO_NODES, OTHER = cycle.HAS_DEVICES, cycle.NAMES_NODE, cycle.NO_NODES, cycle.OTHER
 CUSTOM = "custom plugin or extender"
-HAS_DEVICES = "ResourceClaims"
 HAS_VOLUMES = "volumes"
-NAMES_NODE = "names its node"
-NO_NODES = "no nodes"
 PROFILE = "profile"
-OTHER = "unusual amounts, or a full diagnosis"
 
 
 @dataclass(frozen=True)

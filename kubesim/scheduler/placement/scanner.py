@@ -1,0 +1,148 @@
+"""Run a Pod's filters and scores over all nodes, for the Pods that the compiled cycle leaves to Python.
+
+A ``Scan`` holds one total score for each row:
+
+1. Filter: set the total of each infeasible row to -inf, for example [0, -inf, 0].
+2. Do the same where nominated Pods leave too little space, and for rows that ``percentageOfNodesToScore`` leaves out.
+3. Score: add each plugin's weighted scores, for example [120, -inf, 180].
+4. Select the row with the highest total.
+
+The filters and scores are compiled steps, listed in the Pod's ``Plan`` (plan.py). Every plugin also has a slower numpy implementation,
+which is the fallback. ``_F`` arrays have an item per feasible row.
+"""
+
+from collections.abc import Callable
+
+import numpy as np
+
+from kubesim._core.scheduler.cycle import FixedPlan
+from kubesim._core.scheduler.placement import Demand
+from kubesim._core.scheduler.scan import Scan, Step
+from kubesim.kernel.rng import Stream
+from kubesim.scheduler.framework.scored import scores_of
+from kubesim.scheduler.placement.plan import Plan, Planner
+from kubesim.scheduler.placement.sampling import ALL, Sampler
+from kubesim.scheduler.runtime.cycle import SignatureState, SignatureStateCache
+from kubesim.scheduler.runtime.framework import Framework
+from kubesim.scheduler.state import DEVICES, Ints, PodInfo
+
+
+class Scanner:
+    """The scans of one profile. The arguments are those of ``Placer``; ``is_portable`` selects the C kernels for any processor."""
+
+    def __init__(
+        self, framework: Framework, states: SignatureStateCache, stream: Stream | None, sampler: Sampler, percentage: int, is_portable: bool
+    ) -> None:
+        self._framework, self._table, self._states = framework, framework.table, states
+        self._stream, self._sampler, self._percentage, self._is_portable = stream, sampler, percentage, is_portable
+        self.planner = Planner(framework)
+        self._new_scan()
+
+    def _new_scan(self) -> None:
+        self._layout = self._table.array_epoch  # the version of the table's array layout for which the scan is built
+        self.scan = Scan(self.planner.resource_scores(self._is_portable), self._stream)
+
+    def fixed_plan(self, pod: PodInfo) -> FixedPlan | str:
+        """Return the steps that the compiled cycle can reuse for all Pods with this Pod's node rules, or the reason why there are none."""
+        if self._layout != self._table.array_epoch:
+            self._new_scan()
+        plan = self.planner.fixed_plan(pod)
+        if isinstance(plan, str):
+            return plan
+        return FixedPlan(self.scan, plan.filters, self._sampling_steps(plan) + plan.scores, samples=self._percentage != ALL)
+
+    def pinned_row(self, pod: PodInfo) -> int:
+        """Return the row of the only node that a Pod allows, as in a DaemonSet, if it fits there; otherwise -1."""
+        row = self._framework.pinned_row(pod)
+        if row >= 0 and self._percentage != ALL:
+            self._sampler.restart()  # as upstream, begin the next search at the first node after a search with one candidate
+        return row
+
+    def select(self, pod: PodInfo, plan: Plan) -> int:
+        """Sample and score the rows that ``filter`` has left, and return the best, or NO_ROW."""
+        if self._percentage != ALL:
+            self.scan.apply(self._sampling_steps(plan))
+        if plan.scores or plan.python_scores:
+            self._score(pod, plan)
+        return self.scan.select()
+
+    def place(self, pods: list[PodInfo], assume: Callable[[PodInfo, int], object]) -> int:
+        """Choose a row for each of these identical Pods in order, and call ``assume`` with it. Return how many Pods were placed.
+
+        The profile must have only built-in plugins, no Pod may be nominated, and placing a Pod must change only resource totals and Pod
+        counts.
+        """
+        plan = self.planner.plan(pods[0])
+        if plan is None or plan.python_scores:
+            return 0
+        demand, checked_demand = self._demands(pods[0])
+        filter_steps = plan.filters + self._sampling_steps(plan)
+        return self.scan.place(demand, checked_demand, filter_steps, plan.scores, pods, assume)
+
+    def _demands(self, pod: PodInfo) -> tuple[Demand, Demand | None]:
+        """Return the Pod's requests, and the part of them that NodeResourcesFit checks. Also replace the scan if the table has grown."""
+        if self._layout != self._table.array_epoch:
+            self._new_scan()
+        demand = pod.facts.demand or self._table.demand(pod.facts)
+        fit = self.planner.fit  # the NodeResourcesFit plugin, if it is enabled
+        checked_demand = None if fit is None else fit.without_ignored(demand)
+        return demand, checked_demand
+
+    def filter(self, pod: PodInfo) -> Plan:
+        """Start the scan, mark the infeasible rows, and return the plan.
+
+        If the Pod has no plan, or the amounts are too large for the compiled code, the numpy plugins run the whole cycle.
+        """
+        demand, checked_demand = self._demands(pod)
+        plan = self.planner.plan(pod)
+        fit = self.planner.fit
+        fit_steps: tuple[Step, ...] = ()
+        if pod.facts.features & DEVICES and fit is not None and checked_demand is not None:
+            checked_demand, fit_steps = fit.split_device_requests(checked_demand)
+        if plan is not None and self.scan.start(demand, checked_demand):
+            self.scan.apply(fit_steps + plan.filters)
+            return plan
+        return self._filter_with_numpy(pod)
+
+    def _filter_with_numpy(self, pod: PodInfo) -> Plan:
+        """Start the scan with the results of the numpy filters. Return a plan that also leaves all scoring to the numpy plugins."""
+        state = self._states.of(self._framework, pod)
+        if failure := state.failure():
+            raise failure
+        self.scan.start_with(state.diagnosis().feasible_rows())
+        plan = Plan(filters=(), scores=(), node_names=state.node_names)
+        plan.python_scores = tuple(self._framework.score)
+        return plan
+
+    def _sampling_steps(self, plan: Plan) -> tuple[Step, ...]:
+        """Return the step that applies ``percentageOfNodesToScore``, or no step if all nodes are scored."""
+        if self._percentage == ALL:
+            return ()
+        has_score_plugins = bool(self._framework.score)
+        return (self._sampler.step(plan.node_names, self._percentage, has_score_plugins),)
+
+    def _score(self, pod: PodInfo, plan: Plan) -> None:
+        """Add the scores to the scan's totals: first the compiled steps, then the plugins that must run in Python."""
+        self.scan.apply(plan.scores)
+        if not plan.python_scores:
+            return
+        feasible = self._feasible_rows()
+        if len(feasible) <= 1:  # there is nothing to rank
+            return
+        for plugin in plan.python_scores:
+            scores_F = scores_of(plugin, pod, feasible, self._framework.row_results)
+            if scores_F is not None:
+                self.scan.totals_N[feasible] += scores_F * self._framework.weights[plugin.name]
+
+    def _feasible_rows(self) -> Ints:
+        return np.flatnonzero(self.scan.totals_N > -np.inf)
+
+    def check(self, pod: PodInfo) -> None:
+        """Compare the Pod's feasible rows and totals with those of the numpy plugins. Raises AssertionError. At least O(N)."""
+        self._score(pod, self.filter(pod))
+        reference = SignatureState(self._framework, pod, bypasses_caches=True)
+        feasible = reference.diagnosis().feasible_rows()
+        assert self._feasible_rows().tolist() == feasible.tolist(), f"{pod}: feasible {self._feasible_rows()}, expected {feasible}"
+        expected_totals_F = sum(scores_N[feasible] for scores_N in reference.scores().values())
+        offsets_F = self.scan.totals_N[feasible] - expected_totals_F  # an offset that is equal on all rows does not affect the choice
+        assert len(np.unique(offsets_F)) <= 1, f"{pod}: the totals of rows {feasible} differ by {offsets_F}, expected a constant"
