@@ -31,5 +31,14 @@ class BrokenSimulation(Error, RuntimeError):
     """An exception from a signal handler or a scheduler plugin has interrupted a change of the simulation, which therefore cannot go on."""
 
 
+class Standstill(Error, RuntimeError):
+    """A component works without end at one instant of virtual time. The message names it. ``Cluster`` raises ``NotConverged`` instead."""
+
+    @classmethod
+    def of(cls, component: str, work: str) -> "Standstill":
+        """Return the error for a component, and for what it has done at this instant."""
+        return cls(f"hot loop: virtual time stands still, while {component} {work}")
+
+
 class ForkError(Error, RuntimeError):
     """A simulation cannot be forked or branched, or a callback of a fork acts on its parent."""

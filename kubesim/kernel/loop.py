@@ -12,6 +12,7 @@ from kubesim._core.kernel.event_queue import PRIORITY_BACKGROUND, EventQueue
 from kubesim._core.kernel.random import Stream
 from kubesim._core.kernel.trace import Trace
 from kubesim.kernel.rng import Streams
+from kubesim.kernel.standstill import StandstillLimit
 from kubesim.kernel.time import EPOCH_NS
 
 __all__ = ["PRIORITY_BACKGROUND", "PRIORITY_EARLY", "PRIORITY_LATE", "PRIORITY_NORMAL", "Kernel"]
@@ -38,7 +39,7 @@ class Kernel(EventQueue):
     1
     """
 
-    __slots__ = ("_streams", "fragile_modules", "interruption", "on_reseed", "seed", "shuffle_ties", "start_ns", "trace")
+    __slots__ = ("_streams", "fragile_modules", "interruption", "on_reseed", "seed", "shuffle_ties", "standstill", "start_ns", "trace")
 
     def __new__(cls, seed: int = 0, start_ns: int = EPOCH_NS, shuffle_ties: bool = False) -> Self:
         """Allocate the event queue, which takes its parameters here and not in ``__init__``."""
@@ -53,8 +54,13 @@ class Kernel(EventQueue):
         self.interruption = ""  # why the simulation's state cannot be trusted any more; see _core/kernel/long_call.pyx
         # By component, the prefixes of the modules that lose the work in hand if an exception passes through them.
         self.fragile_modules: dict[str, tuple[str, ...]] = {}
+        self.standstill = StandstillLimit()
         self._streams = Streams(seed)
         self.on_reseed: list[Callable[[], object]] = []  # called after ``reseed``, so that components can redraw their random deadlines
+
+    def note_burst(self, count: int, function: object, arguments: tuple[object, ...]) -> None:
+        """Raise Standstill if events have run without end at this instant."""
+        self.standstill.sample(self, count, function, arguments)
 
     def note_failure(self, error: BaseException) -> None:
         """Mark the simulation as broken if an exception has passed through ``fragile_modules``. After any other it can go on."""

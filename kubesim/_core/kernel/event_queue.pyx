@@ -347,12 +347,16 @@ cdef class EventQueue:
                     function(*<tuple>arguments)
                 if count % SIGNAL_INTERVAL == 0:
                     PyErr_CheckSignals()
+                    self.note_burst(SIGNAL_INTERVAL, function, arguments)
         except BaseException as error:
             self.note_failure(error)
             raise
         finally:
             self.is_running = False
         return count
+
+    def note_burst(self, count, function, arguments):
+        """Called after each ``count`` events of one run, with the last of them. Subclasses override this."""
 
     def note_failure(self, error):
         """Called with an exception that ends a run, before it propagates. Subclasses override this."""
