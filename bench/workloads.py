@@ -12,7 +12,7 @@ from functools import partial
 from random import Random
 from typing import Any, NamedTuple
 
-from bench import control_plane, shapes, training, writes
+from bench import control_plane, job_queues, shapes, training, writes
 from bench.backlog import FEATURES, run_queue, schedule_of
 from bench.shapes import Object
 from kubesim import Cluster, ManifestError
@@ -220,11 +220,13 @@ WORKLOADS = {
     "backlog-mixed": Alone(MIXED, mixed_queue, 400, 12, "backlog"),
     "backlog-mixed-upstream": Alone(ALL_RETRIES, partial(mixed_queue, backlog="upstream"), 400, 12, "backlog-mixed", is_slow=True),
     "backlog-wide": Alone(MIXED, mixed_queue, 10000, 500, "backlog-mixed", is_slow=True),
+    "training-jobs": Alone("{:,} queued gangs with a launcher, devices and a volume", job_queues.training_jobs, 100, 12, "backlog"),
     "preemption": Alone("{:,} different Pods preempt at once", preemption, 200, 200),
     "preemption-upstream": Alone(ALL_RETRIES, partial(preemption, backlog="upstream"), 200, 200, "preemption", is_slow=True),
     "preemption-large": Alone("{:,} different Pods preempt at once", preemption, 2000, 2000, "preemption", is_slow=True),
     "training": Alone("a training and an inference workload take turns on all nodes", training.run, 260, 260),
     "65000-nodes": Alone("the same at the size of GKE's benchmark", training.run, 65000, 65000, "training", is_slow=True),
+    "130000-nodes": Alone("the same at twice that size", training.run, 130000, 130000, "training", is_slow=True),
     "simulated": Workload(APPS, placing(on_cluster, applications), 500, 500),
     "real": Alone("the same on the real control plane", placing(control_plane.run, applications), 500, 500, "simulated"),
     "simulated-rollout": Workload("{:,} such applications with Services, started and then rolled out", rolling_out(on_cluster), 500, 500),

@@ -11,6 +11,7 @@ from functools import partial, reduce
 from operator import or_
 
 from kubesim._core.scheduler.pod_refresher import PodRefresher
+from kubesim._core.scheduler.waiting import PARKED
 from kubesim.api.release import Release
 from kubesim.api.resizes import effective_pod_spec
 from kubesim.client.contract import Link
@@ -25,6 +26,7 @@ from kubesim.scheduler.loop.changes import assigned_pod_changes, pending_pod_cha
 from kubesim.scheduler.loop.publisher import ApiPublisher
 from kubesim.scheduler.loop.scheduling_loop import SchedulingLoop
 from kubesim.scheduler.state import SIGNATURE_RESOURCES, PodInfo, is_terminal, key_of
+from kubesim.scheduler.state.resource_claims import store_update
 from kubesim.types import Object
 
 # The resources other than nodes and Pods that plugins read: the apiserver's name -> the short name that the engine uses.
@@ -129,7 +131,9 @@ class Scheduler(SchedulingLoop):
     # ---- informer handlers ---------------------------------------------------------------------------------------------------
 
     def _on_object(self, resource: str, old: Object | None, new: Object | None) -> None:
-        if new is not None:
+        if resource == "resourceclaims" and old is not None and new is not None:
+            store_update(self.engine.objects, old, new)
+        elif new is not None:
             self.engine.set_object(resource, new)
         elif old is not None:
             self.engine.remove_object(resource, old)
@@ -141,7 +145,7 @@ class Scheduler(SchedulingLoop):
             action = "Delete" if new is None else "Update"
         self.on_cluster_event(ClusterEvent(resource, action), old, new)
         if resource == "podgroups" and old is not None:
-            self.queue.activate(self.engine.gangs.members(old["metadata"]["namespace"], old["metadata"]["name"]))
+            self.retry_gang(old["metadata"]["namespace"], old["metadata"]["name"])
         self.bindings.on_object_changed(resource, key_of(resource, new or old or {}))
 
     def _retry_pods_with_extended_resources(self) -> None:
@@ -168,13 +172,20 @@ class Scheduler(SchedulingLoop):
         if not engine.cache.confirm(pod):  # the Pod was not already assumed on this node with this spec
             engine.cache.add(self._bound_info(pod))
         if "schedulingGroup" in pod["spec"]:
-            engine.gangs.add_member(engine.memo.info(pod))
+            self._add_bound_member(engine.memo.info(pod))
         if len(engine.nominator):
             engine.nominator.remove(uid)
         self.bindings.drop(uid)  # unreserve the Pod if its binding cycle here is still waiting
         if len(self.queue):
             self.queue.remove(uid)  # another scheduler bound it, or the response to the binding is slower than the watch
             self.on_cluster_event(ASSIGNED_POD_ADD, None, pod)
+
+    def _add_bound_member(self, info: PodInfo) -> None:
+        _, was_placed = self.engine.gangs.membership(info)
+        self.engine.gangs.add_member(info)
+        if info.facts.group and not was_placed and self.failed_count:  # another component has bound it, so its gang needs one node less
+            self.queue.activate(self.engine.gangs.of(info).unplaced())
+            self.wakeup.set()
 
     def _bound_info(self, pod: Object) -> PodInfo:
         spec = effective_pod_spec(pod)  # differs from the Pod's spec only while a resize changes its effective requests
@@ -223,7 +234,10 @@ class Scheduler(SchedulingLoop):
         if (queued := self.queue.get(info.uid)) is not None:
             before = queued.info
             changes = pending_pod_changes(old, new) if old is not None else []
+            is_parked = queued.place == PARKED
             self.queue.update(info, changes, old, self.kernel.now_ns)
+            if changes and is_parked:  # it has no queueing hints
+                self.queue.activate((info.uid,))
             if before.nominated_node not in ("", info.nominated_node):
                 self.on_nomination_changed(before, info)
         elif not self.engine.cache.is_assumed(info.uid):

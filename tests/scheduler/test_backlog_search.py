@@ -6,13 +6,15 @@ import numpy as np
 import pytest
 
 from kubesim._core.scheduler.availability import AFTER_PREEMPTION, FREE
-from kubesim._core.scheduler.backlog import NO_SLOT, RETRY, Backlog
+from kubesim._core.scheduler.backlog import GANGS, NO_SLOT, RETRY, Backlog
 from kubesim._core.scheduler.changes import LOG_ENTRIES_MAX, ChangeLog, RowChanges
+from kubesim._core.scheduler.gang_room import UNLIMITED, Refusals, Role, WaitingGang
 from kubesim._core.scheduler.placement import Demand
 from kubesim.scheduler import SchedulingEngine
 from tests.scheduler.builders import node, pod
 
 NODES, GPU_COLUMN = 6, -2
+FIRST_CLASS = GANGS + 1
 
 
 class FixedClasses:
@@ -116,7 +118,7 @@ def test_nominated_pods_are_found_without_examining_useless_rows_again():
     sequence, since = NO_SLOT, backlog.clock
     slots = [backlog.new_slot(Demand([0], [1]), 1) for _ in range(NODES)]
     for row, slot in enumerate(slots):
-        backlog.assign(slot, 1)
+        backlog.assign(slot, FIRST_CLASS)
         backlog.nominate(slot, row)
         sequence = backlog.joined(sequence, slot)
     backlog.changes.mark([4, 1])
@@ -134,10 +136,60 @@ def test_a_reopened_row_wakes_its_nominated_pod_only_if_that_has_room(millicores
     add_class(backlog, bytes(NODES), FREE)
     backlog.changes.read_logs()
     slot = backlog.new_slot(Demand([0], [millicores]), 1)
-    backlog.assign(slot, 1)
+    backlog.assign(slot, FIRST_CLASS)
     backlog.nominate(slot, 0)
     backlog.reopen([0])
     assert backlog.cut(slot, 5, since=0)[1] == (slot if is_retried else NO_SLOT)
+
+
+def random_mask(rng):
+    return bytes(rng.choices([0, 1, UNLIMITED], k=NODES))
+
+
+def plain_counts(backlog, rooms, number, requests):
+    """Return how many such Pods each row takes."""
+    counts = []
+    for allowed, planes in zip(backlog.masks_C[number], rooms):
+        available = planes[backlog.plane_C[number]]
+        counts.append(min(allowed, *(have // need for have, need in zip(available, requests) if need)))
+    return counts
+
+
+def waiting_gang(backlog, engine, roles, spare_count, refusals):
+    slot = backlog.new_slot(None, 1)
+    backlog.assign(slot, GANGS)
+    backlog.gangs[slot] = WaitingGang(engine.availability, backlog.masks_C, tuple(roles), spare_count, refusals)
+    return slot
+
+
+def test_a_gang_is_retried_if_a_plain_count_finds_room_for_enough_members():
+    rng, engine, verdicts = Random(1), new_engine(), []
+    backlog = Backlog(engine.availability, FixedClasses(), "GpuDevices")
+    for step in range(150):
+        disturb(engine, rng, f"p{step}")
+        rooms = [plain_room(engine, row, 5).tolist() for row in range(NODES)]
+        roles, lacking_count, spare_count = [], 0, rng.randrange(2)
+        for _ in range(rng.randint(1, 3)):
+            number, preempts, count, millicores = len(backlog.masks_C), rng.random() < 0.5, rng.randint(1, 5), rng.randrange(500, 3000)
+            add_class(backlog, random_mask(rng), AFTER_PREEMPTION if preempts else FREE)
+            roles.append(Role(number, preempts, Demand([0], [millicores]), 0, (), UNLIMITED, count))
+            lacking_count += max(0, count - sum(plain_counts(backlog, rooms, number, [millicores, 0, 0, 1])))
+        slot = waiting_gang(backlog, engine, roles, spare_count, Refusals())
+        verdicts.append(backlog.cut(slot, 5, backlog.clock)[1] == slot)
+        assert verdicts[-1] == (lacking_count <= spare_count)
+    assert 20 < sum(verdicts) < 130
+
+
+@pytest.mark.parametrize(("millicores", "count", "is_refused"), [(1000, 2, True), (2000, 3, True), (999, 2, False), (1000, 1, False)])
+def test_a_refusal_holds_for_one_round_and_for_no_smaller_gang(millicores, count, is_refused):
+    engine, refusals = new_engine(), Refusals()
+    backlog = Backlog(engine.availability, FixedClasses(), "GpuDevices")
+    add_class(backlog, bytes([UNLIMITED] * NODES), FREE)
+    refusals.add(Role(FIRST_CLASS, False, Demand([0], [1000]), 0, (), UNLIMITED, 2), backlog.round)
+    slot = waiting_gang(backlog, engine, [Role(FIRST_CLASS, False, Demand([0], [millicores]), 0, (), UNLIMITED, count)], 0, refusals)
+    assert backlog.cut(slot, 5, since=0)[1] == (NO_SLOT if is_refused else slot)
+    backlog.round += 1
+    assert backlog.cut(slot, 5, since=0)[1] == slot
 
 
 def plain_passes(backlog, rooms, since, record):
@@ -145,8 +197,7 @@ def plain_passes(backlog, rooms, since, record):
     mask, changed = backlog.masks_C[number], [row for row in range(NODES) if backlog.changes.changed_at_N[row] > since]
     if mask is None or (nominated >= 0 and backlog.changes.changed_at_N[nominated] > nominated_at):
         return True
-    planes = [room[backlog.plane_C[number]] for room in rooms]
-    counts = [is_open * min(have // need for have, need in zip(room, requests) if need) for is_open, room in zip(mask, planes)]
+    counts = plain_counts(backlog, rooms, number, requests)
     return any(counts[row] for row in changed) and sum(counts) >= copies
 
 
@@ -156,8 +207,8 @@ def test_a_sequence_is_cut_where_a_plain_search_stops(seed):
     rng, engine = Random(seed), new_engine()
     backlog = Backlog(engine.availability, FixedClasses(), "GpuDevices")
     for plane in (FREE, FREE, AFTER_PREEMPTION) * 22:
-        add_class(backlog, bytes(rng.random() < 0.7 for _ in range(NODES)), plane)
-    classes = [1, 2, 3] if seed else [61, 62, 66]  # high numbers share one bit in a set of classes
+        add_class(backlog, random_mask(rng), plane)
+    classes = [2, 3, 4] if seed else [61, 62, 66]  # high numbers share one bit in a set of classes
     sequence, records = NO_SLOT, {}
     for step in range(300):
         for _ in range(2):

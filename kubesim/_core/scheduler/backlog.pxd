@@ -10,14 +10,16 @@ from kubesim._core.scheduler.changes cimport ChangeLog, RowChanges
 from kubesim._core.scheduler.placement cimport Demand, Rows
 from kubesim._core.scheduler.pods cimport Facts, PodInfo
 from kubesim._core.scheduler.availability cimport AvailableResources, AvailabilityCache
+from kubesim._core.scheduler.slots cimport Slots
 
 cdef enum:
-    EMPTY = -1       # stands for "no slot" and for the empty sequence
-    RETRY_CLASS = 0  # the class without a node mask; its Pods are retried by the next search
+    RETRY_CLASS = 0   # the class without a node mask; its Pods are retried by the next search
+    GANG_CLASS = 1    # the class of the slots in ``Backlog.gangs``
+    ALL_MEMBERS = -1  # in place of a number of copies: the Pod stands for a gang whose members must be examined
 
 
 @cython.final
-cdef class Backlog:
+cdef class Backlog(Slots):
     cdef object screen             # the Python ``BacklogScreen``, which assigns Pods to classes and computes the masks
     cdef object gpu_plugin         # the name of the GpuDevices plugin
     cdef AvailabilityCache availability  # the resources that are available on each node to Pods of each priority
@@ -27,19 +29,20 @@ cdef class Backlog:
     cdef readonly RowChanges changes  # when each row last changed, on a logical clock
     cdef readonly set events       # the cluster events that trigger a new search
     cdef public bint depends_on_pods  # whether a mask depends on other Pods
+    cdef readonly int64_t opened_at   # the value of ``changes.clock`` at the last ``reopen``
+    cdef public int64_t round         # grows when time has passed, or an event may help; see gang_room.pyx
+    cdef int64_t round_ns             # the time of the last search
     # The classes:
     cdef readonly list counts_C         # the number of slots in the class
-    cdef readonly list masks_C          # one byte per row, nonzero if the node is allowed; None retries all Pods of the class
+    cdef readonly list masks_C          # one byte per row: how many of its Pods the node allows; None retries all Pods of the class
     cdef readonly bytearray plane_C     # FREE_PLANE if the Pods can use only free resources, PREEMPTED_PLANE if they may preempt
     cdef readonly bytearray is_local_C  # whether the mask omits some filters, which ``BacklogScreen.narrowed`` runs during a search
     cdef readonly dict ports_by_class   # the host ports of the classes that have some
     cdef readonly dict stale            # the classes whose mask ``BacklogScreen.refresh`` must recompute, as keys
     cdef readonly dict shortcuts        # a cache for ``admit``: a Pod's constraints other than its requests -> its class
     # The slots:
-    cdef list free_slots                 # the released slots, which are reused first
-    cdef Py_ssize_t width, slot_count
-    cdef int64_t[:, ::1] fields_S7       # per slot: class, nominated row, copies that must fit, children, parent, classes in its subtree
-    cdef int64_t[:, :, ::1] amounts_S2W  # per slot: its requests, and the minimum requests in its subtree
+    cdef readonly dict gangs             # the ``WaitingGang`` of each slot in GANG_CLASS
+    cdef readonly dict on_release        # the functions to call when a slot is released, for the slots that have some
     cdef dict nominated_by_row           # the slots of the Pods that are nominated to each row
     cdef int64_t woken_at                # the value of ``changes.clock`` up to which those rows were checked for changes
     # The last request that was found to fit on no node, and the value of ``changes.clock`` at that time:
@@ -51,7 +54,7 @@ cdef class Backlog:
     cdef int64_t[::1] changed_rows_K  # the changed rows on which the minimum requests of the sequence fit
     cdef Py_ssize_t changed_count
     cdef int64_t[::1] max_available_W  # per resource, the most that is available on any of those rows
-    cdef int64_t maskless_classes  # the set of the classes whose Pods are retried unconditionally
+    cdef int64_t maskless_classes  # the set of the classes that have no mask
     cdef list narrowed_masks_C   # ``masks_C`` without the changed rows that the omitted filters reject; see ``is_local_C``
     cdef int64_t rejected_slot   # the last slot that fitted on no changed row, or EMPTY
     cdef int64_t before, after   # the sequences on both sides of the slot that was found
@@ -62,7 +65,6 @@ cdef class Backlog:
     cpdef int assign(self, int64_t slot, Py_ssize_t class_index) except -1
     cpdef int release(self, int64_t slot) except -1
     cpdef bint wakes(self, event, old, new) except -1
-    cpdef int64_t joined(self, int64_t first, int64_t second) noexcept
     cdef int64_t split(self, int64_t sequence, int64_t priority, int64_t since) except -2
     cdef object nominated_node(self, int64_t slot)
     cdef int record_no_fit(self, Facts facts, int64_t copies, int64_t gpu_need) except -1
@@ -75,4 +77,3 @@ cdef class Backlog:
     cdef bint fits_on_changed(self, int64_t slot, bytes mask) except -1
     cdef bint fits_anywhere(self, int64_t slot) except -1
     cdef bint all_copies_fit(self, int64_t slot) except -1
-    cdef void update_subtree(self, int64_t slot) noexcept

@@ -1,20 +1,24 @@
 """Type stubs for the search for unschedulable Pods that are worth retrying. The .pyx file of the same name has the documentation."""
 
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 
 from kubesim._core.scheduler.availability import AvailabilityCache
 from kubesim._core.scheduler.changes import RowChanges
+from kubesim._core.scheduler.gang_room import WaitingGang
 from kubesim._core.scheduler.placement import Demand
 from kubesim._core.scheduler.pods import PodInfo
+from kubesim._core.scheduler.slots import Slots
 from kubesim.scheduler.backlog.classes import PodClass
 from kubesim.scheduler.backlog.screen import BacklogScreen
 from kubesim.scheduler.framework.contract import ClusterEvent
 from kubesim.types import Object
 
 RETRY: int
+GANGS: int
 NO_SLOT: int
+WHOLE_GANG: int
 
-class Backlog:
+class Backlog(Slots):
     changes: RowChanges
     masks_C: list[bytes | None]
     counts_C: list[int]
@@ -26,8 +30,11 @@ class Backlog:
     events: set[ClusterEvent]
     depends_on_pods: bool
     since: int
+    opened_at: int
+    round: int
+    gangs: dict[int, WaitingGang]
+    on_release: dict[int, list[Callable[[], object]]]
     def __init__(self, availability: AvailabilityCache, screen: BacklogScreen, gpu_plugin: str) -> None: ...
-    def __len__(self) -> int: ...
     @property
     def clock(self) -> int: ...
     def admit(self, pod: PodInfo, rejected_by: tuple[str, ...], copies: int) -> int: ...
@@ -38,6 +45,4 @@ class Backlog:
     def assign(self, slot: int, class_index: int) -> int: ...
     def release(self, slot: int) -> int: ...
     def wakes(self, event: ClusterEvent, old: Object | None, new: Object | None) -> bool: ...
-    def joined(self, first: int, second: int) -> int: ...
-    def slots(self, sequence: int) -> list[int]: ...
     def cut(self, sequence: int, priority: int, since: int) -> tuple[int, int, int]: ...

@@ -5,57 +5,43 @@ A Pod that fitted nowhere can fit only on a node that has changed since. If Pods
 
 1. ``admit`` stores a Pod's requests in a numbered record, its *slot*. It also assigns the Pod to a *class* of Pods that are allowed on the
    same nodes. The Python object ``self.screen`` runs the filter plugins to compute each class's *mask* of allowed nodes.
-2. ``joined`` concatenates slots into a *sequence*. This list is stored as a treap (a randomized binary tree) and identified by its root.
+2. ``joined`` concatenates slots into a *sequence*. This list is stored as a tree (slots.pyx), and identified by its root.
 3. ``cut`` searches a sequence in order. Each subtree stores its minimum requests, and is skipped if even those fit on no changed node.
    It also stores the set of its classes, by which the search finds the Pods that must be retried whatever they request.
 
 A class's *plane* says which resources its Pods can use: the free ones (FREE_PLANE), or also those of lower-priority Pods (PREEMPTED_PLANE).
-A class is *local* if its mask omits some filters, which then run during the search.
+A class is *local* if its mask omits some filters, which then run during the search. A gang that is more than copies of one Pod has a slot
+in GANG_CLASS, for which its ``WaitingGang`` (gang_room.pyx) decides.
 
 A *row* is a node's index in the node table. Array suffixes give the shape: S slots, C classes, N rows, K changed rows, and W resource
 columns, of which the last two are GPUs and the number of Pods. The reference implementation is in tests/scheduler/test_backlog_search.py.
 """
 
 cimport cython
-from cpython.bytes cimport PyBytes_AS_STRING
-from libc.stdint cimport int64_t, uint64_t
+from libc.stdint cimport int64_t
 
 from kubesim._core.scheduler.changes cimport RowChanges
 from kubesim._core.scheduler.limits cimport ports_conflict
 from kubesim._core.scheduler.placement cimport Demand
 from kubesim._core.scheduler.pods cimport Facts, PodInfo
 from kubesim._core.scheduler.availability cimport EXTRA_COLUMNS, GPU_FROM_END, PREEMPTED_PLANE, AvailabilityCache, add_demand
+from kubesim._core.scheduler.gang_room cimport UNLIMITED, WaitingGang, are_ports_free, checked_mask, copies_that_fit
+from kubesim._core.scheduler.slots cimport CLASS, COPIES, EMPTY, LEFT, NOMINATED_ROW, REQUESTS, RIGHT, SHARED_BIT, SUBTREE_CLASSES
+from kubesim._core.scheduler.slots cimport SUBTREE_MIN, Slots, class_bit, fits
 
 import numpy as np
 
 cdef extern from *:
-    """
-    /* A slot's heap priority in its treap: the finaliser of splitmix64. It is written in C because it overflows on purpose. */
-    static inline uint64_t kubesim_weight(uint64_t value) {
-        value = (value ^ (value >> 30)) * 0xBF58476D1CE4E5B9u;
-        value = (value ^ (value >> 27)) * 0x94D049BB133111EBu;
-        return value ^ (value >> 31);
-    }
-    """
-    uint64_t heap_priority "kubesim_weight"(uint64_t value) noexcept nogil
     int lowest_bit "__builtin_ctzll"(unsigned long long) noexcept nogil
 
-cdef enum:  # the columns of ``fields_S7``
-    CLASS, NOMINATED_ROW, COPIES, LEFT, RIGHT, PARENT, SUBTREE_CLASSES, FIELD_COUNT
-
-cdef enum:  # the second index of ``amounts_S2W``: a slot's requests, and the minimum requests in its subtree
-    REQUESTS, SUBTREE_MIN
-
 cdef enum:
-    INITIAL_SLOT_COUNT = 64
-    SHARED_BIT = 62  # a set of classes has a bit for each class below this number, and this bit for all others
     MANY_ROWS = 16  # after a search that found more changed rows, the next one first tries to do without collecting them
 
-RETRY, NO_SLOT = RETRY_CLASS, EMPTY  # the names under which Python code imports these constants
+RETRY, GANGS, NO_SLOT, WHOLE_GANG = RETRY_CLASS, GANG_CLASS, EMPTY, ALL_MEMBERS  # the names under which Python code imports these constants
 
 
 @cython.final
-cdef class Backlog:
+cdef class Backlog(Slots):
     """The unschedulable Pods of one scheduler, as slots. ``backlog.pxd`` describes the attributes.
 
     ``EMPTY`` (-1) stands for no slot, no row or the empty sequence. ``RETRY_CLASS`` is the class whose Pods are retried unconditionally.
@@ -67,29 +53,24 @@ cdef class Backlog:
     """
 
     def __init__(self, AvailabilityCache availability not None, screen, gpu_plugin):
+        Slots.__init__(self, EXTRA_COLUMNS)
         table = availability.table
         self.availability, self.screen, self.gpu_plugin = availability, screen, gpu_plugin
         self.rows, self.node_log = table.rows, table.node_log
         self.changes = RowChanges(table, (table.node_log, table.pod_log, availability.nominator.log))
-        # At first, the only class is RETRY_CLASS.
-        self.masks_C = [None]
-        self.counts_C = [0]
-        self.plane_C = bytearray(1)
-        self.is_local_C = bytearray(1)
+        # At first, the only classes are RETRY_CLASS and GANG_CLASS.
+        self.masks_C = [None, None]
+        self.counts_C = [0, 0]
+        self.plane_C = bytearray(2)
+        self.is_local_C = bytearray(2)
+        self.gangs, self.on_release = {}, {}
         self.ports_by_class = {}
         self.stale = {}
         self.shortcuts = {}
         self.events = set()
-        self.free_slots = []
         self.nominated_by_row = {}
         self.nodes_version = -1
-        self.width = EXTRA_COLUMNS
-        self.fields_S7 = np.zeros((INITIAL_SLOT_COUNT, FIELD_COUNT), np.int64)
-        self.amounts_S2W = np.zeros((INITIAL_SLOT_COUNT, 2, self.width), np.int64)
         self.changed_rows_K, self.max_available_W = np.zeros(0, np.int64), np.zeros(self.width, np.int64)
-
-    def __len__(self):
-        return self.slot_count - len(self.free_slots)
 
     @property
     def clock(self):
@@ -101,13 +82,13 @@ cdef class Backlog:
     cpdef int64_t admit(self, PodInfo pod, tuple rejected_by, int64_t copies) except -2:
         """Create a slot for a Pod that has just failed to schedule, and return it.
 
-        ``rejected_by`` names the plugins that rejected the Pod. ``copies`` is how many such Pods must fit, which exceeds 1 for a gang.
-        Return EMPTY if the backlog cannot determine when the Pod is worth retrying.
+        ``rejected_by`` names the plugins that rejected the Pod. ``copies`` is how many such Pods must fit, which exceeds 1 for a gang,
+        or ALL_MEMBERS. Return EMPTY if the backlog cannot determine when the Pod is worth retrying.
 
         This is the fast path for Pods whose class is cached in ``shortcuts``. All other Pods go to ``BacklogScreen.admit``.
         """
         cdef Facts facts = pod.facts  # the parsed spec; ``features`` is nonzero if it uses topology spread, Pod affinity or the like
-        if facts.features or pod.uid in self.availability.nominator or pod.nominated_name():
+        if facts.features or copies == ALL_MEMBERS or pod.uid in self.availability.nominator or pod.nominated_name():
             return self.screen.admit(pod, rejected_by, copies, None)  # no key: this Pod's class must not be cached
         key = (facts.node_rules, facts.scheduler_name, facts.preemption_policy, rejected_by)
         self.refresh()
@@ -123,7 +104,7 @@ cdef class Backlog:
         self.available = self.availability.for_priority(facts.priority, uid=None)
         if self.fits_anywhere(slot):
             self.release(slot)
-            if self.availability.table.index_of_pods.counts_by_term:  # other Pods have affinity terms, which may explain the failure
+            if facts.group or self.availability.table.index_of_pods.counts_by_term:  # other Pods may explain the failure
                 return self.screen.admit(pod, rejected_by, copies, key)
             return EMPTY
         self.record_no_fit(facts, copies, gpu_need)
@@ -145,18 +126,10 @@ cdef class Backlog:
 
         ``demand`` has the requests that must fit. With None, not even the node's limit on the number of Pods is checked.
         """
-        cdef int64_t slot = self.free_slots.pop() if self.free_slots else self.slot_count
-        cdef Py_ssize_t index
         self.resize_to_table()
-        if slot == self.fields_S7.shape[0]:  # the arrays are full, so double them
-            self.fields_S7 = np.pad(self.fields_S7, ((0, slot), (0, 0)))
-            self.amounts_S2W = np.pad(self.amounts_S2W, ((0, slot), (0, 0), (0, 0)))
-        self.slot_count = max(self.slot_count, slot + 1)
+        cdef int64_t slot = self.allocate()
         self.fields_S7[slot, CLASS], self.fields_S7[slot, COPIES] = RETRY_CLASS, copies
-        self.fields_S7[slot, NOMINATED_ROW] = self.fields_S7[slot, LEFT] = self.fields_S7[slot, RIGHT] = EMPTY
         self.counts_C[RETRY_CLASS] += 1
-        for index in range(self.width):
-            self.amounts_S2W[slot, REQUESTS, index] = 0
         self.amounts_S2W[slot, REQUESTS, self.width - GPU_FROM_END] = gpu_need  # the GPU column is the last but one
         if demand is not None:
             add_demand(&self.amounts_S2W[slot, REQUESTS, 0], self.width, demand, sign=1)
@@ -171,13 +144,13 @@ cdef class Backlog:
             self.nominated_by_row.setdefault(row, []).append(slot)
 
     def reopen(self, rows):
-        """Have the waiting Pods checked again against rows that a mask has gained.
+        """Have the waiting Pods checked again against rows that a mask has gained, at the next cluster event of any kind.
 
         A spread constraint opens a whole zone at once. That is no reason to retry the Pods that still wait for their victims there.
         """
         wake_nominated(self)
         self.changes.mark(rows)
-        self.woken_at = self.changes.clock
+        self.woken_at = self.opened_at = self.changes.clock
         for row in rows if self.nominated_by_row else ():
             for slot in self.nominated_by_row.get(row, ()):
                 if fits_beside_residents(self, slot, row):
@@ -191,13 +164,10 @@ cdef class Backlog:
     cpdef int assign(self, int64_t slot, Py_ssize_t class_index) except -1:
         """Move a slot to a class, and drop its old class if that is now empty. In RETRY_CLASS, the next search returns it."""
         cdef Py_ssize_t old = self.fields_S7[slot, CLASS]
-        self.fields_S7[slot, CLASS] = class_index
+        self.set_class(slot, class_index)
         self.counts_C[class_index] += 1
         self.counts_C[old] -= 1
-        while slot != EMPTY:
-            update_subtree_classes(self, slot)
-            slot = parent_of(self, slot)
-        if old != RETRY_CLASS and not self.counts_C[old]:
+        if old > GANG_CLASS and not self.counts_C[old]:
             self.screen.drop_class(old)
         return 0
 
@@ -211,6 +181,9 @@ cdef class Backlog:
         self.assign(slot, RETRY_CLASS)
         self.counts_C[RETRY_CLASS] -= 1
         self.free_slots.append(slot)
+        if self.on_release:
+            for callback in self.on_release.pop(slot, ()):
+                callback()
         return 0
 
     cdef int resize_to_table(self) except -1:
@@ -228,34 +201,12 @@ cdef class Backlog:
 
     cpdef bint wakes(self, event, old, new) except -1:
         """Process a cluster event that the node table already reflects. Return whether the Pods should be searched again."""
-        if self.depends_on_pods or (<tuple> event)[0] == "Node":  # an event is (resource, action)
+        resource = (<tuple> event)[0]  # an event is (resource, action)
+        if self.depends_on_pods or (resource != "AssignedPod" and resource != "Pod"):
             return self.screen.wakes(event, old, new)
         return event in self.events
 
-    # ---- sequences -----------------------------------------------------------------------------------------------------------
-
-    cdef void update_subtree(self, int64_t slot) noexcept:
-        """Recompute the minimum requests and the classes of a slot's subtree, after its children have changed."""
-        cdef int64_t smallest, left = self.fields_S7[slot, LEFT], right = self.fields_S7[slot, RIGHT]
-        cdef Py_ssize_t column
-        for column in range(self.width):
-            smallest = self.amounts_S2W[slot, REQUESTS, column]
-            if left != EMPTY:
-                smallest = min(smallest, self.amounts_S2W[left, SUBTREE_MIN, column])
-            if right != EMPTY:
-                smallest = min(smallest, self.amounts_S2W[right, SUBTREE_MIN, column])
-            self.amounts_S2W[slot, SUBTREE_MIN, column] = smallest
-        update_subtree_classes(self, slot)
-
-    cpdef int64_t joined(self, int64_t first, int64_t second) noexcept:
-        """Return the concatenation of two sequences."""
-        return join(self, first, second)
-
-    def slots(self, int64_t sequence):
-        """Return the slots of a sequence, in order."""
-        if sequence == EMPTY:
-            return []
-        return [*self.slots(self.fields_S7[sequence, LEFT]), sequence, *self.slots(self.fields_S7[sequence, RIGHT])]
+    # ---- the search ----------------------------------------------------------------------------------------------------------
 
     def cut(self, int64_t sequence, int64_t priority, int64_t since):
         """Split a sequence at its first Pod that is worth retrying. Return (before, slot, after), or (sequence, -1, -1) if there is none.
@@ -276,17 +227,15 @@ cdef class Backlog:
             self.refresh()
             wake_nominated(self)
             if self.changed_count > MANY_ROWS:
-                slot = first_slot(self, sequence)
+                slot = self.first_slot(sequence)
                 if is_plainly_worth_retrying(self, slot, priority, since):
-                    self.before, self.after = EMPTY, without_first(self, sequence)
+                    self.before, self.after = EMPTY, self.without_first(sequence)
                     return slot
             self.begin_search(priority, since, sequence)
             slot = self.search(sequence)
         if slot == EMPTY:
             self.before, self.after = sequence, EMPTY
         return slot
-
-    # ---- the search ----------------------------------------------------------------------------------------------------------
 
     cdef int refresh(self) except -1:
         """Read the change logs, and have the class masks recomputed if a node changed or a mask is stale."""
@@ -364,6 +313,8 @@ cdef class Backlog:
         """Return whether a slot's Pod may fit on a changed row, or its class has no mask."""
         cdef Py_ssize_t class_index = self.fields_S7[slot, CLASS]
         mask = self.masks_C[class_index]
+        if class_index == GANG_CLASS:
+            return (<WaitingGang?> self.gangs[slot]).may_start(self.available, self.round)
         if mask is None:
             return True
         if not fits(requests_of(self, slot), &self.max_available_W[0], self.width) or is_like_rejected(self, slot):
@@ -375,8 +326,8 @@ cdef class Backlog:
                 self.narrowed_masks_C = list(self.masks_C)
             rows = np.sort(self.changed_rows_K[: self.changed_count])
             self.narrowed_masks_C[class_index] = self.screen.narrowed(class_index, mask, rows, self.available.priority)
-        if self.fits_on_changed(slot, self.narrowed_masks_C[class_index]):
-            return self.all_copies_fit(slot)
+        if self.fits_on_changed(slot, self.narrowed_masks_C[class_index]) and self.all_copies_fit(slot):
+            return True
         self.rejected_slot = slot
         return False
 
@@ -408,24 +359,13 @@ cdef class Backlog:
 
     cdef bint all_copies_fit(self, int64_t slot) except -1:
         """Return whether the requests of all Pods of a gang fit on the allowed rows, given that those of one Pod do."""
-        cdef int64_t count, missing = self.fields_S7[slot, COPIES]
-        if missing == 1:
+        cdef int64_t wanted = self.fields_S7[slot, COPIES]
+        if wanted == 1:
             return True
-        cdef Py_ssize_t row, column, class_index = self.fields_S7[slot, CLASS]
-        cdef const char *allowed_N = mask_bytes(self, self.masks_C[class_index])
-        cdef const int64_t *requests = requests_of(self, slot)
+        cdef Py_ssize_t class_index = self.fields_S7[slot, CLASS]
         cdef int plane = self.plane_C[class_index]
-        for row in range(len(self.availability.pods)):
-            if allowed_N[row]:
-                self.availability.update(self.available, row)
-                count = missing  # becomes the number of copies that this row takes; the scarcest resource other than GPUs limits it
-                for column in range(self.width):
-                    if requests[column] and column != self.width - GPU_FROM_END:
-                        count = min(count, self.available.amounts_N2W[row, plane, column] // requests[column])
-                missing -= count
-                if not missing:
-                    return True
-        return False
+        cdef bytes mask = self.masks_C[class_index]
+        return copies_that_fit(self.availability, self.available, plane, mask, requests_of(self, slot), (), UNLIMITED, wanted) == wanted
 
 
 cdef bint is_plainly_worth_retrying(Backlog backlog, int64_t slot, int64_t priority, int64_t since) except -1:
@@ -436,7 +376,7 @@ cdef bint is_plainly_worth_retrying(Backlog backlog, int64_t slot, int64_t prior
     cdef Py_ssize_t row, class_index = backlog.fields_S7[slot, CLASS]
     mask = backlog.masks_C[class_index]
     if mask is None:
-        return True
+        return class_index != GANG_CLASS
     if backlog.is_local_C[class_index] or backlog.fields_S7[slot, COPIES] != 1:
         return False
     backlog.resize_to_table()
@@ -496,7 +436,7 @@ cdef bint suits_any_class(Backlog backlog, int64_t sequence, Py_ssize_t row) exc
 
 
 cdef int64_t classes_without_mask(Backlog backlog) except -1:
-    """Return the set of the classes whose Pods are retried unconditionally."""
+    """Return the set of the classes whose Pods may be worth retrying whatever they request."""
     cdef int64_t found = 0
     cdef Py_ssize_t class_index
     for class_index in range(len(backlog.masks_C)):
@@ -506,28 +446,18 @@ cdef int64_t classes_without_mask(Backlog backlog) except -1:
 
 
 cdef inline bint is_like_rejected(Backlog backlog, int64_t slot) noexcept:
-    """Return whether this search has just found no row for a slot of the same class that requests no more."""
+    """Return whether this search has just found no room for a slot of the same class that requests no more."""
     cdef int64_t other = backlog.rejected_slot
     if other == EMPTY or backlog.fields_S7[other, CLASS] != backlog.fields_S7[slot, CLASS]:
+        return False
+    if backlog.fields_S7[other, COPIES] > backlog.fields_S7[slot, COPIES]:
         return False
     return fits(requests_of(backlog, other), requests_of(backlog, slot), backlog.width)
 
 
 cdef bint has_free_ports(Backlog backlog, Py_ssize_t class_index, Py_ssize_t row) except -1:
-    """Return whether a class's host ports are free on a row, or held only by Pods that it may preempt."""
-    cdef int64_t priority = backlog.available.priority
-    cdef bint preempts = backlog.plane_C[class_index] == PREEMPTED_PLANE
     cdef tuple ports = backlog.ports_by_class.get(class_index)
-    cdef PodInfo pod
-    if ports is None:
-        return True
-    for pod in (<dict> backlog.availability.pods[row]).values():
-        if (pod.facts.priority >= priority or not preempts) and ports_conflict(ports, pod.facts.host_ports):
-            return False
-    for pod in backlog.availability.nominated_on(row, priority) or ():
-        if ports_conflict(ports, pod.facts.host_ports):
-            return False
-    return True
+    return ports is None or are_ports_free(backlog.availability, backlog.available.priority, backlog.plane_C[class_index], ports, row)
 
 
 cdef inline const int64_t *requests_of(Backlog backlog, int64_t slot) noexcept:
@@ -546,68 +476,5 @@ cdef inline bint is_known_not_to_fit(Backlog backlog, Facts facts, int64_t copie
     return copies >= backlog.no_fit_copies and gpu_need >= backlog.no_fit_gpu_need
 
 
-cdef const char *mask_bytes(Backlog backlog, bytes mask) except NULL:
-    if len(mask) < len(backlog.availability.pods):
-        raise ValueError(f"a mask has {len(mask)} rows; expected {len(backlog.availability.pods)}")
-    return PyBytes_AS_STRING(mask)
-
-
-cdef inline int64_t class_bit(Py_ssize_t class_index) noexcept:
-    return <int64_t> 1 << min(class_index, <Py_ssize_t> SHARED_BIT)
-
-
-cdef inline void update_subtree_classes(Backlog backlog, int64_t slot) noexcept:
-    """Recompute the set of the classes in a slot's subtree, and link its children to it."""
-    cdef int64_t child, classes = class_bit(backlog.fields_S7[slot, CLASS])
-    cdef int side
-    for side in range(LEFT, RIGHT + 1):
-        child = backlog.fields_S7[slot, side]
-        if child != EMPTY:
-            classes |= backlog.fields_S7[child, SUBTREE_CLASSES]
-            backlog.fields_S7[child, PARENT] = slot
-    backlog.fields_S7[slot, SUBTREE_CLASSES] = classes
-
-
-cdef inline int64_t parent_of(Backlog backlog, int64_t slot) noexcept:
-    """Return a slot's parent, or EMPTY for a root. A root keeps the link to its former parent, so the link is checked."""
-    cdef int64_t parent = backlog.fields_S7[slot, PARENT]
-    return parent if slot == backlog.fields_S7[parent, LEFT] or slot == backlog.fields_S7[parent, RIGHT] else EMPTY
-
-
-cdef int64_t join(Backlog backlog, int64_t first, int64_t second) noexcept:
-    """Concatenate two treaps and return the new root. The root with the higher heap priority stays on top, which keeps the tree shallow."""
-    if first == EMPTY or second == EMPTY:
-        return max(first, second)  # the one that is not EMPTY, if any
-    if heap_priority(first) > heap_priority(second):
-        backlog.fields_S7[first, RIGHT] = join(backlog, backlog.fields_S7[first, RIGHT], second)
-        backlog.update_subtree(first)
-        return first
-    backlog.fields_S7[second, LEFT] = join(backlog, first, backlog.fields_S7[second, LEFT])
-    backlog.update_subtree(second)
-    return second
-
-
-cdef inline int64_t first_slot(Backlog backlog, int64_t sequence) noexcept:
-    while backlog.fields_S7[sequence, LEFT] != EMPTY:
-        sequence = backlog.fields_S7[sequence, LEFT]
-    return sequence
-
-
-cdef int64_t without_first(Backlog backlog, int64_t sequence) noexcept:
-    """Detach the first slot of a sequence, and return the rest."""
-    cdef int64_t rest = sequence, left = backlog.fields_S7[sequence, LEFT]
-    if left == EMPTY:
-        rest = backlog.fields_S7[sequence, RIGHT]
-        backlog.fields_S7[sequence, RIGHT] = EMPTY
-    else:
-        backlog.fields_S7[sequence, LEFT] = without_first(backlog, left)
-    backlog.update_subtree(sequence)
-    return rest
-
-
-cdef inline bint fits(const int64_t *requests, const int64_t *available, Py_ssize_t width) noexcept nogil:
-    cdef Py_ssize_t column
-    for column in range(width):
-        if requests[column] > available[column]:
-            return False
-    return True
+cdef inline const char *mask_bytes(Backlog backlog, bytes mask) except NULL:
+    return <const char *> checked_mask(backlog.availability, mask)

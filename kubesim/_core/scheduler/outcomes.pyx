@@ -16,6 +16,8 @@ from kubesim._core.scheduler.pods cimport PodInfo
 from kubesim._core.scheduler.queue cimport Queue
 from kubesim._core.scheduler.waiting cimport QueuedPod
 
+from kubesim._core.scheduler.waiting import IN_FLIGHT
+
 
 cdef class Publisher:
     """The interface that makes outcomes visible: as API requests in a cluster, or as log entries in a replay without an API server."""
@@ -109,16 +111,19 @@ cdef class Outcomes:
             self.preempt(queued.info, failure.nominated, failure.victims)
         return 0
 
-    def reject_gang(self, dict failures not None, QueuedPod representative not None, int64_t copies):
+    def reject_gang(self, dict failures not None, list refused not None, int64_t copies):
         """Reject the popped Pods of a gang, each with its ``Failure``, and then preempt for those that have a nominated node.
 
-        Only ``representative`` is requeued. The others are parked until it is retried. ``copies`` is as for ``reject``.
+        The first of the ``refused`` members is requeued, and stands for the gang. If the backlog does not take it, all of them are, since
+        each has its own queueing hints. The others are parked until one of these is retried. ``copies`` is as for ``reject``.
         """
-        cdef QueuedPod queued
-        cdef Failure failure = failures[representative]
-        self.queue.fail(representative, failure.plugins, self.kernel.now_ns, copies)
+        cdef QueuedPod queued, first = refused[0]
+        cdef Failure failure = failures[first]
+        self.queue.fail(first, failure.plugins, self.kernel.now_ns, copies)
+        for queued in refused[1:] if first.slot < 0 else ():
+            self.queue.fail(queued, (<Failure> failures[queued]).plugins, self.kernel.now_ns, 0)
         for queued, failure in failures.items():
-            if queued is not representative:
+            if queued.place is IN_FLIGHT:
                 self.queue.park(queued)
             if failure.nominated == "":
                 self.assumptions.nominator.remove(queued.info.uid)

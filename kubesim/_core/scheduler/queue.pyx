@@ -19,9 +19,9 @@ The reference implementation is in tests/property/test_scheduler_queue.py.
 
 from libc.stdint cimport INT64_MAX, int64_t
 
-from kubesim._core.scheduler.backlog cimport EMPTY
 from kubesim._core.scheduler.heap cimport PodHeap
 from kubesim._core.scheduler.pods cimport PodInfo
+from kubesim._core.scheduler.slots cimport EMPTY
 from kubesim._core.scheduler.waiting cimport Cohort, Ordering, QueuedPod, Unschedulable, new_entry
 
 from kubesim._core.scheduler import waiting as places
@@ -88,7 +88,8 @@ cdef class Queue:
         events = [(event, old, info.obj) for event in changes]
         if queued.place is WAITING:
             self.waiting.update(queued, info)
-            if any([self.hints.may_help(queued, event) for event in events]):
+            # A member of a cohort has skipped retries, so other plugins than those of its last attempt may reject it by now.
+            if any([queued.slot != EMPTY or self.hints.may_help(queued, event) for event in events]):
                 self.waiting.remove(queued)
                 self.requeue(queued, now_ns)
             return 0
@@ -197,7 +198,7 @@ cdef class Queue:
         """Requeue an in-flight Pod that ``plugins`` rejected. Empty ``plugins`` mean an error, which is retried after a back-off.
 
         The Pod is not retried until the backlog finds free resources for ``copies`` Pods with its requests. With ``copies=0``, only the
-        queueing hints decide.
+        queueing hints decide. With WHOLE_GANG, the backlog examines all members of its gang.
         """
         if queued.place is not IN_FLIGHT:  # it was removed meanwhile
             return 0

@@ -12,8 +12,9 @@ slots, a *sequence*. EMPTY stands for no slot and for the empty sequence.
 cimport cython
 from libc.stdint cimport int64_t
 
-from kubesim._core.scheduler.backlog cimport EMPTY, RETRY_CLASS, Backlog
+from kubesim._core.scheduler.backlog cimport RETRY_CLASS, Backlog
 from kubesim._core.scheduler.pods cimport PodInfo
+from kubesim._core.scheduler.slots cimport EMPTY
 
 from operator import attrgetter
 
@@ -194,7 +195,8 @@ cdef class Unschedulable:
         if self.single_count():
             found = [queued for queued in self.groups.helped_by((event, old, new)) if (<QueuedPod> queued).info.uid != except_uid]
         cdef bint has_singles = len(found) > 0
-        if self.members and self.backlog.wakes(event, old, new):
+        if self.members and (self.backlog.wakes(event, old, new) or has_missed_opening(self)):
+            self.backlog.round += 1
             found.extend(self.cohorts)
         if has_singles:
             found.sort(key=ticket_of, reverse=True)  # tickets count down, so this puts the oldest first
@@ -207,6 +209,9 @@ cdef class Unschedulable:
         """
         cdef int64_t before, slot
         cdef QueuedPod queued
+        if self.backlog.round_ns != now_ns:
+            self.backlog.round_ns = now_ns
+            self.backlog.round += 1
         while cohort.sequence != EMPTY:
             slot = self.backlog.split(cohort.sequence, cohort.info.facts.priority, cohort.since)
             # ``split`` leaves the sequences of the slots before and after the selected one in two fields of the backlog.
@@ -222,6 +227,14 @@ cdef class Unschedulable:
                     queued.timestamp_ns, queued.failure_count = cohort.timestamp_ns, cohort.failure_count
                     return queued
         return None
+
+
+cdef inline bint has_missed_opening(Unschedulable waiting) except -1:
+    """Return whether a mask has gained a node since the oldest cohort was searched. Any search or admission may have found that."""
+    if waiting.backlog.opened_at:
+        for cohort in waiting.cohorts:
+            return (<Cohort> cohort).since < waiting.backlog.opened_at
+    return False
 
 
 cdef tuple backlog_inputs(PodInfo info):

@@ -1,8 +1,9 @@
 """Keep track of which nodes could take each class of unschedulable Pods, so that retries that must fail can be skipped (see screen.py).
 
 Example: 1,000 Pods wait with the same ``nodeSelector`` and different CPU requests. They form one *class*. The class has one *mask*, a
-boolean per node that is true (the node is *open*) if the node matches the selector. The compiled ``Backlog`` stores the Pods, and compares
+byte per node that is not 0 (the node is *open*) if the node matches the selector. The compiled ``Backlog`` stores the Pods, and compares
 their requests only with the open nodes. This module creates the classes, and recomputes their masks when the cluster changes.
+The byte is the least room of the class's needs (needs.py), which matters to gangs.
 
 A mask may be too wide, which costs a needless attempt, but is never too narrow. A *row* is a node's index in the scheduler's node table.
 Arrays that end in ``_C`` have an entry per class, and those in ``_N`` one per row.
@@ -15,14 +16,19 @@ import numpy as np
 
 from kubesim._core.scheduler.availability import AFTER_PREEMPTION, FREE
 from kubesim._core.scheduler.backlog import RETRY, Backlog
+from kubesim.api.memo import evict_if_full
 from kubesim.api.selector_index import SelectorIndex
+from kubesim.scheduler.backlog.needs import Need, Room, room_where
 from kubesim.scheduler.backlog.topology import TopologyFilter
+from kubesim.scheduler.backlog.watches import Watches
 from kubesim.scheduler.framework.contract import Plugin, Scope
 from kubesim.scheduler.runtime.profile_filters import ProfileFilters, passes
-from kubesim.scheduler.state import AffinityTerm, Bools, Ints, NodeTable, PodInfo, PortKey, claims_key, grown
+from kubesim.scheduler.state import AffinityTerm, Bools, Ints, NodeTable, PodInfo, PortKey
 from kubesim.types import Object
 
 IDLE_CLASSES_MAX = 16  # a class without Pods is kept for reuse only while there are at most this many classes
+NEEDS_MAX = 64
+PODS = "pods"
 
 
 @dataclass(slots=True, eq=False)
@@ -34,7 +40,7 @@ class PodClass:
     preempts: bool  # whether its Pods may preempt others
     per_node_plugins: tuple[Plugin, ...]  # the filters that the mask omits; they are called for each node where a Pod's requests fit
     topology: TopologyFilter | None = None  # its topology spread and Pod affinity rules, if the mask takes them into account
-    claims: tuple[Object, ...] = ()  # ResourceClaims like those that its Pods need devices for
+    needs: tuple[Need, ...] = ()  # the devices and volumes that the mask takes into account
     ports: tuple[PortKey, ...] = ()  # the host ports that its Pods wait for, which the backlog checks beside their requests
     is_closed: bool = False  # whether the filters that read only the Node object rejected all nodes when the mask was computed
     key: Hashable = None  # identifies the class; set by ``PodClasses.join``
@@ -47,14 +53,15 @@ class PodClass:
         # A plugin's signature is the part of a Pod that the plugin reads. The ``static`` filters read only the Node object.
         signatures = [(plugin, plugin.signature(self.pod)) for plugin in (*self.filters.static, *self.per_node_plugins)]
         topology_key = None if self.topology is None else self.topology.key
-        return self.filters, self.preempts, self.ports, topology_key, claims_key(self.claims), *signatures
+        return self.filters, self.preempts, self.ports, topology_key, tuple(need.key for need in self.needs), *signatures
 
 
 class PodClasses:
     """The classes in use, by number. It maintains the per-class arrays of the compiled ``Backlog``; call ``refresh`` to update them."""
 
-    def __init__(self, table: NodeTable, backlog: Backlog) -> None:
+    def __init__(self, table: NodeTable, backlog: Backlog, watches: Watches) -> None:
         self._table = table
+        self._watches = watches
         self._backlog = backlog
         self._changes = backlog.changes  # records when each row last changed; waiting Pods are checked only against changed rows
         self.masks_C = backlog.masks_C  # each mask has one byte per row; None means that the class's Pods are always retried
@@ -65,7 +72,8 @@ class PodClasses:
         # Two indexes find the masks that a Pod on a node affects: by its labels, and by its anti-affinity terms.
         self._classes_by_selector: SelectorIndex[tuple[PodClass, int]] = SelectorIndex()  # holds (class, position of its selector)
         self._classes_by_anti_affinity: dict[AffinityTerm, dict[PodClass, None]] = {}
-        self._with_claims: dict[PodClass, None] = {}  # the classes whose masks depend on free devices
+        self.readers: dict[str, dict[PodClass, None]] = {}  # the classes whose needs depend on each resource, or on PODS
+        self._needs: dict[Hashable, Need] = {}  # by key, so that classes share the rooms that these have cached
         self._nodes_version = (-1, -1)  # (the end of the node table's change log, its number of rows) at the last refresh
         self._nodes: list[Object | None] = []  # the Node objects at ``_nodes_version``
 
@@ -76,7 +84,7 @@ class PodClasses:
         is_new = pod_class is proposed
         if is_new:
             self._register(pod_class)
-        if is_new or pod_class.topology is not None:
+        if is_new or pod_class.topology is not None or pod_class in self.readers.get(PODS, ()):
             self._stale[pod_class] = None
         return pod_class
 
@@ -90,8 +98,11 @@ class PodClasses:
             self._add_to_indexes(new, new.topology)
         if new.ports:
             self._backlog.ports_by_class[new.number] = new.ports
-        if new.claims:
-            self._with_claims[new] = None
+        evict_if_full(self._needs, NEEDS_MAX)
+        new.needs = tuple(self._needs.setdefault(need.key, need) for need in new.needs)
+        for need in new.needs:
+            for resource in (*need.resources, PODS) if need.reads_pods else need.resources:
+                self.readers.setdefault(resource, {})[new] = None
         self._update_depends_on_pods()
 
     def _allocate_number(self) -> int:
@@ -118,13 +129,14 @@ class PodClasses:
                 del self._classes_by_anti_affinity[term]
 
     def _update_depends_on_pods(self) -> None:
-        """Record in the backlog whether any mask depends on the Pods that are on the nodes."""
-        self._backlog.depends_on_pods = bool(self._classes_by_selector.selectors or self._classes_by_anti_affinity)
+        """Record in the backlog whether any mask or watch depends on the Pods that are on the nodes."""
+        has_topology = self._classes_by_selector.selectors or self._classes_by_anti_affinity
+        self._backlog.depends_on_pods = bool(has_topology or self.readers.get(PODS) or self._watches.selectors.selectors)
 
     def drop(self, number: int) -> None:
         """Handle a class that has lost its last Pod. A few classes that are cheap to maintain are kept for later Pods."""
         pod_class = self.by_number[number]
-        is_costly = pod_class.topology is not None or pod_class.claims
+        is_costly = pod_class.topology is not None or pod_class.needs
         if is_costly or self.masks_C[number] is None or len(self.by_number) > IDLE_CLASSES_MAX:
             self.dissolve(pod_class)
 
@@ -138,7 +150,10 @@ class PodClasses:
             return
         del self._by_key[old.key]
         self._stale.pop(old, None)
-        self._with_claims.pop(old, None)
+        for readers in self.readers.values():
+            readers.pop(old, None)
+        if has_pods:
+            self._backlog.reopen([])
         self._backlog.ports_by_class.pop(old.number, None)
         self.masks_C[old.number] = None
         self._backlog.shortcuts.clear()  # the backlog's cache of which class a Pod belongs to
@@ -152,27 +167,27 @@ class PodClasses:
             self._stale[pod_class] = None
         for term in pod.facts.terms(pod.namespace):
             self._stale.update(self._classes_by_anti_affinity.get(term, ()))
+        if pod.facts.volume_count:
+            self._stale.update(self.readers.get(PODS, ()))
 
-    def devices_changed(self, old: Object | None, new: Object | None) -> None:
-        """Mark as stale the masks that depend on devices, after a change of a DeviceClass, a ResourceSlice or a ResourceClaim."""
-        for pod_class in self._with_claims:
+    def object_changed(self, resource: str, old: Object | None, new: Object | None) -> None:
+        """Mark as stale the masks that depend on the objects of a resource."""
+        for pod_class in self.readers.get(resource, ()):
             self._stale[pod_class], pod_class.computed_at = None, -1
 
-    def refresh(self) -> bool:
-        """Recompute the masks that are stale, or that a node change may widen. Return whether any Pod may have become worth a retry."""
+    def refresh(self) -> None:
+        """Recompute the masks that are stale, or that a node change may widen."""
         self._changes.read_logs()
         version = (self._table.node_log.end, self._table.row_count)
         if version != self._nodes_version:
             self._nodes_version = version
             self._mark_stale_after_node_change()
-        has_opened = False
         filter_cache: dict[Hashable, Bools] = {}
         while self._stale:
             pod_class, _ = self._stale.popitem()
             if pod_class.computed_at != self._changes.clock:
-                has_opened |= self._recompute(pod_class, filter_cache)
+                self._recompute(pod_class, filter_cache)
                 pod_class.computed_at = self._changes.clock
-        return has_opened
 
     def _mark_stale_after_node_change(self) -> None:
         """Mark all masks as stale, except for costly topology masks that the change cannot have widened.
@@ -196,33 +211,40 @@ class PodClasses:
             return False
         return all(old is new or _is_at_least_as_strict(old, new) for old, new in zip(before, self._nodes))
 
-    def _recompute(self, pod_class: PodClass, filter_cache: dict[Hashable, Bools]) -> bool:
-        """Recompute one mask. Return whether it gained a node, or the class was dissolved."""
+    def _recompute(self, pod_class: PodClass, filter_cache: dict[Hashable, Bools]) -> None:
+        """Recompute one mask, and report the rows that have gained room to the backlog."""
+        room_N = self._room_of(pod_class, filter_cache)
+        if room_N is None:
+            self.dissolve(pod_class)
+            return
+        before, after = self.masks_C[pod_class.number], room_N.tobytes()
+        self.masks_C[pod_class.number] = after
+        if before is not None and before != after:
+            before_N = np.frombuffer(before.ljust(len(after), b"\0"), np.uint8)
+            if opened_rows := np.flatnonzero(room_N > before_N).tolist():
+                self._backlog.reopen(opened_rows)
+
+    def _room_of(self, pod_class: PodClass, filter_cache: dict[Hashable, Bools]) -> Room | None:
+        """Return a class's new mask, or None if the class no longer describes its Pods."""
         table = self._table
-        before = self.masks_C[pod_class.number]  # the previous mask, one byte of 0 or 1 per row
         # Start with the nodes that pass the filters which depend only on the node, such as taints and node affinity.
         open_N = pod_class.filters.verdicts.of(pod_class.pod).open_N[: table.row_count]
         if pod_class.topology is None:
             # When an empty mask gains a node, the Pods' failure message becomes wrong. They are retried even if that node is full.
             was_closed, pod_class.is_closed = pod_class.is_closed, not open_N.any()
-            is_outdated = was_closed and not pod_class.is_closed
+            if was_closed and not pod_class.is_closed:
+                return None
+        elif pod_class.topology.is_current():
+            open_N = open_N & pod_class.topology.open_rows(self._changes, filter_cache)
         else:
-            is_outdated = not pod_class.topology.is_current()
-            if not is_outdated:
-                open_N = open_N & pod_class.topology.open_rows(self._changes, filter_cache)
-        if is_outdated:
-            self.dissolve(pod_class)
-            return True
-        if pod_class.claims and pod_class.filters.devices is not None:
-            open_N = open_N & pod_class.filters.devices.may_allocate(pod_class.claims)
-        self.masks_C[pod_class.number] = open_N.tobytes()
-        if before is None:
-            return False
-        was_open_N = grown(np.frombuffer(before, bool), len(open_N))  # padded with False for new rows
-        opened_rows = np.flatnonzero(open_N & ~was_open_N)
-        if len(opened_rows):
-            self._backlog.reopen(opened_rows.tolist())
-        return len(opened_rows) > 0
+            return None
+        room_N = room_where(open_N)
+        for need in pod_class.needs:
+            need_N = need.room()
+            if need_N is None:
+                return None
+            np.minimum(room_N, need_N, out=room_N)
+        return room_N
 
     def narrowed(self, pod_class: PodClass, mask: bytes, rows: Ints, priority: int) -> bytes:
         """Run the class's per-node plugins on ``rows``, and return ``mask`` with the rejected rows closed.
@@ -230,7 +252,7 @@ class PodClasses:
         A rejected row stays open if evicting its Pods of less than ``priority`` might change the result.
         """
         table = self._table
-        open_N = np.frombuffer(mask, bool).copy()
+        open_N = np.frombuffer(mask, np.uint8) != 0
         may_evict = pod_class.preempts and table.has_pods_below(priority)
         for plugin in pod_class.per_node_plugins:
             rows = rows[open_N[rows]]  # skip the rows that are already closed

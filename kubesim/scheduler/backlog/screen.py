@@ -6,51 +6,76 @@ a useful one.
 
 1. ``admit`` stores a failed Pod in the compiled ``Backlog``, if no node can take it even with preemption. Its index there is its *slot*.
 2. Pods that differ only in their requests form a *class* (classes.py). The class's *mask* marks the nodes that could take these Pods if
-   enough resources were free.
+   enough resources were free. It covers devices and volumes (needs.py), and topology spread and Pod affinity (topology.py).
 3. After a cluster event, ``wakes`` says whether the backlog must check its Pods against the nodes that changed.
+
+A gang has one slot. It stands for copies of one Pod if that explains the failure, and otherwise for all members (gangs.py).
 
 A *row* is a node's index in the scheduler's node table, and ``pod.facts`` is a Pod's parsed spec. ``facts.features`` has a bit for each
 feature that the Pod uses, such as DEVICES (resource claims), SPREAD (topology spread) and POD_TERMS (Pod affinity).
 """
 
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, partial
 
-from kubesim._core.scheduler.backlog import NO_SLOT, RETRY, Backlog
+from kubesim._core.scheduler.backlog import NO_SLOT, RETRY, WHOLE_GANG, Backlog
 from kubesim.scheduler.backlog.classes import PodClass, PodClasses
+from kubesim.scheduler.backlog.device_needs import device_needs
+from kubesim.scheduler.backlog.gangs import GangScreen, PendingGang
+from kubesim.scheduler.backlog.needs import Needs
 from kubesim.scheduler.backlog.topology import TopologyFilter
+from kubesim.scheduler.backlog.volume_needs import PREEMPTS_NONE, volume_needs
+from kubesim.scheduler.backlog.watches import Watches
 from kubesim.scheduler.engine import SchedulingEngine
-from kubesim.scheduler.framework.contract import ASSIGNED_POD_DELETE, ASSIGNED_POD_SCALE_DOWN, NODE_CONDITION, ClusterEvent, Handle
+from kubesim.scheduler.framework.contract import ASSIGNED_POD_DELETE, ASSIGNED_POD_SCALE_DOWN, NODE_CONDITION, ClusterEvent, Handle, Plugin
 from kubesim.scheduler.plugins.gpu_devices import GpuDevices
-from kubesim.scheduler.runtime.profile_filters import PORTS, ProfileFilters
-from kubesim.scheduler.state import DEVICE_RESOURCES, DEVICES, POD_TERMS, SPREAD, Ints, PodInfo, key_of
+from kubesim.scheduler.plugins.volumes.claims import is_free
+from kubesim.scheduler.runtime.profile_filters import PORTS, VOLUME_FILTERS, ProfileFilters
+from kubesim.scheduler.state import DEVICE_RESOURCES, DEVICES, POD_TERMS, SPREAD, STORAGE, STORAGE_RESOURCES, Ints, PodInfo
+from kubesim.scheduler.state.resource_claims import allocation_of, consumers_of
 from kubesim.types import Object
 
 # While at most this many Pods wait, all are retried after a node changes. This keeps their "0/N nodes are available" messages correct.
 REPORTED_PODS_MAX = 100
-CLAIMS = "resourceclaims"
+NAMESPACE_UPDATE = ClusterEvent("namespaces", "Update")
 NOT_NOMINATED = -1  # in place of a row
 
 
 class BacklogScreen:
-    """Assigns the waiting Pods of one scheduler to classes. ``backlog`` stores and searches the Pods, and calls the public methods here."""
+    """Assigns the waiting Pods of one scheduler to classes. ``backlog`` stores and searches the Pods, and calls the public methods here.
 
-    def __init__(self, engine: SchedulingEngine) -> None:
+    ``gang_of`` returns the gang that a Pod stands for, or None if the Pod is scheduled alone.
+    """
+
+    def __init__(self, engine: SchedulingEngine, gang_of: Callable[[PodInfo], PendingGang | None]) -> None:
+        self._gang_of = gang_of
         self._table, self._nominator, self._memo = engine.table, engine.nominator, engine.memo
-        self._handle = Handle(engine.table, engine.objects, engine.nominator, release=engine.config.release)
+        self._handle = Handle(
+            engine.table, engine.objects, engine.nominator, availability=engine.availability, release=engine.config.release
+        )
         self._frameworks = engine.frameworks
         self.backlog = Backlog(engine.availability, self, GpuDevices.name)
         self.backlog.events.update((ASSIGNED_POD_DELETE, ASSIGNED_POD_SCALE_DOWN))
-        self._classes = PodClasses(engine.table, self.backlog)
-        self._slots_by_claim: dict[str, set[int]] = {}  # by the key of a ResourceClaim; a slot may since have gone to another Pod
-        for resource in DEVICE_RESOURCES:
-            engine.objects.observers.setdefault(resource, []).append(self._classes.devices_changed)
-        engine.objects.observers[CLAIMS].append(self._on_claim)
+        self._watches = Watches(self.backlog)
+        self._classes = PodClasses(engine.table, self.backlog, self._watches)
+        self._is_observing = False
 
     @cached_property
     def _filters(self) -> dict[str, ProfileFilters]:
         return {name: ProfileFilters(framework) for name, framework in self._frameworks.items()}
+
+    @cached_property
+    def _gangs(self) -> GangScreen:
+        return GangScreen(self._handle, self.backlog, self._classes, self._watches)
+
+    def _observe(self) -> None:
+        """Follow the objects and nominations from now on. Plain Pods never need that."""
+        if not self._is_observing:
+            self._is_observing = True
+            self._nominator.listeners.append(self._on_nomination)
+            for resource in (*DEVICE_RESOURCES, *STORAGE_RESOURCES):
+                self._handle.objects.observers.setdefault(resource, []).append(partial(self._classes.object_changed, resource))
 
     def admit(self, pod: PodInfo, rejected_by: tuple[str, ...], copies: int, key: Hashable | None) -> int:
         """Add a Pod that has just failed to the backlog and return its slot. Return ``NO_SLOT`` if it must be retried in the normal way.
@@ -60,47 +85,74 @@ class BacklogScreen:
         Args:
             pod: The Pod that failed.
             rejected_by: The names of the plugins that rejected it.
-            copies: How many copies of the Pod must fit. It exceeds 1 only for a gang, whose Pods start together.
+            copies: How many copies of the Pod must fit, which exceeds 1 only for a gang; or WHOLE_GANG.
             key: The key under which to cache the class, if the class depends only on the Pod's tolerations and node selectors.
         """
-        backlog = self.backlog
         filters = self._filters[pod.facts.scheduler_name]
-
-        # Leave out the Pods whose next attempt cannot be predicted.
-        #
         # *Per-node plugins* rejected the Pod and are not covered by a mask, so they must be called for each node. The result is None if one
         # of them cannot be predicted even that way.
         per_node_plugins = filters.unmodelled_plugins(pod, rejected_by)
         nominated_row = self._nominated_row(pod)
-        claims = filters.devices.unallocated_claims(pod) if filters.devices and pod.facts.features & DEVICES else ()
-        if per_node_plugins is None or nominated_row is None or claims is None or filters.has_custom_post_filter:
+        if per_node_plugins is None or nominated_row is None or filters.has_custom_post_filter:
             return NO_SLOT
+        preempts = filters.may_preempt(pod) and nominated_row == NOT_NOMINATED
+        ports = pod.facts.host_ports if filters.checks_ports and PORTS in rejected_by else ()
+        plain = PodClass(pod.copy(), filters, preempts, per_node_plugins, ports=ports)
 
-        # Store the Pod's requests in a slot.
-        checked_requests = filters.checked_requests(pod)  # the requests that NodeResourcesFit does not ignore
+        gang = self._gang_of(pod) if pod.facts.group else None
+        if gang is None:
+            slot = self._admit_to_first(self._classes_for(plain, rejected_by), pod, rejected_by, 1, key)
+        elif copies != WHOLE_GANG and all(_look_alike(per_node_plugins, pod, other) for other in gang.members):
+            slot = self._admit_to_first([(plain, Needs())], pod, rejected_by, copies, key)
+        else:
+            slot = NO_SLOT
+        if slot == NO_SLOT and gang is not None:
+            self._observe()
+            slot = self._gangs.admit(gang, filters, rejected_by)
+
+        if slot != NO_SLOT:
+            self.backlog.nominate(slot, nominated_row)
+            for plugin in per_node_plugins:
+                self.backlog.events.update(plugin.events())  # the cluster events after which the backlog is checked again
+        return slot
+
+    def _classes_for(self, plain: PodClass, rejected_by: tuple[str, ...]) -> Iterator[tuple[PodClass, Needs]]:
+        """Yield the classes that may explain a Pod's failure. Each has a narrower mask than the one before, and costs more to maintain."""
+        pod, filters = plain.pod, plain.filters
+        needs = device_needs(filters.devices, pod, None) if filters.devices and pod.facts.features & DEVICES else Needs()
+        if needs is None:
+            return
+        if VOLUME_FILTERS.isdisjoint(rejected_by):
+            yield replace(plain, needs=tuple(needs.items)), needs
+        if filters.volumes and pod.facts.features & STORAGE:
+            needs += volume_needs(filters.volumes, pod, pod.facts.priority if plain.preempts else PREEMPTS_NONE)
+            yield replace(plain, needs=tuple(needs.items)), needs
+        if pod.facts.features & (SPREAD | POD_TERMS) or self._table.index_of_pods.counts_by_term:
+            topology = TopologyFilter(pod, filters, self._handle, plain.preempts)
+            yield replace(plain, needs=tuple(needs.items), topology=topology), needs
+
+    def _admit_to_first(
+        self, proposals: Iterable[tuple[PodClass, Needs]], pod: PodInfo, rejected_by: tuple[str, ...], copies: int, key: Hashable | None
+    ) -> int:
+        """Return a slot in the first class whose mask confirms that the Pod fits nowhere, or NO_SLOT."""
+        backlog, filters = self.backlog, self._filters[pod.facts.scheduler_name]
+        checked_requests = filters.checked_requests(pod)
         gpu_milli = 0 if filters.gpu_devices is None else backlog.gpu_need(pod, rejected_by)
         slot = backlog.new_slot(checked_requests, copies, gpu_milli)
         request = (None if checked_requests is None else checked_requests.items(), copies, gpu_milli, pod.facts.priority)
-
-        # Find a class whose mask confirms that the Pod fits nowhere: first a cheap one, then one with topology constraints.
-        preempts = filters.preempts and pod.facts.preemption_policy != "Never" and nominated_row == NOT_NOMINATED
-        ports = pod.facts.host_ports if filters.checks_ports and PORTS in rejected_by else ()
-        base_class = PodClass(pod.copy(), filters, preempts, per_node_plugins, claims=claims, ports=ports)
-        class_number = self._classes.join(replace(base_class)).number  # joins with a copy, because ``base_class`` may be changed below
-        if self._fits_nowhere_in_class(slot, class_number, pod, request):
-            ignores_no_request = checked_requests is pod.facts.demand  # ``demand`` has all of the Pod's requests
-            if key is not None and not per_node_plugins and ignores_no_request:
-                backlog.shortcuts[key] = class_number  # the cache in which ``Backlog.admit`` looks up the class of later Pods
-        elif copies > 1 or not self._fits_nowhere_with_topology(slot, base_class, pod, request):
-            backlog.release(slot)
-            return NO_SLOT
-
-        backlog.nominate(slot, nominated_row)
-        for claim in claims:
-            self._slots_by_claim.setdefault(key_of(CLAIMS, claim), set()).add(slot)
-        for plugin in (*per_node_plugins, filters.devices) if filters.devices and claims else per_node_plugins:
-            backlog.events.update(plugin.events())  # the cluster events after which the backlog is checked again
-        return slot
+        for proposed, needs in proposals:
+            if proposed.needs or proposed.topology:
+                self._observe()
+            class_number = self._classes.join(proposed).number
+            if self._fits_nowhere_in_class(slot, class_number, pod, request):
+                is_plain = not proposed.topology and not proposed.per_node_plugins and checked_requests is pod.facts.demand
+                if key is not None and is_plain:
+                    backlog.shortcuts[key] = class_number  # the cache in which ``Backlog.admit`` looks up the class of later Pods
+                self._watches.add(slot, needs.sources)
+                return slot
+            backlog.assign(slot, RETRY)  # leave that class
+        backlog.release(slot)
+        return NO_SLOT
 
     def _nominated_row(self, pod: PodInfo) -> int | None:
         """Return the row where the Pod waits for Pods of lower priority to terminate, NOT_NOMINATED, or None in any other state."""
@@ -125,21 +177,6 @@ class BacklogScreen:
             pod_class.no_fit = (request, self.backlog.clock)
         return slot_worth_retrying == NO_SLOT
 
-    def _fits_nowhere_with_topology(self, slot: int, base_class: PodClass, pod: PodInfo, request: object) -> bool:
-        """Move a slot to a class whose mask includes topology spread and Pod affinity; return whether its Pod then fits on no node.
-
-        Such masks are expensive to keep current, so this is tried only for Pods that seem to fit without them.
-        """
-        # There is nothing to gain unless this Pod has such constraints, or a Pod on some node has affinity terms.
-        has_constraints = pod.facts.features & (SPREAD | POD_TERMS)
-        if not has_constraints and not self._table.index_of_pods.counts_by_term:
-            return False
-        if self._on_nomination not in self._nominator.listeners:
-            self._nominator.listeners.append(self._on_nomination)
-        base_class.topology = TopologyFilter(base_class.pod, base_class.filters, self._handle, base_class.preempts)
-        self.backlog.assign(slot, RETRY)  # leave the first class; RETRY is the class without a mask
-        return self._fits_nowhere_in_class(slot, self._classes.join(base_class).number, pod, request)
-
     def refresh(self) -> None:
         """Recompute the stale masks."""
         self._classes.refresh()
@@ -157,37 +194,53 @@ class BacklogScreen:
     def wakes(self, event: ClusterEvent, old: Object | None, new: Object | None) -> bool:
         """Apply a cluster event, and return whether the waiting Pods must be screened again.
 
-        ``Backlog.wakes`` calls this for node events, and for all events while some mask depends on other Pods. To dissolve a class is to
-        discard its mask, so that all its Pods are retried.
+        ``Backlog.wakes`` handles the events of Pods itself, unless something here depends on other Pods. The queue also screens its Pods
+        again if a mask has gained a node, whatever the result.
         """
-        classes, backlog = self._classes, self.backlog
-        if event.resource == "Node" and event != NODE_CONDITION:
-            if len(backlog) <= REPORTED_PODS_MAX:
-                for pod_class in list(classes.by_number.values()):
-                    classes.dissolve(pod_class)
-            return True
-        if backlog.depends_on_pods and event.resource == "namespaces" and event.action == "Update":  # terms select namespaces by label
-            for pod_class in list(classes.by_number.values()):
-                if pod_class.topology is not None:
-                    classes.dissolve(pod_class)
-        if backlog.depends_on_pods and event.resource == "AssignedPod":
-            for obj in filter(None, (old, new)):
-                classes.pod_changed(self._memo.info(obj))
-            if event in backlog.events:
+        if event.resource == "Node":
+            if event != NODE_CONDITION:
+                if len(self.backlog) <= REPORTED_PODS_MAX:
+                    self._dissolve(self._classes.by_number.values())
                 return True
-            return classes.refresh()  # whether a mask gained a node or was discarded
-        return event in backlog.events
+        elif event.resource == "AssignedPod":
+            for obj in filter(None, (old, new)):
+                self.pod_changed(self._memo.info(obj))
+            if event not in self.backlog.events:
+                self._classes.refresh()
+        elif event == NAMESPACE_UPDATE:  # terms select namespaces by label
+            self._dissolve(each for each in self._classes.by_number.values() if each.topology or self.backlog.gangs)
+        elif event.resource != "Pod":
+            self._watches.object_changed(event.resource, new or old or {})
+            if self._classes.readers.get(event.resource) and _may_add_room(event.resource, old, new):
+                return True
+        return event in self.backlog.events
+
+    def _dissolve(self, classes: Iterable[PodClass]) -> None:
+        for pod_class in list(classes):
+            self._classes.dissolve(pod_class)
 
     def pod_changed(self, pod: PodInfo) -> None:
-        """Handle a change of a Pod that causes no cluster event, such as being assumed or beginning to terminate."""
+        """Handle a change of a Pod on a node, also one that causes no cluster event, such as being assumed or beginning to terminate."""
+        if self.backlog.depends_on_pods:
+            self._classes.pod_changed(pod)
+            self._watches.pod_changed(pod)
+
+    def _on_nomination(self, pod: PodInfo, _node_name: str) -> None:
         if self.backlog.depends_on_pods:
             self._classes.pod_changed(pod)
 
-    def _on_claim(self, old: Object | None, new: Object | None) -> None:
-        """Retry the Pods of a claim that was deleted, or allocated for another Pod, since their class no longer describes them."""
-        if old is not None and (new is None or old.get("status") != new.get("status")):
-            for slot in self._slots_by_claim.pop(key_of(CLAIMS, old), ()):
-                self.backlog.assign(slot, RETRY)
 
-    def _on_nomination(self, pod: PodInfo, _node_name: str) -> None:
-        self.pod_changed(pod)
+def _look_alike(plugins: Iterable[Plugin], one: PodInfo, other: PodInfo) -> bool:
+    return all(plugin.signature(one) == plugin.signature(other) for plugin in plugins)
+
+
+def _may_add_room(resource: str, old: Object | None, new: Object | None) -> bool:
+    """Return False for the changes with which other Pods only take devices and volumes."""
+    if resource == "resourceclaims":
+        if old is None or new is None:
+            return bool(old and allocation_of(old))
+        is_reallocated = allocation_of(old) not in (None, allocation_of(new))
+        return is_reallocated or len(consumers_of(new)) < len(consumers_of(old))
+    if resource == "persistentvolumes":
+        return new is None or is_free(new)
+    return new is None or resource not in ("persistentvolumeclaims", "volumeattachments")

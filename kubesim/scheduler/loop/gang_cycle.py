@@ -6,6 +6,7 @@ The Pods are placed tentatively inside a ``Trial``, which undoes its changes on 
 Upstream: pkg/scheduler/schedule_one_podgroup.go.
 """
 
+from kubesim._core.scheduler.backlog import WHOLE_GANG
 from kubesim._core.scheduler.waiting import QueuedPod
 from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.loop.gang_preemption import Nodes, preempt_for_group
@@ -38,15 +39,13 @@ def priority_conflict(engine: SchedulingEngine, members: list[QueuedPod]) -> str
 
 
 class GangTrial:
-    """Tries the members in order, to find whether ``missing`` of them fit together. The engine is left unchanged.
+    """Tries the members in order, to find whether ``missing`` of them fit together. There must be as many. The engine is left unchanged.
 
     With ``preempts_as_group``, all members are tried, and victims are chosen once for the gang and not for each member.
 
     Attributes:
         fits_now: Whether enough Pods fit without preemption.
         placements: For each member that fits, its node and the victims to preempt there. Empty if fewer than ``missing`` fit.
-        copies: If the gang does not fit, and its members are identical and have no nominated node, this is ``missing``; otherwise 0.
-            ``SchedulingQueue.fail`` then delays the retry until that many identical Pods fit.
     """
 
     def __init__(self, engine: SchedulingEngine, members: list[QueuedPod], missing: int, preempts_as_group: bool) -> None:
@@ -57,9 +56,6 @@ class GangTrial:
         self.fits_now = bool(self.placements) and not any(placement.victims for placement in self.placements.values())
         if preempts_as_group and not self.fits_now and self._may_preempt():
             self._preempt_as_group()
-        fits_or_is_nominated = bool(self.placements) or any(queued.info.uid in engine.nominator for queued in members)
-        waits_as_copies = not fits_or_is_nominated and all(self._is_like_first_member(queued.info) for queued in members)
-        self.copies = missing if waits_as_copies else 0
 
     def _try_members(self) -> Nodes:
         """Fill ``placements``, and return the nodes in it."""
@@ -91,29 +87,39 @@ class GangTrial:
                 self.placements[queued] = Candidate(self._engine.table.find(name), name, tuple(victims), violation_count=0)
                 victims = []  # the first member evicts them all
 
-    def rejection(self) -> tuple[QueuedPod, ScheduleResult]:
-        """Return the member that waits in the queue on behalf of the gang, and the reason why the gang cannot be bound now."""
-        if not self._rejections:  # the other members are gated, or their binds are under way
-            first = self._members[0]
-            return first, ScheduleResult(first.info, FAILED, message="too few pods of the gang are ready to be scheduled")
-        last_rejected = next(reversed(self._rejections))
-        representative = self._members[0] if self.copies else last_rejected
-        return representative, self._rejections[last_rejected]
+    def refused(self) -> list[QueuedPod]:
+        """Return the members that wait in the queue on behalf of a gang that cannot be bound now."""
+        return list(reversed(self._rejections)) if self.copies() <= 0 else self._members[:1]
+
+    def reason(self) -> ScheduleResult:
+        """Return why the gang cannot be bound now."""
+        return next(reversed(self._rejections.values()))
+
+    def rejecting_plugins(self) -> tuple[str, ...]:
+        """Return the plugins that have refused a member. There are none after an error."""
+        if self.reason().result == FAILED:
+            return ()
+        return tuple(dict.fromkeys(name for result in self._rejections.values() for name in result.unschedulable_plugins))
+
+    def copies(self) -> int:
+        """Return what the gang waits for, as ``SchedulingQueue.fail`` takes it: room for so many equal Pods, WHOLE_GANG, or 0."""
+        if self.placements or any(queued.info.uid in self._engine.nominator for queued in self._members):
+            return 0
+        return self._missing if all(self._is_plain_copy(queued.info) for queued in self._members) else WHOLE_GANG
 
     def nomination(self, queued: QueuedPod) -> str | None:
         """Return a member's new nominated node: a name, "" to clear the nomination, or None to leave it unchanged."""
         if self.placements or self._preempts_as_group:
             return self.placements[queued].node_name if queued in self.placements else ""
-        _, result = self.rejection()
-        outcome = result.post_filter
+        outcome = self.reason().post_filter
         return None if outcome is not None and not outcome.clears_nomination else ""
 
-    def _is_like_first_member(self, pod: PodInfo) -> bool:
-        """Return whether a Pod has the same priority, node constraints and requests as the first member."""
+    def _is_plain_copy(self, pod: PodInfo) -> bool:
+        """Return whether a Pod has the same priority, node constraints and requests as the first member, and needs nothing else."""
         facts, first = pod.facts, self._members[0].info.facts
         demand = self._engine.table.demand
-        if facts is first:
-            return True
+        if facts.features or facts is first:
+            return not facts.features
         return (facts.priority, facts.node_rules, demand(facts).items()) == (first.priority, first.node_rules, demand(first).items())
 
     def _try_member(self, queued: QueuedPod, trial: Trial) -> None:

@@ -18,9 +18,9 @@ from collections.abc import Callable, Iterable, Sequence
 from kubesim._core.scheduler.batches import BatchRunner
 from kubesim._core.scheduler.failure import Failure
 from kubesim._core.scheduler.outcomes import Outcomes, Publisher
-from kubesim._core.scheduler.waiting import GONE, QueuedPod
+from kubesim._core.scheduler.waiting import ERROR_BACKOFF, GATED, GONE, QueuedPod
 from kubesim.kernel.loop import Kernel
-from kubesim.scheduler.backlog import BacklogScreen
+from kubesim.scheduler.backlog import BacklogScreen, PendingGang
 from kubesim.scheduler.config.profile import SCREENED, SchedulerConfig
 from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.framework.contract import ASSIGNED_POD_DELETE, NODE_ADD, NODE_DELETE, ClusterEvent, Plugin
@@ -28,6 +28,7 @@ from kubesim.scheduler.framework.extender import Transport, no_transport
 from kubesim.scheduler.loop.binding_cycle import BindingCycles, Sender
 from kubesim.scheduler.loop.changes import node_changes
 from kubesim.scheduler.loop.gang_cycle import GangTrial, missing_member_count, priority_conflict
+from kubesim.scheduler.loop.requeue_limit import RequeueLimit
 from kubesim.scheduler.plugins.priority_sort import PrioritySort
 from kubesim.scheduler.queue.hints import Hints
 from kubesim.scheduler.queue.scheduling_queue import SchedulingQueue
@@ -80,13 +81,15 @@ class SchedulingLoop:
         self._preempts_as_group = self.config.release.has("WorkloadsV1beta1") and self.config.release.has("GenericWorkload")
         # ``BacklogScreen`` skips those retries of unschedulable Pods that are certain to fail. If a cycle takes time, such retries delay
         # other Pods, so they must run.
-        self.screen = BacklogScreen(engine) if self.config.backlog == SCREENED and not self.config.cycle_ns else None
+        self.screen = BacklogScreen(engine, self._pending_gang) if self.config.backlog == SCREENED and not self.config.cycle_ns else None
         self.queue = self._new_queue()
-        engine.gangs.activate = self.queue.activate
+        engine.gangs.activate = self._activate_for_plugin
         engine.gangs.activate_unplaced = self._activate_unplaced
         self._last_activation: tuple[Gang, int] | None = None
         self.bindings = BindingCycles(kernel, link, engine, self._on_bound, self._on_binding_failed)
         self.outcomes = Outcomes(kernel, self.queue, engine.assumptions, publisher, self.bindings)
+        self._requeues = RequeueLimit(kernel, self.queue, self.outcomes)
+        kernel.standstill.sizes[name] = self._size
         # The compiled scheduling cycle of each profile, which can be used only if cycles take no time.
         cycles = {} if self.config.cycle_ns else {name: placer.compiled for name, placer in engine.placers.items()}
         gang_index = engine.gangs if gangs_are_atomic else None
@@ -94,6 +97,9 @@ class SchedulingLoop:
         self.wakeup = self.batches.wakeup  # ``wakeup.set()`` schedules a run of the loop
         self.paused_pod: QueuedPod | None = None
         self.on_pause: Callable[[], object] = kernel.stop
+
+    def _size(self) -> int:
+        return self.engine.node_count + len(self.queue) + max(len(self.engine.cache.pods), self.scheduled_count)
 
     def _new_queue(self) -> SchedulingQueue:
         frameworks = self.engine.frameworks.values()
@@ -108,7 +114,10 @@ class SchedulingLoop:
         return {scheduler_name: framework.hints() for scheduler_name, framework in self.engine.frameworks.items()}
 
     def _pre_enqueue(self, info: PodInfo) -> tuple[str, str] | None:
-        return self.engine.frameworks[info.facts.scheduler_name].gate(info)
+        gate = self.engine.frameworks[info.facts.scheduler_name].gate(info)
+        if gate is not None and info.facts.group and self.queue.pods[info.uid].place not in (GONE, GATED):
+            self.kernel.soon(self.retry_gang, info.namespace, info.facts.group)  # the others may be parked behind this Pod
+        return gate
 
     def begin(self) -> None:
         """Start scheduling."""
@@ -158,8 +167,7 @@ class SchedulingLoop:
         engine.nominator.remove(info.uid)
         if info.facts.group:  # the rest of its gang may be waiting for this Pod's retry
             engine.gangs.remove_member(info)
-            self.queue.activate(engine.gangs.members(info.namespace, info.facts.group))
-            self.wakeup.set()
+            self.retry_gang(info.namespace, info.facts.group)
         assumed = engine.cache.remove(info.uid)
         if assumed is not None:  # it was deleted while its binding was under way
             self.on_cluster_event(ASSIGNED_POD_DELETE, assumed.obj, None)
@@ -182,6 +190,7 @@ class SchedulingLoop:
 
     def on_cluster_event(self, event: ClusterEvent, old: Object | None, new: Object | None) -> None:
         """Pass a cluster event to the queue, and wake the loop if that requeued a Pod."""
+        self._requeues.reset()
         if self.queue.event(event, old, new, self.kernel.now_ns):
             self.wakeup.set()
 
@@ -279,6 +288,8 @@ class SchedulingLoop:
         elif decision is None:
             self.publisher.skipped(queued.info)
             self.queue.done(queued.info.uid)
+            if queued.info.facts.group:
+                self.retry_gang(queued.info.namespace, queued.info.facts.group)
         elif decision.node_name:
             self.outcomes.bind(queued, decision.node_name)
         else:
@@ -307,7 +318,8 @@ class SchedulingLoop:
 
     def _on_binding_failed(self, queued: QueuedPod, failure: Failure) -> None:
         """Requeue a Pod whose binding cycle failed. It no longer occupies its node, which may make other Pods schedulable."""
-        self.outcomes.reject(queued, failure)
+        self._requeues.count(f"{queued.info.key}: {failure.message}")
+        self.outcomes.reject(queued, failure, copies=0 if queued.info.facts.group else 1)
         if self.queue.event(ASSIGNED_POD_DELETE, queued.info.obj, None, self.kernel.now_ns, except_uid=queued.info.uid):
             self.wakeup.set()
         self.batches.set_timer()
@@ -323,12 +335,30 @@ class SchedulingLoop:
             return max(required_count, 1)
         return required_count if required_count > 1 else 0
 
+    def _pending_gang(self, info: PodInfo) -> PendingGang | None:
+        """Return the members that have just failed together with this Pod, or None if it has failed alone."""
+        required_count = self._required_gang_size(info)
+        if not required_count:
+            return None
+        entries = map(self.queue.get, self.engine.gangs.of(info).unplaced())
+        return PendingGang([queued.info for queued in entries if queued is not None and queued.place != GATED], required_count)
+
+    def retry_gang(self, namespace: str, name: str) -> None:
+        """Retry the pending Pods of a gang whose members or PodGroup have changed. Parked Pods have no queueing hints that would."""
+        self.queue.activate(self.engine.gangs.members(namespace, name))
+        self.wakeup.set()
+
+    def _activate_for_plugin(self, uids: Iterable[str]) -> None:
+        """Retry Pods at once, except those that back off after an error: here they would repeat it before any time has passed."""
+        self._requeues.count("a plugin activates Pods")
+        self.queue.activate([uid for uid in uids if (queued := self.queue.get(uid)) and queued.place != ERROR_BACKOFF])
+
     def _activate_unplaced(self, gang: Gang) -> None:
         """Permit asks for this once for each member. Only a failed attempt in between can give it something more to do."""
         activation = (gang, self.failed_count)
         if activation != self._last_activation:
             self._last_activation = activation
-            self.queue.activate(gang.unplaced())
+            self._activate_for_plugin(gang.unplaced())
 
     def _resume_gang(self, popped: QueuedPod, required_count: int, node_names: Sequence[str] | None) -> None:
         infos = self.paused_pods()
@@ -346,9 +376,12 @@ class SchedulingLoop:
         uids = self.engine.gangs.of(popped.info).unplaced()
         taken = [popped if uid == popped.info.uid else self.queue.take(uid) for uid in uids]
         members = [queued for queued in taken if queued is not None]
-        if self._preempts_as_group and (message := priority_conflict(self.engine, members)):
+        message = priority_conflict(self.engine, members) if self._preempts_as_group else ""
+        if not message and len(members) < required_count:  # the others are gated, and each retries the gang when that ends
+            message = "too few pods of the gang are ready to be scheduled"
+        if message:
             failure = Failure(message, ("GangScheduling",), False, "", ())
-            self.outcomes.reject_gang(dict.fromkeys(members, failure), popped, copies=0)
+            self.outcomes.reject_gang(dict.fromkeys(members, failure), [popped], copies=0)
             return len(members)
         return self._attempt_members(members, required_count)
 
@@ -369,10 +402,10 @@ class SchedulingLoop:
 
     def _reject_gang(self, members: list[QueuedPod], trial: GangTrial) -> None:
         """Reject all members. If preemption frees enough resources for the required ones, they are nominated and their victims evicted."""
-        representative, decision = trial.rejection()
+        decision, plugins = trial.reason(), trial.rejecting_plugins()
         failures = {}
         for queued in members:
             victims = tuple(trial.placements[queued].victims) if queued in trial.placements else ()
             is_error = decision.result == FAILED
-            failures[queued] = Failure(decision.message, decision.unschedulable_plugins, is_error, trial.nomination(queued), victims)
-        self.outcomes.reject_gang(failures, representative, trial.copies)
+            failures[queued] = Failure(decision.message, plugins, is_error, trial.nomination(queued), victims)
+        self.outcomes.reject_gang(failures, trial.refused(), trial.copies())

@@ -24,8 +24,8 @@ import numpy as np
 from kubesim._core.scheduler.scan import Step
 from kubesim._core.scheduler.steps import Reject
 from kubesim.api.errors import ApiError
-from kubesim.api.meta import finalizers_of, is_terminating, owner_references_of, with_metadata, without_field
-from kubesim.apiserver.requests import create, patch, update, update_status
+from kubesim.api.meta import is_terminating, owner_references_of, with_metadata, without_field
+from kubesim.apiserver.requests import create, patch, update_status
 from kubesim.scheduler.framework.contract import (
     ERROR,
     NODE_ADD,
@@ -66,13 +66,13 @@ from kubesim.scheduler.state import (
     term_matches,
     term_matches_rows,
 )
+from kubesim.scheduler.state.resource_claims import allocation_of, consumers_of, is_reserved_for
 from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.scheduler.plugins.devices.inventory import DeviceInventory
 
 RESERVATIONS_MAX = 256
-FINALIZER = "resource.kubernetes.io/delete-protection"
 ALLOCATED_ELSEWHERE, NO_DEVICES, FIRST_ERROR = 1, 2, 3  # reason codes; FIRST_ERROR + i stands for ``ClaimState.errors[i]``
 CLAIM_ADD, CLAIM_UPDATE, CLAIM_DELETE = (ClusterEvent("resourceclaims", action) for action in ("Add", "Update", "Delete"))
 SLICE_DELETE = ClusterEvent("resourceslices", "Delete")
@@ -91,8 +91,8 @@ class ClaimState:
         self.pod = pod
         self.classes = classes
         self.claims = claims
-        self.unallocated = tuple(claim for claim in claims if not _allocation(claim))
-        selectors = ((_allocation(claim) or {}).get("nodeSelector") for claim in claims)
+        self.unallocated = tuple(claim for claim in claims if not allocation_of(claim))
+        selectors = ((allocation_of(claim) or {}).get("nodeSelector") for claim in claims)
         self.node_terms = [terms for terms in map(compile_terms, selectors) if terms is not None]
         self.errors: list[Rejection] = []
 
@@ -100,7 +100,7 @@ class ClaimState:
 class Reservation(NamedTuple):
     """What Reserve decided for one Pod."""
 
-    claims: tuple[tuple[Object, Object | None], ...]  # each claim with its new allocation, or None if it was allocated already
+    claims: tuple[tuple[Object, Object], ...]  # each claim as it is stored, and the allocation that the Pod relies on
     assumed: tuple[Object, ...]  # the claims that were stored in the scheduler's cache ahead of their writes
     new_claim: Object | None  # the claim for extended resources, with its allocation, which is in that cache too
 
@@ -131,7 +131,7 @@ class DynamicResources(Plugin):
         if not self.concerns(pod):
             return None
         claims = self.unallocated_claims(pod)
-        return UNSIGNABLE if claims is None else (claims_key(claims), self._inventory.version)
+        return UNSIGNABLE if claims is None else (claims_key(claims), self.inventory.version)
 
     def unallocated_claims(self, pod: PodInfo) -> tuple[Object, ...] | None:
         """Return a Pod's claims if only their specs decide where it fits. Return None if one is allocated, unusable or causes an error."""
@@ -139,16 +139,23 @@ class DynamicResources(Plugin):
 
         if self.objects.device_classes_for(pod.facts.requests.real):  # its claim depends on the node
             return None
-        claims = self._claims_of(pod)
-        if isinstance(claims, str) or any(_allocation(claim) or self._claim_problem(pod, claim) for claim in claims):
+        claims = self.usable_claims(pod)
+        if claims is None or any(map(allocation_of, claims)):
             return None
-        return None if FAILED in self._inventory.scores(claims) else tuple(claims)
+        return None if FAILED in self.inventory.scores(claims) else tuple(claims)
 
-    def may_allocate(self, claims: Sequence[Object]) -> Bools:
-        """Return for each row whether it has free devices for these unallocated claims, or the search for them fails with an error."""
-        from kubesim.scheduler.plugins.devices.inventory import NO_SOLUTION
+    def usable_claims(self, pod: PodInfo) -> list[Object] | None:
+        """Return a Pod's claims, or None if one is missing or cannot be allocated anywhere."""
+        claims = self._claims_of(pod)
+        if isinstance(claims, str) or any(not allocation_of(claim) and self._claim_problem(pod, claim) for claim in claims):
+            return None
+        return claims
 
-        return np.not_equal(self._inventory.scores(claims), NO_SOLUTION)
+    def can_use_N(self, claim: Object) -> Bools:
+        """Return for each row whether it can use the devices of an allocated claim."""
+        terms = compile_terms((allocation_of(claim) or {}).get("nodeSelector"))
+        matches = (term_matches_rows(term, self.table, None) for term in terms or ())
+        return reduce(or_, matches, np.full(self.table.row_count, terms is None))
 
     def pre_enqueue(self, pod: PodInfo) -> str | None:
         claims_or_reason = self._claims_of(pod) if pod.facts.spec.get("resourceClaims") else ()
@@ -198,9 +205,9 @@ class DynamicResources(Plugin):
 
     def _claim_problem(self, pod: PodInfo, claim: Object) -> str:
         """Return why the claim rules out every node, or ""."""
-        if _allocation(claim):
-            reservations = (claim.get("status") or {}).get("reservedFor") or ()
-            return "resourceclaim in use" if len(reservations) >= RESERVATIONS_MAX and not _is_reserved(claim, pod) else ""
+        if allocation_of(claim):
+            reservations = consumers_of(claim)
+            return "resourceclaim in use" if len(reservations) >= RESERVATIONS_MAX and not is_reserved_for(claim, pod.uid) else ""
         for request in _requests_of(claim):
             subrequests = [(f"{request['name']}/{sub['name']}", sub) for sub in request.get("firstAvailable") or ()]
             for name, details in subrequests or [(request["name"], request.get("exactly") or {})]:
@@ -212,7 +219,8 @@ class DynamicResources(Plugin):
         return ""
 
     @cached_property
-    def _inventory(self) -> DeviceInventory:
+    def inventory(self) -> DeviceInventory:
+        """The cached device searches of all nodes."""
         from kubesim.scheduler.plugins.devices.inventory import DeviceInventory
 
         return DeviceInventory(self.table, self.objects)
@@ -220,29 +228,30 @@ class DynamicResources(Plugin):
     def _claims_to_allocate(self, state: ClaimState, row: int) -> tuple[Object, ...]:
         """Return the unallocated claims, and a new one for the extended resources that no device plugin serves on a row."""
         pod = state.pod
-        classes = {name: value for name, value in state.classes.items() if not self._allocatable_N(name)[row]}
+        classes = {name: value for name, value in state.classes.items() if not self.allocatable_N(name)[row]}
         if not classes:
             return state.unallocated
         requests, _ = requests_and_mappings(pod.facts.spec, classes)
         return (*state.unallocated, new_claim(pod.obj, pod.uid, requests))
 
-    def _allocatable_N(self, resource: str) -> Ints:
+    def allocatable_N(self, resource: str) -> Ints:
+        """Return how much of an extended resource the device plugin of each row serves."""
         column = self.table.column(resource)  # it may replace the array
         return self.table.allocatable_NR[:, column]
 
     def _scores(self, state: ClaimState, index: Ints) -> Ints:
         """Return the inventory's score of each row. Rows whose device plugins serve the same resources need the same claims."""
-        if len(index) and not any(np.count_nonzero(self._allocatable_N(name)) for name in state.classes):
+        if len(index) and not any(np.count_nonzero(self.allocatable_N(name)) for name in state.classes):
             claims = self._claims_to_allocate(state, index[0])
-            return self._inventory.scores(claims)[index] if claims else np.zeros(len(index), np.int64)
+            return self.inventory.scores(claims)[index] if claims else np.zeros(len(index), np.int64)
         plugin_bits_K = np.zeros(len(index), np.int64)
         for bit, name in enumerate(state.classes):
-            plugin_bits_K |= (self._allocatable_N(name)[index] > 0) << bit
+            plugin_bits_K |= (self.allocatable_N(name)[index] > 0) << bit
         scores_K = np.zeros(len(index), np.int64)
         for bits in set(plugin_bits_K.tolist()):  # np.unique would import numpy.ma, which takes 20 ms
             is_alike_K = plugin_bits_K == bits
             if claims := self._claims_to_allocate(state, index[is_alike_K][0]):
-                scores_K[is_alike_K] = self._inventory.scores(claims)[index[is_alike_K]]
+                scores_K[is_alike_K] = self.inventory.scores(claims)[index[is_alike_K]]
         return scores_K
 
     def filter(self, state: ClaimState, rows: RowsOrAll) -> Ints:
@@ -259,7 +268,7 @@ class DynamicResources(Plugin):
         codes_K[~is_node_K] = NO_DEVICES
         for position in np.flatnonzero((scores_K == FAILED) & (codes_K == NO_DEVICES) & is_node_K).tolist():
             # Search again, to get the error message.
-            codes_K[position] = self._allocation_code(state, self._inventory.allocate, int(index[position]))
+            codes_K[position] = self._allocation_code(state, self.inventory.allocate, int(index[position]))
         return codes_K
 
     def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step] | None:
@@ -350,9 +359,10 @@ class DynamicResources(Plugin):
         if not isinstance(claim_state, ClaimState):
             return PostFilterResult(NOTHING_TO_DEALLOCATE)
         for claim in claim_state.claims:
-            reserved = (claim.get("status") or {}).get("reservedFor") or ()
-            has_no_other_consumer = not reserved or (len(reserved) == 1 and _is_reserved(claim, pod))
-            if _allocation(claim) and self._is_unavailable_on_some_node(claim) and has_no_other_consumer:
+            reserved = consumers_of(claim)
+            has_no_other_consumer = not reserved or (len(reserved) == 1 and is_reserved_for(claim, pod.uid))
+            is_written = allocation_of(self.objects.original("resourceclaims", claim))
+            if is_written and has_no_other_consumer and self._is_unavailable_on_some_node(claim):
                 status = {name: value for name, value in claim["status"].items() if name not in ("allocation", "reservedFor")}
                 request = update_status("resourceclaims.resource.k8s.io", claim, status)
                 return PostFilterResult("deallocation of ResourceClaim completed", requests=(request,))
@@ -360,10 +370,7 @@ class DynamicResources(Plugin):
 
     def _is_unavailable_on_some_node(self, claim: Object) -> bool:
         """Whether some node cannot use the claim's devices."""
-        terms = compile_terms((_allocation(claim) or {}).get("nodeSelector"))
-        rows = self.table.node_rows()
-        names, labels = self.table.names, self.table.labels
-        return terms is not None and any(not any(term_matches(term, labels[row], names[row] or "") for term in terms) for row in rows)
+        return bool((self.table.named_N(names=None) & ~self.can_use_N(claim)).any())
 
     # ---- after node selection ------------------------------------------------------------------------------------------------
 
@@ -377,12 +384,13 @@ class DynamicResources(Plugin):
             return prepared if isinstance(prepared, Rejection) else None
         state: ClaimState = prepared.state
         to_allocate = self._claims_to_allocate(state, row)
-        if not self._can_use_allocated(state, row) or (to_allocate and self._inventory.scores(to_allocate)[row] < 0):
+        if not self._can_use_allocated(state, row) or (to_allocate and self.inventory.scores(to_allocate)[row] < 0):
             return Rejection(ERROR, ("claim allocation not found for node",))
-        allocations = dict(zip(map(id, to_allocate), self._inventory.allocate(to_allocate, row) or ()))
-        pairs = tuple((claim, allocations.get(id(claim))) for claim in state.claims)
-        assumed = []
-        for claim, allocation in pairs:
+        allocations = dict(zip(map(id, to_allocate), self.inventory.allocate(to_allocate, row) or ()))
+        pairs, assumed = [], []
+        for claim in state.claims:
+            allocation = allocations.get(id(claim))
+            pairs.append((self.objects.original("resourceclaims", claim), allocation or claim["status"]["allocation"]))
             if allocation is not None:
                 assumed.append({**claim, "status": {**(claim.get("status") or {}), "allocation": allocation}})
             elif self.objects.is_assumed("resourceclaims", claim):  # keep the devices if the Pod that allocated them is unreserved
@@ -393,7 +401,7 @@ class DynamicResources(Plugin):
         if len(to_allocate) > len(state.unallocated):
             extended = {**to_allocate[-1], "status": {"allocation": allocations[id(to_allocate[-1])]}}
             self.objects.set("resourceclaims", extended)
-        self._reserved[pod.uid] = Reservation(pairs, tuple(assumed), extended)
+        self._reserved[pod.uid] = Reservation(tuple(pairs), tuple(assumed), extended)
         return None
 
     def unreserve(self, pod: PodInfo, row: int) -> None:
@@ -410,34 +418,19 @@ class DynamicResources(Plugin):
 
     def _write_claims(self, pod: PodInfo, reserved: Reservation) -> Steps:
         """Write each claim: first its finalizer, then its allocation and ``reservedFor``."""
+        from kubesim.scheduler.plugins.devices.writes import FINALIZER, bind_claim
+
         claims = list(reserved.claims)
         if reserved.new_claim is not None:
             unnamed = without_field(without_field(reserved.new_claim, ("status",)), ("metadata", "name"))
             created = yield create("resourceclaims.resource.k8s.io", pod.namespace, with_metadata(unnamed, finalizers=[FINALIZER]))
             if isinstance(created, ApiError):
                 return Rejection(ERROR, (f"create claim for extended resources: {created.message}",))
-            claims.append((created, _allocation(reserved.new_claim)))
+            claims.append((created, reserved.new_claim["status"]["allocation"]))
         for claim, allocation in claims:
-            if _is_reserved(claim, pod):
-                continue
-            current = claim
-            key = f"{pod.namespace}/{claim['metadata']['name']}"
-            finalizers = finalizers_of(claim)
-            if allocation is not None and FINALIZER not in finalizers:
-                outcome = yield update("resourceclaims.resource.k8s.io", with_metadata(claim, finalizers=[*finalizers, FINALIZER]))
-                if isinstance(outcome, ApiError):
-                    return Rejection(ERROR, (f"add finalizer to claim {key}: {outcome.message}",))
-                current = outcome
-            status = dict(current.get("status") or {})
-            if allocation is not None:
-                status["allocation"] = allocation
-            consumer = {"resource": "pods", "name": pod.obj["metadata"]["name"], "uid": pod.uid}
-            status["reservedFor"] = [*(status.get("reservedFor") or ()), consumer]
-            outcome = yield update_status("resourceclaims.resource.k8s.io", current, status)
-            if isinstance(outcome, ApiError):
-                what = "allocation and reservation" if allocation is not None else "reservation"
-                return Rejection(ERROR, (f"add {what} to claim {key}: {outcome.message}",))
-            self.objects.set("resourceclaims", outcome)
+            error = yield from bind_claim(self.objects, pod, claim, allocation)
+            if error is not None:
+                return Rejection(ERROR, (error.message,))
         if reserved.new_claim is not None:
             self.objects.remove("resourceclaims", reserved.new_claim)
         self._reserved.pop(pod.uid, None)
@@ -462,7 +455,7 @@ class DynamicResources(Plugin):
             **dict.fromkeys((NODE_ADD, NODE_LABEL, NODE_ALLOCATABLE, *DEVICE_EVENTS, *RULE_EVENTS), always),
             **dict.fromkeys((CLAIM_ADD, CLAIM_UPDATE), self._claim_change_may_help),
             **dict.fromkeys((NODE_DELETE, SLICE_DELETE), lambda pod, old, new: pod.uid in self._failed_uids),
-            CLAIM_DELETE: lambda pod, old, new: bool(_allocation(old)),
+            CLAIM_DELETE: lambda pod, old, new: bool(allocation_of(old)),
             POD_CLAIMS: lambda pod, old, new: not isinstance(self._claims_of(pod), str),
         }
 
@@ -471,24 +464,16 @@ class DynamicResources(Plugin):
         found = self._claims_of(pod)
         if isinstance(found, str):
             return False
-        if old is not None and _allocation(old) and not _allocation(new):
+        if old is not None and allocation_of(old) and not allocation_of(new):
             return True
-        if pod.uid in self._failed_uids and _allocation(new) and not (old and _allocation(old)):
+        if pod.uid in self._failed_uids and allocation_of(new) and not (old and allocation_of(old)):
             return True  # the device that caused the error may be in use now, and the search skips such devices
         belongs_to_pod = any(claim["metadata"].get("uid") == new["metadata"].get("uid") for claim in found)
         return belongs_to_pod and (old is None or old.get("status") != new.get("status"))
 
 
-def _allocation(claim: Object) -> Object | None:
-    return (claim.get("status") or {}).get("allocation") or None
-
-
 def _requests_of(claim: Object) -> Sequence[Object]:
     return ((claim.get("spec") or {}).get("devices") or {}).get("requests") or ()
-
-
-def _is_reserved(claim: Object, pod: PodInfo) -> bool:
-    return any(consumer.get("uid") == pod.uid for consumer in (claim.get("status") or {}).get("reservedFor") or ())
 
 
 PLUGIN = DynamicResources

@@ -62,12 +62,13 @@ class NodeVolumeLimits(StoragePlugin):
         self.log = ChangeLog()  # the rows whose result may have changed although their Pods have not
 
     @cached_property
-    def _counts(self) -> AttachCounts:
+    def counts(self) -> AttachCounts:
+        """The attachments of each row."""
         return AttachCounts(self.table, self.objects, self.log)
 
     def spare_attachments(self, pod: PodInfo) -> SpareAttachments | None:
         """Return how many more volumes each node could attach after a Pod's, or None if no node limits those."""
-        return self._counts.spare_for(pod) if self.objects.version("csinodes") else None
+        return self.counts.spare_for(pod) if self.objects.version("csinodes") else None
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
         return Prepared(pod) if _has_attachable_volume(pod.facts.spec) else SKIP

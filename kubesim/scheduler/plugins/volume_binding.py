@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from kubesim._core.scheduler.scan import Step
-from kubesim._core.scheduler.steps import Score
+from kubesim._core.scheduler.steps import Reject, Score
 from kubesim.api.meta import annotations_of, is_terminating, phase_of
 from kubesim.scheduler.framework.contract import (
     CLAIM_ADD,
@@ -43,6 +43,7 @@ from kubesim.scheduler.framework.contract import (
     always,
 )
 from kubesim.scheduler.plugins.node_resources_fit import shape_scores
+from kubesim.scheduler.plugins.volumes.capacities import INSUFFICIENT, ClassCapacities
 from kubesim.scheduler.plugins.volumes.claims import (
     SELECTED_NODE,
     Reach,
@@ -51,6 +52,7 @@ from kubesim.scheduler.plugins.volumes.claims import (
     claim_is_for,
     claim_of,
     claim_uses,
+    class_name_of,
     class_of,
     in_reach,
     is_bound,
@@ -61,8 +63,8 @@ from kubesim.scheduler.plugins.volumes.claims import (
     provisioning_reach,
     reach_of,
     reaches,
+    reports_capacity,
     requested_bytes,
-    sufficient_capacities,
     uses_claim,
     volumes_for,
     waits_for_consumer,
@@ -71,7 +73,7 @@ from kubesim.scheduler.plugins.volumes.free import UNMATCHED, FreeVolumes
 from kubesim.scheduler.plugins.volumes.scores import volume_scores
 from kubesim.scheduler.plugins.volumes.writes import VolumeWrites
 from kubesim.scheduler.state import Bools, DomainCache, Ints, PodInfo, RowsOrAll, grown
-from kubesim.types import Labels, Object, OrderedSet
+from kubesim.types import Object, OrderedSet
 
 AFFINITY_CONFLICT, NO_VOLUME, NO_SPACE, VOLUME_MISSING = 1, 2, 4, 8  # the bits of the filter's reason code
 MESSAGES = {
@@ -85,6 +87,7 @@ DRIVER_UPDATE = ClusterEvent("csidrivers", "Update")
 CAPACITY_ADD, CAPACITY_UPDATE = ClusterEvent("csistoragecapacities", "Add"), ClusterEvent("csistoragecapacities", "Update")
 DEFAULT_SHAPE = ({"utilization": 0, "score": 10}, {"utilization": 100, "score": 0})
 UNBOUND_IMMEDIATE_MESSAGE = "pod has unbound immediate PersistentVolumeClaims"
+HasSpace = Callable[[Object, int], bool]  # whether a driver has the capacity for a claim on a row
 
 
 class Claims(NamedTuple):
@@ -115,10 +118,21 @@ class VolumeBinding(StoragePlugin):
         self._is_scoring = handle.release.has("StorageCapacityScoring")
         self._shape_scores = shape_scores(arguments.get("shape") or DEFAULT_SHAPE) if self._is_scoring else []
         self._reserved: dict[str, VolumeWrites] = {}  # by the Pod's uid, until it is bound
+        self._capacities: dict[str, ClassCapacities] = {}  # by storage class
 
     @cached_property
     def _free(self) -> FreeVolumes:
         return FreeVolumes(self.table, self.objects)
+
+    def _free_bytes(self, claim: Object, rows: RowsOrAll) -> Ints | None:
+        """Return the free bytes of the capacity that would serve a claim on each row, or None if its driver reports none."""
+        if not reports_capacity(self.objects, claim):
+            return None
+        name = class_name_of(claim)
+        if name not in self._capacities:
+            self._capacities[name] = ClassCapacities(self.table, self.objects, name)
+        free_N = self._capacities[name].free_bytes(requested_bytes(claim))
+        return free_N if rows is None else free_N[rows]
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
         uses = claim_uses(pod)
@@ -143,7 +157,7 @@ class VolumeBinding(StoragePlugin):
         return np.where(self.table.take(self.table.alive_N, rows), codes_K, NO_VOLUME)  # a row that has no node fails
 
     def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step] | None:
-        """Return the filter as steps for the compiled scheduler. Each step is a cached mask of the nodes outside one reach.
+        """Return the filter as steps for the compiled scheduler. Each rejects the nodes outside one reach, or without enough capacity.
 
         Return None if PreFilter rejects the Pod, or an unbound claim has a selected node or candidate volumes. ``filter`` then gives
         the mask.
@@ -155,11 +169,16 @@ class VolumeBinding(StoragePlugin):
         bound, waiting = outcome.state
         volumes = [objects.get("persistentvolumes", claim["spec"]["volumeName"]) for claim in bound]
         required_reaches = [() if volume is None else reach_of(volume) for volume in volumes]  # a missing volume reaches no node
+        steps: list[Step] = []
         for claim in waiting:
             if _selected_node(claim) or self._free.may_match(claim):
                 return None
-            required_reaches += (provisioning_reach(class_of(objects, claim)), capacity_reach(objects, claim))
-        return [step for reach in required_reaches for step in domains.mask((self.name, reach), partial(self._out_of_reach, reach))]
+            required_reaches.append(provisioning_reach(class_of(objects, claim)))
+            if (free_N := self._free_bytes(claim, None)) is not None:
+                steps.append(Reject(grown(free_N == INSUFFICIENT, self.table.capacity)))
+        for reach in required_reaches:
+            steps += domains.mask((self.name, reach), partial(self._out_of_reach, reach))
+        return steps
 
     def _out_of_reach(self, reach: Reach) -> Any:
         return ~self._in_reach(reach, None)
@@ -193,14 +212,23 @@ class VolumeBinding(StoragePlugin):
             return np.where(index == row, selected_code, NO_VOLUME)
         for claim, size_K in zip(state.waiting, self._matched_sizes(state, rows)):
             unmatched_K = (codes_K == 0) & (size_K == UNMATCHED)
-            codes_K[unmatched_K & ~self._in_reach(capacity_reach(self.objects, claim), rows)] = NO_SPACE
+            if (free_K := self._free_bytes(claim, rows)) is not None:
+                codes_K[unmatched_K & (free_K == INSUFFICIENT)] = NO_SPACE
             codes_K[unmatched_K & ~self._in_reach(provisioning_reach(class_of(self.objects, claim)), rows)] = NO_VOLUME
         return codes_K
 
     def filter_row(self, state: Claims, row: int) -> int:
         if self.table.nodes[row] is None:
             return NO_VOLUME
-        return self._bound_code(state, row) | self._bindings_among(partial(volumes_for, self.objects), state, row).code
+        bindings = self._bindings_among(partial(volumes_for, self.objects), self._has_space_uncached, state, row)
+        return self._bound_code(state, row) | bindings.code
+
+    def _has_space_uncached(self, claim: Object, row: int) -> bool:
+        return reaches(capacity_reach(self.objects, claim), self.table.labels[row])
+
+    def _has_space(self, claim: Object, row: int) -> bool:
+        free_N = self._free_bytes(claim, None)
+        return free_N is None or bool(free_N[row] != INSUFFICIENT)
 
     def _bound_code(self, state: Claims, row: int) -> int:
         labels = self.table.labels[row]
@@ -214,9 +242,9 @@ class VolumeBinding(StoragePlugin):
 
     def bindings(self, state: Claims, row: int) -> Bindings:
         """Match or provision the unbound claims on one node."""
-        return self._bindings_among(partial(self._free.candidates, row), state, row)
+        return self._bindings_among(partial(self._free.candidates, row), self._has_space, state, row)
 
-    def _bindings_among(self, candidates: Callable[[Object], Iterable[Object]], state: Claims, row: int) -> Bindings:
+    def _bindings_among(self, candidates: Callable[[Object], Iterable[Object]], has_space: HasSpace, state: Claims, row: int) -> Bindings:
         labels, name = self.table.labels[row], self.table.names[row] or ""
         matched: list[tuple[Object, Object]] = []
         claims_with_node = [(claim, _selected_node(claim)) for claim in state.waiting]
@@ -234,13 +262,13 @@ class VolumeBinding(StoragePlugin):
             else:
                 matched_volumes[volume["metadata"]["name"]] = None
                 matched.append((claim, volume))
-        return Bindings(tuple(matched), tuple(provisioned), self._provision_code(provisioned, labels))
+        return Bindings(tuple(matched), tuple(provisioned), self._provision_code(provisioned, has_space, row))
 
-    def _provision_code(self, claims: Sequence[Object], labels: Labels) -> int:
+    def _provision_code(self, claims: Sequence[Object], has_space: HasSpace, row: int) -> int:
         for claim in claims:
-            if not reaches(provisioning_reach(class_of(self.objects, claim)), labels):
+            if not reaches(provisioning_reach(class_of(self.objects, claim)), self.table.labels[row]):
                 return NO_VOLUME
-            if not reaches(capacity_reach(self.objects, claim), labels):
+            if not has_space(claim, row):
                 return NO_SPACE
         return 0
 
@@ -261,7 +289,7 @@ class VolumeBinding(StoragePlugin):
             return SKIP
         state: Claims = prepared.state
         has_volumes = any(map(self._free.may_match, state.waiting)) and (self._matched_sizes(state, None) != UNMATCHED).any()
-        return state if has_volumes or any(sufficient_capacities(self.objects, claim) for claim in state.waiting) else SKIP
+        return state if has_volumes or any(reports_capacity(self.objects, claim) for claim in state.waiting) else SKIP
 
     def group_scores(self, pod: PodInfo, domains: DomainCache, weight: int) -> Sequence[Step]:
         """Return the scores of all nodes as a step for the compiled scheduler, unless scoring is skipped."""
@@ -272,8 +300,8 @@ class VolumeBinding(StoragePlugin):
         return (Score(raw_N, weight, by_maximum=False),)
 
     def score(self, state: Claims, rows: RowsOrAll) -> Ints:
-        size_CK = self._matched_sizes(state, rows)
-        return volume_scores(self.objects, state.waiting, size_CK, self._shape_scores, partial(self._in_reach, rows=rows))
+        free_CK = [self._free_bytes(claim, rows) for claim in state.waiting]
+        return volume_scores(state.waiting, self._matched_sizes(state, rows), free_CK, self._shape_scores)
 
     def score_row(self, state: Claims, row: int) -> int:
         return int(self.score(state, np.array([row]))[0])

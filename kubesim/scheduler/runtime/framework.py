@@ -260,8 +260,8 @@ class Framework:
         compiled_filter = plugin.filter_kernel(state) if plugin.filter_scope is Scope.ROW else None
         if compiled_filter is not None:
             return compiled_filter.at(row)
-        # A custom plugin may lack ``filter_row``, and the ``filter_row`` of a CLUSTER-scoped plugin may scan the whole cluster.
-        if type(plugin).filter_row is Plugin.filter_row or plugin.filter_scope is Scope.CLUSTER:
+        # A custom plugin may lack ``filter_row``, and that of a CLUSTER-scoped plugin, or for devices, may scan the whole cluster.
+        if type(plugin).filter_row is Plugin.filter_row or plugin.filter_scope is Scope.CLUSTER or plugin.feature & DEVICES:
             return int(plugin.filter(state, np.array([row], np.int64))[0])
         return plugin.filter_row(state, row)
 

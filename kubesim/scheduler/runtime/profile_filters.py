@@ -14,12 +14,14 @@ from kubesim.scheduler.plugins import registry
 from kubesim.scheduler.plugins.dynamic_resources import DynamicResources
 from kubesim.scheduler.plugins.node_resources_fit import NodeResourcesFit
 from kubesim.scheduler.runtime.framework import Framework
-from kubesim.scheduler.state import Bools, Ints, PodInfo
+from kubesim.scheduler.state import DEVICES, Bools, Ints, PodInfo
 
 FIT, PORTS, PREEMPTION = "NodeResourcesFit", "NodePorts", "DefaultPreemption"
 GPU_DEVICES = "GpuDevices"  # kubesim's plugin that assigns individual GPUs to Pods
 SPREAD, POD_AFFINITY = "PodTopologySpread", "InterPodAffinity"
 NODE_ONLY_FILTERS = ("NodeUnschedulable", "NodeName", "TaintToleration", "NodeAffinity")
+VOLUME_FILTERS = frozenset(("VolumeRestrictions", "NodeVolumeLimits", "VolumeBinding", "VolumeZone"))
+MODELLED_FILTERS = {FIT, PORTS, SPREAD, POD_AFFINITY, GPU_DEVICES, DynamicResources.name, *NODE_ONLY_FILTERS, *VOLUME_FILTERS}
 
 
 class ProfileFilters:
@@ -31,6 +33,7 @@ class ProfileFilters:
         checks_ports: Whether NodePorts is enabled.
         gpu_devices: GpuDevices, if it is enabled.
         devices: DynamicResources, if it is enabled.
+        volumes: The volume plugins that are enabled.
         verdicts: The profile's cache of the filter results that depend only on a Pod's tolerations and node selectors.
         topology: PodTopologySpread and InterPodAffinity, by name.
         preempts: Whether DefaultPreemption is enabled.
@@ -46,11 +49,13 @@ class ProfileFilters:
         self.checks_ports = PORTS in built_in
         self.gpu_devices = framework.gpu_devices
         self.devices = next((plugin for plugin in built_in.values() if isinstance(plugin, DynamicResources)), None)
+        self.volumes = [plugin for name, plugin in built_in.items() if name in VOLUME_FILTERS]
+        self.has_custom_plugins = bool(framework.custom)
         self.verdicts = framework.verdicts
         self.topology = {name: built_in[name] for name in (SPREAD, POD_AFFINITY) if name in built_in}
         self.preempts = any(plugin.name == PREEMPTION for plugin in framework.post_filter)
         self.has_custom_post_filter = not all(map(_is_built_in, framework.post_filter))
-        self._modelled_names = built_in.keys() & {FIT, PORTS, SPREAD, POD_AFFINITY, GPU_DEVICES, DynamicResources.name, *NODE_ONLY_FILTERS}
+        self._modelled_names = built_in.keys() & MODELLED_FILTERS
         self._node_local = {plugin.name: plugin for plugin in usable if plugin.filter_scope is not Scope.CLUSTER and not plugin.may_fail}
 
     def unmodelled_plugins(self, pod: PodInfo, rejected_by: Iterable[str]) -> tuple[Plugin, ...] | None:
@@ -65,8 +70,17 @@ class ProfileFilters:
         return tuple(self._node_local[name] for name in names)
 
     def checked_requests(self, pod: PodInfo) -> Demand | None:
-        """Return those of the Pod's resource requests that NodeResourcesFit checks, or None if that plugin is disabled."""
-        return None if self.fit is None else self.fit.without_ignored(self.fit.table.demand(pod.facts))
+        """Return those of the Pod's resource requests that NodeResourcesFit checks on every node, or None if that plugin is disabled."""
+        if self.fit is None:
+            return None
+        requests = self.fit.without_ignored(self.fit.table.demand(pod.facts))
+        if pod.facts.features & DEVICES and self.fit.objects.device_classes_for(pod.facts.requests.real):
+            requests, _ = self.fit.split_device_requests(requests)
+        return requests
+
+    def may_preempt(self, pod: PodInfo) -> bool:
+        """Return whether the profile and the Pod's policy allow preemption."""
+        return self.preempts and pod.facts.preemption_policy != "Never"
 
 
 def passes(plugins: Iterable[Plugin], pod: PodInfo, rows: Ints) -> Bools:

@@ -96,6 +96,14 @@ class Objects:
         states = self._assumed.get((resource, key_of(resource, obj)))
         return states is not None and states[-1] is obj
 
+    def original(self, resource: str, obj: Object) -> Object:
+        """Return an object without the changes that are assumed for it."""
+        return self._assumed[resource, key_of(resource, obj)][0] if self.is_assumed(resource, obj) else obj
+
+    def set_original(self, resource: str, obj: Object) -> None:
+        """Replace the state to which an assumed object returns, and keep the assumption."""
+        self._assumed[resource, key_of(resource, obj)][0] = obj
+
     def restore(self, resource: str, obj: Object) -> None:
         """Undo one ``assume``, unless the watch has delivered a newer state."""
         key = key_of(resource, obj)

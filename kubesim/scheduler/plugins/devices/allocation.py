@@ -145,6 +145,19 @@ class Allocator:
             return None
         return [self._result(index) for index in range(len(claims))]
 
+    def copies_max(self, claims: Sequence[Object], limit: int) -> int:
+        """Return an upper bound of how often such claims can be allocated, by counting the free devices of each request."""
+        self._claims = list(claims)
+        free = [device for device in self._candidates if device.id not in self._in_use]
+        for index, claim in enumerate(claims):
+            for request, *alternatives in self._parse_claim(index, claim):
+                if alternatives or request.has_admin_access or not request.count:
+                    continue
+                suitable = [device for device in free if self._is_selectable(index, request, device)]
+                if not any(map(is_shared, suitable)):
+                    limit = min(limit, len(suitable) // request.count)
+        return limit
+
     # ---- reading -------------------------------------------------------------------------------------------------------------
 
     def _parse_claim(self, claim_index: int, claim: Object) -> list[list[DeviceRequest]]:

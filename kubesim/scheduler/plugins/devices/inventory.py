@@ -7,13 +7,15 @@ one node. Scheduling a Pod therefore costs one search, instead of one per node.
 A row is a node's index in the node table, and ``_N`` arrays have one entry per row.
 """
 
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 import numpy as np
+from numpy.typing import NDArray
 
 from kubesim._core.scheduler.changes import ChangeLog
+from kubesim._core.scheduler.gang_room import UNLIMITED
 from kubesim.api.memo import evict_if_full
 from kubesim.scheduler.plugins.devices.allocation import Allocator, devices_in_use
 from kubesim.scheduler.plugins.devices.slices import DeviceError, Pool, allocation_results, pools_of
@@ -45,7 +47,7 @@ class DeviceInventory:
         self._claims_by_pool: dict[str, dict[str, Object]] = {}  # pool -> the claims with devices of it, by key
         self._pools: dict[int, Sequence[Pool]] = {}  # by row
         self._equal_pools: dict[Hashable, Sequence[Pool]] = {}  # nodes that see the same devices share one list, and one search
-        self._scores_by_claims: dict[str, CachedScores] = {}
+        self._scores_by_claims: dict[Hashable, CachedScores] = {}
         self._search_keys: dict[str, str] = {}  # ``claims_key`` -> the key in ``_scores_by_claims``
         self._classes = classes_of(objects)
         self._changed_rows = ChangeLog()
@@ -59,8 +61,23 @@ class DeviceInventory:
 
     def scores(self, claims: Sequence[Object]) -> Any:
         """Return each row's ``allocation_score`` for these claims, or ``NO_SOLUTION`` or ``FAILED``: int64 (row_count,)."""
+        return self._cached(self._score, claims)
+
+    def room(self, claims: Sequence[Object], counted: Sequence[Object]) -> NDArray[np.uint8] | None:
+        """Return an upper bound of how many Pods with these claims each row can serve, or None if a search raises an error.
+
+        Each Pod has its own ``counted`` claims, and may share the others.
+        """
+        scores_N = self.scores(claims)
+        if FAILED in scores_N:
+            return None
+        copies_N = self._cached(self._copies, counted) if counted else int(UNLIMITED)
+        return np.where(scores_N == NO_SOLUTION, 0, copies_N).astype(np.uint8)
+
+    def _cached(self, evaluate: Callable[[Sequence[Object], int], int], claims: Sequence[Object]) -> Ints:
+        """Return ``evaluate(claims, row)`` for each row. O(rows whose devices have changed)."""
         self._apply_node_changes()
-        key = self._search_key(claims)
+        key = (evaluate.__name__, self._search_key(claims))
         if key not in self._scores_by_claims:
             evict_if_full(self._scores_by_claims, CACHE_ENTRIES_MAX)
             self._scores_by_claims[key] = CachedScores()
@@ -77,7 +94,7 @@ class DeviceInventory:
         for row in (*stale_rows, *range(valid_count, count)):
             pools = self._pools_at(row)
             if id(pools) not in score_by_pools:
-                score_by_pools[id(pools)] = self._score(claims, row)
+                score_by_pools[id(pools)] = evaluate(claims, row)
             cached.scores_N[row] = score_by_pools[id(pools)]
         return cached.scores_N
 
@@ -103,9 +120,18 @@ class DeviceInventory:
     def allocate(self, claims: Sequence[Object], row: int) -> list[Object] | None:
         """Return an allocation per claim on one node, or None. Raises DeviceError."""
         self._apply_node_changes()
+        return self._allocator(row).allocate(claims)
+
+    def _allocator(self, row: int) -> Allocator:
         pools = self._pools_at(row)
         allocated_claims = {key: claim for pool in pools for key, claim in self._claims_by_pool.get(pool.id, {}).items()}
-        return Allocator(pools, devices_in_use(allocated_claims.values()), self._classes).allocate(claims)
+        return Allocator(pools, devices_in_use(allocated_claims.values()), self._classes)
+
+    def _copies(self, claims: Sequence[Object], row: int) -> int:
+        try:
+            return self._allocator(row).copies_max(claims, UNLIMITED)
+        except DeviceError:  # for a device that the search itself need not reach
+            return UNLIMITED
 
     def _score(self, claims: Sequence[Object], row: int) -> int:
         try:

@@ -88,7 +88,7 @@ class AttachCounts:
 
     def __init__(self, table: NodeTable, objects: Objects, log: ChangeLog) -> None:
         self._table, self._objects, self._log = table, objects, log
-        self._changes = RowChanges(table, (table.node_log, table.pod_log, log))
+        self.changes = RowChanges(table, (table.node_log, table.pod_log, log))
         self._wanted: set[Volume] = set()
         self._by_drivers: dict[tuple[str, ...], SpareAttachments] = {}
         self._limited_drivers = {driver for csi_node in objects.all("csinodes") for driver in limits_of(csi_node)}
@@ -101,10 +101,14 @@ class AttachCounts:
         for resource in (CLAIMS, VOLUMES, CLASSES):
             observers.setdefault(resource, []).append(partial(self._on_object, resource))
 
+    def limited_volumes(self, pod: PodInfo) -> set[Volume]:
+        """Return the volumes of a Pod whose drivers some node limits."""
+        volumes = csi_volumes_of(pod, self._objects) if self._limited_drivers else ()
+        return {(driver, handle) for driver, handle in volumes if driver in self._limited_drivers}
+
     def spare_for(self, pod: PodInfo) -> SpareAttachments | None:
         """Return the current counts for a Pod, or None if no node limits any of its volumes. O(changed rows)."""
-        volumes = csi_volumes_of(pod, self._objects) if self._limited_drivers else ()
-        wanted = {(driver, handle) for driver, handle in volumes if driver in self._limited_drivers}
+        wanted = self.limited_volumes(pod)
         if not wanted:
             return None
         for volume in sorted(wanted ^ self._wanted):
@@ -120,11 +124,11 @@ class AttachCounts:
     def _refresh(self, spare: SpareAttachments) -> None:
         if len(spare.spare_N) != self._table.capacity:
             spare.spare_N = grown(spare.spare_N, self._table.capacity)
-        self._changes.read_logs()
-        for row in self._changes.since(spare.counted_at):
+        self.changes.read_logs()
+        for row in self.changes.since(spare.counted_at):
             estimate = self._estimate(row)
             spare.spare_N[row] = estimate if estimate >= 0 else self.count(row, (), ())
-        spare.counted_at = self._changes.clock
+        spare.counted_at = self.changes.clock
 
     def _estimate(self, row: int) -> int:
         name = self._table.names[row] or ""
@@ -136,13 +140,28 @@ class AttachCounts:
         """Count a row's volumes as for ``SpareAttachments.spare_N``, with some of its Pods removed and others added."""
         name = self._table.names[row] or ""
         pods = [pod for pod in (*self._table.pods[row].values(), *added) if pod.facts.volume_count and pod not in removed]
+        used = self._volumes_on(row, name, pods)
+        count = spare_count(self._wanted, used, name, self._objects)
+        return count if used.isdisjoint(self._wanted) else min(count, 0)
+
+    def spare_after_preemption(self, row: int, driver: str, priority: int) -> tuple[int, set[Volume]]:
+        """Return how many more volumes of a driver a row can attach without its Pods below a priority, and the volumes of all its Pods."""
+        name = self._table.names[row] or ""
+        pods = [pod for pod in self._table.pods[row].values() if pod.facts.volume_count]
+        used = self._volumes_on(row, name, pods)
+        staying = [pod for pod in pods if pod.facts.priority >= priority]
+        kept = used if len(staying) == len(pods) else volumes_of(staying, self._objects)
+        present_count = sum(each == driver for each, _ in kept.union(_attached_volumes(name, self._objects)))
+        return limits_of(self._objects.get("csinodes", name)).get(driver, NO_LIMIT) - present_count, used
+
+    def _volumes_on(self, row: int, name: str, pods: list[PodInfo]) -> set[Volume]:
+        """Return the volumes of some Pods, and record the inputs of the row's count."""
         used = volumes_of(pods, self._objects)
         known_inputs = self._inputs_by_row.setdefault(row, set())
         for each in {*used, *self._objects_read(name, pods)} - known_inputs:
             known_inputs.add(each)
             self._rows_by_input.setdefault(each, set()).add(row)
-        count = spare_count(self._wanted, used, name, self._objects)
-        return count if used.isdisjoint(self._wanted) else min(count, 0)
+        return used
 
     def _objects_read(self, node_name: str, pods: list[PodInfo]) -> Iterator[tuple[str, str]]:
         for attachment in _attachments_of(node_name, self._objects):

@@ -252,10 +252,15 @@ def provisioning_reach(storage_class: Object | None) -> Reach:
     return terms if allowed else ALL_NODES
 
 
+def reports_capacity(objects: Objects, claim: Object) -> bool:
+    """Return whether the driver that would provision a claim publishes CSIStorageCapacities."""
+    driver = objects.get("csidrivers", (class_of(objects, claim) or {}).get("provisioner") or "")
+    return driver is not None and bool((driver.get("spec") or {}).get("storageCapacity"))
+
+
 def sufficient_capacities(objects: Objects, claim: Object) -> list[Object] | None:
     """Return the CSIStorageCapacities that suffice for a claim, or None if its driver reports none. O(capacities)."""
-    driver = objects.get("csidrivers", (class_of(objects, claim) or {}).get("provisioner") or "")
-    if driver is None or not (driver.get("spec") or {}).get("storageCapacity"):
+    if not reports_capacity(objects, claim):
         return None
     class_name, wanted = class_name_of(claim), requested_bytes(claim)
     of_class = (each for each in objects.all("csistoragecapacities") if each.get("storageClassName") == class_name)
@@ -314,12 +319,17 @@ def migrated_driver_and_handle(source: ReadOnlyObject) -> tuple[str, str] | None
     return None
 
 
+def driver_and_handle_of_volume(volume: Object) -> tuple[str, str] | None:
+    """Return the CSI (driver, handle) of a PersistentVolume, or None."""
+    source = volume["spec"].get("csi")
+    return (source["driver"], source["volumeHandle"]) if source else migrated_driver_and_handle(volume["spec"])
+
+
 def driver_and_handle(claim: Object, namespace: str, objects: Objects) -> tuple[str, str] | None:
     """Return the CSI (driver, handle) of a claim, or None."""
     volume = objects.get("persistentvolumes", claim["spec"].get("volumeName") or "")
     if volume is not None:
-        source = volume["spec"].get("csi")
-        return (source["driver"], source["volumeHandle"]) if source else migrated_driver_and_handle(volume["spec"])
+        return driver_and_handle_of_volume(volume)
     storage_class = class_of(objects, claim)
     if storage_class is None or not storage_class.get("provisioner"):
         return None

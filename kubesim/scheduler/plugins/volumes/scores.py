@@ -6,41 +6,38 @@ Upstream: plugins/volumebinding/{volume_binding,scorer}.go.
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 import numpy as np
 
-from kubesim.api import quantity
 from kubesim.scheduler.plugins.volumes import claims
-from kubesim.scheduler.state import Bools, Ints, Objects
+from kubesim.scheduler.state import Ints
 from kubesim.types import Object
 
 REQUESTED, CAPACITY = 0, 1
 
 
-def volume_scores(
-    objects: Objects, waiting: Sequence[Object], size_CK: Ints, shape_scores: Sequence[int], in_reach: Callable[[claims.Reach], Bools]
-) -> Ints:
+def volume_scores(waiting: Sequence[Object], size_CK: Ints, free_CK: Sequence[Ints | None], shape_scores: Sequence[int]) -> Ints:
     """Return the mean score of the storage classes on each node.
 
     ``waiting`` are the unbound claims, smallest first. ``size_CK`` has the size of the volume that each is matched to, or is negative.
+    ``free_CK`` likewise has the free bytes of the capacity that would serve each, or None if its driver reports none.
     """
     count = size_CK.shape[1]
     # By class, the bytes that are REQUESTED and their CAPACITY on each node.
     static: dict[str, Ints] = defaultdict(lambda: np.zeros((2, count), np.int64))
     dynamic: dict[str, Ints] = defaultdict(lambda: np.zeros((2, count), np.int64))
     has_static_K = np.zeros(count, bool)
-    for claim, size_K in zip(waiting, size_CK):
+    for claim, size_K, free_K in zip(waiting, size_CK, free_CK):
         class_name, requested = claims.class_name_of(claim), claims.requested_bytes(claim)
         unmatched_K = size_K < 0
         static[class_name][REQUESTED] += requested * ~unmatched_K
         static[class_name][CAPACITY] += np.maximum(size_K, 0)
         has_static_K |= ~unmatched_K
-        for capacity in claims.sufficient_capacities(objects, claim) or ():
-            matched_K = unmatched_K & in_reach(claims.reach_of_capacities([capacity]))
-            unmatched_K &= ~matched_K
+        if free_K is not None:
+            matched_K = unmatched_K & (free_K >= 0)
             dynamic[class_name][REQUESTED, matched_K] += requested
-            dynamic[class_name][CAPACITY, matched_K] = quantity.value(capacity.get("capacity") or "0")
+            dynamic[class_name][CAPACITY, matched_K] = free_K[matched_K]
     return np.where(has_static_K, _mean_score(static, shape_scores), _mean_score(dynamic, shape_scores))
 
 

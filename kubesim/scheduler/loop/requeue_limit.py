@@ -1,0 +1,35 @@
+"""Detect a scheduler that keeps itself busy at one instant.
+
+One event of the kernel makes hundreds of attempts, so the kernel's own limit (kernel/standstill.py) would take hours to reach. Without a
+change in the cluster, only two things bring a Pod back at once: a plugin activates it, or the binding of another Pod fails.
+"""
+
+from collections.abc import Sized
+
+from kubesim._core.scheduler.outcomes import Outcomes
+from kubesim.errors import Standstill
+from kubesim.kernel.loop import Kernel
+
+REQUEUES_MIN, REQUEUES_PER_POD = 1000, 20
+
+
+class RequeueLimit:
+    """Counts those causes since time has last passed, the cluster has changed, or a Pod was bound."""
+
+    def __init__(self, kernel: Kernel, queue: Sized, outcomes: Outcomes) -> None:
+        self._kernel, self._queue, self._outcomes = kernel, queue, outcomes
+        self._progress = (0, 0)
+        self._count = 0
+
+    def reset(self) -> None:
+        """Handle a change in the cluster."""
+        self._count = 0
+
+    def count(self, cause: str) -> None:
+        """Count one cause. Raises Standstill at the limit."""
+        progress = (self._kernel.now_ns, self._outcomes.scheduled_count)
+        if progress != self._progress:
+            self._progress, self._count = progress, 0
+        self._count += 1
+        if self._count > REQUEUES_MIN + REQUEUES_PER_POD * len(self._queue):
+            raise Standstill.of("kube-scheduler", f"has requeued its Pods {self._count:,} times and bound none ({cause})")
