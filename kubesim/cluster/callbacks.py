@@ -19,11 +19,14 @@ from kubesim.api.plain import copy
 from kubesim.apiserver.registry import EVENTS
 from kubesim.apiserver.requests import Request
 from kubesim.callables import check_sync_function, check_sync_result
+from kubesim.errors import Standstill
 from kubesim.kernel.loop import PRIORITY_BACKGROUND, PRIORITY_NORMAL, Kernel
+from kubesim.kernel.standstill import culprit_of
 from kubesim.types import Object
 
 Owner = TypeVar("Owner")
 EventType = Literal["ADDED", "MODIFIED", "DELETED"]
+CALLS_MIN, CALLS_PER_OBJECT = 5000, 20  # the limit at one instant; each watch may add as many for an object
 CALLER: ContextVar[Any] = ContextVar("caller", default=None)  # the cluster whose callback is running
 
 
@@ -61,6 +64,8 @@ class Callbacks:
         self._watches: dict[int, Callable[..., None]] = {}  # callback number -> its audit hook
         self._expiry_listeners: dict[int, Listener] = {}  # by the number of a watch of Events
         self._running: set[int] = set()
+        self._instant_ns = -1  # that of the last call in this run
+        self._call_count = self._calls_max = 0
         self._is_driving = False  # whether ``drive`` is running the kernel, which must then stop for each callback
         self.functions: dict[int, Callable[[Any], object]] = {}
         # Calls to make, as (callback number, watch event). The event is None for a timer.
@@ -145,6 +150,8 @@ class Callbacks:
         ``run`` runs the kernel, which stops early whenever a callback is due. The due callbacks are then called, and ``run`` is called
         again.
         """
+        if not self._running:
+            self._instant_ns = -1
         while True:
             self._deliver(cluster)
             self._is_driving = True
@@ -173,6 +180,19 @@ class Callbacks:
             finally:
                 self._running.discard(number)
                 CALLER.reset(token)
+            self._count_call(function)
+        if self._inline_cluster is not None:  # a server's clients may go on writing while its clock is paused
+            self._instant_ns = -1
+
+    def _count_call(self, function: Callable[[Any], object]) -> None:
+        """Raise Standstill if callbacks cause each other without end. They run outside the kernel, whose own limit does not see them."""
+        if self._instant_ns != self._kernel.now_ns:
+            self._instant_ns, self._call_count, self._calls_max = self._kernel.now_ns, 0, CALLS_MIN
+        self._call_count += 1
+        if self._call_count == CALLS_MIN:
+            self._calls_max += 2 * len(self.due) + CALLS_PER_OBJECT * self._kernel.standstill.size() * max(len(self._watches), 1)
+        if self._call_count > self._calls_max:
+            raise Standstill.of(f"the callback {culprit_of(function)}", f"was the last of {self._call_count:,} calls")
 
 
 def _listen_for_expiry(store: RevisionStore, on_gone: Callable[[Object], None]) -> Listener:

@@ -52,7 +52,7 @@ from kubesim.collector import long_creation
 from kubesim.drive import virtual
 from kubesim.drive.progress import progress_display
 from kubesim.drive.session import check_intact
-from kubesim.errors import PicklableError
+from kubesim.errors import PicklableError, Standstill
 from kubesim.hosting.cluster import spawned
 from kubesim.hosting.cluster.supervisor import Supervisor
 from kubesim.hosting.contract import HotLoop
@@ -223,6 +223,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         self._catch_up = CatchUp(self.parts, self.config.watch_latency_ns, self._is_served)
         self.journal = Journal(self.kernel)
         store = self.apiserver.store if isinstance(self.apiserver, ApiServer) else None
+        self.kernel.standstill.sizes["store"] = partial(_stored_count, self.parts)
         self.callbacks = Callbacks(self.kernel, self.apiserver.audit, self if self._is_served else None, store)
         if parts is not None:  # a server runs this control plane already; observe it from now on
             self.apiserver.audit.extend(audit)
@@ -443,7 +444,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
         try:
             with LongCall(self.kernel):
                 return self.supervisor.drive(partial(self._run, progress=progress), until_ns, **stop_condition)
-        except HotLoop as error:
+        except (HotLoop, Standstill) as error:
             raise NotConverged(f"{error}{self.supervisor.errors()}", ()) from None
 
     def _run(self, until_ns: int, predicate: Callable[[], bool] | None, **run_options: Any) -> str:
@@ -557,3 +558,7 @@ class Cluster(OperationsMixin, CopyMixin, UserCodeMixin, FaultMixin, DemandMixin
 
 
 __all__ = ["USER", "ApiError", "Cluster", "NotConverged", "Source"]
+
+
+def _stored_count(parts: ControlPlane) -> int:
+    return len(parts.store)
