@@ -1,5 +1,6 @@
 """Queues with volumes, devices and gangs take a few attempts for each Pod, and gangs and shared claims start when they can."""
 
+from functools import partial
 from random import Random
 
 import pytest
@@ -19,7 +20,7 @@ from tests.scheduler.test_volume_plugins import DRIVER, LATE, claim
 
 IN_GANG = {"schedulingGroup": {"podGroupName": "train"}}
 QUEUES = [
-    *job_queues.QUEUES[1:], "exclusive", "extended", "shared-device", "gangs,disk,apart", "gangs,spread,ports,devices",
+    *job_queues.QUEUES[1:], "exclusive", "extended", "shared-device", "gangs,disk", "gangs,apart,sizes", "gangs,spread,ports,devices",
     ",".join(job_queues.TRAINING),
 ]  # fmt: skip
 
@@ -33,7 +34,8 @@ def test_a_pod_takes_a_few_attempts(queue):
 @pytest.mark.slow
 @pytest.mark.parametrize("queue", job_queues.QUEUES[1:])
 def test_the_makespan_is_that_of_upstreams_retries(queue):
-    screened, upstream = (job_queues.run(queue.split(","), 44, node_count=2, backlog=mode) for mode in ("screened", "upstream"))
+    run = partial(job_queues.run, queue.split(","), 44, node_count=2, tie_break="first")  # a failed gang would draw random numbers
+    screened, upstream = run(backlog="screened"), run(backlog="upstream")
     assert screened.makespan_seconds == upstream.makespan_seconds and screened.attempts < upstream.attempts
 
 

@@ -341,7 +341,7 @@ class SchedulingLoop:
         if not required_count:
             return None
         entries = map(self.queue.get, self.engine.gangs.of(info).unplaced())
-        return PendingGang([queued.info for queued in entries if queued is not None and queued.place != GATED], required_count)
+        return PendingGang([queued.info for queued in entries if queued and queued.place not in (GATED, ERROR_BACKOFF)], required_count)
 
     def retry_gang(self, namespace: str, name: str) -> None:
         """Retry the pending Pods of a gang whose members or PodGroup have changed. Parked Pods have no queueing hints that would."""
@@ -374,16 +374,22 @@ class SchedulingLoop:
     def _attempt_gang(self, popped: QueuedPod, required_count: int) -> int:
         """Schedule all pending Pods of a gang in one cycle, and return their number. At least ``required_count`` get a node, or none."""
         uids = self.engine.gangs.of(popped.info).unplaced()
-        taken = [popped if uid == popped.info.uid else self.queue.take(uid) for uid in uids]
+        taken = [popped if uid == popped.info.uid else self._take_member(uid) for uid in uids]
         members = [queued for queued in taken if queued is not None]
         message = priority_conflict(self.engine, members) if self._preempts_as_group else ""
-        if not message and len(members) < required_count:  # the others are gated, and each retries the gang when that ends
+        if not message and len(members) < required_count:  # the others are gated or back off, and each retries the gang when that ends
             message = "too few pods of the gang are ready to be scheduled"
         if message:
             failure = Failure(message, ("GangScheduling",), False, "", ())
             self.outcomes.reject_gang(dict.fromkeys(members, failure), [popped], copies=0)
             return len(members)
         return self._attempt_members(members, required_count)
+
+    def _take_member(self, uid: str) -> QueuedPod | None:
+        """Pop a member, unless it has had an error at this instant, which it would repeat."""
+        queued = self.queue.get(uid)
+        has_just_failed = queued is not None and queued.place == ERROR_BACKOFF and queued.timestamp_ns == self.kernel.now_ns
+        return None if has_just_failed else self.queue.take(uid)
 
     def _attempt_members(self, members: list[QueuedPod], required_count: int) -> int:
         trial = GangTrial(self.engine, members, required_count, self._preempts_as_group)
@@ -403,8 +409,10 @@ class SchedulingLoop:
     def _reject_gang(self, members: list[QueuedPod], trial: GangTrial) -> None:
         """Reject all members. If preemption frees enough resources for the required ones, they are nominated and their victims evicted."""
         decision, plugins = trial.reason(), trial.rejecting_plugins()
+        failure_count = max(queued.failure_count for queued in members)
         failures = {}
         for queued in members:
+            queued.failure_count = failure_count  # the gang's back-off must not depend on which member stands for it
             victims = tuple(trial.placements[queued].victims) if queued in trial.placements else ()
             is_error = decision.result == FAILED
             failures[queued] = Failure(decision.message, plugins, is_error, trial.nomination(queued), victims)

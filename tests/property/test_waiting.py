@@ -1,0 +1,183 @@
+"""No Pod waits in vain: what a fresh engine could place is bound within its back-off, unless upstream's queueing hints miss the change.
+
+The engine is built from the API objects alone, so it shares no queue, mask or cache with the cluster's scheduler.
+"""
+
+from collections import Counter, defaultdict
+from random import Random
+
+import pytest
+from hypothesis import Phase, given, settings
+from hypothesis import strategies as st
+
+from bench.shapes import REQUIRED
+from kubesim import NotConverged, SchedulingEngine
+from kubesim.scheduler.backlog import screen
+from kubesim.scheduler.loop import SchedulingLoop
+from kubesim.scheduler.scheduler import watched_resources
+from tests.property.waiting_scenes import FEATURES, Scene, name_of
+
+pytestmark = pytest.mark.slow
+BACKOFF, FLUSH = "12s", "345s"  # each with a margin
+EXAMPLES = settings().max_examples  # ``make soak`` has ten times as many
+UNSHRUNK = settings(phases=[Phase.generate])  # a smaller seed is no simpler
+SEEDS = st.integers(0, 2**32)
+CHANGE_COUNT = 12
+TIE_SEEDS = range(8)
+
+
+def fresh_engine(scene, seed=0):
+    engine, cluster = SchedulingEngine(seed=seed, copies_input=False, **scene.version), scene.cluster
+    for resource, short_name in watched_resources(engine.config.release).items():
+        for obj in cluster.objects(resource):
+            engine.set_object(short_name, obj)
+    for node in cluster.objects("Node"):
+        engine.add_node(node)
+    for pod in scene.pods(is_bound=True):
+        engine.add_pod(pod)
+    for pod in scene.pods(is_bound=False):
+        if pod["status"].get("nominatedNodeName"):
+            engine.nominate(pod, pod["status"]["nominatedNodeName"])
+    return engine
+
+
+def pending_units(scene):
+    """Return the ungated Pods that wait, by the name of their gang, or else by their own."""
+    units = defaultdict(list)
+    for pod in scene.pods(is_bound=False):
+        if not pod["spec"].get("schedulingGates"):
+            units[pod["spec"].get("schedulingGroup", {}).get("podGroupName") or name_of(pod)].append(pod)
+    return units
+
+
+def try_unit(engine, pods):
+    """Return whether a Pod or a gang could start, and the plugins that reject any of its Pods."""
+    with engine.trial():
+        results = engine.schedule_all(pods)
+    return any(each.result == "scheduled" for each in results), {name for each in results for name in each.unschedulable_plugins}
+
+
+class Waits:
+    """Checks a scene after each change."""
+
+    def __init__(self, scene):
+        self.scene = scene
+        self.rejected_by = defaultdict(set)  # by unit, at any check so far
+
+    def placeable(self):
+        """Return the units that could start, each with its number of Pods. A gang must not need luck with ties or with its order."""
+        found, units = set(), pending_units(self.scene)
+        engine = fresh_engine(self.scene)
+        for name, pods in units.items():
+            can_start, plugins = try_unit(engine, pods)
+            self.rejected_by[name] |= plugins
+            if can_start and len(pods) > 1:
+                can_start = all(try_unit(fresh_engine(self.scene, seed), Random(seed).sample(pods, len(pods)))[0] for seed in TIE_SEEDS)
+            if can_start:
+                found.add((name, len(pods)))
+        return found
+
+    def still_placeable(self, units, duration):
+        if not units:
+            return units
+        self.scene.cluster.run_for(duration)
+        return units & self.placeable()
+
+    def check(self, change):
+        self.scene.cluster.run_for(BACKOFF)
+        late = self.still_placeable(self.placeable(), BACKOFF)
+        for name, _ in sorted(late):
+            assert self.is_missed_upstream(name, change), f"{name} waits in vain after {change}; rejected by {self.rejected_by[name]}"
+        assert not self.still_placeable(late, FLUSH), f"one of {late} waits in vain after the flush"
+        check_claims(self.scene.cluster)
+
+    def is_missed_upstream(self, name, change):
+        """The changes that help a Pod although no queueing hint of kube-scheduler 1.36 says so."""
+        pods, plugins = pending_units(self.scene)[name], self.rejected_by[name]
+        if "NodeVolumeLimits" in plugins and "new-volume" in self.scene.features:
+            return True  # another Pod has brought the volume that they share to a node
+        if "InterPodAffinity" not in plugins:
+            return False
+        # A node has left the domain of another Pod's anti-affinity; or the last of the Pod's kind is gone, so that it may be the first.
+        return (change == "label_node" and "anti-affinity" in self.scene.features) or any(map(self.is_first_of_its_kind, pods))
+
+    def is_first_of_its_kind(self, pod):
+        for term in pod["spec"].get("affinity", {}).get("podAffinity", {}).get(REQUIRED, ()):
+            wanted = term["labelSelector"]["matchLabels"].items()
+            return not any(wanted <= other["metadata"]["labels"].items() for other in self.scene.pods(is_bound=True))
+        return False
+
+
+def check_claims(cluster):
+    """No device serves two claims, and a claim in use cannot be deleted."""
+    allocated = [claim for claim in cluster.objects("ResourceClaim") if claim.get("status", {}).get("allocation")]
+    uses = Counter((each["pool"], each["device"]) for claim in allocated for each in claim["status"]["allocation"]["devices"]["results"])
+    assert max(uses.values(), default=1) == 1, uses
+    assert all(claim["metadata"].get("finalizers") for claim in allocated)
+
+
+def features_of(seed):
+    rng = Random(f"features {seed}")
+    return rng.sample(FEATURES, rng.randint(1, 4)) + ["gangs"] * rng.randrange(2)
+
+
+def play(seed, control_planes=1, features=None):
+    scene = Scene(seed, features or features_of(seed), control_planes)
+    waits = Waits(scene)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(screen, "REPORTED_PODS_MAX", scene.rng.choice([0, 100]))  # with 0, the queue is treated as a long one
+        for change in ["submit"] * 5 + scene.rng.choices(scene.changes, k=CHANGE_COUNT):
+            getattr(scene, change)()
+            waits.check(change)
+        scene.cluster.run_until_converged("30m")
+
+
+@settings(UNSHRUNK, max_examples=EXAMPLES // 8)
+@given(SEEDS)
+def test_no_pod_waits_in_vain(seed):
+    play(seed)
+
+
+@settings(UNSHRUNK, max_examples=EXAMPLES // 40)
+@given(SEEDS)
+def test_no_pod_waits_in_vain_on_three_control_planes(seed):
+    play(seed, control_planes=3)
+
+
+def lose_openings(patch):
+    """A mask that gains a node during a search or an admission wakes no Pod."""
+    refresh = screen.BacklogScreen.refresh
+
+    class Forgetful:
+        def __init__(self, backlog):
+            self.backlog, self.reopen = backlog, backlog.changes.mark
+
+        def __getattr__(self, name):
+            return getattr(self.backlog, name)
+
+    def forgetful_refresh(self):
+        self._classes._backlog = Forgetful(self.backlog)
+        refresh(self)
+        self._classes._backlog = self.backlog
+
+    patch.setattr(screen.BacklogScreen, "refresh", forgetful_refresh)
+
+
+def activate_after_errors(patch):
+    """Permit and the gang's next attempt bring back the members whose binding has just failed."""
+    patch.setattr(SchedulingLoop, "_activate_for_plugin", lambda self, uids: self.queue.activate(uids))
+    patch.setattr(SchedulingLoop, "_take_member", lambda self, uid: self.queue.take(uid))
+    patch.setattr("kubesim.scheduler.loop.requeue_limit.REQUEUES_MIN", 0)
+
+
+@pytest.mark.parametrize(
+    ("plant", "features", "message"),
+    [(lose_openings, ["affinity"], "waits in vain"), (activate_after_errors, ["gangs", "new-volume"], "time stands still")],
+)
+def test_a_planted_fault_is_found(plant, features, message, monkeypatch):
+    plant(monkeypatch)
+    with pytest.raises((AssertionError, NotConverged), match=message):
+        for seed in range(8, 50):
+            play(seed, features=features)
+    monkeypatch.undo()
+    play(seed, features=features)

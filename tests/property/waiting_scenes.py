@@ -1,0 +1,236 @@
+"""A small, full cluster with waiting Pods, and the changes that may let them start. test_waiting.py has the property."""
+
+from random import Random
+
+from bench.growth_loads import WITH_GANGS
+from bench.growth_objects import DEVICES, STORAGE, named
+from bench.shapes import GPU, HOST, REQUIRED, ZONE
+from kubesim import Cluster
+from kubesim.apiserver.requests import patch
+from tests.scheduler.builders import node
+
+RELATIONS = ["affinity", "anti-affinity", "spread"]
+VOLUMES = ["zonal", "exclusive", "late", "new-volume", "disk", "local"]
+FEATURES = [*RELATIONS, *VOLUMES, "devices", "shared-device", "extended", "ports", "gates", "selector", "priority", "short"]
+# The changes that are drawn only with a feature, and those that always are.
+CHANGES_FOR = {
+    **{name: ["label_pod", "label_node"] for name in RELATIONS},
+    "late": ["add_late_volume"], "local": ["add_volume"], "disk": ["raise_limit"], "devices": ["add_devices"], "extended": ["add_devices"],
+    "gates": ["open_gates"] * 2, "selector": ["label_node"], "gangs": ["lower_min_count"],
+}  # fmt: skip
+CHANGES = ["submit"] * 3 + ["end_pod"] * 4 + ["end_job"] * 3 + ["add_node", "cordon", "resize", "withdraw", "restart_scheduler"]
+ONE_GPU = {"devices": {"requests": [{"name": "gpu", "exactly": {"deviceClassName": "gpu"}}]}}
+DRIVER = "disk.example.com"
+
+
+def name_of(obj):
+    return obj["metadata"]["name"]
+
+
+def claim_spec(storage_class, mode="ReadWriteMany", **more):
+    return {"accessModes": [mode], "storageClassName": storage_class, "resources": {"requests": {"storage": "1Gi"}}, **more}
+
+
+def volume(name, key, value, storage_class="", mode="ReadWriteMany"):
+    place = {"required": {"nodeSelectorTerms": [{"matchExpressions": [{"key": key, "operator": "In", "values": [value]}]}]}}
+    spec = {"accessModes": [mode], "storageClassName": storage_class, "capacity": {"storage": "1Gi"}, "local": {"path": "/data"}}
+    return named("v1", "PersistentVolume", name, spec=spec | {"nodeAffinity": place})
+
+
+def driver(limit):
+    made = named(STORAGE, "CSIDriver", DRIVER, spec={"attachRequired": True})
+    made["metadata"]["annotations"] = {"kubesim.dev/volumes-per-node": str(limit)}
+    return made
+
+
+def storage():
+    provisioners = {"disk": DRIVER, "local": "kubernetes.io/no-provisioner"}
+    found = [driver(2), volume("zonal", ZONE, "z0"), volume("exclusive", ZONE, "z1", mode="ReadWriteOncePod")]
+    for name, provisioner in provisioners.items():
+        found.append(named(STORAGE, "StorageClass", name, provisioner=provisioner, volumeBindingMode="WaitForFirstConsumer"))
+    for name, mode in (("zonal", "ReadWriteMany"), ("late", "ReadWriteMany"), ("exclusive", "ReadWriteOncePod")):
+        found.append(named("v1", "PersistentVolumeClaim", name, spec=claim_spec("", mode, volumeName=name)))
+    return found
+
+
+def devices():
+    specs = {"DeviceClass": {"extendedResourceName": GPU}, "ResourceClaimTemplate": {"spec": ONE_GPU}, "ResourceClaim": ONE_GPU}
+    return [named(DEVICES, kind, "gpu", spec=spec) for kind, spec in specs.items()]
+
+
+class Scene:
+    """One drawn cluster. It has only a few features, so that these meet often. Each change is a method."""
+
+    def __init__(self, seed, features, control_planes):
+        self.rng = rng = Random(seed)
+        self.features = features
+        self.version = WITH_GANGS if "gangs" in features else {"kubernetes_version": rng.choice(["1.36", "1.37"])}
+        self.is_screened = rng.random() < 0.85
+        self.job_count = self.object_count = 0
+        nodes = [node(f"n{number}", labels={ZONE: f"z{number % 2}"}) for number in range(rng.randint(2, 3))]
+        backlog = "screened" if self.is_screened else "upstream"
+        self.cluster = Cluster(nodes, seed=seed, control_planes=control_planes, backlog=backlog, **self.version)
+        self.changes = CHANGES + [change for feature in features for change in CHANGES_FOR.get(feature, ())]
+        self._furnish()
+
+    def _furnish(self):
+        self.cluster.apply(named("scheduling.k8s.io/v1", "PriorityClass", "urgent", value=100))
+        if set(VOLUMES) & set(self.features):
+            self.cluster.apply(storage())
+        if {"devices", "shared-device", "extended"} & set(self.features):
+            self.cluster.apply(devices())
+            self.add_devices()
+            self.add_devices()
+        for _ in range(3 * ("local" in self.features)):
+            self.add_volume()
+        if self.is_screened and self.rng.random() < 0.8:  # the screen leaves a short queue to the queueing hints
+            self.cluster.apply([self._pod(f"huge-{number}", {}, self._spec(99_000, {})) for number in range(8)])
+        if self.rng.random() < 0.7:  # so that the first jobs wait together, also for each other
+            for number in range(len(self.cluster.objects("Node"))):
+                self.cluster.apply(self._pod(f"job0-{number}", {"job": "job0"}, self._spec(self.rng.choice([3500, 4000]), {})))
+        self.cluster.run_for("5s")
+
+    def pods(self, is_bound):
+        """Return the jobs' Pods that have not ended."""
+        alive = [pod for pod in self.cluster.objects("Pod") if pod["status"]["phase"] in ("Pending", "Running")]
+        return [pod for pod in alive if ("nodeName" in pod["spec"]) == is_bound and name_of(pod).startswith("job")]
+
+    def _one_of(self, objects):
+        """Return a list of one object, or of none."""
+        return self.rng.sample(list(objects), min(1, len(objects)))
+
+    def _node_name(self):
+        return name_of(self.rng.choice(list(self.cluster.objects("Node"))))
+
+    def _new_name(self):
+        self.object_count += 1
+        return f"extra-{self.object_count}"
+
+    # ---- jobs ----------------------------------------------------------------------------------------------------------------
+
+    def submit(self):
+        """Create a job, or several that differ only in their names."""
+        seed = self.rng.random()
+        for _ in range(self.rng.choice([1, 1, 2])):
+            self.job_count += 1
+            self.cluster.apply(self._job(f"job{self.job_count}", Random(seed)))
+
+    def _job(self, name, rng):
+        features = [each for each in self.features if rng.random() < 0.6]
+        count, labels = rng.randint(1, 4), {"job": name, "team": rng.choice("ab")}
+        common = {"priorityClassName": "urgent"} if "priority" in features else {}
+        found = [named("v1", "PersistentVolumeClaim", name, spec=claim_spec("disk"))] if "new-volume" in features else []
+        if "gangs" in features:
+            policy = {"gang": {"minCount": max(1, count - rng.randrange(2))}}
+            found.append(named("scheduling.k8s.io/v1beta1", "PodGroup", name, spec={"schedulingPolicy": policy, **common}))
+            common["schedulingGroup"] = {"podGroupName": name}
+        specs = [self._drawn_spec(name, features, common, rng)] * count
+        if rng.random() < 0.4:  # a launcher
+            specs[0] = self._drawn_spec(name, [each for each in features if rng.random() < 0.5], common, rng)
+        if "gates" in features:
+            specs[-1] = specs[-1] | {"schedulingGates": [{"name": "example.com/quota"}]}
+        annotations = {"kubesim.dev/run-for": "2s"} if "short" in features else {}
+        specs = [spec | {"restartPolicy": "Never" if annotations else "Always"} for spec in specs]
+        return found + [self._pod(f"{name}-{index}", labels, spec, annotations=annotations) for index, spec in enumerate(specs)]
+
+    def _pod(self, name, labels, spec, **metadata):
+        return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "labels": labels, **metadata}, "spec": spec}
+
+    def _spec(self, millicores, fields):
+        container = {"name": "main", "image": "app:1", "resources": {"requests": {"cpu": f"{millicores}m"}}}
+        return {"containers": [container], "terminationGracePeriodSeconds": 1, **fields}
+
+    def _drawn_spec(self, job, features, common, rng):
+        spec = self._spec(rng.choice([200, 200, 1000, 1500, 3000]), common)
+        (container,) = spec["containers"]
+        for feature in features:
+            selector = {"matchLabels": rng.choice([{"job": job}, {"team": "a"}, {"team": "b"}, {"job": f"job{self.job_count + 1}"}])}
+            term = {"topologyKey": rng.choice([HOST, ZONE]), "labelSelector": selector}
+            match feature:
+                case "affinity" | "anti-affinity":
+                    spec.setdefault("affinity", {})["podAffinity" if feature == "affinity" else "podAntiAffinity"] = {REQUIRED: [term]}
+                case "spread":
+                    spec["topologySpreadConstraints"] = [{"maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule", **term}]
+                case "zonal" | "exclusive" | "late" | "new-volume":
+                    source = {"claimName": job if feature == "new-volume" else feature}
+                    spec.setdefault("volumes", []).append({"name": feature, "persistentVolumeClaim": source})
+                case "disk" | "local":
+                    source = {"volumeClaimTemplate": {"spec": claim_spec(feature)}}
+                    spec.setdefault("volumes", []).append({"name": feature, "ephemeral": source})
+                case "devices" | "shared-device":
+                    field = "resourceClaimTemplateName" if feature == "devices" else "resourceClaimName"
+                    spec.setdefault("resourceClaims", []).append({"name": feature, field: "gpu"})
+                case "extended":
+                    container["resources"]["limits"] = {GPU: "1"}
+                case "ports":
+                    container["ports"] = [{"containerPort": 80, "hostPort": rng.choice([80, 81])}]
+                case "selector":
+                    spec["nodeSelector"] = {ZONE: rng.choice(["z0", "z1"])}
+        return spec
+
+    # ---- the other changes ---------------------------------------------------------------------------------------------------
+
+    def _delete(self, pods):
+        for pod in pods:
+            self.cluster.delete("Pod", name_of(pod))
+
+    def end_pod(self):
+        self._delete(self._one_of(self.pods(is_bound=True)))
+
+    def end_job(self):
+        running = self.pods(is_bound=True)
+        for one in self._one_of(running):
+            self._delete([pod for pod in running if pod["metadata"]["labels"]["job"] == one["metadata"]["labels"]["job"]])
+
+    def withdraw(self):
+        self._delete(self._one_of(self.pods(is_bound=False)))
+
+    def resize(self):
+        for pod in self._one_of(self.pods(is_bound=self.rng.random() < 0.3)):
+            body = {"spec": {"containers": [{"name": "main", "resources": {"requests": {"cpu": "100m"}}}]}}
+            self.cluster.apiserver.call(patch("pods", "default", name_of(pod), body, "strategic", "resize"))
+
+    def open_gates(self):
+        for pod in self._one_of([pod for pod in self.pods(is_bound=False) if pod["spec"].get("schedulingGates")]):
+            self.cluster.patch("Pod", name_of(pod), {"spec": {"schedulingGates": None}})
+
+    def lower_min_count(self):
+        for pod in self._one_of([pod for pod in self.pods(is_bound=False) if "schedulingGroup" in pod["spec"]]):
+            group = self.cluster.get("PodGroup", pod["spec"]["schedulingGroup"]["podGroupName"])
+            count = max(1, group["spec"]["schedulingPolicy"]["gang"]["minCount"] - 1)
+            self.cluster.patch("PodGroup", name_of(group), {"spec": {"schedulingPolicy": {"gang": {"minCount": count}}}})
+
+    def label_pod(self):
+        for pod in self._one_of(self.pods(is_bound=self.rng.random() < 0.7)):
+            self.cluster.patch("Pod", name_of(pod), {"metadata": {"labels": {"team": self.rng.choice("ab")}}})
+
+    def label_node(self):
+        self.cluster.patch("Node", self._node_name(), {"metadata": {"labels": {ZONE: self.rng.choice(["z0", "z1"])}}})
+
+    def cordon(self):
+        """Cordon a node, or else lift the cordon."""
+        cordoned = [name_of(each) for each in self.cluster.objects("Node") if each["spec"].get("unschedulable")]
+        self.cluster.patch("Node", cordoned[0] if cordoned else self._node_name(), {"spec": {"unschedulable": not cordoned}})
+
+    def add_node(self):
+        self.cluster.add_nodes([node(self._new_name(), labels={ZONE: self.rng.choice(["z0", "z1"])})])
+
+    def add_volume(self):
+        self.cluster.apply(volume(self._new_name(), HOST, self._node_name(), "local"))
+
+    def add_late_volume(self):
+        self.cluster.apply(volume("late", ZONE, "z1"))
+
+    def raise_limit(self):
+        self.cluster.apply(driver(3))
+
+    def add_devices(self):
+        name = self._new_name()
+        pool = {"name": name, "generation": 1, "resourceSliceCount": 1}
+        offer = {"driver": "gpu.example.com", "pool": pool, "devices": [{"name": "g0"}, {"name": "g1"}]}
+        place = {"nodeName": self._node_name()} if self.rng.random() < 0.8 else {"allNodes": True}
+        self.cluster.apply(named(DEVICES, "ResourceSlice", name, spec=offer | place))
+
+    def restart_scheduler(self):
+        self.cluster.crash("kube-scheduler", "1s")
+        self.cluster.run_for("20s")
