@@ -34,7 +34,8 @@ IMMUTABLE_PARTS = {
 # Matches "KIND PATH" of the fields that the apiserver, a controller or the deploying tool adds to a manifest.
 ADDED_FIELDS = re.compile(
     r"""(?x)
-    \w+ \s (status | metadata\.(?!labels).* | .*\.creationTimestamp | .*/(managed-by|restartedAt|metadata\.name))
+    \w+ \s (status | metadata\.(?!labels|finalizers).* | .*\.creationTimestamp | .*/(managed-by|restartedAt|metadata\.name))
+    | \w+ \s metadata\.finalizers\[.*kubernetes\.io/.*
     | Service \s .*\.(clusterIPs? | ipFamilies | ipFamilyPolicy | nodePort | healthCheckNodePort)
     | PersistentVolume(Claim)? \s spec\.(volumeName | storageClassName | claimRef)
     | Job \s (spec\.selector | spec\.template | metadata\.labels)

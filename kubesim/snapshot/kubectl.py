@@ -36,7 +36,6 @@ OPTIONAL = (  # resources that a simulation uses if the cluster has them
     "validatingadmissionpolicies.admissionregistration.k8s.io",
     "validatingadmissionpolicybindings.admissionregistration.k8s.io",
 )
-SELDOM_APPLIED = ("pods", "nodes", "replicasets.apps")  # their managed fields would make the longest lists much longer
 REQUEST_TIMEOUT = "2m"
 FORBIDDEN, UNKNOWN_RESOURCE = "(Forbidden)", "doesn't have a resource type"  # parts of kubectl's error messages
 ERROR_LINES_MAX = 12
@@ -101,8 +100,7 @@ class Dumper:
         Any other failure raises SnapshotError. A default resource that was not forbidden is recorded as listed, so that a reader knows that
         the cluster has no other objects of that kind.
         """
-        managers = [] if resource in SELDOM_APPLIED else ["--show-managed-fields"]
-        status, output, lines = self._kubectl_get("--all-namespaces", "--output=json", *managers, *_timeout(), "--", resource)
+        status, output, lines = self._kubectl_get("--all-namespaces", "--output=json", "--show-managed-fields", *_timeout(), "--", resource)
         if status and any(FORBIDDEN in line for line in lines):
             if resource not in OPTIONAL:
                 self.warnings.append(f"listing {resource} was forbidden, so the dump lacks them")

@@ -112,6 +112,12 @@ def test_an_older_dump_names_the_fields_that_stay_and_null_removes_them():
     assert "nodeSelector" not in pod_spec(cluster)
 
 
+def test_an_older_dump_names_a_finalizer_that_stays():
+    cluster = older_dump(with_field(web(), ("metadata", "finalizers"), ["example.com/hold"]))
+    cluster.apply(web())
+    assert "metadata.finalizers" in doubts(cluster)[0]
+
+
 def test_a_refusal_names_the_field_that_stays():
     cluster = older_dump(budget("web", minAvailable=1))
     with pytest.raises(ManifestError, match=r"had them: spec\.minAvailable; set a field to null"):

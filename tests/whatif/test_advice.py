@@ -115,7 +115,7 @@ CASES = {
     "an autoscaler": Case(
         "blocked", "minAvailable", "Autoscaler/web to 2", [web(3), budget("web", minAvailable=1), scaler(1)], [scaler(2)]
     ),
-    "a finalizer": Case("terminating", "finalizers", "remove them", [held("example.com/hold")], [with_metadata(held(), finalizers=None)]),
+    "a finalizer": Case("terminating", "finalizers", "remove them", [held("example.com/hold")], [pod("once", restartPolicy="Never")]),
     "a replaced node": Case("unready", "nodeName", "remove it", [web(nodeName="a"), GUARD], [web()]),
     "a cordoned node": Case("returned", "nodeName", "remove it", [web(nodeName="a"), GUARD], [web()], surge=0),
     "a stricter version": Case("refused", "cidr", "1.36 accepts", [policy("10.1.2.3/16")], [policy("10.1.0.0/16")], target_version="1.36"),
