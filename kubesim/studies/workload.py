@@ -20,7 +20,7 @@ import numpy as np
 from kubesim.api.meta import name_of
 from kubesim.cluster.config import DEFAULT_NODES, SEED_MAX, ClusterConfig, Duration, configure, duration_ns
 from kubesim.cluster.durations import unit_warning
-from kubesim.collector import long_call
+from kubesim.collector import long_call, long_creation
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.studies import variant
 from kubesim.studies.contents import ClusterContents
@@ -38,7 +38,7 @@ from kubesim.types import Object
 from kubesim.workload.node_pool import price_of
 from kubesim.workload.node_sources import GeneratedNodes, make_nodes
 from kubesim.workload.traces.consistency import checked_copy
-from kubesim.workload.traces.reading import Trace, read_trace
+from kubesim.workload.traces.reading import Trace, read_arrays, read_trace
 from kubesim.workload.traces.tables.headers import drop_ignored_column_warnings
 
 if TYPE_CHECKING:  # these import half of all modules, and direct mode needs none of them
@@ -88,7 +88,9 @@ class Workload(ClusterContents):
         if limit is not None and limit < 1:
             raise ValueError(f"limit is {limit}; expected 1 or more")
         needs_times = saturate is None or options.get("window") is not None
-        self.trace = _read_trace(source, nodes, warn=self.warnings.append, limit=limit, needs_times=needs_times, **options)
+        self.trace = None if options or limit else read_arrays(source)
+        if self.trace is None:
+            self.trace = _read_trace(source, nodes, warn=self.warnings.append, limit=limit, needs_times=needs_times, **options)
         self.saturate = saturate
         self.has_generated_nodes = isinstance(source, (str, Path))
         self.is_trace_shared = isinstance(source, Trace)
@@ -221,7 +223,9 @@ class Workload(ClusterContents):
             trace = config.trace_to_play(trace, may_add_nodes=self.manifest is not None)
         if trace is not None and mode == DIRECT:
             warnings = [*self.warnings, *checks.read_warnings, *checks.warnings]
-            return Run(None, self.until_ns, DirectPlayer(config, seed, trace, self.faults, spare), warnings, mode, reason)
+            # A run on a used engine is too small to be worth the collections that ``long_creation`` starts.
+            new_player: Callable[..., DirectPlayer] = _new_player_and_engine if spare is None else DirectPlayer
+            return Run(None, self.until_ns, new_player(config, seed, trace, self.faults, spare), warnings, mode, reason)
         return self._start_cluster(config, checks, trace, nodes, reason)
 
     def _start_cluster(self, config: ClusterConfig, checks: ConfigChecks, trace: Trace | None, nodes: Sequence[Object], reason: str) -> Run:
@@ -244,6 +248,11 @@ class Workload(ClusterContents):
         playback = self.apply(cluster, nodes)  # creates the manifests' objects and the generated Deployments, and schedules the faults
         cluster_player = None if trace is None else ClusterPlayer(cluster, trace)
         return Run(cluster, self.until_ns, cluster_player, warnings, CLUSTER, reason, playback=playback)
+
+
+@long_creation
+def _new_player_and_engine(*arguments: Any) -> DirectPlayer:
+    return DirectPlayer(*arguments)
 
 
 def plain_number(value: Any) -> Any:
@@ -306,7 +315,9 @@ def read_workload(
     elif problem := unit_warning("until", until):
         workload.warnings.append(str(problem))
     if trace is not None:
-        workload.read_trace(trace, nodes, limit, saturate, status=status, **trace_options)
+        if status is not None:
+            trace_options["status"] = status
+        workload.read_trace(trace, nodes, limit, saturate, **trace_options)
     else:
         _reject_trace_options(trace_options)
 

@@ -48,6 +48,7 @@ __all__ = [
     "Trace",
     "TracePod",
     "is_trace",
+    "read_arrays",
     "read_node_csv",
     "read_openb",
     "read_trace",
@@ -114,7 +115,7 @@ def read_trace(
             raise ValueError("trace_format, columns and machine apply to reading a table, and this Trace has been read")
         check_lengths(pods)
         trace = _select_jobs(pods.refreshed(), selection, warn)  # with any edits that the caller has made to its list of Pods
-    elif not (trace_format or columns or machine) and selection == Selection() and (simple := trace_of_arrays(pods, _read_plain)):
+    elif not (trace_format or columns or machine) and selection == Selection() and (simple := read_arrays(pods)):
         trace = simple
     else:
         mapping = read_mapping(columns or ())
@@ -126,6 +127,11 @@ def read_trace(
         raise ValueError(f"load is {load:g}; expected one that keeps the arrivals within 50 years")
     trace = trace if load == 1 else trace.scaled(load)
     return trace if given_nodes is None else trace.with_nodes(given_nodes)
+
+
+def read_arrays(table: Source | Trace) -> Trace | None:
+    """Return what ``read_trace`` would without options, if the table has only ordinary numeric columns. Otherwise return None."""
+    return trace_of_arrays(table, _read_plain)
 
 
 def _read_plain(table: Source, warn: Warn) -> Trace:

@@ -21,7 +21,7 @@ from kubesim._core.replay.store import DirectPodStore
 from kubesim.api.conditions import is_true
 from kubesim.api.meta import labels_of, name_of
 from kubesim.cluster.config import ClusterConfig
-from kubesim.collector import long_call, long_creation
+from kubesim.collector import long_call
 from kubesim.drive import virtual
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND
@@ -65,7 +65,6 @@ class DirectPlayer(Player):
 
     has_indexed_infos = True  # the scheduler's record of a Pod has the Pod's index in the trace
 
-    @long_creation
     def __init__(self, config: ClusterConfig, seed: int, trace: Trace, faults: Scenario | None, spare: FixedNodes | None) -> None:
         may_nodes_change = faults is not None or config.autoscaler is not None
         needs_kubelet_fields = may_nodes_change or _selects_beta_labels(trace)
@@ -84,15 +83,14 @@ class DirectPlayer(Player):
         self._scheduler = DirectScheduler(steps, config, self._store, trace, self.pods, spare)
         kernel.run_due(origin_ns)
 
-        has_custom_plugins = self.engine.has_custom_plugins  # they may read any field of a Node, and keep state
+        has_custom_plugins = spare is None and self.engine.has_custom_plugins  # they may read any field of a Node, and keep state
         if spare is None:
             nodes = self._add_first_nodes(config, with_kubelet_fields=needs_kubelet_fields or has_custom_plugins)
         else:
             self._take_over_nodes(spare)
-        self._fixed_nodes = None
-        if may_share_engine and not has_custom_plugins:
-            versions = NodeVersions(self._node_history) if spare is None else spare.versions
-            self._fixed_nodes = FixedNodes(self.engine, config, trace, versions, self._scheduler.templates)
+        self._fixed_nodes = spare
+        if spare is None and may_share_engine and not has_custom_plugins:
+            self._fixed_nodes = FixedNodes(self.engine, config, trace, NodeVersions(self._node_history), self._scheduler.templates)
         self.autoscaler = None
         self._fault_target: DirectTarget | None = None
         if may_nodes_change:  # before the base class schedules the arrivals, so that a fault precedes those of the same instant

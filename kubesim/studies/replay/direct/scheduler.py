@@ -65,6 +65,7 @@ class DirectScheduler(SchedulingLoop):
         self.templates: ParsedTemplates = {} if spare is None else spare.templates
         if spare is not None and spare.scheduler is not config.scheduler:
             spare.engine.set_profiles(_without_gang_plugin(config.scheduler))
+            spare.scheduler = config.scheduler
         engine, settings = (None, _without_gang_plugin(config.scheduler)) if spare is None else (spare.engine, None)
         # ``gangs_are_atomic``: the Pods of a gang (a PodGroup) are created, bound and ended together.
         super().__init__(steps.kernel, self, publisher, settings, plugins=config.scheduler_plugins, gangs_are_atomic=True, engine=engine)
