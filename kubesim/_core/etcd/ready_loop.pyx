@@ -107,9 +107,13 @@ cdef class ReadyLoop:
         while not self.is_writing and not self.is_stopped and self.node.has_ready():
             self.handle(self.node.ready())
         self.is_processing = False
-        observer = self.member.observer
+        observer = self.step_observer()
         if observer is not None:
             observer.stepped(self.member)
+
+    cdef step_observer(self):
+        observer = self.member.observer
+        return observer if observer is not None and getattr(observer, "sees_steps", True) else None
 
     cpdef handle(self, ready):
         """Begin a Ready: send a leader's messages, apply the committed entries, and start the disk write."""
@@ -183,7 +187,7 @@ cdef class ReadyLoop:
         """Send Raft's messages to the members whose address is known."""
         member = self.member
         cdef dict known = member.members.by_id
-        observer, send = member.observer, member.send
+        observer, send = self.step_observer(), member.send
         for message in self.merge(outgoing) if len(outgoing) > 1 and member.merges_messages else outgoing:
             info = known.get(message.to)
             host = member.unknown_sender_hosts.get(message.to) if info is None else info.host

@@ -24,6 +24,8 @@ FULL_COMPARISON_INTERVAL = 8  # StepChecks compares a member's whole state with 
 class Checks:
     """Compares each applied entry with the reference, and checks that no term has two leaders. ``check`` raises the first violation."""
 
+    sees_steps = False
+
     def __init__(self, reference: Reference | None = None) -> None:
         self.reference = reference or Reference()
         self.leases = LeaseRules(self.reference)
@@ -101,6 +103,8 @@ class Checks:
 
 class StepChecks(Checks):
     """Also checks all of Raft's rules after every step and message of every member, and raises a violation at once."""
+
+    sees_steps = True
 
     def __init__(self) -> None:
         super().__init__(Reference(full_comparison_interval=FULL_COMPARISON_INTERVAL))
