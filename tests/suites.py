@@ -6,6 +6,7 @@ CORE_PROPERTIES = (
     "tests/property/test_store_machine.py",
     "tests/property/test_scheduler_plugins.py",
     "tests/property/test_quorum_machine.py",
+    "tests/property/test_restarts.py",
     "tests/property/test_convergence.py",
 )
 ALWAYS_SHORT = (*CORE_PROPERTIES, "tests/fidelity/")
