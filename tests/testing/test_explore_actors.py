@@ -1,5 +1,7 @@
 """Other actors delete and edit children, and mark the objects that a controller writes. Each bug is paired with its correction."""
 
+from unittest import mock
+
 import pytest
 
 from kubesim import ApiError
@@ -307,6 +309,33 @@ def test_steps_that_need_the_scenario_itself_are_named_as_not_checked():
 
     assert "later-steps" in explore(scenario, faults="delete-child").unchecked
     assert "later-steps" not in explore(EDITED_PAGE, faults="delete-child").unchecked
+
+
+def test_the_mocks_of_the_scenario_stay_in_place():
+    texts = {}
+    reconcile = for_site(lambda client, obj: ensure(client, page(obj, texts["blog"])))
+
+    def scenario(cluster):
+        with mock.patch.dict(texts, blog="hello"):
+            story(reconcile, owns=["ConfigMap"])(cluster)
+
+    assert explore(scenario, faults="delete-child").passed == 2
+
+
+def test_a_kopf_handler_loses_a_finalizer():
+    kopf = pytest.importorskip("kopf")
+
+    def handlers():
+        @kopf.on.create("sites")
+        async def protect(meta, patch, **_):
+            patch.metadata["finalizers"] = [*meta.get("finalizers", ()), FINALIZER]
+            patch.status["protected"] = True
+
+    def scenario(cluster):
+        cluster.apply(kit.definition(), site())
+        cluster.add_operator(handlers)
+
+    assert violation(scenario, faults="concurrent-write").name == "lost-update/Site/default/blog/metadata.finalizers"
 
 
 def test_a_short_search_tries_every_kind_of_fault():

@@ -73,7 +73,7 @@ class Setup:
     substitute: Callable[[Item], Item | None] = lambda item: item  # returns what to apply in place of an object of the scenario
 
 
-class _StopScenario(BaseException):
+class StopScenario(BaseException):
     """Ends the scenario. The scenario's ``except Exception`` does not catch it."""
 
 
@@ -241,7 +241,7 @@ class Run:
         is_last_allowed = trace.step + 1 == setup.step_limit and not self._has_scenario_ended
         is_past_step_limit = 0 < setup.step_limit <= trace.step  # only the step that ``play`` adds can be
         if is_last_allowed and setup.skips_last_wait:
-            raise _StopScenario
+            raise StopScenario
         self._begin_step()
         try:
             with self.injector.around_step(is_past_step_limit):
@@ -252,7 +252,7 @@ class Run:
         finally:
             self._end_step()
         if is_last_allowed:
-            raise _StopScenario
+            raise StopScenario
 
     def _begin_step(self) -> None:
         step = self.trace.step
@@ -320,7 +320,7 @@ class Run:
         try:
             with self.setup.deadline.interrupting():
                 yield
-        except _StopScenario:
+        except StopScenario:
             pass
         except OperatorError as error:  # an operator that cannot run even without a fault is an error of the setup, and no finding
             if not self.trace.fault_count:
@@ -423,7 +423,7 @@ def _config_of(setup: Setup) -> ClusterConfig:
 
 
 def _stop() -> None:
-    raise _StopScenario
+    raise StopScenario
 
 
 def _error_symptom(error: BaseException) -> str:

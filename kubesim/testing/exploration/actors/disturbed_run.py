@@ -1,17 +1,19 @@
 """A run of ``explore`` in which another actor writes. It collects what ``checker.py`` judges once the cluster is closed."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from typing import NamedTuple
 
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.cluster import Cluster
+from kubesim.hosting.process import in_process
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.testing.convergence import converge
 from kubesim.testing.exploration import oracles, script
 from kubesim.testing.exploration.reference import Reference
-from kubesim.testing.exploration.run import Run
+from kubesim.testing.exploration.run import Run, StopScenario
 from kubesim.testing.exploration.state import State
 from kubesim.testing.search.plan import Plan
 from kubesim.testing.search.report import Finding, ReportData
@@ -42,7 +44,7 @@ class DisturbedRun(Run):
     """
 
     def __init__(self, fault_free: Run, reference: Reference, fault_step: int, plan: Plan = ()) -> None:
-        super().__init__(replace(fault_free.setup, step_limit=fault_step + 1, skips_last_wait=True))
+        super().__init__(fault_free.setup)
         self.expects_faults = True
         self.injector.plan = plan  # for the report
         self.fault_step = fault_step
@@ -54,6 +56,7 @@ class DisturbedRun(Run):
         self.later_failure: Finding | None = None
         self.is_script_refused = False
         self.end: State | None = None
+        self._has_taken_over = False
         self._fault_free = fault_free
         self._reference = reference
 
@@ -62,15 +65,30 @@ class DisturbedRun(Run):
         with self.cluster:
             with self._recording_failure():
                 self.setup.scenario(self.cluster)
-            self.setup = self._fault_free.setup
-            if self.finding is None:
-                with self._recording_failure(), self.step():
-                    self._disturb()
-            self.failure = self._failure()
-            self.report = self.report_data()
-            if self.failure is None and self.response is None and self.has_later_changes and self._goes_on:
-                self._play_remaining_steps()
-            self.final_report = self.report_data()
+            if not self._has_taken_over:
+                self._take_over()
+
+    @contextmanager
+    def step(self) -> Iterator[None]:
+        """Take over inside the scenario's own wait, so that the mocks of its ``with`` blocks stay in place."""
+        if self.trace.step < self.fault_step or in_process(self.cluster.kernel):
+            with super().step():
+                yield
+            return
+        if not self._has_taken_over:
+            self._take_over()
+        raise StopScenario
+
+    def _take_over(self) -> None:
+        self._has_taken_over = True
+        if self.finding is None:
+            with self._recording_failure(), super().step():
+                self._disturb()
+        self.failure = self._failure()
+        self.report = self.report_data()
+        if self.failure is None and self.response is None and self.has_later_changes and self._goes_on:
+            self._play_remaining_steps()
+        self.final_report = self.report_data()
 
     @property
     def has_later_changes(self) -> bool:
@@ -156,7 +174,7 @@ class DisturbedRun(Run):
                 except ApiError:  # the write has a name or a resourceVersion that is another one now
                     self.is_script_refused = True
                     return
-                with self.step():
+                with super().step():
                     self._wait()
         self._comes_true(lambda: self._matches(self._reference.state) if self.is_undone else not self._stuck())
         self.later_failure = self._stuck() or self._failure() or oracles.combined(oracles.find_leaked(self.state()))

@@ -65,8 +65,7 @@ class Loss(NamedTuple):
 
     def may_be_ownership(self, trace: Trace) -> bool:
         """Whether the controller has made the object, and has set all its labels or replaced it whole."""
-        creation = trace.creations.get(self.write.uid)
-        is_own = creation is not None and creation.user == self.write.user
+        is_own = any(each.uid == self.write.uid for each in trace.controller_creations)
         return is_own and (self.mark == LABEL or self.write.verb == "update")
 
     @property
