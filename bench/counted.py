@@ -77,6 +77,7 @@ def quorum_puts(scale: float) -> float:
 COUNTED: dict[str, Callable[[float], float]] = {
     "rollout": partial(scaled_down, "simulated-rollout", 0.08),
     "jobs": partial(scaled_down, "backlog", 0.25),
+    "mixed-jobs": partial(scaled_down, "backlog-mixed", 0.25),
     "small-clusters": partial(scaled_down, "simulated-new", 0.1),
     "engine": partial(scaled_down, "engine-apps", 0.2),
     "engine-reads": engine_reads,

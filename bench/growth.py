@@ -2,7 +2,8 @@
 
 A draw runs at a quarter, a half and all of ``--pods``, on nodes in proportion, and counts how often each Python line runs in each event.
 A line is quadratic if its count grows eightfold, and three times as much in the second step as in the first. An event fails if such lines
-would double its cost by 10,000 Pods, or if it raises or does not converge.
+would double its cost by 10,000 Pods, or if it raises or does not converge. Some growth is a step between two sizes, or ends soon. So
+the size is then doubled, up to twice, and the event fails only if the same lines are quadratic each time.
 """
 
 import gc
@@ -15,7 +16,7 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
-from functools import partial
+from functools import cache, partial
 from itertools import pairwise
 from multiprocessing import get_context
 from random import Random
@@ -24,12 +25,14 @@ from typing import Any, NamedTuple
 
 import click
 
-from bench.growth_loads import CHEAP_FEATURES, EVENTS, FEATURES, SHAPES, Load, draws, events_of
+from bench.growth_loads import CHEAP_FEATURES, EVENTS, FEATURES, QUEUE, SHAPES, Load, draws, events_of
+from bench.growth_queue import QueueLoad
 
 DOUBLING_PODS_MIN = 10_000
 CHANCE_LINES_PER_POD = 6  # a line that runs less often may seem quadratic by chance
 CHANCE_MICROSECONDS = 60_000
 CPU_SECONDS_MAX = 300  # for one size of a draw
+CONFIRMATION_FACTORS = (2, 4)
 # The functions whose growth ends at a larger size. README.md says where.
 BOUNDED = {
     "FamilyEndpoints._apply_difference", "_drop_deprecated_topology", "with_defaults", "with_item_defaults", "without_key", "map_items",
@@ -54,6 +57,7 @@ class Verdict(NamedTuple):
 
     has_passed: bool
     text: str
+    places: frozenset[Place] = frozenset()  # the quadratic ones
 
 
 def _place(code: CodeType, line: int | None) -> Place:
@@ -110,7 +114,7 @@ def _play_all(words: Sequence[str], pod_count: int, seed: int, meter: Meter) -> 
     gc.disable()
     works: list[Work] = []
     try:
-        load = Load(words, pod_count, seed)
+        load = (QueueLoad if words[0] == QUEUE else Load)(words, pod_count, seed)
         works.extend(meter(partial(load.play, event)) for event in events_of(words))
     except (Exception, SystemExit) as error:
         return works, f"{events_of(words)[len(works)]}: error at {pod_count} Pods: {error!r:.400}"
@@ -157,15 +161,34 @@ def judge(event: str, works: Sequence[Work], pod_count: int, is_cpu: bool = Fals
     lines = [f"{event}: {costs}; doubles at {doubling:,.0f} Pods" if terms else f"{event}: {costs}"]
     for each in _culprits(terms, is_cpu):
         lines.append(f"    {each.file.rpartition('/kubesim/')[2]}:{each.line} {each.function}: {small[each]:,} -> {large[each]:,}")
-    return Verdict(doubling >= DOUBLING_PODS_MIN, "\n".join(lines))
+    return Verdict(doubling >= DOUBLING_PODS_MIN, "\n".join(lines), frozenset(terms))
+
+
+def confirmed(verdict: Verdict, pod_count: int, judge_at: Callable[[int], Verdict | None]) -> Verdict:
+    """Let a failed event pass if its growth ends at a larger size. ``judge_at`` returns None if a size cannot be played."""
+    for size in () if verdict.has_passed else [factor * pod_count for factor in CONFIRMATION_FACTORS]:
+        larger = judge_at(size)
+        if larger is None:
+            break
+        if larger.has_passed or verdict.places.isdisjoint(larger.places):
+            return Verdict(True, f"{verdict.text}\n    this growth has ended by {size:,} Pods")
+    return verdict
 
 
 def verdicts(words: Sequence[str], pod_count: int, seed: int, is_cpu: bool = False) -> Iterator[Verdict]:
     """Play a draw at each size, and judge each of its events."""
     meter, divisors = (sample_cpu, (4, 1)) if is_cpu else (count_lines, (4, 2, 1))
-    runs, errors = zip(*(_play_in_child(words, pod_count // divisor, seed, meter) for divisor in divisors))
-    for event, *works in zip(events_of(words), *runs):
-        yield judge(event, works, pod_count, is_cpu)
+    play_at = cache(partial(_play_in_child, words, seed=seed, meter=meter))
+    events = events_of(words)
+
+    def judge_at(index: int, size: int) -> Verdict | None:
+        runs = [play_at(size // divisor)[0] for divisor in divisors]
+        return judge(events[index], [run[index] for run in runs], size, is_cpu) if index < min(map(len, runs)) else None
+
+    for index in range(len(events)):
+        if verdict := judge_at(index, pod_count):
+            yield confirmed(verdict, pod_count, partial(judge_at, index))
+    errors = [play_at(pod_count // divisor)[1] for divisor in divisors]
     if any(errors):
         yield Verdict(False, next(filter(None, errors)))
 

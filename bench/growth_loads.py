@@ -10,6 +10,7 @@ from bench.growth_objects import SCALABLE_KINDS, App
 from bench.shapes import ZONE, Object
 from kubesim import Cluster
 
+QUEUE = "queue"  # see growth_queue.py
 # name: (kind, the number of workloads for so many Pods)
 SHAPES: dict[str, tuple[str, Callable[[int], int]]] = {
     "deployments": ("Deployment", lambda pods: pods // 2),
@@ -22,10 +23,11 @@ SHAPES: dict[str, tuple[str, Callable[[int], int]]] = {
     "cronjobs": ("CronJob", lambda pods: pods // 2),
     "daemonsets": ("DaemonSet", lambda pods: 3),
     "pods": ("Pod", lambda pods: pods),
+    QUEUE: ("Job", lambda pods: 2 * pods // 3),
 }
 CHEAP_FEATURES = [
     "services", "budgets", "hpas", "quotas", "limits", "configs", "policies", "spread", "apart", "ports", "operator",
-    "gates", "gangs", "devices", "local_volumes",
+    "gates", "gangs", "devices", "local_volumes", "capacities", "disks", "dataset", "launchers",
 ]  # fmt: skip
 FEATURES = [*CHEAP_FEATURES, "full", "ha"]
 EVENTS = ["reads", "edits", "rollout", "drain", "outage", "add_nodes", "restart", "scale_down", "idle", "delete"]  # in order, after start
@@ -34,12 +36,15 @@ INHERENT = [{"hpas", "drain", "large-deployment"}, {"hpas", "drain", "large-stat
 WITH_GANGS: dict[str, Any] = {"kubernetes_version": "1.37", "feature_gates": {"GenericWorkload": True}}
 
 
-def applies(feature: str, kind: str) -> bool:
-    """Return whether a kind of workload can have a feature."""
+def applies(feature: str, shape: str) -> bool:
+    """Return whether a shape of workloads can have a feature."""
+    kind, _ = SHAPES[shape]
+    if feature in ("disks", "dataset", "launchers"):
+        return shape == QUEUE
     if feature == "hpas":
         return kind in SCALABLE_KINDS
-    if feature == "local_volumes":
-        return kind == "StatefulSet"
+    if feature in ("local_volumes", "capacities"):
+        return kind == "StatefulSet" or shape == QUEUE
     return kind != "DaemonSet" or feature not in ("spread", "gangs")
 
 
@@ -57,15 +62,17 @@ def draws(rng: Random, count: int) -> Iterator[list[str]]:
 
 
 def _draw(rng: Random, shape: str, costly_feature: str) -> list[str]:
-    kind, _ = SHAPES[shape]
-    features = [each for each in CHEAP_FEATURES if applies(each, kind)]
-    chosen = [*rng.sample(features, 7), costly_feature, *rng.sample(EVENTS, 5)]
+    features = [each for each in CHEAP_FEATURES if applies(each, shape)]
+    chosen = [*rng.sample(features, 10 if shape == QUEUE else 7), costly_feature, *rng.sample(EVENTS, 5)]
     return [shape, *(each for each in FEATURES + EVENTS if each in chosen)]
 
 
 def events_of(words: Sequence[str]) -> list[str]:
     """Return a draw's events in the order in which they are played."""
-    return ["start", *(each for each in EVENTS if each in words)]
+    events = ["start", *(each for each in EVENTS if each in words)]
+    if words[0] == QUEUE:
+        events.insert(events.index("delete") if "delete" in events else len(events), "finish")
+    return events
 
 
 def reconcile(client: Any, namespace: str, name: str) -> None:
@@ -81,22 +88,31 @@ def reconcile(client: Any, namespace: str, name: str) -> None:
 class Load:
     """A cluster that is ready for one draw with about ``pod_count`` Pods. Each event is a method."""
 
+    per_node = 16  # devices, and attached disks
+
     def __init__(self, words: Sequence[str], pod_count: int, seed: int) -> None:
         self.kind, count_of = SHAPES[words[0]]
-        self.features = [each for each in FEATURES if each in words and applies(each, self.kind)]
+        self.features = [each for each in FEATURES if each in words and applies(each, words[0])]
         self.apps = [App(f"app-{i}", f"team-{i if 'namespaces' in words else 0}") for i in range(count_of(pod_count))]
         self.namespaces = sorted({app.namespace for app in self.apps})
-        self.replicas = pod_count // len(self.apps)
-        needs_own_nodes = len(self.apps) == 1 and ("apart" in words or "ports" in words)
-        self.node_count = pod_count * 3 // 2 if needs_own_nodes else pod_count // 3
+        self.pod_count = pod_count
+        self.replicas, self.node_count = self._sizes()
         options = WITH_GANGS if "gangs" in self.features else {}
         self.cluster = Cluster(nodes=self.node_count, zones=3, seed=seed, control_planes=3 if "ha" in words else 1, **options)
         self._furnish(pod_count)
 
+    def _sizes(self) -> tuple[int, int]:
+        """Return the replicas of each workload, and the number of nodes."""
+        needs_own_nodes = len(self.apps) == 1 and ("apart" in self.features or "ports" in self.features)
+        return self.pod_count // len(self.apps), self.pod_count * 3 // 2 if needs_own_nodes else self.pod_count // 3
+
+    def _on_node(self, name: str) -> list[Object]:
+        return objects.on_node(name, self.features, self.per_node, volume_count=6)
+
     def _furnish(self, pod_count: int) -> None:
         cluster, features = self.cluster, self.features
-        of_nodes = [each for name in self._nodes("") for each in objects.on_node(name, features)]
-        cluster.apply(objects.cluster_wide(features) + of_nodes)
+        of_nodes = [each for name in self._nodes("") for each in self._on_node(name)]
+        cluster.apply(objects.cluster_wide(features, self.per_node) + of_nodes)
         if "full" in features:  # over 100 Pods wait, because fewer are all retried for each change of a node, by design
             filler = objects.template("filler", "3900m")
             cluster.apply(objects.workload("Deployment", App("filler", "default"), 2 * self.node_count + 120, filler))
@@ -185,7 +201,7 @@ class Load:
         """Add a third more nodes, one at a time."""
         for _ in range(self.node_count // 3):
             (name,) = self.cluster.add_nodes(1)
-            for each in objects.on_node(name, self.features):
+            for each in self._on_node(name):
                 self.cluster.apply(each)
             self.cluster.run_for("100ms")
 

@@ -8,6 +8,7 @@ from bench.shapes import HOST, REQUIRED, ZONE, Object
 
 DEVICES, STORAGE = "resource.k8s.io/v1", "storage.k8s.io/v1"
 DISK_DRIVER = "disk.example.com"
+DISK_CLAIM = {"accessModes": ["ReadWriteOnce"], "storageClassName": "disk", "resources": {"requests": {"storage": "1Gi"}}}
 SCALABLE_KINDS = ("Deployment", "StatefulSet")
 
 
@@ -56,8 +57,7 @@ def workload(kind: str, app: App, replicas: int, of: Object) -> Object:
     if kind in SCALABLE_KINDS:
         spec["replicas"] = replicas
     if kind == "StatefulSet":
-        claim = {"accessModes": ["ReadWriteOnce"], "storageClassName": "disk", "resources": {"requests": {"storage": "1Gi"}}}
-        spec["volumeClaimTemplates"] = [{"metadata": {"name": "data"}, "spec": claim}]
+        spec["volumeClaimTemplates"] = [{"metadata": {"name": "data"}, "spec": DISK_CLAIM}]
         spec |= {"serviceName": app.name, "podManagementPolicy": "Parallel"}
     return named("apps/v1", kind, *app, spec=spec)
 
@@ -100,25 +100,33 @@ def in_namespace(name: str, features: Collection[str]) -> list[Object]:
     return [named("v1", "Namespace", name), *(by_feature[feature] for feature in features if feature in by_feature)]
 
 
-def on_node(name: str, features: Collection[str]) -> list[Object]:
+def on_node(name: str, features: Collection[str], device_count: int, volume_count: int) -> list[Object]:
     """The devices and the local volumes of a node."""
     found = []
     if "devices" in features:
         pool = {"name": name, "generation": 1, "resourceSliceCount": 1}
-        offer = {"driver": "gpu.example.com", "nodeName": name, "pool": pool, "devices": [{"name": f"gpu-{i}"} for i in range(16)]}
+        offer = {
+            "driver": "gpu.example.com",
+            "nodeName": name,
+            "pool": pool,
+            "devices": [{"name": f"gpu-{i}"} for i in range(device_count)],
+        }
         found.append(named(DEVICES, "ResourceSlice", name, spec=offer))
     if "local_volumes" in features:
         term = {"matchExpressions": [{"key": HOST, "operator": "In", "values": [name]}]}
         place = {"local": {"path": "/disk"}, "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}
         spec = {"capacity": {"storage": "10Gi"}, "accessModes": ["ReadWriteOnce"], "storageClassName": "disk", **place}
-        found += [named("v1", "PersistentVolume", f"{name}-{number}", spec=spec) for number in range(6)]
+        found += [named("v1", "PersistentVolume", f"{name}-{number}", spec=spec) for number in range(volume_count)]
     return found
 
 
-def cluster_wide(features: Collection[str]) -> list[Object]:
+def cluster_wide(features: Collection[str], attach_limit: int) -> list[Object]:
     """The classes, the disk driver and the operator's definition."""
     driver = named(STORAGE, "CSIDriver", DISK_DRIVER, spec={"attachRequired": True})
-    driver["metadata"]["annotations"] = {"kubesim.dev/volumes-per-node": "16"}
+    driver["metadata"]["annotations"] = {"kubesim.dev/volumes-per-node": str(attach_limit)}
+    if "capacities" in features:
+        driver["spec"]["storageCapacity"] = True
+        driver["metadata"]["annotations"]["kubesim.dev/topology-key"] = HOST
     provisioner = "kubernetes.io/no-provisioner" if "local_volumes" in features else DISK_DRIVER
     disk = named(STORAGE, "StorageClass", "disk", provisioner=provisioner, volumeBindingMode="WaitForFirstConsumer")
     found = [driver, disk, named("scheduling.k8s.io/v1", "PriorityClass", "urgent", value=100)]

@@ -8,20 +8,22 @@ from random import Random
 import pytest
 
 from bench.figures import ROOT
-from bench.growth import count_lines, judge
+from bench.growth import confirmed, count_lines, judge
 from bench.growth_loads import EVENTS, FEATURES, SHAPES, draws
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("arguments", ["--draws 2", "large-statefulset gates gangs devices local_volumes edits --pods 36"])
+@pytest.mark.parametrize(
+    "arguments", ["--draws 2", "large-statefulset gates gangs devices local_volumes edits --pods 36", "queue dataset --pods 36"]
+)
 def test_no_line_grows_quadratically(arguments):
     command = [sys.executable, "-m", "bench", "growth", *arguments.split()]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 0 and " 0 failed" in done.stdout, done.stdout + done.stderr
 
 
-def test_ten_draws_have_every_word():
-    assert {word for words in draws(Random(1), 10) for word in words} == {*SHAPES, *FEATURES, *EVENTS}
+def test_the_default_draws_have_every_word():
+    assert {word for words in draws(Random(1), 30) for word in words} == {*SHAPES, *FEATURES, *EVENTS}
 
 
 def visit(pod_count, others_count):
@@ -35,3 +37,13 @@ def test_a_loop_over_all_pods_for_each_pod_is_named():
     quadratic = judge("start", [count_lines(partial(visit, size, size)) for size in (18, 36, 72)], 72)
     assert linear.has_passed and not quadratic.has_passed
     assert "test_growth.py" in quadratic.text and " visit: " in quadratic.text
+
+
+@pytest.mark.parametrize(("others_max", "has_passed"), [(20, True), (40, True), (1000, False)])
+def test_growth_that_ends_at_a_larger_size_is_no_fault(others_max, has_passed):
+    def judge_at(pod_count):
+        sizes = (pod_count // 4, pod_count // 2, pod_count)
+        return judge("start", [count_lines(partial(visit, size, min(size, others_max))) for size in sizes], pod_count)
+
+    assert not judge_at(20).has_passed
+    assert confirmed(judge_at(20), 20, judge_at).has_passed == has_passed
