@@ -23,7 +23,7 @@ from kubesim.scheduler.backlog.topology import TopologyFilter
 from kubesim.scheduler.backlog.watches import Watches
 from kubesim.scheduler.framework.contract import Plugin, Scope
 from kubesim.scheduler.runtime.profile_filters import ProfileFilters, passes
-from kubesim.scheduler.state import AffinityTerm, Bools, Ints, NodeTable, PodInfo, PortKey
+from kubesim.scheduler.state import AffinityTerm, Ints, NodeTable, PodInfo, PortKey
 from kubesim.types import Object
 
 IDLE_CLASSES_MAX = 16  # a class without Pods is kept for reuse only while there are at most this many classes
@@ -182,11 +182,10 @@ class PodClasses:
         if version != self._nodes_version:
             self._nodes_version = version
             self._mark_stale_after_node_change()
-        filter_cache: dict[Hashable, Bools] = {}
         while self._stale:
             pod_class, _ = self._stale.popitem()
             if pod_class.computed_at != self._changes.clock:
-                self._recompute(pod_class, filter_cache)
+                self._recompute(pod_class)
                 pod_class.computed_at = self._changes.clock
 
     def _mark_stale_after_node_change(self) -> None:
@@ -211,9 +210,9 @@ class PodClasses:
             return False
         return all(old is new or _is_at_least_as_strict(old, new) for old, new in zip(before, self._nodes))
 
-    def _recompute(self, pod_class: PodClass, filter_cache: dict[Hashable, Bools]) -> None:
+    def _recompute(self, pod_class: PodClass) -> None:
         """Recompute one mask, and report the rows that have gained room to the backlog."""
-        room_N = self._room_of(pod_class, filter_cache)
+        room_N = self._room_of(pod_class)
         if room_N is None:
             self.dissolve(pod_class)
             return
@@ -221,10 +220,10 @@ class PodClasses:
         self.masks_C[pod_class.number] = after
         if before is not None and before != after:
             before_N = np.frombuffer(before.ljust(len(after), b"\0"), np.uint8)
-            if opened_rows := np.flatnonzero(room_N > before_N).tolist():
+            if opened_rows := (room_N > before_N).nonzero()[0].tolist():
                 self._backlog.reopen(opened_rows)
 
-    def _room_of(self, pod_class: PodClass, filter_cache: dict[Hashable, Bools]) -> Room | None:
+    def _room_of(self, pod_class: PodClass) -> Room | None:
         """Return a class's new mask, or None if the class no longer describes its Pods."""
         table = self._table
         # Start with the nodes that pass the filters which depend only on the node, such as taints and node affinity.
@@ -235,7 +234,7 @@ class PodClasses:
             if was_closed and not pod_class.is_closed:
                 return None
         elif pod_class.topology.is_current():
-            open_N = open_N & pod_class.topology.open_rows(self._changes, filter_cache)
+            open_N = open_N & pod_class.topology.open_rows(self._changes)
         else:
             return None
         room_N = room_where(open_N)

@@ -97,7 +97,7 @@ class GangScreen:
         if POD_AFFINITY in filters.topology:
             proposed.needs += tuple(relations.needs_of(pod))
         if relations.has_outsiders and not relations.attracts:  # otherwise a placed member can open a node for the next
-            proposed.topology = TopologyFilter(proposed.pod, filters, self._handle, proposed.preempts)
+            proposed.topology = TopologyFilter(proposed.pod, filters, self._handle, proposed.preempts, is_gang=True)
         return self._classes.join(proposed)
 
     def _new_slot(self, gang: PendingGang, traits: list[Traits], relations: GangRelations, has_equals: bool) -> int:

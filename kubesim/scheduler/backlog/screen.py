@@ -54,7 +54,7 @@ class BacklogScreen:
         self._handle = Handle(
             engine.table, engine.objects, engine.nominator, availability=engine.availability, release=engine.config.release
         )
-        self._frameworks = engine.frameworks
+        self._frameworks, self._placers = engine.frameworks, engine.placers
         self.backlog = Backlog(engine.availability, self, GpuDevices.name)
         self.backlog.events.update((ASSIGNED_POD_DELETE, ASSIGNED_POD_SCALE_DOWN))
         self._watches = Watches(self.backlog)
@@ -63,7 +63,7 @@ class BacklogScreen:
 
     @cached_property
     def _filters(self) -> dict[str, ProfileFilters]:
-        return {name: ProfileFilters(framework) for name, framework in self._frameworks.items()}
+        return {name: ProfileFilters(framework, self._placers[name].compiled) for name, framework in self._frameworks.items()}
 
     @cached_property
     def _gangs(self) -> GangScreen:
@@ -122,7 +122,8 @@ class BacklogScreen:
         needs = device_needs(filters.devices, pod, None) if filters.devices and pod.facts.features & DEVICES else Needs()
         if needs is None:
             return
-        if VOLUME_FILTERS.isdisjoint(rejected_by):
+        # These filters run after those of the plain class, so they reject only nodes that it leaves open.
+        if VOLUME_FILTERS.isdisjoint(rejected_by) and (needs.items or filters.topology.keys().isdisjoint(rejected_by)):
             yield replace(plain, needs=tuple(needs.items)), needs
         if filters.volumes and pod.facts.features & STORAGE:
             needs += volume_needs(filters.volumes, pod, pod.facts.priority if plain.preempts else PREEMPTS_NONE)

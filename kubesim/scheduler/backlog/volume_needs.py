@@ -70,13 +70,12 @@ class ExclusiveClaim(Need):
 
     def _find_room(self) -> Room:
         table = self._table
-        is_free = not table.claims.count(self._claim_key)
-        open_N = np.full(table.row_count, is_free)
-        if not is_free and table.has_pods_below(self._priority):
+        may_get_it = not table.claims.count(self._claim_key)
+        if not may_get_it and table.has_pods_below(self._priority):
             name = self._claim_key.partition("/")[2]
-            for row in np.flatnonzero(table.volume_count_N).tolist():
-                open_N[row] = any(pod.facts.priority < self._priority and name in pod.facts.claims for pod in table.pods[row].values())
-        return room_where(open_N)
+            pods = (pod for row in np.flatnonzero(table.volume_count_N).tolist() for pod in table.pods[row].values())
+            may_get_it = any(pod.facts.priority < self._priority and name in pod.facts.claims for pod in pods)
+        return room_where(np.full(table.row_count, may_get_it))
 
 
 class Attachments(Need):

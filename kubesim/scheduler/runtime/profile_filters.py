@@ -8,6 +8,7 @@ from collections.abc import Iterable
 
 import numpy as np
 
+from kubesim._core.scheduler.cycle import CompiledCycle
 from kubesim._core.scheduler.placement import Demand
 from kubesim.scheduler.framework.contract import UNSIGNABLE, Plugin, Prepared, Rejection, Scope
 from kubesim.scheduler.plugins import registry
@@ -28,6 +29,7 @@ class ProfileFilters:
     """One profile's filters.
 
     Attributes:
+        cycle: The profile's compiled cycle.
         fit: NodeResourcesFit, if it is enabled.
         static: The built-in filters that read only the Node object.
         checks_ports: Whether NodePorts is enabled.
@@ -40,7 +42,8 @@ class ProfileFilters:
         has_custom_post_filter: If true, a failed attempt may have effects that the backlog screen cannot predict.
     """
 
-    def __init__(self, framework: Framework) -> None:
+    def __init__(self, framework: Framework, cycle: CompiledCycle) -> None:
+        self.cycle = cycle
         # A filter that implements PreFilter is usable only if the profile enables its PreFilter too.
         usable = [plugin for plugin in framework.filter if "preFilter" not in plugin.extends or plugin in framework.pre_filter]
         built_in = {plugin.name: plugin for plugin in usable if _is_built_in(plugin)}
