@@ -15,7 +15,7 @@ for the controller manager to perform.
 Upstream: pkg/controller/statefulset (stateful_set.go, stateful_set_control.go, stateful_set_status_updater.go).
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import groupby
 
@@ -178,6 +178,7 @@ class _Sync:
         self.update_revision = revisions[-1]
         self.current_revision = next((each for each in revisions if each["metadata"]["name"] == current), self.update_revision)
         self.wait_ns: int | None = None  # the delay until the next ready Pod becomes available; set by ``compute_status``
+        self.is_refused = False  # whether a request for a Pod or a PVC has failed
         self.checked: list[int] = []  # the ordinals whose PVCs the plan has found to need nothing
 
     def result(self, has_max_unavailable: bool) -> Result:
@@ -211,16 +212,8 @@ class _Sync:
         ended = {ordinal_in_set(pod): pod for pod in pod_plan.delete if self.is_replaced(pod)}
         pending = {ordinal_in_set(pod) for pod in pod_plan.pending} if templates_of(self.stateful_set) else set()
         deletes = [pod for pod in pod_plan.delete if not self.is_replaced(pod)]
-        for _, group in groupby(sorted({*pod_plan.create, *ended, *pending}), key=lambda ordinal: (ordinal - start + 1).bit_length()):
-            ordinals = list(group)
-            missing = [ordinal for ordinal in ordinals if ordinal not in ended and ordinal not in pending]
-            actions += self.round_requests(missing, [ended[ordinal] for ordinal in ordinals if ordinal in ended])
-            if any(terminating_claim(self.stateful_set, ordinal, self.view) for ordinal in ordinals if ordinal not in ended):
-                actions.append(Requeue())  # upstream treats this as an error: it backs off, and skips all that follows
-                deletes = []
-                break
-        if deletes:
-            actions.append(RequestBatch([delete_pod_request(pod) for pod in deletes], on_response=self.pod_events))
+        rounds = groupby(sorted({*pod_plan.create, *ended, *pending}), key=lambda ordinal: (ordinal - start + 1).bit_length())
+        actions += self.next_round((list(group) for _, group in rounds), ended, pending, deletes)
 
         def after(error: ApiError | None) -> Sequence[Action]:
             if error is not None:
@@ -231,6 +224,24 @@ class _Sync:
             return self.status_update(status)
 
         return [Attempt(actions, after)] if actions else []
+
+    def next_round(self, rounds: Iterator[list[int]], ended: dict[int, Object], pending: set[int], deletes: list[Object]) -> list[Action]:
+        """Return the next round of slow start, or after the last one the ``deletes``. A refusal empties that list.
+
+        A round is built only once those before it have succeeded. Otherwise each refused sync would build all missing Pods.
+        """
+        if self.is_refused:  # by a terminating namespace, which the controller manager does not count as a failure
+            deletes.clear()
+            return []
+        for ordinals in rounds:
+            missing = [ordinal for ordinal in ordinals if ordinal not in ended and ordinal not in pending]
+            actions = self.round_requests(missing, [ended[ordinal] for ordinal in ordinals if ordinal in ended])
+            if any(terminating_claim(self.stateful_set, ordinal, self.view) for ordinal in ordinals if ordinal not in ended):
+                deletes.clear()
+                return [*actions, Requeue()]  # upstream treats this as an error: it backs off, and skips all that follows
+            if actions:
+                return [*actions, Attempt((), after=lambda _: self.next_round(rounds, ended, pending, deletes))]
+        return [RequestBatch([delete_pod_request(pod) for pod in deletes], on_response=self.pod_events)] if deletes else []
 
     def is_replaced(self, pod: Object) -> bool:
         """Whether a Pod of a desired ordinal has ended, and so is deleted to make room for a new one."""
@@ -334,6 +345,7 @@ class _Sync:
             return [self.event("Normal", "Create", pod, "success", f"Claim {name} ")]
         if outcome.reason == "AlreadyExists":
             return ()
+        self.is_refused = True
         events = [self.event("Warning", "Create", pod, f"failed error: {outcome.message}", f"Claim {name} for ")]
         if self.view.get("pods", f"{self.namespace}/{pod}") is None:
             events.append(self.event("Warning", "Create", pod, f"failed error: failed to create PVC {name}: {outcome.message}"))
@@ -346,6 +358,7 @@ class _Sync:
             return [self.event("Normal", verb, request.name, "successful")]
         if outcome.reason == "AlreadyExists":
             return ()
+        self.is_refused = True
         return [self.event("Warning", verb, request.name, f"failed error: {outcome.message}")]
 
     def compute_status(self) -> Object:
