@@ -208,8 +208,9 @@ def _adopt_and_release(daemon_set: Object, view: View) -> list[Action]:
         claim_result = claim(daemon_set, candidates, selector.matches)
         releases += [release_request(daemon_set, "pods", pod) for pod in claim_result.release]
         adoptions += [adopt_request(daemon_set, "pods", pod) for pod in claim_result.adopt]
-    adoptions += revision_adoptions(daemon_set, selector, view)
-    return ownership_actions(RESOURCE, daemon_set, releases, adoptions)
+    revisions = revision_adoptions(daemon_set, selector, view)
+    follow_up = [Requeue()] if revisions else []  # the event of an adopted revision does not start the rest of the sync
+    return [*ownership_actions(RESOURCE, daemon_set, releases, adoptions + revisions), *follow_up]
 
 
 class _Sync:

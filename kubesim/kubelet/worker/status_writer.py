@@ -35,6 +35,8 @@ class StatusWriter(PodContext):
         state, node = self.state, self.node
         if state.dirty and node.connected and not self.is_status_in_flight:
             status = render(state, self.pod, node.host, node.kernel.now_ns)
+            if "status" in self.pod and self.pod["status"].get("phase") in ("Succeeded", "Failed"):  # another client may have ended it
+                status = {**status, "phase": self.pod["status"]["phase"]}
             self.is_status_in_flight = True
             body = {**self.pod, "status": status}
             request = Request("update", "pods", self.namespace, self.name, body, "status", NO_OPTIONS, node.user)
