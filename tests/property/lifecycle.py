@@ -4,14 +4,18 @@ from zlib import crc32
 
 from kubesim.controllers.runner import ControllerManager
 from kubesim.controllers.selection import select_controllers
+from kubesim.kernel.time import SECOND
+from kubesim.kubelet.config import KubeletConfig
 from kubesim.selftest.link import InterceptedLink
 from kubesim.testing import ClusterMachine
 from kubesim.testing.generate.steps import Step, perform
 from kubesim.testing.promises.at_rest import violations
+from kubesim.testing.promises.at_writes import WriteChecks
 from tests import tally
 from tests.resync import resync_cluster
 
 MANAGER = "kube-controller-manager"
+GRACEFUL = KubeletConfig(shutdown_grace_ns=30 * SECOND)  # a shutdown then ends Pods that are not deleted
 VARIANTS = (
     {},
     {"shuffle_ties": True},
@@ -35,34 +39,29 @@ def expose_to_api_faults(cluster):
     cluster.heal(cluster.crash(MANAGER))
 
 
-def assert_kept(cluster, controllers=None):
-    problems = list(violations(cluster.objects, controllers))
+def assert_kept(cluster, has_timers=False):
+    problems = list(violations(cluster.objects, has_timers))
     assert not problems, "\n".join(problems)
-
-
-def check_between_steps(cluster):
-    """A later event would make up for a lost wake-up. With a CronJob, the cluster is quiet at best."""
-    if cluster.converged:
-        assert_kept(cluster)
-    elif cluster.objects("cronjobs.batch") and not cluster.faults.active():
-        writes = cluster.metrics.write_count
-        if cluster.run_for("6s").metrics.write_count == writes:
-            assert_kept(cluster, ["cronjob-controller"])
 
 
 def live(steps):
     """The cluster's options follow from the objects, so that hypothesis need draw nothing else, and they stay while it drops steps."""
     seed = crc32(repr(steps[1]).encode())
     machine = ClusterMachine()
-    machine.cluster_options = {"seed": seed, "record": False, **VARIANTS[seed % len(VARIANTS)]}
+    machine.cluster_options = {"seed": seed, "record": False, "kubelet": GRACEFUL, **VARIANTS[seed % len(VARIANTS)]}
     cluster = machine.cluster
     expose_to_api_faults(cluster)
+    [checks] = [each for each in cluster.apiserver.audit if isinstance(each, WriteChecks)]
+    checks.gets_responses = not any(step.operation == "inject" and step.arguments[0]["kind"] == "lost-answer" for step in steps)
     writes = 0
     for step in steps:
         cluster.run_for(step.pause)
-        if step.pause not in ("0s", "2ms") and (cluster.metrics.write_count > writes or step.pause.endswith("m")):
-            writes = cluster.metrics.write_count if cluster.converged else 0
-            check_between_steps(cluster)
+        # Check now, since the step may make up for a lost or late wake-up.
+        if cluster.converged and cluster.metrics.write_count > writes:
+            writes = cluster.metrics.write_count
+            assert_kept(cluster)
+        elif step.pause != "0s" and checks.is_quiet:
+            assert_kept(cluster, has_timers=True)
         perform(cluster, step)
     perform(cluster, Step("0s", "release", ()))
     perform(cluster, Step("0s", "remove", ("ResourceQuota", 0, {})))

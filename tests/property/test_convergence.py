@@ -1,6 +1,7 @@
 """After any changes and faults, the cluster converges to what is desired, and no write on the way breaks a rule."""
 
 from collections import Counter
+from contextlib import suppress
 from typing import Any
 
 import pytest
@@ -8,7 +9,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import rule
 
-from kubesim import Cluster
+from kubesim import Cluster, ManifestError
 from kubesim.controllers.owned_pods import is_ready
 from kubesim.faults.registry import all_kinds
 from kubesim.selftest.lab import job, workload
@@ -105,6 +106,18 @@ class Applications(ClusterMachine):
         assert_idle(self.cluster)
 
 
+class Workloads(ClusterMachine):
+    """Whatever else the strategies draw, with the checks that a user's machine gets."""
+
+    @rule(obj=strategies.workloads(constraints=True) | strategies.pods(constraints=True))
+    def apply(self, obj):
+        obj["spec"].pop("updateStrategy", None)  # with a surge, a DaemonSet takes days to recover from a node's pressure
+        with suppress(ManifestError):  # an edit of an immutable field
+            self.cluster.apply(obj)
+
+
+TestWorkloads = pytest.mark.slow(Workloads.TestCase)
+TestWorkloads.settings = settings(SLOW, max_examples=EXAMPLES // 10, stateful_step_count=30)
 TestRollouts = pytest.mark.slow(Rollouts.TestCase)
 TestRollouts.settings = settings(SLOW, max_examples=EXAMPLES)
 TestFaults = pytest.mark.slow(Faults.TestCase)

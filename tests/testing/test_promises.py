@@ -9,7 +9,7 @@ import pytest
 
 from kubesim import Cluster, NotConverged
 from kubesim.controllers.selection import controller_names
-from kubesim.selftest.lab import Lab, job, workload
+from kubesim.selftest.lab import Lab, job, template, workload
 from kubesim.testing import ClusterMachine, builders, invariants, promises
 from kubesim.testing.generate.lifecycles import lifecycle
 from kubesim.testing.generate.themes import THEMES
@@ -168,3 +168,20 @@ def test_a_job_replaces_a_pod_that_it_has_released():
     lab.merge("pods", lab.all("pods")[0]["metadata"]["name"], {"metadata": {"labels": None}})
     lab.run(5)
     assert len(lab.active_pods()) == 3
+
+
+def test_a_daemon_set_goes_on_after_it_has_adopted_only_a_revision():
+    cluster = Cluster(nodes=1)
+    cluster.apply(workload("DaemonSet", "agent", template=template("agent", nodeSelector={"disk": "none"})))
+    cluster.run_until_converged().delete("DaemonSet", "agent", propagationPolicy="Orphan")
+    cluster.run_until_converged().apply(workload("DaemonSet", "agent"))
+    assert len(cluster.run_until_converged().list("Pod")) == 1
+
+
+def test_a_kubelet_does_not_revive_a_pod_that_another_client_has_ended():
+    lab = Lab()
+    lab.create(builders.pod())
+    lab.run(5)
+    lab.merge("pods", "alone", {"status": {"phase": "Succeeded", "conditions": []}}, "status")
+    lab.run(5)
+    assert lab.get("pods", "alone")["status"]["phase"] == "Succeeded"

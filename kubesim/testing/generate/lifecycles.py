@@ -5,11 +5,14 @@ examples, so it would need thousands of examples to get there. Here it draws a s
 failure by dropping steps.
 """
 
+from collections.abc import Iterator
 from functools import partial
+from typing import Any
 
 from hypothesis import strategies as st
 
 from kubesim.kernel import Kernel
+from kubesim.kernel.time import parse_duration
 from kubesim.testing import builders
 from kubesim.testing.generate.choices import OneOf, resolve
 from kubesim.testing.generate.steps import NAMESPACE, Step
@@ -25,19 +28,21 @@ def lifecycles(theme: str | None = None, steps_max: int = 30) -> st.SearchStrate
 
     Args:
         theme: What the steps are about: a kind of workload, ``Service``, ``PodDisruptionBudget``, ``HorizontalPodAutoscaler``,
-            ``Node``, ``PersistentVolumeClaim`` or ``Namespace``. By default, any of these.
+            ``Node``, ``Pod`` (tolerations), ``PersistentVolumeClaim``, ``Secret`` (owner references), ``ResourceQuota`` or
+            ``Namespace``. By default, any of these.
         steps_max: How many steps follow the creation.
     """
     if theme is None:
         return st.one_of([lifecycles(each, steps_max) for each in THEMES])
     if theme not in THEMES:
         raise ValueError(f"theme is {theme!r}; expected one of {', '.join(THEMES)}")
-    size = SEED_BYTES + steps_max
-    return st.binary(min_size=size, max_size=size).map(partial(_from_bytes, theme))
+    return _lifecycles(theme, SEED_BYTES + steps_max)
 
 
-def _from_bytes(theme: str, data: bytes) -> list[Step]:
+@st.composite
+def _lifecycles(draw: st.DrawFn, theme: str, size: int) -> list[Step]:
     """The seed is followed by a byte for each step. A zero drops the step, and changes no other."""
+    data = draw(st.binary(min_size=size, max_size=size))
     flags = data[SEED_BYTES:]
     steps = lifecycle(theme, int.from_bytes(data[:SEED_BYTES]) >> 1, len(flags))
     first = len(steps) - len(flags)
@@ -51,10 +56,19 @@ def lifecycle(theme: str, seed: int, step_count: int = 30) -> list[Step]:
     first, *others = draw(objects)
     steps = [Step("0s", "add", (builders.namespace(NAMESPACE),)), Step("5s", "add", (first,))]
     steps += [Step("0s", "add", (each,)) for each in others]
-    for _ in range(step_count):
-        operation, *arguments = draw(changes)
+    length = len(steps) + step_count
+    while len(steps) < length:
         # A deletion of the main object is followed by its return, or the remaining steps would have nothing to act on.
-        if steps[-1].operation == "remove" and steps[-1].arguments[0] == first["kind"]:
-            operation, arguments = "add", [draw(OneOf(first, objects[0]))]
-        steps.append(Step(draw(pauses), operation, tuple(arguments)))
-    return steps
+        is_gone = steps[-1].operation == "remove" and steps[-1].arguments[0] == first["kind"]
+        steps += _as_steps(draw(pauses), draw(("add", OneOf(first, objects[0])) if is_gone else changes))
+    return steps[:length]
+
+
+def _as_steps(pause: str, change: list[Any]) -> Iterator[Step]:
+    operation, *arguments = change
+    if operation != "then":
+        yield Step(pause, operation, tuple(arguments))
+        return
+    for own_pause, each in zip(arguments[::2], arguments[1::2], strict=True):
+        yield from _as_steps(max(pause, own_pause, key=parse_duration), each)
+        pause = "0s"

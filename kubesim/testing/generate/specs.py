@@ -12,7 +12,7 @@ FLAG = OneOf(True, False)
 REPLICAS = OneOf(0, 1, 2, 3, 3, 4, 5)
 
 
-def manifest(version: str, kind: str, spec: Object | None, name: Any = "a", **fields: Any) -> Object:
+def manifest(version: str, kind: str, spec: Object | OneOf | None, name: Any = "a", **fields: Any) -> Object:
     """Return an object. ``fields`` are beside its spec."""
     metadata = {"name": name, **fields.pop("metadata", {})}
     return {"apiVersion": version, "kind": kind, "metadata": metadata, **({} if spec is None else {"spec": spec}), **fields}
@@ -32,9 +32,8 @@ def _version(number: int, ready_after: str, stop_delay: str) -> Object:
 GOOD_VERSIONS = (_version(1, "0s", "0s"), _version(2, "uniform(1s, 20s)", "10s"), _version(3, "2s", "uniform(1s, 25s)"))
 VERSIONS = OneOf(*GOOD_VERSIONS, _version(4, "never", "5s"))  # few, so that an edit is often a rollback
 TOLERATIONS = [
-    maybe({"key": "dedicated", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": maybe(0, 30, 120)}),
-    maybe({"key": "spot", "value": OneOf("yes", "no"), "effect": "NoExecute", "tolerationSeconds": maybe(10, 60)}),
-    rarely({"key": "dedicated", "operator": "Exists", "effect": "NoSchedule"}),
+    {"key": "dedicated", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": OneOf(None, 0, 30, 120, 120)},
+    {"key": "spot", "value": OneOf("yes", "yes", "yes", "no"), "effect": "NoExecute", "tolerationSeconds": maybe(10, 60)},
 ]
 
 
@@ -44,9 +43,11 @@ def template(**spec: Any) -> OneOf:
 
 
 def pod(**spec: Any) -> Object:
-    """Return a Pod that the workloads select."""
+    """Return a Pod that the workloads select. Some end by themselves."""
     version = GOOD_VERSIONS[1]
-    return manifest("v1", "Pod", version["spec"] | spec, OneOf("a-1", "a-7", "stray"), metadata=version["metadata"])
+    ending = {"kubesim.dev/run-for": "20s", "kubesim.dev/exit-code": OneOf("0", "1")}
+    metadata = {"labels": LABELS, "annotations": {**version["metadata"]["annotations"], MERGED: rarely(ending)}}
+    return manifest("v1", "Pod", {**version["spec"], "restartPolicy": "Never", **spec}, OneOf("a-1", "a-7", "stray"), metadata=metadata)
 
 
 def workload(kind: str, edits: Object, **spec: Any) -> Object:
@@ -133,6 +134,7 @@ CRON_JOB_EDITS = {
 CRON_JOB = manifest("batch/v1", "CronJob", CRON_JOB_EDITS)
 PORTS = [{"name": "web", "port": 80, "targetPort": OneOf(80, "http")}, maybe({"name": "admin", "port": 81, "targetPort": maybe("absent")})]
 SERVICE_EDITS = {
+    "trafficDistribution": OneOf(None, "PreferSameZone", "PreferSameNode"),
     "ports": PORTS,
     "publishNotReadyAddresses": OneOf(False, False, True),
     "selector": OneOf(*[LABELS] * 4, {"app": "b"}, None),
@@ -154,12 +156,13 @@ MISSING = {"type": "Pods", "pods": {"metric": {"name": "absent"}, "target": {"ty
 AUTOSCALER_EDITS = {
     "minReplicas": OneOf(1, 2, 3),
     "maxReplicas": OneOf(3, 5, 8),
-    "metrics": [CPU, rarely(MISSING)],
+    "metrics": [CPU, maybe(MISSING)],
     "behavior": OneOf(None, {"scaleUp": maybe(SCALING), "scaleDown": SCALING}),
 }
 AUTOSCALER = manifest("autoscaling/v2", "HorizontalPodAutoscaler", builders.autoscaler("a")["spec"] | AUTOSCALER_EDITS)
-QUOTA_EDITS = {"hard": {"pods": OneOf("2", "4", "20"), "requests.cpu": maybe("300m", "4"), "count/secrets": maybe("9")}}
-QUOTA = manifest("v1", "ResourceQuota", QUOTA_EDITS)
+QUOTA_EDITS = {"hard": {"pods": OneOf("2", "4", "20"), "requests.cpu": maybe("300m", "4"), "services": "5", "services.loadbalancers": "5"}}
+SCOPED_QUOTA = {"hard": {"pods": "9"}, "scopes": [OneOf("Terminating", "NotTerminating")]}
+QUOTA = manifest("v1", "ResourceQuota", OneOf(QUOTA_EDITS, QUOTA_EDITS, SCOPED_QUOTA))
 CLAIM_NAME = OneOf("x", "y")
 CLAIM = manifest("v1", "PersistentVolumeClaim", {**CLAIM_SPEC, "storageClassName": OneOf("growing", "")}, CLAIM_NAME)
 VOLUME_SPEC = {

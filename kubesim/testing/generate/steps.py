@@ -13,7 +13,13 @@ NAMESPACE = "team"  # of the objects of a lifecycle
 HOLD = "example.com/hold"  # a finalizer that only the step "release" removes
 RACES = ("NotFound", "AlreadyExists", "Conflict")
 # What a step may also meet, because it is drawn without a look at the cluster.
-REFUSALS = {"add": ("Forbidden",), "patch": ("Invalid", "Forbidden"), "hold": ("Invalid",), "evict": ("TooManyRequests", "Forbidden")}
+REFUSALS = {
+    "add": ("Forbidden",),
+    "patch": ("Invalid", "Forbidden"),
+    "end": ("Forbidden",),
+    "hold": ("Invalid",),
+    "evict": ("TooManyRequests", "Forbidden"),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,14 +71,22 @@ def _perform_in_lifecycle(cluster: Cluster, step: Step) -> None:
             cluster._call("create", obj["kind"], NAMESPACE, meta.name_of(obj), obj=_without_nulls(obj))
         case "patch", kind, number, body:
             cluster.patch(kind, _name(cluster, kind, number), body, NAMESPACE, "merge")
+        case "patch-all", kind, body:
+            for obj in cluster.list(kind, NAMESPACE):
+                cluster.patch(kind, meta.name_of(obj), body, NAMESPACE, "merge")
         case "remove", kind, number, options:
             cluster.delete(kind, _name(cluster, kind, number), NAMESPACE, **options)
         case "own", number, owner_kind, owner_number, is_blocking:
             _add_owner(cluster, _pick(cluster, "Secret", number), _pick(cluster, owner_kind, owner_number), is_blocking)
+        case "own-abroad", owner_kind, owner_number:  # a reference across namespaces is invalid, and must not harm the owner
+            metadata = {"name": "abroad", "ownerReferences": [meta.controller_reference(_pick(cluster, owner_kind, owner_number))]}
+            cluster._call("create", "Secret", "default", "abroad", obj={"apiVersion": "v1", "kind": "Secret", "metadata": metadata})
         case "hold", kind, number:
             cluster.patch(kind, _name(cluster, kind, number), {"metadata": {"finalizers": [HOLD]}}, NAMESPACE)
         case ("release",):
             _release(cluster)
+        case "end", number, phase:
+            _end(cluster, _pick(cluster, "Pod", number), phase)
         case "evict", number:
             cluster.evict(_name(cluster, "Pod", number), NAMESPACE)
         case "demand", kind, cpu:
@@ -92,6 +106,8 @@ def _perform_in_lifecycle(cluster: Cluster, step: Step) -> None:
 
 def _without_nulls(value: Any) -> Any:
     """The tables of options serve for patches too, where a null removes a field."""
+    if isinstance(value, list):
+        return list(map(_without_nulls, value))
     return {key: _without_nulls(each) for key, each in value.items() if each is not None} if isinstance(value, dict) else value
 
 
@@ -107,8 +123,16 @@ def _name(cluster: Cluster, kind: str, which: int | str) -> str:
     return which if isinstance(which, str) else meta.name_of(_pick(cluster, kind, which))
 
 
+def _end(cluster: Cluster, pod: Object, phase: str) -> None:
+    """A real kubelet that stops a Pod reports Succeeded if the containers exit with 0, whatever the restart policy."""
+    if meta.phase_of(pod) == "Running":
+        body = {"status": {"phase": phase, "conditions": [{"type": "Ready", "status": "False"}]}}
+        cluster._call("patch", "Pod", NAMESPACE, meta.name_of(pod), obj=body, subresource="status", options={"patchType": "strategic"})
+        cluster.patch("Pod", meta.name_of(pod), {"spec": {"activeDeadlineSeconds": 1}}, NAMESPACE)  # stops its containers
+
+
 def _release(cluster: Cluster) -> None:
-    for kind in ("Pod", "ReplicaSet", "Secret"):
+    for kind in ("Pod", "ReplicaSet", "Secret", "Job"):
         for obj in cluster.objects(kind):
             if HOLD in meta.finalizers_of(obj):
                 cluster.patch(kind, meta.name_of(obj), {"metadata": {"$deleteFromPrimitiveList/finalizers": [HOLD]}}, NAMESPACE)

@@ -2,8 +2,9 @@
 
 from typing import Any, NamedTuple
 
+from kubesim.testing import builders
 from kubesim.testing.generate import specs
-from kubesim.testing.generate.choices import OneOf, maybe, rarely
+from kubesim.testing.generate.choices import MERGED, OneOf, maybe, rarely
 from kubesim.testing.generate.objects import ZONE
 from kubesim.testing.generate.specs import FLAG, REPLICAS, TOLERATIONS, VERSIONS, manifest, pod, template, workload
 from kubesim.testing.generate.steps import NAMESPACE
@@ -23,6 +24,11 @@ class Theme(NamedTuple):
     pauses: OneOf = PAUSES
 
 
+def _then(*timed_changes: Any) -> Change:
+    """Several changes in a row, each after its pause: a course of events that independent draws would seldom give."""
+    return "then", *timed_changes
+
+
 def _edit(kind: str, which: Any = ANY, **fields: Any) -> Change:
     return "patch", kind, which, {"spec": OneOf(*({name: value} for name, value in fields.items()))}
 
@@ -40,7 +46,7 @@ def _fault(*kinds: str, **parameters: Any) -> Change:
 
 
 DELETE_POD = ("remove", "Pod", ANY, {"gracePeriodSeconds": rarely(0)})
-POD_LOSS = OneOf(DELETE_POD, DELETE_POD, ("evict", ANY), _edit("Pod", activeDeadlineSeconds=1))
+POD_LOSS = OneOf(DELETE_POD, DELETE_POD, ("evict", ANY), _edit("Pod", activeDeadlineSeconds=1), ("end", ANY, "Succeeded"))
 RELABEL = _mark("Pod", labels=OneOf({"app": "b"}, {"app": "a"}, {"statefulset.kubernetes.io/pod-name": None}))
 OWNERSHIP = OneOf(RELABEL, ("add", pod()), _mark("Pod", ownerReferences=None), ("hold", "Pod", ANY), ("release",))
 TAINTS = [
@@ -55,22 +61,32 @@ NODE_EDIT = OneOf(
 NODE_FAILURE = _fault("fail-node", "fail-node", "shutdown-node", node=ANY, duration=maybe("30s", "100s", "400s"))
 NODE_LOSS = OneOf(NODE_FAILURE, NODE_FAILURE, ("heal",), ("heal",), ("replace-node", ANY))
 OUTAGE = _fault("crash", "pause", component="kube-controller-manager", duration=OneOf("1s", "15s", "130s"))
+BRIEFLY = {"probability": 0.4, "duration": "25s"}
 API_FAULT = OneOf(
-    _fault("conflict", "lost-request", "lost-request", probability=0.4, duration="25s"),
+    OneOf(_fault("conflict", **BRIEFLY), _fault("lost-request", verbs=["get", "create", "update", "patch", "delete"], **BRIEFLY)),
     _fault("delay-event", resource=OneOf("pods", "pods", "replicasets.apps", "jobs.batch"), delay="5s", duration="25s"),
 )
-TROUBLE = OneOf(NODE_LOSS, NODE_EDIT, OUTAGE, API_FAULT, API_FAULT)
+# It lasts, so that it also hits the writes that timers bring. A CronJob, as upstream, does not retry a failed deletion.
+FLAKY_API = _fault("lost-request", "lost-request", "lost-answer", verbs=["create", "update", "patch"], probability=0.3)
+REFUSE_PODS = _fault("lost-request", resource="pods", verbs=["create", "update"], times=3, duration="100s")
+LOST_NODE = _then("1s", _fault("fail-node", node=ANY), "1s", OneOf(REFUSE_PODS, DELETE_POD), "20m", OneOf(("heal",), ("replace-node", ANY)))
+SLOW_REPAIR = _then("40s", REFUSE_PODS, "1s", ("remove", "Pod", OneOf(0, ANY), {}), "40s", ("heal",))
+TROUBLE = OneOf(NODE_LOSS, NODE_EDIT, OUTAGE, API_FAULT, OneOf(API_FAULT, FLAKY_API), OneOf(LOST_NODE, SLOW_REPAIR))
 OUT_OF_SERVICE = _edit("Node", taints=[{"key": "node.kubernetes.io/out-of-service", "effect": "NoExecute"}])
 SCALE = _edit("Deployment", replicas=REPLICAS)
 ROLL_OUT = _edit("Deployment", replicas=REPLICAS, template=VERSIONS)
+SECRET = manifest("v1", "Secret", None, OneOf(*"pqrs"))
 DEPLOYMENT = workload("Deployment", {})
 
 
 def _workload(obj: Object, edits: Object, *changes: Change) -> Theme:
     kind = obj["kind"]
     update = _edit(kind, template=VERSIONS)
+    repair = _then("20s", _edit(kind, template=VERSIONS.values[-1]), "70s", update)  # a broken version, and then another
     replace = OneOf(_remove(kind), ("add", obj))
-    return Theme([obj], OneOf(update, update, _edit(kind, **edits), POD_LOSS, OneOf(OWNERSHIP, replace), TROUBLE, *changes))
+    return Theme(
+        [obj], OneOf(update, OneOf(update, update, repair), _edit(kind, **edits), POD_LOSS, OneOf(OWNERSHIP, replace), TROUBLE, *changes)
+    )
 
 
 def _replicated(kind: str) -> Theme:
@@ -88,9 +104,10 @@ def _deployment() -> Theme:
 
 def _stateful_set() -> Theme:
     scale = _edit("StatefulSet", replicas=REPLICAS)
-    return _workload(
-        specs.STATEFUL_SET, specs.STATEFUL_SET_EDITS, scale, scale, OneOf(POD_LOSS, POD_LOSS, _remove("PersistentVolumeClaim"))
-    )
+    staged = {"updateStrategy": {"type": "RollingUpdate", "rollingUpdate": {"partition": OneOf(1, 1, 2)}}, "template": template()}
+    canary = _then("3m", ("patch", "StatefulSet", 0, {"spec": staged}), "3m", SLOW_REPAIR)
+    others = OneOf(POD_LOSS, canary, _remove("PersistentVolumeClaim"), _fault("shutdown-node", node=ANY, duration="100s"))
+    return _workload(specs.STATEFUL_SET, specs.STATEFUL_SET_EDITS, scale, scale, others, others)
 
 
 def _daemon_set() -> Theme:
@@ -106,14 +123,23 @@ def _job() -> Theme:
     edits = OneOf(_edit("Job", **specs.JOB_EDITS), _edit("Job", parallelism=OneOf(1, 3)), resize)
     disown = OneOf(_mark("Pod", labels={"batch.kubernetes.io/controller-uid": None}), _mark("Pod", ownerReferences=None))
     changes = OneOf(
-        OneOf(disown, API_FAULT), ("add", specs.JOB), _remove("Job"), edits, edits, suspend, suspend, POD_LOSS, POD_LOSS, TROUBLE
+        OneOf(disown, API_FAULT, ("hold", "Job", ANY)),
+        ("add", specs.JOB),
+        _remove("Job"),
+        edits,
+        edits,
+        suspend,
+        suspend,
+        POD_LOSS,
+        POD_LOSS,
+        TROUBLE,
     )
     return Theme([specs.JOB, specs.JOB], changes, OneOf(SHORT_PAUSES, PAUSES))
 
 
 def _cron_job() -> Theme:
     edit = OneOf(_edit("CronJob", **specs.CRON_JOB_EDITS), _edit("CronJob", suspend=OneOf(True, False, False)))
-    changes = OneOf(edit, edit, _remove("Job", "Job", "CronJob"), ("add", specs.CRON_JOB), POD_LOSS, OneOf(OUTAGE, API_FAULT), ("heal",))
+    changes = OneOf(edit, edit, _remove("Job", "Job", "CronJob"), ("add", specs.CRON_JOB), POD_LOSS, OneOf(OUTAGE, FLAKY_API), ("heal",))
     return Theme([specs.CRON_JOB], changes, OneOf(SHORT_PAUSES, "50s"))
 
 
@@ -124,18 +150,23 @@ def _service() -> Theme:
         manifest("v1", "Service", {"ports": specs.PORTS}, "outside"),
         manifest("v1", "Endpoints", None, "outside", subsets=specs.SUBSETS),
     ]
-    drift = OneOf(("patch", "Endpoints", "outside", {"subsets": specs.SUBSETS}), ("patch", "EndpointSlice", ANY, {"endpoints": []}))
-    loss = ("remove", OneOf("Service", "EndpointSlice", "Endpoints"), ANY, {})
+    drift = OneOf(
+        _then("1s", _edit("Service", "outside", selector=None), "1s", ("patch", "Endpoints", "outside", {"subsets": specs.SUBSETS})),
+        ("patch", "EndpointSlice", ANY, {"endpoints": []}),
+    )
+    loss: Change = ("remove", OneOf("Service", "EndpointSlice", "Endpoints"), ANY, {})
+    takeover = _edit("Service", "outside", selector=OneOf(specs.LABELS, None))
     label = _mark("Service", labels={"tier": OneOf("front", "back", None)})
     return Theme(
-        [specs.SERVICE, backend, *outside], OneOf(edit, edit, OneOf(drift, label), loss, ROLL_OUT, POD_LOSS, OWNERSHIP, NODE_LOSS, TROUBLE)
+        [specs.SERVICE, backend, *outside],
+        OneOf(edit, edit, OneOf(drift, label), OneOf(takeover, ("add", pod())), loss, ROLL_OUT, POD_LOSS, OWNERSHIP, NODE_LOSS, TROUBLE),
     )
 
 
 def _budget() -> Theme:
     edit = OneOf(("patch", "PodDisruptionBudget", ANY, {"spec": specs.BUDGET_LIMITS}), _remove("PodDisruptionBudget"))
     changes = OneOf(edit, ROLL_OUT, ROLL_OUT, ("evict", ANY), ("evict", ANY), POD_LOSS, OWNERSHIP, TROUBLE)
-    return Theme([specs.BUDGET, DEPLOYMENT, rarely(workload("StatefulSet", {}))], changes)
+    return Theme([specs.BUDGET, DEPLOYMENT, rarely(workload("StatefulSet", {})), maybe(pod())], changes)
 
 
 def _autoscaler() -> Theme:
@@ -145,32 +176,52 @@ def _autoscaler() -> Theme:
 
 
 def _node() -> Theme:
-    tolerant = pod(tolerations=TOLERATIONS)
     pressure = _fault("disk-pressure", "memory-pressure", "lose-lease", node=ANY, duration="100s")
-    others = OneOf(pressure, OUT_OF_SERVICE, DELETE_POD, OUTAGE, API_FAULT)
-    return Theme([DEPLOYMENT, tolerant, tolerant], OneOf(*[("add", tolerant), NODE_EDIT, NODE_LOSS] * 2, others))
+    others = OneOf(pressure, OUT_OF_SERVICE, OUTAGE, API_FAULT, FLAKY_API)
+    return Theme([DEPLOYMENT, pod(), pod()], OneOf(("add", pod()), NODE_EDIT, NODE_LOSS, NODE_LOSS, LOST_NODE, POD_LOSS, others, others))
+
+
+def _tolerations() -> Theme:
+    tolerant = pod(tolerations=TOLERATIONS)
+    taints = [maybe({"key": "dedicated", "effect": "NoExecute"}), maybe({"key": "spot", "value": "yes", "effect": "NoExecute"})]
+    taint = ("patch-all", "Node", {"spec": {"taints": taints}})
+    return Theme([tolerant] * 3, OneOf(taint, taint, taint, ("add", tolerant), ("add", tolerant), OneOf(POD_LOSS, TROUBLE)))
 
 
 def _storage() -> Theme:
     user = pod(volumes=specs.MOUNTS)
     add = ("add", OneOf(user, user, specs.CLAIM, specs.VOLUME))
-    loss = ("remove", OneOf("PersistentVolumeClaim", "PersistentVolumeClaim", "PersistentVolume"), ANY, {})
+    loss: Change = ("remove", OneOf("PersistentVolumeClaim", "PersistentVolumeClaim", "PersistentVolume"), ANY, {})
     grow = _edit("PersistentVolumeClaim", resources={"requests": {"storage": "3Gi"}})
     changes = OneOf(add, add, add, loss, POD_LOSS, OneOf(grow, NODE_LOSS, OUT_OF_SERVICE), TROUBLE)
     return Theme([specs.CLAIM, specs.STORAGE_CLASS, specs.VOLUME, specs.CLAIM, user], changes)
 
 
-def _namespace() -> Theme:
-    secret = manifest("v1", "Secret", None, OneOf(*"pqrs"))
-    add = ("add", OneOf(secret, secret, OneOf(DEPLOYMENT, specs.QUOTA, pod())))
+def _garbage() -> Theme:
     own = ("own", ANY, OneOf("Secret", "Secret", "Deployment", "Pod", "Node"), ANY, FLAG)
     hold = OneOf(("hold", "Secret", ANY), ("release",))
-    defaults = OneOf(
-        _remove("ServiceAccount", "ConfigMap"), ("patch", "ConfigMap", ANY, {"data": None}), ("remove", "Namespace", NAMESPACE, {})
-    )
-    others = OneOf(_edit("ResourceQuota", **specs.QUOTA_EDITS), SCALE, defaults, TROUBLE)
-    changes = OneOf(add, add, own, own, own, hold, _remove("Secret"), _remove("Secret", "Deployment"), POD_LOSS, others, others)
-    return Theme([DEPLOYMENT, secret, secret, secret, maybe(specs.QUOTA)], changes)
+    abroad = ("own-abroad", OneOf("Secret", "Deployment", "Deployment"), ANY)
+    two_owners = _then("1s", ("own", 1, "Deployment", 0, FLAG), "1s", ("own", 1, "Secret", 0, FLAG), "1s", ("remove", "Secret", 0, {}))
+    others = OneOf(abroad, two_owners, OneOf(POD_LOSS, TROUBLE))
+    changes = OneOf(("add", OneOf(SECRET, DEPLOYMENT)), own, own, own, hold, _remove("Secret", "Secret", "Deployment"), others, others)
+    return Theme([SECRET, SECRET, SECRET, SECRET, DEPLOYMENT], changes)
+
+
+def _quota() -> Theme:
+    service = OneOf(("add", specs.SERVICE), _edit("Service", type=OneOf("ClusterIP", "LoadBalancer")), _remove("Service"))
+    pods = OneOf(("add", pod()), _edit("Pod", activeDeadlineSeconds=900), POD_LOSS)
+    changes = OneOf(_edit("ResourceQuota", **specs.QUOTA_EDITS), ROLL_OUT, pods, pods, service, OneOf(LOST_NODE, TROUBLE))
+    return Theme([specs.QUOTA, DEPLOYMENT], changes)
+
+
+def _namespace() -> Theme:
+    # No backoffLimitPerIndex: as upstream, such a Job keeps a failed Pod until it is replaced, and so blocks the namespace for ever.
+    job = manifest("batch/v1", "Job", {**specs.JOB_SPEC, MERGED: {}})
+    add = ("add", OneOf(SECRET, DEPLOYMENT, specs.CLAIM, job, pod()))
+    hold = OneOf(("hold", OneOf("Secret", "Pod"), ANY), ("release",))
+    defaults = OneOf(_remove("ServiceAccount", "ConfigMap"), ("patch", "ConfigMap", ANY, {"data": None}))
+    renew = _then("8s", ("remove", "Namespace", NAMESPACE, {}), "70s", ("release",), "70s", ("add", builders.namespace(NAMESPACE)))
+    return Theme([DEPLOYMENT, SECRET], OneOf(add, add, add, hold, defaults, renew, TROUBLE))
 
 
 THEMES = {
@@ -186,5 +237,8 @@ THEMES = {
     "HorizontalPodAutoscaler": _autoscaler(),
     "Node": _node(),
     "PersistentVolumeClaim": _storage(),
+    "Pod": _tolerations(),
+    "Secret": _garbage(),
+    "ResourceQuota": _quota(),
     "Namespace": _namespace(),
 }

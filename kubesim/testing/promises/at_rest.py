@@ -1,6 +1,6 @@
 """Runs the checks of an idle cluster, and drops the violations for which a controller is not to blame."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 
 from kubesim.api import meta
@@ -25,18 +25,18 @@ def is_from_dump(cluster: Cluster) -> bool:
     return cluster.config.snapshot is not None
 
 
-def violations(objects: Lister, controllers: Collection[str] | None = None) -> Iterator[str]:
-    """Yield a message for each broken promise of ``controllers``; by default, of all that run."""
+def violations(objects: Lister, has_timers: bool = False) -> Iterator[str]:
+    """Yield a message for each broken promise. With ``has_timers``, the cluster need only be quiet; see ``WriteChecks.is_quiet``."""
     cluster = cluster_of(objects)
-    state = State(objects)
-    if cluster is not None:
-        if is_from_dump(cluster):
-            return
+    if cluster is None:
+        state = State(objects)
+        checks = [check for check in AT_REST if check.controller not in OPTIONAL_CONTROLLERS]
+    else:
         state = State(cluster.apiserver.peek_all, cluster.kernel.now_ns, cluster.config.release)
-        controllers = controllers or set(cluster.parts.controller_names)
-    for check in AT_REST:
-        if check.controller not in OPTIONAL_CONTROLLERS if controllers is None else check.controller in controllers:
-            yield from _run(check, state, objects)
+        running = set() if is_from_dump(cluster) else set(cluster.parts.controller_names)
+        checks = [check for check in AT_REST if check.controller in running and (check.is_prompt or not has_timers)]
+    for check in checks:
+        yield from _run(check, state, objects)
 
 
 def _run(check: Check, state: State, objects: Lister) -> Iterator[str]:
@@ -46,7 +46,7 @@ def _run(check: Check, state: State, objects: Lister) -> Iterator[str]:
         return
     for obj in table.values():
         problems = check.problems(state, obj)
-        if problems and not _is_held_back(check, obj, state, objects):
+        if problems and check.fails_an_instant_earlier(state, obj) and not _is_held_back(check, obj, state, objects):
             yield from (check.rule(f"{describe(obj)} {each}") for each in problems)
 
 
@@ -60,9 +60,10 @@ def _is_held_back(check: Check, obj: Object, state: State, objects: Lister) -> b
         if namespace is not None and meta.is_terminating(namespace):
             return True
     cluster = cluster_of(objects)
+    may_lag = check.resource == "resourcequotas"  # admission also charges requests that fail later, until a timer corrects that
     if cluster is None:
-        return may_refuse(objects, resources, "CREATE", "UPDATE")
+        return may_lag or may_refuse(objects, resources, "CREATE", "UPDATE")
     worker = cluster.parts.controllers.worker(check.controller)
     if worker.controller.resource == check.resource and worker.queue.retries(meta.key_of(obj)):
         return True
-    return bool(worker.queue.waiting_count) and may_refuse(objects, resources, "CREATE", "UPDATE")
+    return bool(worker.queue.waiting_count) and (may_lag or may_refuse(objects, resources, "CREATE", "UPDATE"))

@@ -96,14 +96,24 @@ class WriteChecks(WriteObserver):
 
     def _is_to_blame(self, check: Check, write: Write) -> bool:
         state = self._state
-        _, resource, key, time_ns, _ = self._reconcile
+        _, resource, key, _, _ = self._reconcile
         reads = {*state.reads, (write.resource, meta.key_of(write.new)), (resource, key)}
         if not all(self._has_seen(*each) for each in reads):
             return False
+        namespace = self._tables["namespaces"].get(meta.namespace_of(write.new))
+        if write.action == "status" and namespace is not None and meta.is_terminating(namespace):
+            return False  # as upstream, a creation that is refused there counts as done
         if may_mutate(self._plane.apiserver.peek_all, [each.resource for each in (*state.earlier, write)]):
             return False
-        state.now_ns = time_ns - 1  # the documentation leaves open whether a period includes its last instant
-        return bool(check.problems(state, write))
+        return check.fails_an_instant_earlier(state, write)
+
+    @property
+    def is_quiet(self) -> bool:
+        """Whether the controllers have seen every write, and wait only for their timers."""
+        manager = self._plane.controllers
+        if getattr(manager.link, "is_halted", False) or any(worker.is_busy for worker in manager.workers):
+            return False
+        return all(log[-1].revision <= manager.informers.revision_of(resource) for resource, log in self._log.items() if log)
 
     def _has_seen(self, resource: str, scope: str) -> bool:
         """Whether the reconcile had to know all writes to some objects. ``scope`` is as in ``State.reads``."""

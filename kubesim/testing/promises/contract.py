@@ -19,6 +19,7 @@ class Check(NamedTuple):
     controller: str
     resource: str
     function: Callable[[State, Any], Iterable[str]]
+    is_prompt: bool = False  # whether it holds as soon as the controller has no work in hand, whatever timers it has set
 
     def problems(self, state: State, argument: Object | Write) -> list[str]:
         """Run the check. Afterwards, ``state.reads`` has what it has read."""
@@ -32,6 +33,15 @@ class Check(NamedTuple):
                 raise
             return []
         return [] if problems and _has_met_null(state, argument) else problems
+
+    def fails_an_instant_earlier(self, state: State, argument: Object | Write) -> bool:
+        """Confirm a violation. The documentation leaves open whether a period includes its last instant."""
+        if state.now_ns is None:
+            return True
+        state.now_ns -= 1
+        problems = self.problems(state, argument)
+        state.now_ns += 1
+        return bool(problems)
 
 
 def _has_met_null(state: State, argument: Object | Write) -> bool:
@@ -56,11 +66,11 @@ class Promises(NamedTuple):
     controller: str
     resource: str
 
-    def at_rest(self, rule: Rule, resource: str = "") -> Callable[[Function], Function]:
+    def at_rest(self, rule: Rule, resource: str = "", is_prompt: bool = False) -> Callable[[Function], Function]:
         """Call ``function(state, obj)`` for each object of an idle cluster. It must also hold if nodes are down or Pods cannot run."""
 
         def register(function: Function) -> Function:
-            AT_REST.append(Check(rule, self.controller, resource or self.resource, function))
+            AT_REST.append(Check(rule, self.controller, resource or self.resource, function, is_prompt))
             return function
 
         return register
@@ -93,7 +103,7 @@ class Promises(NamedTuple):
         """Compare the status with the fields that ``function(state, obj)`` returns: at rest, and when a reconcile writes nothing else."""
 
         def register(function: Function) -> Function:
-            @self.at_rest(rule)
+            @self.at_rest(rule, is_prompt=True)
             def check(state: State, obj: Object) -> Problems:
                 return wrong_fields(obj.get("status") or {}, function(state, obj))
 

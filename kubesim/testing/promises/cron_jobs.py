@@ -100,7 +100,7 @@ def _deletes_for_a_reason(state: State, cron_job: Object, job: Object) -> Proble
             yield f"is within {limit}"
 
 
-@promises.at_rest(rules.SCHEDULES)
+@promises.at_rest(rules.SCHEDULES, is_prompt=True)
 def _keeps_its_history(state: State, cron_job: Object) -> Problems:
     jobs = [job for job in state.children(cron_job, JOBS) if not meta.is_terminating(job)]
     for outcome, limit in LIMITS.items():
@@ -115,7 +115,7 @@ def _keeps_its_history(state: State, cron_job: Object) -> Problems:
         yield "has a Job that completed after its lastSuccessfulTime"
 
 
-@promises.at_rest(rules.SCHEDULES)
+@promises.at_rest(rules.SCHEDULES, is_prompt=True)
 def _misses_no_run(state: State, cron_job: Object) -> Problems:
     """An edit may have changed the schedule, whose earlier times are then skipped."""
     spec = cron_job["spec"]

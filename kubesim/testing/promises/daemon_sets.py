@@ -137,7 +137,7 @@ def _has_one_pod_on_each_eligible_node(state: State, owner: Object) -> Problems:
             yield f"has {len(active)} Pods on {name}; at most {allowed}"
 
 
-@promises.at_rest(rules.REPLICAS)
+@promises.at_rest(rules.REPLICAS, is_prompt=True)
 def _has_updated_as_far_as_it_may(state: State, owner: Object) -> Problems:
     daemons = _Daemons(state, owner)
     if meta.is_terminating(owner) or not daemons.is_rolling:

@@ -124,7 +124,7 @@ def _is_rolling_out(state: State, deployment: Object) -> bool:
     return not (cannot_scale and any(_awaits_scaling(deployment, each) for each in active))
 
 
-@promises.at_rest(rules.REPLICAS)
+@promises.at_rest(rules.REPLICAS, is_prompt=True)
 def _has_gone_as_far_as_it_may(state: State, deployment: Object) -> Problems:
     new, old = _split(state, deployment)
     sizes = list(map(_size, state.children(deployment, REPLICA_SETS)))
@@ -177,7 +177,7 @@ def _counts(state: State, deployment: Object) -> Object:
     }
 
 
-@promises.at_rest(rules.CONDITIONS)
+@promises.at_rest(rules.CONDITIONS, is_prompt=True)
 def _reports_its_conditions(state: State, deployment: Object) -> Problems:
     if not count(deployment, "observedGeneration") or meta.is_terminating(deployment):
         return

@@ -77,7 +77,7 @@ def _overdue_end(state: State, job: Object, pods: list[Object]) -> Problems:
             yield f"goes on, though {reason} holds"
 
 
-@promises.at_rest(rules.JOB_OUTCOME)
+@promises.at_rest(rules.JOB_OUTCOME, is_prompt=True)
 def _ends_when_due(state: State, job: Object) -> Problems:
     if not is_managed(job):
         return
@@ -105,7 +105,7 @@ def _deletes_only_expired_jobs(state: State, write: Write) -> Problems:
         yield "has not expired"
 
 
-@expiry.at_rest(rules.EXPIRY)
+@expiry.at_rest(rules.EXPIRY, is_prompt=True)
 def _deletes_expired_jobs(state: State, job: Object) -> Problems:
     if _seconds_expired(state, job) > 1 and not meta.is_terminating(job):
         yield "has outlived ttlSecondsAfterFinished"

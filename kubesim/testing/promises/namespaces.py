@@ -2,6 +2,7 @@
 
 from kubesim.api import meta, quantity, selectors
 from kubesim.testing import rules
+from kubesim.testing.promises.admission import may_refuse
 from kubesim.testing.promises.contract import Problems, Promises, wrong_fields
 from kubesim.testing.promises.state import (
     RESOURCES,
@@ -17,6 +18,7 @@ from kubesim.testing.watchdog import is_terminal, requests
 from kubesim.types import Object
 
 deletion = Promises("namespace-controller", "namespaces")
+quotas = Promises("resourcequota-controller", "resourcequotas")
 ROLES = "clusterroles.rbac.authorization.k8s.io"
 POLICIES = "validatingadmissionpolicies.admissionregistration.k8s.io"
 
@@ -31,6 +33,17 @@ def _finalizes_only_when_empty(state: State, write: Write) -> Problems:
     if "kubernetes" not in field(write.new, "spec", "finalizers", default=()):
         for each in _contents(state, write.old):
             yield f"still has {describe(each)}"
+
+
+def _deletes_pods_first(state: State, write: Write) -> Problems:
+    if state.subject is not None and not meta.is_terminating(state.subject):
+        yield "is in a namespace that is not deleted"
+    if write.resource != "pods" and state.all("pods", write.old) and not may_refuse(state.lister, ["pods"], "DELETE"):
+        yield "must outlast the Pods of its namespace"
+
+
+for _resource in RESOURCES.values():
+    deletion.at_write(rules.NAMESPACES, "delete", resource=_resource)(_deletes_pods_first)
 
 
 @deletion.at_rest(rules.NAMESPACES)
@@ -77,37 +90,42 @@ def _checks_types(state: State, policy: Object) -> Problems:
     return wrong_fields(policy.get("status") or {}, {"observedGeneration": meta.generation_of(policy)})
 
 
+def _is_charged(state: State, pod: Object) -> bool:
+    """A Pod that is stuck terminating stops counting one more grace period after its ``deletionTimestamp``."""
+    metadata = pod["metadata"]
+    is_stuck = meta.is_terminating(pod) and state.seconds_since(metadata["deletionTimestamp"]) > metadata["deletionGracePeriodSeconds"]
+    return not is_terminal(pod) and not is_stuck
+
+
 def _usage(state: State, quota: Object, name: str) -> int | None:
     """Return the usage of one entry of a quota in billionths, or None if it is not checked."""
     resource, amount = name.removeprefix("count/"), name.removeprefix("requests.")
+    scopes = set(quota["spec"].get("scopes") or ())
     if name == "pods" or amount in ("cpu", "memory"):
-        pods = [pod for pod in state.all("pods", quota) if not is_terminal(pod)]
-        if any(meta.is_terminating(pod) or meta.generation_of(pod) > 1 or "resources" in pod["spec"] for pod in pods):
-            return None  # their charge depends on the time, or on a resize
-        return len(pods) * quantity.NANO if name == "pods" else sum(requests(pod).get(amount, 0) for pod in pods)
-    return len(state.all(resource, quota)) * quantity.NANO if resource in RESOURCES.values() else None
-
-
-def _usage_problems(state: State, quota: Object, may_lag: bool) -> Problems:
-    if quota["spec"].get("scopes") or quota["spec"].get("scopeSelector"):
-        return
-    for name in quota["spec"].get("hard") or ():
-        expected, text = _usage(state, quota, name), field(quota, "status", "used", name)
-        actual = -1 if text is None else quantity.parse(text).nanos
-        if expected is not None and actual != expected and not (may_lag and actual >= 0):
-            yield f"has used {text} of {name}; expected {expected / quantity.NANO:g}"
-
-
-quotas = Promises("resourcequota-controller", "resourcequotas")
-
-
-@quotas.at_write(rules.QUOTAS, "status")
-def _recalculates_usage(state: State, write: Write) -> Problems:
-    return _usage_problems(state, write.new, may_lag=False)
+        charged = [pod for pod in state.all("pods", quota) if _is_charged(state, pod)]
+        pods = [pod for pod in charged if scopes <= {"Terminating" if "activeDeadlineSeconds" in pod["spec"] else "NotTerminating"}]
+        if name == "pods":
+            return len(pods) * quantity.NANO
+        may_be_resized = any(meta.generation_of(pod) > 1 or "resources" in pod["spec"] for pod in pods)
+        return None if may_be_resized else sum(requests(pod).get(amount, 0) for pod in pods)
+    if name == "services.loadbalancers":
+        return sum(each["spec"]["type"] == "LoadBalancer" for each in state.all("services", quota)) * quantity.NANO
+    return len(state.all(resource, quota)) * quantity.NANO if resource in RESOURCES.values() and not scopes else None
 
 
 @quotas.at_rest(rules.QUOTAS)
 def _reports_limits_and_usage(state: State, quota: Object) -> Problems:
-    """Admission also charges the requests that fail later. Those charges stay for up to five minutes."""
-    yield from wrong_fields(quota.get("status") or {}, {"hard": quota["spec"].get("hard")})
-    yield from _usage_problems(state, quota, may_lag=True)
+    spec = quota["spec"]
+    if set(field(quota, "status", "hard", default=())) != set(spec.get("hard") or ()):
+        yield "has other limits in its status than in its spec"
+    if spec.get("scopeSelector") or not {"Terminating", "NotTerminating"}.issuperset(spec.get("scopes") or ()):
+        return
+    for name in spec.get("hard") or ():
+        expected, text = _usage(state, quota, name), field(quota, "status", "used", name)
+        if expected is not None and (text is None or quantity.parse(text).nanos != expected):
+            yield f"has used {text} of {name}; expected {expected / quantity.NANO:g}"
+
+
+@quotas.at_write(rules.QUOTAS, "status")
+def _recalculates_usage(state: State, write: Write) -> Problems:
+    return _reports_limits_and_usage(state, write.new)

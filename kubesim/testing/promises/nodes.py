@@ -142,6 +142,12 @@ def _collects_only_abandoned_pods(state: State, write: Write) -> Problems:
         yield "is not marked as failed"
 
 
+@collector.at_write(rules.EVICTIONS, "status")
+def _leaves_the_outcome_of_ended_pods(state: State, write: Write) -> Problems:
+    if is_terminal(write.old):
+        yield "has ended by itself"
+
+
 @collector.at_rest(rules.EVICTIONS)
 def _collects_abandoned_pods(state: State, pod: Object) -> Problems:
     if _is_abandoned(state, pod) and not (is_terminal(pod) and meta.is_terminating(pod) and meta.finalizers_of(pod)):

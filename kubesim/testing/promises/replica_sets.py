@@ -60,8 +60,8 @@ def _usefulness(state: State, pod: Object, pods_per_node: Counter[str]) -> tuple
     return bool(node), phase, has(pod, "Ready"), cost, -pods_per_node[node], max(ready_ns, 0).bit_length()
 
 
-@replica_sets.at_rest(rules.REPLICAS)
-@replication.at_rest(rules.REPLICAS)
+@replica_sets.at_rest(rules.REPLICAS, is_prompt=True)
+@replication.at_rest(rules.REPLICAS, is_prompt=True)
 def _has_its_pods(state: State, owner: Object) -> Problems:
     if meta.is_terminating(owner):
         return

@@ -66,14 +66,24 @@ def _members(state: State, service: Object) -> dict[str, Object]:
 def _endpoint(state: State, service: Object, pod: Object) -> Object:
     spec, is_serving, is_terminating = pod["spec"], has(pod, "Ready"), meta.is_terminating(pod)
     is_ready = bool(service["spec"].get("publishNotReadyAddresses")) or (is_serving and not is_terminating)
+    zone = field(state.get("nodes", spec["nodeName"]), "metadata", "labels", "topology.kubernetes.io/zone")
     return {
         "addresses": [_address(service, pod)],
         "conditions": {"ready": is_ready, "serving": is_serving, "terminating": is_terminating},
         "hostname": spec.get("hostname") if spec.get("subdomain") == meta.name_of(service) else None,
         "nodeName": spec["nodeName"],
-        "zone": field(state.get("nodes", spec["nodeName"]), "metadata", "labels", "topology.kubernetes.io/zone"),
+        "zone": zone,
+        "hints": _hints(service, spec["nodeName"], zone) if is_ready else None,
         "ports": _ports(service, pod),
     }
+
+
+def _hints(service: Object, node: str, zone: str | None) -> Object:
+    distribution = service["spec"].get("trafficDistribution")
+    if distribution and any(key.startswith("service.kubernetes.io/topology") for key in meta.annotations_of(service)):
+        raise Unknown
+    hints = {"forZones": [{"name": zone}]} if distribution and zone else {}
+    return hints | {"forNodes": [{"name": node}]} if distribution == "PreferSameNode" else hints
 
 
 def _slice_problems(state: State, service: Object, endpoint_slice: Object, unlisted: dict[str, Object]) -> Problems:
@@ -88,7 +98,7 @@ def _slice_problems(state: State, service: Object, endpoint_slice: Object, unlis
             yield f"has an endpoint for {describe(pod)} that {problem}"
 
 
-@slices.at_rest(rules.ENDPOINTS)
+@slices.at_rest(rules.ENDPOINTS, is_prompt=True)
 def _slices_list_each_pod(state: State, service: Object) -> Problems:
     if not _selects_pods(service):
         return
@@ -134,7 +144,7 @@ def _writes_true_addresses(state: State, service: Object, endpoints: Object) -> 
         yield f"has the Endpoints {sorted(actual)}; expected {sorted(expected)}"
 
 
-@legacy.at_rest(rules.ENDPOINTS)
+@legacy.at_rest(rules.ENDPOINTS, is_prompt=True)
 def _endpoints_list_each_pod(state: State, service: Object) -> Problems:
     """As upstream, the controller does not notice that another client has put addresses of its own there."""
     endpoints = state.get("endpoints", meta.key_of(service)) or {}
@@ -150,7 +160,7 @@ def _endpoints_go_with_their_service(state: State, endpoints: Object) -> Problem
         yield "has outlived its Service"
 
 
-@mirroring.at_rest(rules.ENDPOINTS)
+@mirroring.at_rest(rules.ENDPOINTS, is_prompt=True)
 def _mirrors_custom_endpoints(state: State, service: Object) -> Problems:
     endpoints = state.get("endpoints", meta.key_of(service))
     is_skipped = field(endpoints, "metadata", "labels", "endpointslice.kubernetes.io/skip-mirror") == "true"

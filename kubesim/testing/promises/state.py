@@ -86,7 +86,7 @@ class State:
         self.earlier: list[Write] = []
         self.started_ns = 0
         self.tainted_since_ns: dict[str, int] = {}
-        self._objects = objects
+        self.lister = objects
         self._tables: dict[str, dict[str, Object]] = {}
         self._children: dict[tuple[str, str], dict[str, Object]] = defaultdict(dict)  # by resource and controller's uid
 
@@ -94,7 +94,7 @@ class State:
         """Return the objects of a resource by key, without noting a read."""
         if resource not in self._tables:
             try:
-                objects = self._objects(resource)
+                objects = self.lister(resource)
             except KeyError:  # a lister may have only some resources
                 raise Unknown from None
             if objects is None:

@@ -117,7 +117,7 @@ def _update_problems(state: State, owner: Object, members: _Set, ordinal: int) -
             yield f"must be updated after ordinal {outdated[-1]}"
 
 
-@promises.at_rest(rules.REPLICAS)
+@promises.at_rest(rules.REPLICAS, is_prompt=True)
 def _has_gone_as_far_as_it_may(state: State, owner: Object) -> Problems:
     if meta.is_terminating(owner):
         return

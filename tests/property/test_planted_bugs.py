@@ -1,0 +1,72 @@
+"""The lifecycles notice a bug of each kind in the controllers, by the rule that it breaks."""
+
+import importlib
+import inspect
+from operator import attrgetter
+from textwrap import dedent
+from types import CodeType
+
+import pytest
+
+from kubesim.testing.generate.lifecycles import lifecycle
+from tests.property.lifecycle import live
+
+SEEDS = 100
+# The rule, the theme, the first seed to try, a function under kubesim.controllers, some of its text, and what replaces that.
+BUGS = {
+    "surge": ("E4", "Deployment", 2, "deployment.rolling:new_size", "desired + max_surge", "desired + max_surge + 1"),
+    "overlap": ("E4", "Deployment", 2, "deployment:_old_pods_running", " + group.terminating", ""),
+    "history": ("E16", "Deployment", 2, "deployment.revisions:history_to_delete", "limit is None", "True"),
+    "late timer": ("E1", "ReplicaSet", 4, "replicaset:status_counts", "status, wait_ns", "status, wait_ns and wait_ns * 3"),
+    "victim": ("E15", "ReplicaSet", 0, "replicaset:_delete_requests", "pods_to_delete(active,", "pods_to_delete(active[:count],"),
+    "order": ("E5", "StatefulSet", 0, "statefulset.plan:_Planner.process_replica", "return True", "return False"),
+    "retention": ("E6", "StatefulSet", 3, "statefulset.claims:wanted_owner", "if when_deleted", "if when_scaled"),
+    "placement": ("E[17]", "DaemonSet", 1, "daemonset.template:Template.fits", "return False, all", "return True, all"),
+    "replacement": ("E8", "Job", 7, "job.sync:Sync.scale", "missing -= self.terminating_count", "pass"),
+    "limit": ("E18", "Job", 3, "job.sync:Sync.check_outcome", "failed > limit", "failed >= limit > 0"),
+    "concurrency": ("E9", "CronJob", 0, "cronjob:_Sync.start_job", 'policy == "Forbid"', "False"),
+    "endpoint": ("P1", "Service", 0, "service_endpoints:endpoint_of", " and not fields.terminating", ""),
+    "rounding": (
+        "A15",
+        "PodDisruptionBudget",
+        4,
+        "disruption:expected_pod_counts",
+        "(min_available, expected)",
+        "(min_available, expected, False)",
+    ),
+    "metric": (
+        "E20",
+        "HorizontalPodAutoscaler",
+        1,
+        "horizontal_pod_autoscaler.evaluation:Evaluation.propose",
+        "best[1].replicas < current",
+        "False",
+    ),
+    "no retry": ("N6", "Node", 0, "node_lifecycle:NodeLifecycleController._on_ready_status", "key in self._unmarked", "False"),
+    "early timer": ("N8", "Pod", 0, "taint_eviction:TaintEvictionController.reconcile", "seconds * SECOND", "seconds * SECOND // 2"),
+    "protection": ("V2", "PersistentVolumeClaim", 0, "volume_protection:_protects", 'not pod["spec"].get("nodeName")', "True"),
+    "garbage": ("E10", "Secret", 0, "garbage_collector:_collection_requests", "if live:", "if False:"),
+    "usage": ("E22", "ResourceQuota", 9, "quota_usage:QuotaUsage.used", " and covers(quota, resource, obj)", ""),
+    "deletion": ("E21", "Namespace", 0, "namespace:_DeletionPass.after_pods", "self.items.get(PODS)", "False"),
+}
+
+
+def plant(monkeypatch, place, right, wrong):
+    """Replace a function's code, which also reaches the modules that have imported it by name."""
+    module, name = place.split(":")
+    function = attrgetter(name)(importlib.import_module(f"kubesim.controllers.{module}"))
+    source = dedent(inspect.getsource(function))
+    assert source.count(right) == 1, f"{place} has changed; plant the bug anew"
+    constants = compile(source.replace(right, wrong), place, "exec").co_consts
+    [code] = [each for each in constants if isinstance(each, CodeType) and each.co_name == function.__name__]
+    monkeypatch.setattr(function, "__code__", code)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("bug", BUGS)
+def test_a_planted_bug_is_noticed(monkeypatch, bug):
+    rule, theme, first_seed, *edit = BUGS[bug]
+    plant(monkeypatch, *edit)
+    with pytest.raises(AssertionError, match=rf"\b{rule}: "):
+        for seed in range(first_seed, first_seed + SEEDS):
+            live(lifecycle(theme, seed))
