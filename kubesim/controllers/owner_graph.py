@@ -56,6 +56,7 @@ class OwnerGraph:
         # A cache for ``_is_live_owner``: owner uid -> the last (reference, namespace) that resolved to it, until the owner's deletion.
         self._live_owners: dict[str, tuple[Object, str]] = {}
         self._deleted_owners: dict[str, Location] = {}  # by uid: the custom resources that are gone and still have dependents
+        self._waiting_owners: dict[str, Location] = {}  # by uid: the objects in foreground deletion
         self._caches = caches
         self._discovery = caches.derived(Discovery)  # maps an apiVersion and a kind to their resource
         caches.when_needed(watched_resources(caches.release), self._add_handler)  # a handler is added when its informer is set up
@@ -115,14 +116,14 @@ class OwnerGraph:
             if uid not in current_uids:
                 self._remove_edge(uid, dependent)
                 if reference.get("blockOwnerDeletion"):
-                    self._enqueue_waiting_owner(reference, namespace)
+                    self._enqueue_waiting_owner(reference)
         needs_check = False  # whether some owner is missing from the cache or is in foreground deletion
         for reference in after:
             uid = reference["uid"]
             blocks = bool(reference.get("blockOwnerDeletion"))
             owner_dependents = self.dependents.setdefault(uid, {})
             if owner_dependents.get(dependent) and not blocks:
-                self._enqueue_waiting_owner(reference, namespace)
+                self._enqueue_waiting_owner(reference)
             owner_dependents[dependent] = blocks
             if not needs_check and self._live_owners.get(uid) != (reference, namespace):
                 needs_check = not self._is_live_owner(reference, namespace)
@@ -148,9 +149,9 @@ class OwnerGraph:
                 del self.dependents[uid]
                 self._deleted_owners.pop(uid, None)
 
-    def _enqueue_waiting_owner(self, reference: Object, namespace: str) -> None:
+    def _enqueue_waiting_owner(self, reference: Object) -> None:
         """Enqueue an owner in foreground deletion after a dependent has stopped blocking it."""
-        location = self.owner_of(reference, namespace)
+        location = self._waiting_owners.get(reference["uid"])  # a reference blocks by its uid, even from another namespace
         owner = self._caches.get(*location) if location is not None else None
         if location is not None and owner is not None and owner["metadata"]["uid"] == reference["uid"] and is_waiting_for_dependents(owner):
             owner_resource, owner_key = location
@@ -160,6 +161,7 @@ class OwnerGraph:
         """Enqueue the dependents of a deleted object."""
         if old is not None:
             self._live_owners.pop(old["metadata"]["uid"], None)
+            self._waiting_owners.pop(old["metadata"]["uid"], None)
             if old["metadata"]["uid"] in self.dependents and self._discovery.built_in.find_gvk(old["apiVersion"], old["kind"]) is None:
                 self._deleted_owners[old["metadata"]["uid"]] = (resource, key)
             for dependent_resource, dependent in self.dependents.get(old["metadata"]["uid"], ()):
@@ -169,6 +171,7 @@ class OwnerGraph:
         """Enqueue the work for an object whose foreground or orphan deletion has just begun."""
         before = old if old is not None and is_terminating(old) else None
         if has_finalizer(new, FOREGROUND) and (before is None or not has_finalizer(before, FOREGROUND)):
+            self._waiting_owners[new["metadata"]["uid"]] = (resource, key)
             self.affected_keys.append(f"delete {resource} {key}")
             for dependent_resource, dependent in self.dependents.get(new["metadata"]["uid"], ()):
                 self.affected_keys.append(f"delete {dependent_resource} {dependent}")

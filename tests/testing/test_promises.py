@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from kubesim import Cluster, NotConverged
+from kubesim.api.meta import controller_reference, with_metadata
 from kubesim.controllers.selection import controller_names
 from kubesim.selftest.lab import Lab, job, template, workload
 from kubesim.testing import ClusterMachine, builders, invariants, promises
@@ -185,3 +186,11 @@ def test_a_kubelet_does_not_revive_a_pod_that_another_client_has_ended():
     lab.merge("pods", "alone", {"status": {"phase": "Succeeded", "conditions": []}}, "status")
     lab.run(5)
     assert lab.get("pods", "alone")["status"]["phase"] == "Succeeded"
+
+
+def test_a_reference_from_another_namespace_does_not_block_a_foreground_deletion_for_ever():
+    cluster = Cluster(nodes=1)
+    [owner] = cluster.apply(builders.config_map("owner"))
+    cluster.apply(with_metadata(builders.config_map(namespace="kube-system"), ownerReferences=[controller_reference(owner)]))
+    cluster.delete("ConfigMap", "owner", propagationPolicy="Foreground")
+    cluster.run_until("ConfigMap owner deleted", timeout="1m")
