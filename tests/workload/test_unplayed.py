@@ -68,3 +68,14 @@ def test_the_pieces_of_a_table_may_use_different_columns():
     unused, first, second = FieldReading("gpu", "none"), FieldReading("gpu", "AllocTRES", "GPUs"), FieldReading("gpu", "ReqGRES", "GPUs")
     assert combined(unused, first) == combined(first, unused) == combined(first, first) == first
     assert combined(first, second).column == "AllocTRES or ReqGRES"
+
+
+def test_sacct_warns_of_a_cpu_time_as_the_duration():
+    row = {"Submit": 0, "ReqCPUS": 8, "CPUTimeRAW": 480}
+    assert "a sum over all cores" in warnings_of([row], columns={"duration": "CPUTimeRAW"})
+    assert "a sum over all cores" not in warnings_of([row | {"Elapsed": 60}])
+
+
+def test_sacct_does_not_call_its_measurements_unknown():
+    row = {"Submit": 0, "Elapsed": 60, "ReqCPUS": 1, "MaxRSSNode": "a", "TRESUsageInTot": "cpu=1", "Reservation": "course"}
+    assert warnings_of([row]).endswith("unknown columns: 'Reservation'")

@@ -12,7 +12,7 @@ kubesim's standard field names, such as "arrival" and "cpu". Fields named "asked
 
 import re
 from collections.abc import Iterator, Sequence
-from itertools import chain, combinations_with_replacement, islice, pairwise
+from itertools import chain, combinations_with_replacement, islice, pairwise, product
 from typing import NamedTuple
 
 import numpy as np
@@ -68,7 +68,16 @@ FALLBACKS = {  # sacct's headers for each field, the preferred one first
     **headers_for("state", "State"),
     **headers_for("node_list", "NodeList"),
 }
-IGNORED_HEADERS = ("JobName", "ExitCode", "NTasks", "MaxRSS", "TotalCPU", "CPUTime", "CPUTimeRAW", "Cluster", "Group", "UID", "GID")
+CPU_TIMES = ("TotalCPU", "UserCPU", "SystemCPU", "CPUTime", "CPUTimeRAW")  # each is a sum over the job's cores
+# What a job has used, such as MaxRSSNode. That has no effect on its scheduling.
+MEASURES = ("CPU", "CPUFreq", "DiskRead", "DiskWrite", "Pages", "RSS", "VMSize")
+USAGE_HEADERS = (
+    *map("".join, product(("Ave", "Max", "Min"), MEASURES, ("", "Node", "Task"))),
+    *map("".join, product(("TRESUsageIn", "TRESUsageOut"), ("Ave", "Max", "Min", "Tot"), ("", "Node", "Task"))),
+    "ConsumedEnergy",
+    "ConsumedEnergyRaw",
+)
+IGNORED_HEADERS = ("JobName", "ExitCode", "NTasks", "Cluster", "Group", "UID", "GID", *CPU_TIMES, *USAGE_HEADERS)
 # A file must have at least one field of each group.
 REQUIRED = (("arrival",), ("duration", "end"), ("cpu", "asked_cpu", "allocated", "requested"))
 # sacct may print several columns for one field, such as JobID and JobIDRaw. As fallbacks they do not conflict, and since they are also
@@ -186,6 +195,7 @@ def read(content: Content, context: ReadContext) -> Iterator[ParsedJobs]:
         if "end" in frame and "duration" in frame:
             frame.warn_about_rows(frame.texts("end") == "", "the job was still running, and ends after its elapsed time")
         _warn_of_other_resources(frame)
+        _warn_of_cpu_time(frame)
         if "slurm_memory" in frame and (bare_memory := frame.as_floats("slurm_memory")) is not None:
             frame.warn_about_rows(bare_memory > 2**22, "ReqMem, read as MiB, is over 4 TiB (else: --column memory=ReqMem:UNIT)")
         _set_amounts(frame)
@@ -206,6 +216,14 @@ def _skip_jobs_that_never_started(frame: Frame) -> None:
     else:  # the user may have mapped the start to the arrival
         never_started |= frame.texts("arrival") == "Unknown"
     frame.skip(never_started, "jobs that never started")
+
+
+def _warn_of_cpu_time(frame: Frame) -> None:
+    for title in frame.titles("duration"):
+        if header_key(title) in map(header_key, CPU_TIMES):
+            frame.warn_about_rows(
+                np.ones(len(frame), bool), f"the duration is read from {title}, a sum over all cores; the run time is Elapsed"
+            )
 
 
 def _warn_of_other_resources(frame: Frame) -> None:
