@@ -27,6 +27,7 @@ node_options = shared.option_group(
     click.argument("nodes", nargs=-1, metavar="[NODE]..."),
     click.option("-l", "--selector", default="", metavar="SELECTOR", help="Select the nodes by label."),
 )
+namespace_option = click.option("-n", "--namespace", metavar="NAME", help="For the objects of the manifests that name none.")
 timeout_option = click.option(
     "--timeout", default="10m", show_default=True, metavar="DURATION", help="Report a node that takes longer as slow."
 )
@@ -36,6 +37,7 @@ timeout_option = click.option(
 @shared.manifests_argument
 @from_option()
 @shared.recursive_option
+@namespace_option
 @click.option("--target-version", metavar="VERSION", help="Upgrade to this version of Kubernetes, and say what fails only there.")
 @click.option("--accept", multiple=True, metavar="ID", help="A known finding, which then does not fail; * matches any text; repeatable.")
 @click.option("--accept-file", metavar="FILE", help="A file with one such ID a line; # starts a comment.")
@@ -71,6 +73,7 @@ def preflight(manifests: tuple[str, ...], accept: tuple[str, ...], accept_file: 
 
 @click.command()
 @click.argument("manifests", nargs=-1, required=True, metavar="FILE...")
+@namespace_option
 @click.option("--at-least", type=click.IntRange(0), metavar="N", help="Exit with 1 if fewer fit.  [default: if FILE does not run]")
 @click.option("--limit", type=click.IntRange(1), default=100_000, show_default=True, metavar="N", help="Stop after N Pods.")
 @from_option(required=True)
@@ -145,6 +148,7 @@ def outage(nodes: tuple[str, ...], **options: Any) -> int:
 
 @click.command()
 @shared.manifests_argument
+@namespace_option
 @click.option("--pools", required=True, metavar="FILE", help="The node pools and their prices.")
 @click.option("--headroom", default="0", metavar="PERCENT", help="Keep this share of CPU and memory unrequested, such as 20%.")
 @click.option("--survive", type=click.Choice(["node", "zone"]), help="Keep room for the Pods of any one that is lost.")

@@ -20,6 +20,7 @@ from kubesim.whatif.outsiders import Outsiders
 from kubesim.whatif.pods import is_movable, kind_of, node_of, seconds_pending, single_node_claims
 from kubesim.whatif.remedies import Remedy, Selection, Traits
 from kubesim.whatif.room import has_room_for
+from kubesim.whatif.shared_claims import shared_claim_remedy
 from kubesim.whatif.upgrades import Batch
 
 QUORUM_SIZE_MIN = 3  # a smaller workload is not taken for a quorum
@@ -111,6 +112,8 @@ class Adviser:
         named_nodes = self._comparison.workloads[workload].named_nodes
         if any(self._cluster.apiserver.peek("nodes", "", name) is None for name in named_nodes):
             return remedies.for_named_node(workload)
+        if remedy := shared_claim_remedy(self._cluster, workload, readiness.reason):
+            return remedy
         return remedies.for_missing_pods(workload, readiness, self._outsiders.configurations, in_rollout, self._minimums.get(workload))
 
     def _for_refused_eviction(self, workload: str, pod: Object) -> Remedy:

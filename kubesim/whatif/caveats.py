@@ -81,7 +81,8 @@ def add_warnings(
     answer.assumptions = [text for text in answer.assumptions if text not in answer.warnings]
     if answer.assumptions:
         others = format_count(len(answer.assumptions), "other assumption")
-        answer.warnings.append(f"{others} about the dump named no object of this answer; --json and --report have them")
+        origin = "dump" if cluster.config.snapshot else "manifests"
+        answer.warnings.append(f"{others} about the {origin} named no object of this answer; --json and --report have them")
 
 
 def _classify_assumptions(cluster: Cluster, snapshot: Snapshot, involved: set[str]) -> tuple[list[str], list[str], list[str]]:

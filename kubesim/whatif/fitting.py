@@ -107,6 +107,7 @@ def capacity(
     *sources: Source,
     at_least: int | None = None,
     limit: int = PODS_MAX,
+    namespace: str | None = None,
     progress: Progress | bool | None = None,
     trust: Collection[str] = (),
 ) -> Capacity:
@@ -118,6 +119,7 @@ def capacity(
         at_least: How many must fit, or else the result is ``harmful``. By default, it is harmful if applying the manifests leaves any
             workload with too few ready Pods.
         limit: Stop after this many Pods.
+        namespace: That of the manifests' objects that name none, and of a chart's release.
         progress: Called with a line of text from time to time.
         trust: As for ``drain``.
 
@@ -126,7 +128,7 @@ def capacity(
     """
     if limit < 1:
         raise ValueError(f"limit is {limit}; expected 1 or more")
-    manifest = read_manifest(*sources)
+    manifest = read_manifest(*sources, namespace=namespace)
 
     def experiment(show_progress: Progress) -> Capacity:
         outsiders = Outsiders(cluster, trust)  # notes the webhooks, policies and operators that could change the result

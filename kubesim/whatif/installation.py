@@ -22,6 +22,7 @@ from kubesim.whatif.job_pods import is_hook, runs_on
 from kubesim.whatif.pods import node_of
 from kubesim.whatif.roomy import roomy_nodes, storage_classes
 from kubesim.whatif.shapes import CLASSES, SELDOM_GIVEN, add_prerequisites
+from kubesim.whatif.shared_claims import shared_claim_remedy
 from kubesim.whatif.steering import Steering
 from kubesim.whatif.upgrades import await_rollouts
 from kubesim.workload.manifests import Item, Manifest
@@ -120,6 +121,8 @@ class Installation:
             name = finding.subject
             if any(is_true(owner, "Failed") for owner in comparison.workloads[name].owners.values()):
                 remedy = remedies.for_failed_job(name)
+            elif for_claims := shared_claim_remedy(self._cluster, name, readiness[name].reason):
+                remedy = for_claims
             else:
                 remedy = remedies.for_missing_pods(name, readiness[name], {}, finding.kind == "rollout", self.minimums.get(name))
             findings.append(advise(finding, remedy, APPLY))

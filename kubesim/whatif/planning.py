@@ -127,6 +127,7 @@ def plan(
     headroom: float | str = 0,
     survive: str | None = None,
     simulations: int = SIMULATIONS,
+    namespace: str | None = None,
     progress: Progress | bool | None = None,
     trust: Collection[str] = (),
 ) -> Plan:
@@ -139,6 +140,7 @@ def plan(
         headroom: The share of allocatable CPU and memory that stays unrequested: ``"20%"``, 20 or 0.2.
         survive: ``"node"`` or ``"zone"``: keep enough capacity to reschedule the Pods of any single lost node or zone.
         simulations: How many simulations may be spent on finding a cheaper plan than the first verified one. Applies to small clusters.
+        namespace: That of the manifests' objects that name none, and of a chart's release.
         progress: Called with a line of text from time to time.
         trust: As for ``drain``.
 
@@ -146,7 +148,7 @@ def plan(
         ValueError: The manifests, the pools or an option are invalid.
     """
     parsed_pools = read_pools(pools)
-    manifest = read_manifest(*sources)
+    manifest = read_manifest(*sources, namespace=namespace)
     spare = parse_spare_capacity(cluster, headroom, survive, any(pool.zones for pool in parsed_pools))
     unpooled = list(_nodes_without_pool(cluster, parsed_pools))
 

@@ -38,6 +38,7 @@ from kubesim.whatif.outsiders import Outsiders
 from kubesim.whatif.pods import kind_of
 from kubesim.whatif.rehearsal import Premises, Rehearsal
 from kubesim.whatif.shapes import read_manifest
+from kubesim.whatif.shared_claims import shared_claim_warnings
 from kubesim.whatif.steering import fix_latencies
 from kubesim.whatif.target_version import refused_objects, restarted, split_removed
 from kubesim.workload.manifests import Manifest
@@ -125,6 +126,7 @@ def preflight(
     trust: Collection[str] = (),
     strict: bool = False,
     recursive: bool = False,
+    namespace: str | None = None,
     progress: Progress | bool | None = None,
 ) -> Preflight:
     """Play a rolling upgrade of the nodes on a copy of the cluster, and then a rollout of each workload.
@@ -143,6 +145,7 @@ def preflight(
         trust: As for ``drain``.
         strict: Count a single replica that is briefly away, and any condition, as harmful too.
         recursive: Also read the subfolders of a folder of manifests.
+        namespace: That of the manifests' objects that name none, and of a chart's release.
         progress: Called with a line of text from time to time.
 
     Raises:
@@ -154,8 +157,9 @@ def preflight(
     if rolling < 0:
         raise ValueError(f"rolling is {rolling}; expected a number of extra nodes, or 0 for an upgrade in place")
     target = _target_release(cluster, target_version)
+    manifest = read_manifest(*sources, recursive=recursive, all_hooks=True, namespace=namespace)
     # Two kinds of object are not applied: those of a removed API version, which become findings, and webhook configurations.
-    manifest, removed_api_findings = split_removed(cluster, read_manifest(*sources, recursive=recursive, all_hooks=True))
+    manifest, removed_api_findings = split_removed(cluster, manifest)
     manifest, webhooks = _split_webhooks(manifest)
     if any(item.object["kind"] == "Node" and uid_of(item.object) for item in manifest.items):  # only a server assigns a uid
         raise ValueError(f"{manifest.source} is the dump of a cluster; give it with --from, or load it with Cluster.from_snapshot")
@@ -169,11 +173,13 @@ def preflight(
         apply_findings = installation.apply(_selected_nodes(cluster, selector))
         names = _selected_nodes(cluster, selector)  # a node autoscaler may have added some
         caveats = DisruptionCaveats(cluster, names)
-        jobs = job_pods(cluster, (cron_jobs | installation.jobs).values(), timeout_ns)
+        job_objects = (cron_jobs | installation.jobs).values()
+        jobs = job_pods(cluster, job_objects, timeout_ns)
+        claim_warnings = shared_claim_warnings(cluster, job_objects)
         premises = Premises(installation.packed, jobs, installation.minimums)
         steps = _Steps(names, rolling, timeout_ns, trust, webhooks, premises, failing_images(cluster))
         answer = _play_on_both(cluster, target, steps, show) if target else steps.play(cluster, show)
-        answer.warnings += installation.warnings
+        answer.warnings += claim_warnings + installation.warnings
         answer.not_played |= installation.not_played
         answer.findings = merged([*removed_api_findings, *apply_findings, *answer.findings])
         _judge(answer, [accept] if isinstance(accept, str) else accept, strict)

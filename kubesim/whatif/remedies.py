@@ -25,6 +25,7 @@ INTERCHANGEABLE = ("Deployment", "ReplicaSet", "ReplicationController", "Rollout
 WITHOUT_JOBS = "{key: job-name, operator: DoesNotExist}"  # the expression with which a selector leaves out the Pods of Jobs
 # For a Deployment that its autoscaler may scale to one replica. The percentage is rounded down, to 0 for one replica only.
 AT_ANY_SIZE = "maxSurge: 1 and maxUnavailable: 50%"
+VOLUME_IN_USE = r"Multi-Attach|ReadWriteOncePod"
 TEMPLATE_PATHS = {"Pod": "", "CronJob": "spec.jobTemplate.spec.template."}  # of the kinds that do not have it in "spec.template."
 
 
@@ -83,7 +84,7 @@ CAUSES = {
     r"ImagePullBackOff for the image (\S+)": _in_template("containers[].image", "correct {name} or its pull secret, or roll back"),
     r"restarting failed container (\S+)": _in_template("containers[]", "see why {name} crashes, or roll back"),
     r"violates PodSecurity": _in_template("containers[].securityContext", "meet the level that the namespace enforces"),
-    r"Multi-Attach|ReadWriteOncePod": _in_template("volumes", "give each Pod a volume of its own, or use ReadWriteMany"),
+    VOLUME_IN_USE: _in_template("volumes", "give each Pod a volume of its own, or use ReadWriteMany"),
     r"persistentvolumeclaim|PersistentVolumeClaims": _in_template("volumes", "name a claim that exists and can be bound"),
     r"pod (?:anti-)?affinity|pods anti-affinity": _in_template("affinity", "make the rule preferred, or add a node"),
     r"topology spread": _in_template("topologySpreadConstraints", "use ScheduleAnyway, or nodeTaintsPolicy: Honor"),
@@ -134,6 +135,15 @@ def for_missing_pods(
 
 def _may_be_single(workload: str, minimum: Minimum | None) -> bool:
     return kind_of(workload) == "Deployment" and minimum is not None and minimum.replicas == 1
+
+
+def for_shared_claims(workload: str, claims: Sequence[str], others: Sequence[str]) -> Remedy:
+    """Return the remedy for claims that only one node can use, but which several replicas or the workloads ``others`` need too."""
+    template = TEMPLATE_PATHS.get(kind_of(workload), "spec.template.")
+    hint = f"give each Pod a volume of its own, or use ReadWriteMany for {list_briefly(claims)}"
+    if others:
+        hint += f", shared with {list_briefly(others)}"
+    return Remedy(workload, f"{template}spec.volumes", f"{hint}; an existing claim cannot change its mode, so copy its data to a new one")
 
 
 def for_failed_job(workload: str) -> Remedy:
@@ -273,6 +283,8 @@ def _for_single_replica(workload: str, budgets: list[Object], traits: Traits) ->
     # A second budget would block every eviction.
     protection = f"and let the budget {name_of(budgets[0])} keep one" if budgets else "with a budget"
     hint = f"run two {protection}, if the application allows it"
+    if traits.minimum:  # the table of single replicas shows only the hint
+        hint += f"; set that in {traits.minimum.field} of {traits.minimum.autoscaler}"
     if not any(map(needs_scale, budgets)):
         hint += _if_jobs_match(traits.jobs)
     if traits.minimum:

@@ -26,6 +26,7 @@ from kubesim.snapshot.references import PRIORITIES, RUNTIMES, add_for_spec, has_
 from kubesim.snapshot.replacer import template_from
 from kubesim.types import Object
 from kubesim.whatif.demand import workload_key
+from kubesim.whatif.namespaces import copy_warnings, in_namespace
 from kubesim.workload.exported import SERVER_FIELDS, without
 from kubesim.workload.manifests import Item, Manifest
 from kubesim.workload.render import render
@@ -51,9 +52,18 @@ class WorkloadTemplate(NamedTuple):
     claims: Sequence[Object]
 
 
-def read_manifest(*sources: Source, recursive: bool = False, all_hooks: bool = False) -> Manifest:
-    """Read sources as ``Cluster.apply`` does, or with ``all_hooks`` of a chart. Raises ManifestError."""
-    return load(*sources, render=render, recursive=recursive, all_hooks=all_hooks)
+def read_manifest(*sources: Source, recursive: bool = False, all_hooks: bool = False, namespace: str | None = None) -> Manifest:
+    """Read sources as ``Cluster.apply`` does, or with ``all_hooks`` of a chart. Raises ManifestError.
+
+    ``namespace`` is that of a chart's release, and of the objects that name none.
+    """
+
+    def render_in_namespace(command: Sequence[str], source: str) -> str:
+        flags = [f"--namespace={namespace}"] if namespace and command[0] == "helm" else []
+        return render([*command, *flags], source)
+
+    manifest = load(*sources, render=render_in_namespace, recursive=recursive, all_hooks=all_hooks)
+    return in_namespace(manifest, namespace) if namespace else manifest
 
 
 def add_prerequisites(cluster: Cluster, manifest: Manifest, resources: Sequence[str] = SELDOM_GIVEN) -> None:
@@ -61,6 +71,8 @@ def add_prerequisites(cluster: Cluster, manifest: Manifest, resources: Sequence[
 
     Nothing stands in for an object that the cluster's dump shows to be absent.
     """
+    if cluster.config.snapshot:
+        cluster.warnings.extend(copy_warnings(cluster.config.snapshot, manifest))
     for namespace in cluster.apply(missing_namespaces(manifest, cluster.objects("namespaces"))):
         cluster.warnings.append(Problem(manifest.source, f"the namespace {name_of(namespace)} does not exist, and is created"))
     needed = _referenced_objects(cluster, manifest)

@@ -148,7 +148,13 @@ CASES = {
         "stop-first", "strategy", "50%", [with_strategy(web(), 0, 1), scaler(1)], [with_strategy(web(), 1, "50%")]
     ),
     "a slow start": Case("single", "replicas", "run two with a budget", [starting_in(90, web(1))], [starting_in(90, web()), GUARD]),
-    "a minimum of one": Case("brief", "minReplicas", "let the budget web keep one", [web(1), GUARD, scaler(1)], [scaler(2)]),
+    "a minimum of one": Case(
+        "brief",
+        "minReplicas",
+        "keep one, if the application allows it; set that in spec.minReplicas",
+        [web(1), GUARD, scaler(1)],
+        [scaler(2)],
+    ),
 }
 
 
