@@ -5,13 +5,21 @@ import pytest
 CORE_PROPERTIES = (
     "tests/property/test_store_machine.py",
     "tests/property/test_scheduler_plugins.py",
+    "tests/property/test_waiting.py",
     "tests/property/test_quorum_machine.py",
     "tests/property/test_restarts.py",
     "tests/property/test_convergence.py",
 )
 ALWAYS_SHORT = (*CORE_PROPERTIES, "tests/fidelity/")
 # These need Go, the manual's tools, real servers or real clients.
-ALWAYS_LONG = ("tests/go/", "tests/docs/", "tests/compat/", "tests/server/ha/", "tests/server/kubectl/", "examples/")
+LONG_PATHS = ("tests/go/", "tests/docs/", "tests/compat/", "tests/server/", "examples/")
+# The tests of the servers that open no port.
+SERVER_UNITS = """
+test_admission_versions test_app test_audit test_bootstrap test_components test_components_at_work test_conversion test_dialer test_forms
+test_journal test_kubeconfig test_openapi test_round_trip test_verbatim etcd/test_disk etcd/test_settings etcd/test_stored_member
+http/test_grpc_messages http/test_hpack http/test_http2 http/test_http2_client http/test_spdy
+"""
+SERVER_UNIT_PATHS = tuple(f"tests/server/{name}.py" for name in SERVER_UNITS.split())
 LONG_MARKS = ("slow", "waits")
 
 
@@ -19,8 +27,11 @@ def suite_of(item: pytest.Item) -> str:
     """Return "short" or "long"."""
     if item.nodeid.startswith(ALWAYS_SHORT):
         return "short"
-    is_marked = any(item.get_closest_marker(name) for name in LONG_MARKS)
-    return "long" if is_marked or item.nodeid.startswith(ALWAYS_LONG) else "short"
+    if any(item.get_closest_marker(name) for name in LONG_MARKS):
+        return "long"
+    if item.nodeid.startswith(SERVER_UNIT_PATHS):
+        return "short"
+    return "long" if item.nodeid.startswith(LONG_PATHS) else "short"
 
 
 def keep_suite(suite: str, config: pytest.Config, items: list[pytest.Item]) -> None:

@@ -20,6 +20,7 @@ def test_a_workload_as_a_table_and_as_json(capsys: pytest.CaptureFixture[str]) -
     assert set(figures["latency_microseconds"]) == {"p50", "p90", "p95", "p99", "max"}
 
 
+@pytest.mark.slow
 def test_several_workloads_run_in_processes_of_their_own(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["bench", "scheduling", "--list"]) == 0
     assert "TopologySpreading/5000Nodes_5000Pods" in capsys.readouterr().out.splitlines()
@@ -50,6 +51,7 @@ def test_feature_gates_reach_the_process_of_each_workload(tmp_path, capsys) -> N
     assert capsys.readouterr().err.count("does not have this kind") == 2
 
 
+@pytest.mark.slow
 def test_a_case_that_cannot_run_is_named_and_the_others_run(tmp_path, capsys) -> None:
     (tmp_path / "new.yaml").write_text("apiVersion: scheduling.k8s.io/v9\nkind: PodGroup")
     operations = {"Odd": "jump", "New": "createAny, templatePath: new.yaml", "Good": "createNodes, count: 2"}

@@ -24,6 +24,7 @@ def explore(*arguments, scenario=EXAMPLE / "scenario.yaml"):
     return main(["explore", str(scenario), *map(str, arguments)])
 
 
+@pytest.mark.slow
 def test_a_bug_on_the_official_client_is_found_and_replayed_and_its_fix_passes(capfd):
     pytest.importorskip("kubernetes")
     command = ["--json", "--patience", "0.5", "--", sys.executable, EXAMPLE / "key_operator.py"]
@@ -40,6 +41,7 @@ def test_a_bug_on_the_official_client_is_found_and_replayed_and_its_fix_passes(c
 
 
 @pytest.mark.parametrize(("end", "message"), [("exit 3", "exited with status 3"), ("wait", "did not start, or hangs")])
+@pytest.mark.slow
 def test_an_operator_that_does_not_start_shows_its_output_and_leaves_no_process(capsys, end, message):
     assert explore("--timeout", "1", "--", "sh", "-c", f"sleep 100 & echo child $!; {end}") == 2
     error = capsys.readouterr().err
@@ -63,6 +65,7 @@ def test_the_report_names_the_version(monkeypatch, capsys):
     assert json.loads(capsys.readouterr().out)["kubernetes_version"] == "1.36"
 
 
+@pytest.mark.slow
 def test_a_missing_program(capsys):
     assert explore("--", "./absent") == 2
     assert "./absent: No such file" in capsys.readouterr().err

@@ -196,6 +196,7 @@ def test_version_and_help(capsys: pytest.CaptureFixture[str]) -> None:
         assert "Example" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_ctrl_c_ends_with_130_and_leaves_nothing() -> None:
     # The alarm is set once the modules are read, so the signal comes inside the run however busy the machine is.
     code = (

@@ -36,6 +36,7 @@ def output(tmp_path, monkeypatch):
     return tmp_path / "dump.json"
 
 
+@pytest.mark.slow
 def test_a_reader_gets_a_blanked_dump_that_loads_and_warns_of_forbidden_kinds(served, output, capsys):
     kubeconfig = str(served.kubeconfig_for("reader", ()))
     assert main(["snapshot", "-o", str(output), "--kubeconfig", kubeconfig, "--include", "secrets", "--json"]) == 0
@@ -51,6 +52,7 @@ def test_a_reader_gets_a_blanked_dump_that_loads_and_warns_of_forbidden_kinds(se
 
 
 @pytest.mark.parametrize(("flag", "words"), [("--context", "absent"), ("--kubectl", "cannot be run"), ("--include", "resource type")])
+@pytest.mark.slow
 def test_a_failure_leaves_the_old_file(served, output, capsys, flag, words):
     output.write_text("old")
     assert main(["snapshot", "-o", str(output), "--kubeconfig", str(served.kubeconfig), flag, "absent"]) == 2

@@ -23,6 +23,7 @@ print(sum(server() is not None for server in servers))
 """
 
 
+@pytest.mark.slow
 def test_clusters_created_in_a_loop_are_freed():
     assert int(subprocess.check_output([sys.executable, "-c", LOOP])) < 30
 

@@ -46,6 +46,7 @@ def test_cold_and_warm_caches_give_the_same_replay():
     assert list(cold.pods) == list(warm.pods)
 
 
+@pytest.mark.slow
 def test_an_open_cluster_goes_on_unchanged():
     assert extended_cluster("open", clear_caches) == extended_cluster("open")
 

@@ -21,6 +21,7 @@ def digest_of_a_process(hash_seed: str, seed: int = 3) -> str:
     return json.loads(done.stdout)["digest"]
 
 
+@pytest.mark.slow
 def test_the_digest_does_not_depend_on_the_process() -> None:
     digests = {digest_of_a_process(hash_seed) for hash_seed in ("1", "2", "random")}
     assert len(digests) == 1

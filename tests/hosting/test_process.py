@@ -283,6 +283,7 @@ def test_sleeping_for_the_rest_of_a_period_ends_despite_rounding(processes, cloc
     assert processes.spawn(periods).join() == "done"
 
 
+@pytest.mark.slow
 def test_a_subprocess_runs_in_real_time_and_ends_with_the_function(processes):
     def main():
         output = subprocess.run(["sh", "-c", "sleep 0.05; echo hello"], check=True, capture_output=True, timeout=60).stdout

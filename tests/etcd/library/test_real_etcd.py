@@ -142,6 +142,7 @@ def assert_equal(result, response):
         assert ([] if result is None else [fields(result)]) == records
 
 
+@pytest.mark.slow
 def test_a_store_answers_as_etcd_does(etcd):
     store, seen = kubesim.Store(), Counter()
     drawn = Drawn(store)
