@@ -96,6 +96,8 @@ class Waits:
         pods, plugins = pending_units(self.scene)[name], self.rejected_by[name]
         if "NodeVolumeLimits" in plugins and "new-volume" in self.scene.features:
             return True  # another Pod has brought the volume that they share to a node
+        if any(map(waits_to_attach_ephemeral_volume, pods)):
+            return True
         if "InterPodAffinity" not in plugins:
             return False
         # A node has left the domain of another Pod's anti-affinity; or the last of the Pod's kind is gone, so that it may be the first.
@@ -106,6 +108,12 @@ class Waits:
             wanted = term["labelSelector"]["matchLabels"].items()
             return not any(wanted <= other["metadata"]["labels"].items() for other in self.scene.pods(is_bound=True))
         return False
+
+
+def waits_to_attach_ephemeral_volume(pod):
+    """Upstream's isSchedulableAfterVolumeAttachmentDeleted looks only for ``persistentVolumeClaim`` volumes."""
+    is_over_limit = any("max volume count" in each.get("message", "") for each in pod["status"].get("conditions", ()))
+    return is_over_limit and all("ephemeral" in each or "projected" in each for each in pod["spec"].get("volumes", ()))
 
 
 def check_claims(cluster):
@@ -142,6 +150,10 @@ def test_no_pod_waits_in_vain(seed):
 @given(SEEDS)
 def test_no_pod_waits_in_vain_on_three_control_planes(seed):
     play(seed, control_planes=3)
+
+
+def test_an_ephemeral_volume_may_wait_for_the_flush_after_a_detach():
+    play(5002)
 
 
 def lose_openings(patch):
