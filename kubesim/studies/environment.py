@@ -57,6 +57,7 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
         slots: With ``"job"``, how many waiting jobs an observation shows.
         episode_jobs: Each episode runs this many consecutive jobs, from a random position in the trace. By default it runs all jobs.
         resources: The resources that an observation shows, such as ``["cpu", "gpu"]``. By default, those of the first trace.
+        metrics: Whether the ``info`` of the last step has the ``metrics``.
         options: Other arguments of ``SteppedReplay``.
 
     Attributes:
@@ -76,6 +77,7 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
         slots: int = 32,
         episode_jobs: int | None = None,
         resources: Sequence[str] | None = None,
+        metrics: bool = True,
         **options: Unpack[SteppingOptions],
     ) -> None:
         if render_mode is not None:
@@ -84,6 +86,9 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
             raise ValueError("an environment has fixed spaces, so its nodes cannot change; expected no autoscaler and no faults")
         if decisions not in (NODE, JOB):
             raise ValueError(f'decisions is {decisions!r}; expected "node" or "job", since an environment has one action space')
+        if metrics not in (False, True):
+            raise ValueError(f"metrics is {metrics!r}; expected True or False")
+        self._reports_metrics = metrics
         self._draw = trace if callable(trace) else None
         first_trace = _drawn(trace, np.random.default_rng(0)) if callable(trace) else trace
         self.replay = SteppedReplay(first_trace, nodes, decisions=decisions, **options)
@@ -128,7 +133,8 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
                 self._warnings.give(skipped_warnings, stacklevel=4)
                 return jobs
             skipped_warnings += replay.results().warnings
-        raise ValueError("the trace offers no decision: no job fits the nodes and the quotas, or none arrives before until")
+        problem = "the trace offers no decision: no job fits the nodes and the quotas, or none arrives before until"
+        raise ValueError("\n  ".join([problem, *replay.results().warnings]))
 
     def _draw_slice(self, job_count: int, wanted_count: int) -> slice:
         count = min(wanted_count, job_count)
@@ -178,20 +184,20 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
         episode = self._current_episode()
         outcome = episode.step(action_number(action, self._choice.action_count), self._choice.blank)
         if episode.has_ended:
-            outcome[-1].update(self._finish(reports_metrics=True))
+            outcome[-1].update(self._finish())
         return outcome
 
-    def _finish(self, reports_metrics: bool) -> dict[str, Any]:
+    def _finish(self) -> dict[str, Any]:
         """Give the warnings of an episode that has ended, and return what its last info has in addition."""
         run, player = self.replay._run, self.replay._player
         may_results_warn = self._lacks_results or not player.is_played_whole
-        if not reports_metrics and not may_results_warn:
+        if not self._reports_metrics and not may_results_warn:
             self._warnings.give(run.play_warnings(), stacklevel=4)
             return {}
         self._lacks_results = False
         results = self.replay.results()
         self._warnings.give([text for text in results.warnings if text not in player.engine.plugin_warnings()], stacklevel=3)
-        return {"metrics": results.metrics} if reports_metrics else {}
+        return {"metrics": results.metrics} if self._reports_metrics else {}
 
     def action_masks(self) -> Bools:
         """Return which actions are allowed. This is the method that sb3-contrib's MaskablePPO calls."""

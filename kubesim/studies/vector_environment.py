@@ -1,5 +1,6 @@
 """``SchedulingVectorEnv``: many episodes of ``SchedulingEnv``, all stepped by one compiled call. ``_B`` marks an entry per episode."""
 
+import sys
 from collections.abc import Sequence
 from typing import Any
 
@@ -33,6 +34,8 @@ class SchedulingVectorEnv(vector.VectorEnv[Observation, Any, Any]):
         trace: As for ``SchedulingEnv``.
         nodes: As for ``SchedulingEnv``.
         metrics: Whether the infos have the ``metrics`` of each episode that ends. They cost about as much as 100 steps.
+        max_episode_steps: Truncates an episode after this many steps, as in ``gymnasium.make``. An unfinished run has no ``metrics``.
+        disable_env_checker: Accepted as in ``gymnasium.make``. A vector environment has no checker.
         options: Other arguments of ``SchedulingEnv``. Its ``seed`` gives all episodes the same jobs, so pass the seed to ``reset``.
 
     Attributes:
@@ -41,12 +44,20 @@ class SchedulingVectorEnv(vector.VectorEnv[Observation, Any, Any]):
     """
 
     def __init__(
-        self, num_envs: int, trace: Trace | Source | TraceFunction, nodes: Nodes | None = None, *, metrics: bool = False, **options: Any
+        self,
+        num_envs: int,
+        trace: Trace | Source | TraceFunction,
+        nodes: Nodes | None = None,
+        *,
+        metrics: bool = False,
+        max_episode_steps: int | None = None,
+        disable_env_checker: bool | None = None,
+        **options: Any,
     ) -> None:
         check_count("num_envs", num_envs, ENVS_MAX)
-        if metrics not in (False, True):
-            raise ValueError(f"metrics is {metrics!r}; expected True or False")
-        first = SchedulingEnv(trace, nodes, **options)
+        self._steps_max = sys.maxsize if max_episode_steps is None else max_episode_steps
+        check_count("max_episode_steps", self._steps_max, sys.maxsize)
+        first = SchedulingEnv(trace, nodes, metrics=metrics, **options)
         self.envs = [first, *(first._sibling() for _ in range(1, num_envs))]
         self.num_envs, self.resources = len(self.envs), first.resources
         self.metadata = dict(first.metadata)
@@ -55,7 +66,6 @@ class SchedulingVectorEnv(vector.VectorEnv[Observation, Any, Any]):
         self.single_observation_space, self.single_action_space = first.observation_space, first.action_space
         self.observation_space = batch_space(first.observation_space, self.num_envs)
         self.action_space = batch_space(first.action_space, self.num_envs)
-        self._reports_metrics = metrics
         self._action_count = first._choice.action_count
         self._blank = {name: np.stack([array] * self.num_envs) for name, array in first._choice.blank.items()}
         self._episodes: list[Episode] = []  # empty before ``reset``, and after an exception in the middle of a call
@@ -89,7 +99,7 @@ class SchedulingVectorEnv(vector.VectorEnv[Observation, Any, Any]):
         """Carry out an action in each episode. If one is outside the action space, raise ValueError and carry out none."""
         action_B = self._action_numbers(actions)
         episodes, self._episodes = self._running_episodes(), []
-        outcome = step_all(episodes, action_B, self._blank, self._restart, self._finish)
+        outcome = step_all(episodes, action_B, self._blank, self._restart, self._finish, self._steps_max)
         self._episodes = episodes
         return outcome
 
@@ -103,6 +113,16 @@ class SchedulingVectorEnv(vector.VectorEnv[Observation, Any, Any]):
         return tuple(each(*arguments, **options) if callable(each) else each for each in found)
 
     get_attr = call
+
+    @property
+    def np_random_seed(self) -> tuple[int, ...]:  # type: ignore[override]
+        """The seed of each ``SchedulingEnv``."""
+        return self.get_attr("np_random_seed")
+
+    @property  # type: ignore[misc]  # read-only, as in ``SyncVectorEnv``
+    def np_random(self) -> tuple[np.random.Generator, ...]:  # type: ignore[override]
+        """The random generator of each ``SchedulingEnv``."""
+        return self.get_attr("np_random")
 
     def _running_episodes(self) -> list[Episode]:
         if not self._episodes:
@@ -124,4 +144,4 @@ class SchedulingVectorEnv(vector.VectorEnv[Observation, Any, Any]):
         return self.envs[index]._episode
 
     def _finish(self, index: int, infos: Infos) -> None:
-        self._add_info(infos, self.envs[index]._finish(self._reports_metrics), index)
+        self._add_info(infos, self.envs[index]._finish(), index)

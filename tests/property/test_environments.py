@@ -153,6 +153,8 @@ OPTIONS = {
     "load": 3,
     "speed": lambda job, placement: 2,
     "seed": 5,
+    "max_episode_steps": 10,
+    "disable_env_checker": True,
     "trace": draw_jobs(np.random.default_rng(0), "priorities"),
 }
 

@@ -129,3 +129,30 @@ def test_the_total_wait_may_exceed_64_bits():
     stepped.reset()
     stepped.step(0)
     assert stepped.total_wait_seconds == 399 * (3e7 + 1)
+
+
+@pytest.mark.parametrize("mode", ["sync", "vector_entry_point"])
+class TestBothVectorModes:
+    def make(self, mode, **options):
+        return gymnasium.make_vec("kubesim/SchedulingVector-v0", 2, mode, trace=two_jobs(), nodes=NODES, **options)
+
+    @pytest.mark.parametrize(("limit", "expected"), [(1, [1, 0, 1, 0, 1]), (2, [0, 1, 0, 0, 1]), (3, [0] * 5)])
+    def test_a_step_limit_truncates_each_episode(self, mode, limit, expected):
+        outcomes = play(self.make(mode, max_episode_steps=limit), 5)
+        assert [truncated[0] for *_, truncated, _ in outcomes] == expected
+
+    @pytest.mark.parametrize("metrics", [False, True])
+    def test_metrics_are_optional(self, mode, metrics):
+        *_, infos = play(self.make(mode, metrics=metrics), 2)[-1]
+        assert ("metrics" in infos) == metrics
+
+    def test_the_seeds_are_those_of_the_episodes(self, mode):
+        envs = self.make(mode)
+        envs.reset(seed=42)
+        assert envs.np_random_seed == (42, 43)
+        assert envs.np_random == tuple(env.np_random for env in envs.envs)
+
+
+def test_a_trace_without_a_decision_is_refused_with_the_cause():
+    with pytest.raises(ValueError, match=r"(?s)offers no decision.*memory"):
+        SchedulingEnv(two_jobs(memory_gib=999), NODES)

@@ -19,6 +19,7 @@ cdef class Observations:
 
 
 cdef class Episode:
+    cdef Py_ssize_t step_count  # counted by ``step_all``
     cdef readonly TraceFeed player
     cdef readonly bint has_ended
     cdef object replay, decisions, reward_function

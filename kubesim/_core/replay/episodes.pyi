@@ -23,4 +23,5 @@ def step_all(
     blank: dict[str, Any],
     restart: Callable[[int, dict[str, Any]], Episode],
     finish: Callable[[int, dict[str, Any]], object],
+    steps_max: int,
 ) -> tuple[dict[str, Any], NDArray[np.float64], NDArray[np.bool_], NDArray[np.bool_], dict[str, Any]]: ...

@@ -96,11 +96,11 @@ def are_actions(actions, Py_ssize_t episode_count, int64_t action_count):
     return True
 
 
-def step_all(list episodes not None, actions, dict blank not None, restart, finish):
+def step_all(list episodes not None, actions, dict blank not None, restart, finish, Py_ssize_t steps_max):
     """Return what ``VectorEnv.step`` does.
 
     An episode that had ended takes no action, and ``restart(index, infos)`` returns the next. ``finish(index, infos)`` is called for
-    one that ends now.
+    one whose run ends now. An episode is truncated after ``steps_max`` steps, as by Gymnasium's ``TimeLimit``.
     """
     cdef Py_ssize_t index, count = len(episodes)
     cdef Observations observations = new_observations(blank, count)
@@ -115,7 +115,7 @@ def step_all(list episodes not None, actions, dict blank not None, restart, fini
     cdef Episode episode
     for index in range(count):
         episode = <Episode?> episodes[index]
-        if episode.has_ended:
+        if episode.has_ended or episode.step_count == steps_max:
             episode = episodes[index] = <Episode?> restart(index, infos)
         elif episode.waits.is_closed:  # its engine may serve another run by now
             raise RuntimeError(f"episode {index} was reset on its own; call reset() of the vector environment")
@@ -127,6 +127,9 @@ def step_all(list episodes not None, actions, dict blank not None, restart, fini
                 truncated_B[index] = episode.replay.truncated
                 terminated_B[index] = not truncated_B[index]
                 finish(index, infos)
+            episode.step_count += 1
+            if episode.step_count == steps_max:
+                truncated_B[index] = True
         observations.index = index
         episode.write(observations)
     if has_any_acted:
