@@ -189,3 +189,15 @@ def test_the_member_list_has_the_ports_of_the_callers_host(kubesim_etcd):
             return {url for each in client.members() for url in each["clientURLs"]}
 
     assert quorum.spawn(discover, name="alice").join() == {quorum.endpoint(name, client="alice").url for name in quorum.members}
+
+
+@virtual
+def test_the_member_list_has_the_names_that_faults_take(kubesim_etcd):
+    quorum = kubesim_etcd
+
+    def names():
+        client = gateway(quorum.endpoint("etcd-1"))
+        with client.session:
+            return sorted(each["name"] for each in client.members())
+
+    assert quorum.spawn(names).join() == quorum.members

@@ -15,25 +15,25 @@ from kubesim.etcd.membership import MemberInfo
 from kubesim.etcd.wire.codec import Fields
 
 
-def member_message(info: MemberInfo) -> Fields:
+def member_message(context: Context, info: MemberInfo) -> Fields:
     """Return a member as a message."""
     return {
         "ID": info.member_id,
-        "name": info.name,
+        "name": context.listed_name(info.name),
         "peerURLs": info.host.split(","),
         "clientURLs": list(info.client_urls),
         "isLearner": info.is_learner,
     }
 
 
-def member_messages(members: Iterable[MemberInfo]) -> list[Fields]:
+def member_messages(context: Context, members: Iterable[MemberInfo]) -> list[Fields]:
     """Return the members as messages, sorted by ID."""
-    return [member_message(info) for info in sorted(members, key=lambda info: info.member_id)]
+    return [member_message(context, info) for info in sorted(members, key=lambda info: info.member_id)]
 
 
 def _response(context: Context, **fields: object) -> Fields:
     """Return a response with a header, the given fields, and the current list of members."""
-    return {"header": context.header_at(0), **fields, "members": member_messages(context.member.members.by_id.values())}
+    return {"header": context.header_at(0), **fields, "members": member_messages(context, context.member.members.by_id.values())}
 
 
 async def add(context: Context, call: Call, message: Fields) -> Fields:
@@ -44,7 +44,7 @@ async def add(context: Context, call: Call, message: Fields) -> Fields:
     peer_urls = ",".join(urls)
     await context.call_service(MemberAdd(peer_urls, message.get("isLearner", False)))
     added = [info for info in context.member.members.by_id.values() if info.host == peer_urls and info.member_id not in ids_before]
-    return _response(context, member=member_message(added[0]) if added else {})
+    return _response(context, member=member_message(context, added[0]) if added else {})
 
 
 async def remove(context: Context, call: Call, message: Fields) -> Fields:
@@ -83,4 +83,4 @@ async def promote(context: Context, call: Call, message: Fields) -> Fields:
     member_id = message.get("ID", 0)
     members = await context.forwarder.send_to_leader(MemberPromote(member_id))
     await context.forwarder.catch_up(member_id)
-    return {"header": context.header_at(0), "members": member_messages(members)}
+    return {"header": context.header_at(0), "members": member_messages(context, members)}

@@ -233,6 +233,10 @@ class Context(CallQueue):
         """Whether a subclass sees the messages of each call, which must then be dicts."""
         return type(self).tap is not Context.tap
 
+    def listed_name(self, name: str) -> str:
+        """Return a member's published name as clients see it. A subclass overrides this."""
+        return name
+
     def caller_urls(self) -> dict[str, str]:
         """Return a map from the members' published client URLs to those that the current caller must use. A subclass overrides this.
 

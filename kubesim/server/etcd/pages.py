@@ -5,19 +5,23 @@ Each handler gets the member's API state (``context``), the URL's query string, 
 Upstream: etcd ``server/etcdserver/api/etcdhttp``.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from functools import partial
 from urllib.parse import parse_qs
 
 import orjson
 from prometheus_client import CollectorRegistry, Counter, Gauge, generate_latest
 
-from kubesim.etcd.api.calls import start
 from kubesim.etcd.api.context import CLUSTER_VERSION, VERSION, Context
 from kubesim.etcd.raft import NONE
 
 Respond = Callable[[int, bytes, str], object]  # called with the status, the body and the content type
 JSON, TEXT = "application/json", "text/plain; charset=utf-8"
 METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8"
+PROBES = {
+    "/livez": ("serializable_read",),
+    "/readyz": ("data_corruption", "serializable_read", "linearizable_read", "non_learner"),
+}
 
 
 def version(context: Context, query: str, respond: Respond) -> None:
@@ -45,40 +49,44 @@ def health(context: Context, query: str, respond: Respond) -> None:
     if context.member.node.raft.lead == NONE:
         report("RAFT NO LEADER")
         return
-    if context.member.node.raft.learner:
-        report("")  # a learner serves only requests that need no quorum
-        return
-    # Try a linearizable read. ``start`` runs the coroutine and calls back with (result, error). "QGET" is etcd's word for a quorum read.
-    start(context.read_barrier(), lambda _, error: report(f"QGET ERROR:{error}" if error is not None else ""))
+    context.after_read_barrier(lambda _, error: report(f"RANGE ERROR:{error}" if error is not None else ""))
 
 
-def livez(context: Context, query: str, respond: Respond) -> None:
-    """Report that the process is alive."""
-    _respond_with_checks(query, respond, [("serializable_read", "")])
+def probe(checks: Sequence[str], context: Context, query: str, respond: Respond) -> None:
+    """Run those checks of a probe that the query does not exclude."""
+    excluded = parse_qs(query).get("exclude", [])
+    run_checks([name for name in checks if name not in excluded], context, query, respond)
 
 
-def readyz(context: Context, query: str, respond: Respond) -> None:
-    """Report whether the member is ready for requests."""
-    corrupt = any(kind == "CORRUPT" for kind, _ in context.state.alarms.list_active())
-    checks = [("data_corruption", "alarm activated: CORRUPT" if corrupt else ""), ("serializable_read", "")]
+def run_checks(checks: Sequence[str], context: Context, query: str, respond: Respond) -> None:
+    """Run the named checks. The response lists them if one fails, or if the query has ``verbose``."""
 
-    def report(error: Exception | None) -> None:
-        _respond_with_checks(query, respond, [*checks, ("linearizable_read", str(error) if error is not None else "")])
+    def report(_: object, read_error: Exception | None) -> None:
+        failures = _failures(context, read_error)
+        listing = "".join(f"[-]{name} failed: {failures[name]}\n" if name in failures else f"[+]{name} ok\n" for name in checks)
+        if any(name in failures for name in checks):
+            respond(503, f"{listing}\n".encode(), TEXT)
+        elif "verbose" in parse_qs(query, keep_blank_values=True):
+            respond(200, f"{listing}ok\n".encode(), TEXT)
+        else:
+            respond(200, b"ok\n", TEXT)
 
-    if context.member.node.raft.learner or corrupt:
-        _respond_with_checks(query, respond, checks)
+    if "linearizable_read" in checks:
+        context.after_read_barrier(report)
     else:
-        start(context.read_barrier(), lambda _, error: report(error))
+        report(None, None)
 
 
-def _respond_with_checks(query: str, respond: Respond, checks: list[tuple[str, str]]) -> None:
-    """Respond with the results of ``checks``, each a pair of its name and the reason for its failure ("" if it passed)."""
-    failed = any(reason for _, reason in checks)
-    if not failed and "verbose" not in parse_qs(query, keep_blank_values=True):
-        respond(200, b"ok\n", TEXT)
-        return
-    lines = [f"[-]{name} failed: {reason}" if reason else f"[+]{name} ok" for name, reason in checks]
-    respond(503 if failed else 200, ("\n".join(lines) + ("\nnot ok\n" if failed else "\nok\n")).encode(), TEXT)
+def _failures(context: Context, read_error: Exception | None) -> dict[str, str]:
+    """Return the reason of each check that fails, by name. A serializable read is from memory, and cannot fail."""
+    failures = {}
+    if context.state.alarms.has("CORRUPT"):
+        failures["data_corruption"] = "alarm activated: CORRUPT"
+    if read_error is not None:
+        failures["linearizable_read"] = str(read_error)
+    if context.member.node.raft.learner:
+        failures["non_learner"] = "not supported for learner"
+    return failures
 
 
 def metrics(context: Context, query: str, respond: Respond) -> None:
@@ -111,7 +119,7 @@ def metrics(context: Context, query: str, respond: Respond) -> None:
 PAGES: dict[str, Callable[[Context, str, Respond], None]] = {
     "/version": version,
     "/health": health,
-    "/livez": livez,
-    "/readyz": readyz,
+    **{path: partial(probe, checks) for path, checks in PROBES.items()},
+    **{f"{path}/{name}": partial(run_checks, [name]) for path, checks in PROBES.items() for name in checks},
     "/metrics": metrics,
 }

@@ -18,6 +18,7 @@ from kubesim.etcd.wire.schema import Method
 from kubesim.kernel.wake import Wakeup
 from kubesim.quorum.checks.history import History
 from kubesim.quorum.checks.operations import Barrier
+from kubesim.quorum.environment import ADDRESS_SUFFIX
 from kubesim.quorum.traffic import Action, Traffic
 from kubesim.server.etcd.front import ClientListener
 from kubesim.server.etcd.simulated.exchanges import TappedExchange
@@ -58,6 +59,10 @@ class RecordedContext(Context):
             self.client = caller
 
         return TappedExchange(self._traffic, self.history, self.member, client, as_client, call, method, sink, partial(opener, call))
+
+    def listed_name(self, name: str) -> str:
+        """Return the name that the quorum's methods take. A simulated member publishes its address."""
+        return name.removesuffix(ADDRESS_SUFFIX)
 
     def caller_urls(self) -> dict[str, str]:
         """Map each member's published URL to the URL that the calling host uses for that member.
