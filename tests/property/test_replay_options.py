@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 import kubesim
 from kubesim import BatchQueue
 from kubesim.scheduler import ScalarPlugin
-from kubesim.studies.replay.stepping import WORKLOAD_OPTIONS
+from kubesim.studies.replay.run_factory import WORKLOAD_OPTIONS
 from kubesim.studies.workload import read_workload
 from tests.studies.conservation import check_time_is_conserved
 from tests.studies.modes import assert_equal_results

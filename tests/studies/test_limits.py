@@ -8,7 +8,7 @@ from kubesim.studies import variant
 from kubesim.studies.compare import rare_failures, report
 from kubesim.studies.compare.intervals import Interval
 from kubesim.studies.compare.variants import _check_variants
-from kubesim.studies.environment import _check_count
+from kubesim.studies.environment import check_count
 from kubesim.studies.recording.history import History
 from kubesim.studies.replay import restart_cost
 from kubesim.studies.replay.batch.options import SPAN_NS_MAX, bounded_duration_ns
@@ -36,8 +36,8 @@ def open_pool(workers):
         (variants, 2, 1, "2 to 32 variants"),
         (variants, 32, 33, "2 to 32 variants"),
         (lambda values: variants(1, values), 256, 257, "2 to 256 combinations"),
-        (lambda count: _check_count("n", count, 5), 1, 0, "from 1 to 5"),
-        (lambda count: _check_count("n", count, 5), 5, 6, "from 1 to 5"),
+        (lambda count: check_count("n", count, 5), 1, 0, "from 1 to 5"),
+        (lambda count: check_count("n", count, 5), 5, 6, "from 1 to 5"),
         (lambda span_ns: bounded_duration_ns("n", f"{span_ns}ns"), SPAN_NS_MAX, SPAN_NS_MAX + 1, "at most 10 years"),
         (_thousandths, 0, "-1m", "0 or more"),
         (generate_trace, 1, 0, "expected 1 to"),
