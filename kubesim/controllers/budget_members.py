@@ -98,7 +98,9 @@ class BudgetMembers:
             for budget in old_budgets:
                 self.members[budget].put(key, new)
             # The PDBs are affected only if the Pod has changed between waiting, ready, terminating and finished.
-            self.affected_keys = old_budgets if old_budgets and state_of(old) != state_of(new) else ()
+            # A Pod that a client has marked as finished may still lose its readiness.
+            has_changed = old_budgets and (state_of(old) != state_of(new) or is_ready(old) != is_ready(new))
+            self.affected_keys = old_budgets if has_changed else ()
         else:
             budgets = () if new is None else self._selectors.selecting(key.partition("/")[0], labels_of(new))
             self._set_memberships(key, new or {}, budgets)

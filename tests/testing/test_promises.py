@@ -194,3 +194,13 @@ def test_a_reference_from_another_namespace_does_not_block_a_foreground_deletion
     cluster.apply(with_metadata(builders.config_map(namespace="kube-system"), ownerReferences=[controller_reference(owner)]))
     cluster.delete("ConfigMap", "owner", propagationPolicy="Foreground")
     cluster.run_until("ConfigMap owner deleted", timeout="1m")
+
+
+def test_a_budget_notices_that_an_ended_pod_is_no_longer_ready():
+    lab = Lab(nodes=0)
+    lab.create(OBJECTS[-1])
+    lab.create(builders.pod(labels={"app": "web"}))
+    for ready, healthy in (("True", 1), ("False", 0)):
+        lab.merge("pods", "alone", {"status": {"phase": "Succeeded", "conditions": [{"type": "Ready", "status": ready}]}}, "status")
+        lab.run(5)
+        assert lab.get("poddisruptionbudgets.policy", "web")["status"]["currentHealthy"] == healthy
