@@ -118,3 +118,21 @@ def test_the_index_of_capacities_equals_a_plain_search():
         assert index.free_bytes(claims.requested_bytes(wanted)).tolist() == expected
         seen.update(expected)
     assert len(seen) > 5
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("backlog", ["screened", "upstream"])
+def test_freed_storage_goes_to_the_oldest_pod(backlog):
+    cluster = Cluster(1, zones=1, backlog=backlog)
+    driver = named("storage.k8s.io/v1", "CSIDriver", DRIVER, spec={"storageCapacity": True})
+    driver["metadata"]["annotations"] = {"kubesim.dev/capacity": "5Gi", "kubesim.dev/topology-key": "topology.kubernetes.io/zone"}
+    cluster.apply(driver, {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", **LATE})
+    names = [f"job-{number}" for number in range(12)]  # so many that some use queueing hints, and others join cohorts
+    for name in names:
+        cluster.run_for("1s").apply(named("v1", "PersistentVolumeClaim", name, spec=claim(name)["spec"]))
+        cluster.apply(pod(name, volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": name}}]))
+    for name in names:
+        cluster.run_for("20s")
+        assert [each["metadata"]["name"] for each in cluster.objects("Pod") if "nodeName" in each["spec"]] == [name]
+        cluster.delete("Pod", name)
+        cluster.delete("PersistentVolumeClaim", name)

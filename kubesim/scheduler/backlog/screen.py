@@ -30,6 +30,7 @@ from kubesim.scheduler.backlog.watches import Watches
 from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.framework.contract import ASSIGNED_POD_DELETE, ASSIGNED_POD_SCALE_DOWN, NODE_CONDITION, ClusterEvent, Handle, Plugin
 from kubesim.scheduler.plugins.gpu_devices import GpuDevices
+from kubesim.scheduler.plugins.volume_binding import UNCONDITIONAL_EVENTS, VolumeBinding
 from kubesim.scheduler.plugins.volumes.claims import is_free
 from kubesim.scheduler.runtime.profile_filters import PORTS, VOLUME_FILTERS, ProfileFilters
 from kubesim.scheduler.state import DEVICE_RESOURCES, DEVICES, POD_TERMS, SPREAD, STORAGE, STORAGE_RESOURCES, Ints, PodInfo
@@ -114,6 +115,9 @@ class BacklogScreen:
             self.backlog.nominate(slot, nominated_row)
             for plugin in per_node_plugins:
                 self.backlog.events.update(plugin.events())  # the cluster events after which the backlog is checked again
+            if VolumeBinding.name in rejected_by:
+                # These requeue every such Pod outside the backlog. If those alone failed again, the backlog's Pods would overtake them.
+                self.backlog.events.update(UNCONDITIONAL_EVENTS)
         return slot
 
     def _classes_for(self, plain: PodClass, rejected_by: tuple[str, ...]) -> Iterator[tuple[PodClass, Needs]]:

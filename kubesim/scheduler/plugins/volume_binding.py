@@ -88,6 +88,7 @@ CAPACITY_ADD, CAPACITY_UPDATE = ClusterEvent("csistoragecapacities", "Add"), Clu
 DEFAULT_SHAPE = ({"utilization": 0, "score": 10}, {"utilization": 100, "score": 0})
 UNBOUND_IMMEDIATE_MESSAGE = "pod has unbound immediate PersistentVolumeClaims"
 HasSpace = Callable[[Object, int], bool]  # whether a driver has the capacity for a claim on a row
+UNCONDITIONAL_EVENTS = (NODE_ADD, NODE_LABEL, VOLUME_ADD, VOLUME_UPDATE, CLASS_ADD, CSI_NODE_ADD, CAPACITY_ADD)
 
 
 class Claims(NamedTuple):
@@ -342,9 +343,8 @@ class VolumeBinding(StoragePlugin):
 
     def events(self) -> Mapping[ClusterEvent, Hint]:
         """Return the cluster events that can make a rejected Pod schedulable, each with its queueing hint."""
-        unconditional = (NODE_ADD, NODE_LABEL, VOLUME_ADD, VOLUME_UPDATE, CLASS_ADD, CSI_NODE_ADD, CAPACITY_ADD)
         return {
-            **dict.fromkeys(unconditional, always),
+            **dict.fromkeys(UNCONDITIONAL_EVENTS, always),
             **dict.fromkeys((CLAIM_ADD, CLAIM_UPDATE), uses_claim),
             CLASS_UPDATE: lambda pod, old, new: (old.get("allowedTopologies") or None) != (new.get("allowedTopologies") or None),
             CSI_NODE_UPDATE: lambda pod, old, new: migrated_plugins(old) != migrated_plugins(new),
