@@ -1,6 +1,6 @@
 """Benchmarks: real units, fixed seed, set-up outside the timer, and the work asserted.
 
-Every benchmark runs once at smoke size in ``make test`` (timers off: a test never times) and at full size in
+Every benchmark runs once at smoke size among the tests (timers off: a test never times) and at full size in
 ``python -m bench components``.
 A benchmark names its row of the table with ``benchmark.extra_info.update(component=…, operation=…, count=…, unit=…)``: ``count`` is the
 number of ``unit`` things that one round does, and the table shows count divided by the median round.

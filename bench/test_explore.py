@@ -5,6 +5,7 @@ import pytest
 from bench import explore
 
 
+@pytest.mark.slow
 def test_the_benchmarks_run():
     assert explore.overhead(4)["runs"] == 4
     assert explore.workers(2)["runs"] == 2

@@ -26,6 +26,7 @@ def test_only_a_loss_beyond_the_noise_fails(count, verdict, status, monkeypatch,
     assert result.exit_code == status
 
 
+@pytest.mark.slow
 def test_an_unknown_commit_is_no_loss(monkeypatch):
     monkeypatch.setattr("shutil.which", lambda name: name)
     result = CliRunner().invoke(instructions.main, ["--base", "no-such-commit"])

@@ -222,6 +222,7 @@ print(resident_bytes() - before_bytes)
 """
 
 
+@pytest.mark.slow
 def test_memory_per_key(benchmark, scale) -> None:
     """Not a time but a size: what a key costs beside itself and its value, in a process of its own."""
     count = scale(50_000, 1_000_000)

@@ -9,12 +9,14 @@ from tests.api.test_content_cache import DEFINITION
 
 
 @pytest.mark.parametrize("name", [name for name, workload in WORKLOADS.items() if name not in REAL and not workload.is_slow])
+@pytest.mark.slow
 def test_a_workload_places_its_pods(name, monkeypatch, tmp_path):
     (tmp_path / "cache.yaml").write_text(DEFINITION)
     monkeypatch.setenv(DEFINITIONS, str(tmp_path))
     assert measure(name, seed=1, scale=3 / WORKLOADS[name].count)["pods"] >= 3
 
 
+@pytest.mark.slow
 def test_a_named_workload_is_shown_beside_its_reference():
     output = CliRunner().invoke(main, ["backlog-upstream", "--scale", "0.02"]).output
     assert "| backlog " in output and "x backlog, makespan +0.0%" in output

@@ -20,6 +20,7 @@ sys.exit("the end")
 
 
 @pytest.mark.parametrize("arguments", [["program.py"], ["-m", "program"], ["-c", PROGRAM]], ids=["file", "module", "code"])
+@pytest.mark.slow
 def test_a_forked_child_does_what_a_new_one_does(arguments, tmp_path):
     (tmp_path / "program.py").write_text(PROGRAM)
     command = [sys.executable, *arguments, "-x"]
@@ -29,6 +30,7 @@ def test_a_forked_child_does_what_a_new_one_does(arguments, tmp_path):
     assert (forked.returncode, forked.stdout, forked.stderr) == (1, new.stdout, "the end\n")
 
 
+@pytest.mark.slow
 def test_a_child_has_its_modules_and_ends_by_a_signal_to_its_group():
     code = "import sys; print('kubesim.cli.main' in sys.modules, flush=True); input()"
     with zygote.Popen([sys.executable, "-c", code], stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True) as child:

@@ -78,6 +78,7 @@ def pod(spec: dict) -> dict:
 
 
 @given(pod_specs())
+@pytest.mark.slow
 def test_generated_pods_are_valid(spec: dict) -> None:
     before = copy.deepcopy(spec)
     made = POD.prepare_create(POD.default(pod(spec)))
@@ -89,6 +90,7 @@ def test_generated_pods_are_valid(spec: dict) -> None:
 
 
 @given(pod_specs(), st.integers(-2, 5))
+@pytest.mark.slow
 def test_generated_deployments_are_valid_when_their_numbers_are(spec: dict, replicas: int) -> None:
     template = {"metadata": {"labels": {"app": "x", "tier": "y"}}, "spec": spec}
     deployment = {

@@ -194,6 +194,7 @@ def test_what_cannot_work_is_refused_by_name():
         cluster.fork()
 
 
+@pytest.mark.slow
 def test_a_function_runs_on_a_served_cluster(kubesim):
     def work():
         time.sleep(30)

@@ -1,5 +1,6 @@
 """The compiled link against its reference implementation."""
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -38,5 +39,6 @@ def deliveries(is_compiled, profile, steps):
 
 @settings(max_examples=100)
 @given(PROFILES, st.lists(st.one_of(TIMES, TIMES, CHANGES), min_size=5, max_size=40))
+@pytest.mark.slow
 def test_the_compiled_link_delivers_what_the_reference_does(profile, steps):
     assert deliveries(True, profile, steps) == deliveries(False, profile, steps)

@@ -54,6 +54,7 @@ STATEMENTS = st.sampled_from(
 @pytest.mark.skipif(not shutil.which("dash"), reason="needs dash")
 @settings(max_examples=60)
 @given(st.lists(st.tuples(STATEMENTS, st.sampled_from([";", "&&", "||"])), min_size=1, max_size=6))
+@pytest.mark.slow
 def test_a_run_equals_that_of_dash(statements):
     script = "A=y; " + " ".join(f"{statement} {separator}" for statement, separator in statements) + " echo end"
     real = subprocess.run(["dash", "-c", script], capture_output=True, check=False)

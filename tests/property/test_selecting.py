@@ -31,6 +31,7 @@ SELECTORS = st.none() | st.fixed_dictionaries({"matchLabels": LABELS, "matchExpr
 
 
 @given(st.lists(st.tuples(st.integers(0, 5), st.booleans(), SELECTORS, st.none() | st.frozensets(NAMESPACES))), NAMESPACES, LABELS)
+@pytest.mark.slow
 def test_an_index_finds_the_selectors_that_match(steps: list[Any], namespace: str, labels: dict[str, str]) -> None:
     index: SelectorIndex[int] = SelectorIndex()
     matching: dict[int, bool] = {}

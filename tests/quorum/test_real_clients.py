@@ -26,6 +26,7 @@ def follower_of(quorum):
     return next(name for name in quorum.members if name != quorum.leader)
 
 
+@pytest.mark.slow
 def test_etcd3gw_reaches_each_member_in_real_time(kubesim_etcd):
     quorum = kubesim_etcd
     clients = {endpoint.member: gateway(endpoint) for endpoint in quorum.endpoints}
@@ -48,6 +49,7 @@ def test_etcd3gw_reaches_each_member_in_real_time(kubesim_etcd):
         client.session.close()
 
 
+@pytest.mark.slow
 def test_aetcd_watches_across_a_partition_in_real_time(kubesim_etcd):
     aetcd = pytest.importorskip("aetcd", reason="aetcd is not installed")
     quorum = kubesim_etcd
@@ -72,6 +74,7 @@ def test_aetcd_watches_across_a_partition_in_real_time(kubesim_etcd):
     asyncio.run(asyncio.wait_for(run(), 60))
 
 
+@pytest.mark.slow
 def test_a_functions_exception_reaches_the_caller_in_real_time(kubesim_etcd):
     def failing():
         kubesim_etcd.client().put("a", "1")
@@ -83,6 +86,7 @@ def test_a_functions_exception_reaches_the_caller_in_real_time(kubesim_etcd):
     assert kubesim_etcd.client().get("a").value == b"1"
 
 
+@pytest.mark.slow
 def test_etcd3gw_in_spawned_functions_is_deterministic():
     def writer(quorum, member):
         client = gateway(quorum.endpoint(member), timeout=2)
@@ -110,6 +114,7 @@ def test_etcd3gw_in_spawned_functions_is_deterministic():
 @pytest.mark.parametrize(
     ("fault", "error"), [("kill", ConnectionFailedError), *((each, ConnectionTimeoutError) for each in ("power_off", "pause", "isolate"))]
 )
+@pytest.mark.slow
 def test_a_fault_of_a_member_shows_as_on_a_real_connection(kubesim_etcd, fault, error):
     quorum = kubesim_etcd
     follower = follower_of(quorum)
@@ -128,6 +133,7 @@ def test_a_fault_of_a_member_shows_as_on_a_real_connection(kubesim_etcd, fault, 
 
 
 @virtual
+@pytest.mark.slow
 def test_each_function_has_its_own_links_and_new_members_are_served(kubesim_etcd):
     quorum = kubesim_etcd
     added = quorum.add_member()
@@ -144,6 +150,7 @@ def test_each_function_has_its_own_links_and_new_members_are_served(kubesim_etcd
     assert (near.join(), far.join()) == (0, 4)
 
 
+@pytest.mark.slow
 def test_what_cannot_be_served_is_refused():
     quorum = Quorum()
     with pytest.raises(RuntimeError, match="not served"):
@@ -163,6 +170,7 @@ def test_what_cannot_be_served_is_refused():
 
 
 @virtual
+@pytest.mark.slow
 def test_a_client_that_leaves_nagles_algorithm_on_does_not_time_out(kubesim_etcd):
     def run():
         endpoint = kubesim_etcd.endpoint("etcd-1")
@@ -177,6 +185,7 @@ def test_a_client_that_leaves_nagles_algorithm_on_does_not_time_out(kubesim_etcd
 
 
 @virtual
+@pytest.mark.slow
 def test_the_member_list_has_the_ports_of_the_callers_host(kubesim_etcd):
     quorum = kubesim_etcd
     first = quorum.endpoint("etcd-1", client="alice")
@@ -192,6 +201,7 @@ def test_the_member_list_has_the_ports_of_the_callers_host(kubesim_etcd):
 
 
 @virtual
+@pytest.mark.slow
 def test_the_member_list_has_the_names_that_faults_take(kubesim_etcd):
     quorum = kubesim_etcd
 

@@ -51,6 +51,7 @@ def results():
     return cluster.run_for("5m").results()
 
 
+@pytest.mark.slow
 def test_a_run_with_markup_in_its_labels(browser, tmp_path, results):
     marked = replace(results, nodes=Table({**results.nodes.columns, "zone": [MARKUP] * 2}), warnings=[MARKUP])
     show(browser, tmp_path / "run.html", marked.report(MARKUP).render(), charts=7)
@@ -61,12 +62,14 @@ def test_a_run_with_markup_in_its_labels(browser, tmp_path, results):
     assert any("Insufficient cpu" in cell for cell in texts(browser, "td"))
 
 
+@pytest.mark.slow
 def test_a_comparison_as_a_notebook_shows_it(browser, tmp_path):
     comparison = compare({"all": {}, MARKUP: {"nodes": 3}}, trace=TRACE, limit=15, seeds=2, executor="serial")
     show(browser, tmp_path / "notebook.html", comparison._repr_html_(), charts=10)
     assert texts(browser, ".legendtext").count(MARKUP) == 8 and MARKUP in texts(browser, "th")
 
 
+@pytest.mark.slow
 def test_eight_variants_fit_the_page_and_a_figure_downloads_as_svg(browser, tmp_path):
     variants = {f"{count} nodes": {"nodes": count} for count in range(1, 9)}
     report = compare(variants, trace=TRACE, slice="6jobs", seeds=2, executor="serial").report()

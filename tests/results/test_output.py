@@ -59,6 +59,7 @@ def test_a_column_of_mixed_types_becomes_text_in_parquet(tmp_path):
     assert parquet.read_table(tmp_path / "a.parquet")["size"].to_pylist() == ["auto", "3", None]
 
 
+@pytest.mark.slow
 def test_a_busy_worker_ends_with_its_parent():
     script = "import os, time, kubesim\nkubesim.sweep(lambda a, seed: (print('busy', flush=True), time.sleep(60)), {'a': [1]}, executor=1)"
     with subprocess.Popen([sys.executable, "-c", script], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as parent:

@@ -96,6 +96,7 @@ class Unshared(Crowded):
 
 
 @pytest.mark.parametrize("seed", range(6))
+@pytest.mark.slow
 def test_a_plugin_that_reads_more_over_time_places_as_without_a_cache(seed):
     rng = Random(seed)
     jobs = [

@@ -82,6 +82,7 @@ def test_every_kind_keeps_its_types(resource):
     assert schema.check(value, kind.schema) == []
 
 
+@pytest.mark.slow
 def test_a_redacted_dump_gives_the_same_answer(tmp_path):
     dump = json.loads(EXAMPLE.read_text())
     (tmp_path / "dump.json").write_text(json.dumps({**dump, "items": [*map(redacted, dump["items"])]}))

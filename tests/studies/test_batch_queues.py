@@ -237,6 +237,7 @@ def test_only_the_job_on_the_node_that_is_needed_is_suspended():
     assert kubesim.replay(jobs, machines(3, 8), queue="srtf", tie_break="first").jobs["suspensions"] == [1, 0, 0, 0]
 
 
+@pytest.mark.slow
 def test_a_queue_that_lets_no_job_progress_is_named():
     queue = BatchQueue(rank=lambda jobs, now: jobs.running, suspend=True, interval="1s", resume_cost="2s")
     with pytest.raises(ValueError, match="interval above the restart cost"):

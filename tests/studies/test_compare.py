@@ -96,6 +96,7 @@ def test_the_fragmentation_plugin_keeps_a_gpu_usable():
     assert replay(pods, nodes, tie_break="first", **options).pods["node"] == ["b", "a", "a"]
 
 
+@pytest.mark.slow
 def test_the_command_sends_plugins_to_workers_and_resumes_in_a_new_process():
     command = [sys.executable, "-m", "kubesim", "compare", "web.json", "--scheduler-config=default", "--seeds=2", "--workers=1", "--json"]
     command += ["--plugin=plugins.py:OnlyFirst", "--plugin=plugins.py:Broken", "--output=study", "--report=study/report.md"]

@@ -327,6 +327,7 @@ MANY_JOBS = [{"arrival": 60 * number, "duration": 300, "cpu": 2} for number in r
 
 
 @pytest.mark.parametrize("fault", [{**RECURRING, "mtbf": "30h"}, {"fault": "kill-pods", "selector": "app=train", "at": "10m"}])
+@pytest.mark.slow
 def test_rare_failures_leave_the_verdict_on_a_metric_that_they_hardly_move(fault):
     jobs = [{**job, "labels": "app=train"} for job in MANY_JOBS]
     variants = {"base": {"nodes": machines(10, 2)}, "other": {"nodes": machines(9, 2), "speed": lambda job, placement: 1.05}}

@@ -4,6 +4,8 @@ import subprocess
 import sys
 import typing
 
+import pytest
+
 import kubesim
 from kubesim.testing import explore
 
@@ -14,12 +16,14 @@ print(*sys.modules)
 """
 
 
+@pytest.mark.slow
 def test_a_direct_replay_imports_no_cluster():
     modules = subprocess.run([sys.executable, "-c", SCRIPT], capture_output=True, text=True, check=True).stdout.split()
     unwanted = ("api.kinds", "apiserver.server", "cluster.cluster", "controllers", "etcd", "kubelet.kubelets", "snapshot")
     assert [name for name in unwanted if f"kubesim.{name}" in modules] == []
 
 
+@pytest.mark.slow
 def test_the_help_imports_no_component():
     script = "import sys; from kubesim.cli.main import main; main(['--help']); print(*sys.modules)"
     modules = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout.split()
@@ -51,6 +55,7 @@ for kind in KINDS:
 """
 
 
+@pytest.mark.slow
 def test_a_cluster_imports_kinds_and_features_at_their_first_use():
     modules = subprocess.run([sys.executable, "-c", CLUSTER_SCRIPT], capture_output=True, text=True, check=True).stdout.split()
     unwanted = (

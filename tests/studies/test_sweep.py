@@ -105,6 +105,7 @@ def dask_cluster(tmp_path):
             process.wait()
 
 
+@pytest.mark.slow
 def test_dask_gives_the_serial_table_also_when_a_worker_is_killed(serial, dask_cluster, tmp_path):
     from distributed import Client
 

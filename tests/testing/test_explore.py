@@ -53,6 +53,7 @@ def test_faults_that_do_not_matter_are_shrunk_away():
     assert found.replay == "v1:0+lost-answer,site-controller,create,configmaps+finding=end-state/Secret/default/blog/missing"
 
 
+@pytest.mark.slow
 def test_a_bug_on_the_path_of_recovery_takes_a_combination():
     @for_site
     def tries_twice(client, obj):
@@ -110,6 +111,7 @@ def test_ignore_patterns(pattern, left):
     assert [value for _, value in fields if isinstance(value, int)] == left
 
 
+@pytest.mark.slow
 def test_explore_and_the_plugin_need_no_extra():
     program = """if True:
         import sys

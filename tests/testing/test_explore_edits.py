@@ -32,6 +32,7 @@ def ignoring(client, owner):
     ensure(client, settings(owner))
 
 
+@pytest.mark.slow
 def test_an_ignored_edit_is_found_the_right_way_round_and_replayed():
     scenario = story(ignoring, site(image="web:1"))
     [found] = violation(scenario, edits="spec.image").findings
@@ -51,6 +52,7 @@ def test_a_faithful_controller_passes_and_a_search_with_faults_suggests_edits():
     assert "--edits" in kit.without_runs(scenario).unchecked["edits"]
 
 
+@pytest.mark.slow
 def test_the_printed_scenario_repeats_the_finding(tmp_path):
     found = violation(story(ignoring, site(image="web:1", size=1)), edits="spec.size")
     (tmp_path / "kept.yaml").write_text(found.scenario)
@@ -175,6 +177,7 @@ def test_an_operator_that_is_only_late_passes():
     assert explore(story(Late, site(size=1)), edits=True).edits == {"deletion": 1, "compared": 2}
 
 
+@pytest.mark.slow
 def test_an_own_edit_that_is_ignored_is_a_warning_and_decides_the_expected_side():
     scenario = story(ignoring, site(image="web:1"), site(image="web:2"))
     assert "web:2" in explore(scenario, faults="restart", budget=0).warnings["edit/ConfigMap.data.image"]
@@ -241,6 +244,7 @@ def test_an_assertion_fails_the_search_in_a_new_cluster_after_an_edit_and_after_
     assert violation(scenario, replay=found.replay).name == found.name
 
 
+@pytest.mark.slow
 def test_an_old_job_may_stay_unless_the_field_has_no_other_effect():
     @for_site
     def reconcile(client, owner):

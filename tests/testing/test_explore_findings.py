@@ -44,12 +44,14 @@ def test_an_accepted_finding_hides_no_other():
     assert explore(SCENARIO, accept=[NAMES[0], NAMES[2], "end-state/Secret"], **ERRORS).accepted == dict.fromkeys(NAMES, 1)
 
 
+@pytest.mark.slow
 def test_names_and_replays_of_earlier_releases_are_understood():
     former = ["end-state/ConfigMap-missing/create-configmaps", "end-state/Secret-*"]
     assert explore(story(swallows_errors), accept=former, budget=0).accepted.keys() == {*NAMES[2:]}
     assert violation(SCENARIO, replay="v1:0+internal-error,site-controller,create,secrets").name == NAMES[3]
 
 
+@pytest.mark.slow
 def test_an_accepted_finding_that_is_gone_is_named():
     assert list(explore(story(swallows_errors), accept=[*NAMES[2:], "leak"], budget=0).warnings) == ["not-found/leak"]
 
@@ -66,6 +68,7 @@ def guarded(*names):
     return story(reconcile)
 
 
+@pytest.mark.slow
 def test_a_bug_that_loses_several_objects_is_one_finding_and_hides_no_further_loss():
     options = {"faults": ["crash-after", "lost-answer"], "budget": 0}
     [found] = violation(guarded("a", "b"), keep_going=True, **options).findings
@@ -94,6 +97,7 @@ def secrets(*names, careless=()):
     return story(reconcile)
 
 
+@pytest.mark.slow
 def test_a_replay_survives_an_added_request_and_tests_only_its_own_bug():
     found = violation(secrets("admin", careless=["admin"]), **ERRORS)
     assert violation(secrets("tls", "ca", "admin", careless=["admin", "tls"]), replay=found.replay).name == found.name

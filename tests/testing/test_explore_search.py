@@ -45,6 +45,7 @@ def test_a_search_ends_when_its_time_is_up_and_says_what_is_left():
         explore(STORY, time_limit=60)
 
 
+@pytest.mark.slow
 def test_a_finding_is_told_before_the_search_ends():
     told = []
     options = {"keep_going": True, "on_finding": lambda found: told.append(found.name), "progress": lambda *_: told.append("run")}

@@ -155,6 +155,7 @@ def test_a_stale_restart_does_not_expire_the_watch_of_a_definition_that_has_chan
 
 
 @pytest.mark.parametrize("step", ["20s", "20m"])
+@pytest.mark.slow
 def test_a_stale_restart_reaches_back_over_a_long_step(step):
     def ensure_one():
         kubernetes.config.load_incluster_config()

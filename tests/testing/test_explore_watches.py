@@ -18,6 +18,7 @@ def repairs(client, obj):
 
 
 @pytest.mark.parametrize("steps", [[site()], [site(), site(a=1), delete]])
+@pytest.mark.slow
 def test_a_dropped_watch_is_found_without_a_tailored_scenario(steps):
     found = violation(story(repairs, *steps), keep_going=True, **CHILDREN)
     assert found.coverage.failed == {"missing-watch/ConfigMap/default/blog": 3}

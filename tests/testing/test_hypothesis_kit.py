@@ -117,6 +117,7 @@ def test_the_fixture_takes_node_objects(kubesim_factory):
     assert kubesim_factory(nodes=[builders.node("big", cpu="64")]).cluster.get("Node", "big")["status"]["capacity"]["cpu"] == "64"
 
 
+@pytest.mark.slow
 def test_the_machine_finds_a_duplicate_from_a_stale_cache_with_its_defaults():
     class Sites(ClusterMachine):
         def setup(self):

@@ -30,6 +30,7 @@ def removed(plan):
 
 
 @pytest.mark.parametrize("form", HIDDEN)
+@pytest.mark.slow
 def test_demand_that_would_make_no_pods_is_counted(form):
     cluster = load(definition("Rollout"), *map(node, "abc"), *app("web", ["a"], spec()))
     plan, room = whatif.plan(cluster, *HIDDEN[form], pools=POOLS), whatif.capacity(cluster, *HIDDEN[form])
@@ -48,6 +49,7 @@ def test_a_queued_job_of_the_dump_is_named():
 
 
 @pytest.mark.parametrize("most", [1, 2])
+@pytest.mark.slow
 def test_no_pod_is_destroyed_to_make_room(most):
     cluster = load(obj("scheduling.k8s.io/v1", "PriorityClass", "high", value=1000), node("a"), pod("notebook", "a", spec("3")))
     plan = whatif.plan(cluster, manifest("new", 3, spec("1", priorityClassName="high")), pools=[{"name": "main", "price": 1, "max": most}])
@@ -71,6 +73,7 @@ def test_each_kept_node_has_its_reason():
 
 @pytest.mark.parametrize("existing", [3, 8])
 @pytest.mark.parametrize(("options", "needed"), [({}, 3), ({"headroom": "40%"}, 5), ({"survive": "node"}, 4), ({"survive": "zone"}, 5)])
+@pytest.mark.slow
 def test_spare_capacity_takes_the_fewest_nodes_from_either_side(existing, options, needed):
     """Twelve Pods fill three nodes. Two zones of three have three nodes only if there are five in all."""
     nodes = [node(f"n{index}", {ZONE: "xyz"[index % 3]}) for index in range(existing)]
@@ -78,6 +81,7 @@ def test_spare_capacity_takes_the_fewest_nodes_from_either_side(existing, option
     assert (plan.cost, plan.harmful) == (needed, False)
 
 
+@pytest.mark.slow
 def test_spare_capacity_that_cannot_be_had_is_named():
     cluster = load(node("a"), node("b", {ZONE: "west"}), *app("web", "aaab", spec()), *app("db", "b", spec(nodeSelector={ZONE: "west"})))
     full, enough = (whatif.plan(cluster, pools=[{"name": "main", "price": 1, "max": most}], survive="zone") for most in (2, 9))
@@ -106,10 +110,12 @@ def test_a_plan_obeys_the_annotations_of_both_autoscalers(annotation, is_kept):
     assert removed(plan) == ([] if is_kept else ["a"]) and is_kept == (next(iter(annotation)) in plan.kept.get("a", ""))
 
 
+@pytest.mark.slow
 def test_a_dumped_deployment_is_scaled_to_the_minimum_of_a_new_autoscaler():
     assert added(whatif.plan(load(node("a"), *app("big", "a", spec("3"))), SCALER, pools=POOLS)) == 5
 
 
+@pytest.mark.slow
 def test_headroom_is_kept_for_each_set_of_taints_that_keeps_pods_away():
     def lacking(effect):
         busy = node("a", taints=[{"key": "gpu", "effect": effect}])

@@ -181,6 +181,7 @@ def test_a_pod_that_the_dump_shows_terminating_holds_a_drain_only_if_it_is_overd
     assert answer.harmful != ends and ("never ends" in answer.summary) != ends
 
 
+@pytest.mark.slow
 def test_a_pod_that_is_bound_but_cannot_start_does_not_count():
     objects, mounted = attached_disk()
     cluster = load(namespace(), *map(node, "abc"), *objects, *app("ruler", "a", mounted))
@@ -196,6 +197,7 @@ def test_only_a_workload_that_changes_needs_room_for_a_rollout():
     assert (changed.required, changed.findings[0].kind) == (1, "rollout") and "1 rollout stuck" in changed.summary
 
 
+@pytest.mark.slow
 def test_a_plan_names_rollouts_without_room_and_another_architecture():
     nodes = [node(name, {"kubernetes.io/arch": "amd64"}) for name in "abc"]
     cluster = load(namespace(), *nodes, *app("api", "ab", spec("3")), *app("small", "a", spec("100m")))

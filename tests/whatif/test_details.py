@@ -129,6 +129,7 @@ def test_the_sentence_and_tables_of_a_plan_that_falls_short():
 
 
 @pytest.mark.parametrize("policy", ["OrderedReady", "Parallel"])
+@pytest.mark.slow
 def test_a_plan_has_room_for_the_pods_that_a_stateful_set_has_yet_to_create(policy):
     database = deployment("db", 4, "StatefulSet", cpu="3")
     database["spec"] |= {"podManagementPolicy": policy, "ordinals": {"start": 5}}

@@ -1,15 +1,19 @@
 """A node that a plan or an upgrade adds is like a fresh one of its pool."""
 
+import pytest
+
 from kubesim import whatif
 from tests.whatif.dumps import HOST, POOLS, added, app, database, load, local_volume, manifest, node, obj, spec, storage
 
 
+@pytest.mark.slow
 def test_new_nodes_have_the_volume_limit_of_their_pool() -> None:
     """Twelve volumes at three a node need four nodes, of which one exists."""
     cluster = load(node("a"), *storage("a", limit=3), *app("web", ["a"], spec("100m")))
     assert added(whatif.plan(cluster, database(12), pools=POOLS)) == 3
 
 
+@pytest.mark.slow
 def test_new_nodes_have_the_devices_of_their_pool() -> None:
     """Six Pods that claim a device each, at two devices a node, need three nodes, of which one exists."""
     version, pool = "resource.k8s.io/v1", {"name": "a", "generation": 1, "resourceSliceCount": 1}
@@ -26,6 +30,7 @@ def test_new_nodes_have_the_devices_of_their_pool() -> None:
     assert added(whatif.plan(cluster, wanted, pools=POOLS)) == 2
 
 
+@pytest.mark.slow
 def test_new_nodes_lose_the_startup_taint_of_the_newest_node() -> None:
     """The network agent removes this taint seconds after a node joins; the pool's older node shows that it is not the pool's."""
     young = node("b", taints=[{"key": "node.cilium.io/agent-not-ready", "effect": "NoSchedule"}])
@@ -41,6 +46,7 @@ def test_a_local_disk_does_not_move_to_the_replacement_node() -> None:
     assert whatif.drain(cluster, "a", rolling=1).pending == {"shop/Deployment/db": 1}
 
 
+@pytest.mark.slow
 def test_new_nodes_have_empty_disks_of_their_pool():
     free = {"storageClassName": "disks", "capacity": "30Gi", "nodeTopology": {"matchLabels": {HOST: "a"}}}
     capacity = obj("storage.k8s.io/v1", "CSIStorageCapacity", "a", "kube-system", **free)

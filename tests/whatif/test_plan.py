@@ -28,6 +28,7 @@ def added(answer):
 
 
 @pytest.mark.parametrize("seed", range(6))
+@pytest.mark.slow
 def test_the_nodes_to_add_are_the_cheapest_of_all(seed):
     draw = random.Random(seed)
     size, replicas, prices = draw.randint(2, 3), draw.randint(4, 11), {cpu: cpu * 10 + draw.randint(-15, 15) for cpu in (4, 7, 12)}
@@ -52,6 +53,7 @@ def test_the_nodes_to_keep_are_the_cheapest_of_all(seed):
     assert answer.lower_bound <= answer.cost and not whatif.drain(cluster, *(each["node"] for each in answer.remove)).harmful
 
 
+@pytest.mark.slow
 def test_budgets_bare_pods_and_the_minimum_keep_nodes():
     pinned = pod("bare", nodeName="a"), deployment("db", 1, nodeSelector={"db": "yes"}), budget("db", minAvailable=1)
     cluster = cluster_with([node(name, labels={"pool": "x", "db": "yes" if name in "ab" else "no"}) for name in "abcd"], *pinned)
@@ -59,6 +61,7 @@ def test_budgets_bare_pods_and_the_minimum_keep_nodes():
         assert [each["node"] for each in whatif.plan(cluster, pools=[{"name": "x", "price": 1, "min": least}]).remove] == removed
 
 
+@pytest.mark.slow
 def test_spread_over_zones_needs_nodes_in_each():
     spread = [{"maxSkew": 1, "topologyKey": ZONE, "whenUnsatisfiable": "DoNotSchedule", "labelSelector": {"matchLabels": {"app": "a"}}}]
     cluster = cluster_with([node(zone, labels={"pool": "x", ZONE: zone}) for zone in "ab"])
@@ -66,11 +69,13 @@ def test_spread_over_zones_needs_nodes_in_each():
     assert (added(answer), answer.cost, answer.lower_bound) == ({("x", "a"): 1, ("x", "b"): 1}, 4, 3)
 
 
+@pytest.mark.slow
 def test_pods_that_start_in_order_or_would_end_all_get_room():
     answer = whatif.plan(cluster_with(0), stateful_set("a", 5, cpu="3"), job("b", cpu="3"), job("c", cpu="3"), pools=[pool("x", 4, 1)])
     assert (added(answer), answer.harmful) == ({("x", ""): 7}, False)
 
 
+@pytest.mark.slow
 def test_what_no_pool_or_quota_allows_is_reported():
     cluster = cluster_with(0, obj("v1", "ResourceQuota", "q", spec={"hard": {"requests.cpu": "50"}}))
     workloads = deployment("many", 3, cpu="3"), deployment("big", 1, cpu="9"), deployment("over", 1, cpu="99")

@@ -89,6 +89,7 @@ def ask_all(cluster, name):
 
 
 @pytest.mark.parametrize("name", ["k3s", "kurl-longhorn"])
+@pytest.mark.slow
 def test_a_real_bundle_stays_as_it_is_and_answers(name):
     cluster = Cluster.from_snapshot(external(f"inputs/dumps/{name}-support-bundle.tar.gz"))
     before = cluster.list("Pod")
@@ -142,5 +143,6 @@ def answers_or_refuses(dropped):
 
 @settings(max_examples=12, deadline=None, derandomize=True, phases=[Phase.generate])
 @given(st.randoms(use_true_random=True))
+@pytest.mark.slow
 def test_a_dump_without_some_fields_gives_an_answer_or_a_clear_error(draw):
     assert answers_or_refuses(draw.sample(fields(), 5) + draw.sample([path for path in fields() if path[1] == "status"], 15))

@@ -1,5 +1,7 @@
 """Verdicts mean what they say."""
 
+import pytest
+
 from kubesim import whatif
 from tests.whatif.dumps import POOLS, app, budget, container, load, namespace, node, spec, warns
 
@@ -9,6 +11,7 @@ def slow_starters(nodes):
     return [*app("jvm", nodes, {"containers": [container("500m", readinessProbe=probe)]}), budget("jvm", maxUnavailable=1)]
 
 
+@pytest.mark.slow
 def test_a_slow_drain_is_not_blocked():
     cluster = load(node("a"), node("b"), *slow_starters("aaab"))
     answer = whatif.drain(cluster, "a")

@@ -111,6 +111,7 @@ VALUES = st.recursive(st.none() | st.integers() | TEXTS, lambda inner: st.lists(
 
 
 @given(st.lists(VALUES, max_size=5), st.sampled_from([None, 1]), st.integers(1, 9))
+@pytest.mark.slow
 def test_the_items_of_an_array_do_not_depend_on_where_chunks_end(items, indent, size):
     raw = b"    " + json.dumps(items, indent=indent).encode()
     chunks = [raw[:4], *(raw[start : start + size] for start in range(4, len(raw), size))]

@@ -72,6 +72,7 @@ OVERLAY = {
 }
 
 
+@pytest.mark.slow
 def test_without_kubectl_only_a_plain_list_of_files_is_read(tmp_path, monkeypatch):
     write(tmp_path, OVERLAY)
     monkeypatch.setenv("PATH", str(tmp_path))
@@ -81,6 +82,7 @@ def test_without_kubectl_only_a_plain_list_of_files_is_read(tmp_path, monkeypatc
 
 
 @pytest.mark.skipif(not shutil.which("kubectl"), reason="needs kubectl")
+@pytest.mark.slow
 def test_a_base_is_read_through_its_overlay(tmp_path):
     write(tmp_path, OVERLAY)
     assert names(tmp_path, recursive=True) == ["prod-a"]

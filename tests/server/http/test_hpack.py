@@ -81,6 +81,7 @@ VALUES = st.text(st.characters(max_codepoint=255), max_size=300)
 
 @settings(max_examples=30, deadline=None)
 @given(st.lists(st.tuples(NAMES, VALUES), max_size=8))
+@pytest.mark.slow
 def test_what_is_encoded_is_decoded(headers: list[tuple[str, str]]) -> None:
     expected: dict[str, str] = {}
     for name, value in headers:
