@@ -338,7 +338,8 @@ class SchedulingEngine(EngineState, Decider):
         return memberships
 
     def _schedule(self, info: PodInfo, node_name: str = "") -> ScheduleResult:
-        framework = self.frameworks.get(info.facts.scheduler_name)
+        profile = info.facts.scheduler_name
+        framework = self.frameworks.get(profile)
         if framework is None:
             return ScheduleResult(info, IGNORED)
         if info.uid in self.cache.pods:
@@ -347,10 +348,10 @@ class SchedulingEngine(EngineState, Decider):
         if gate is not None:
             _plugin_name, message = gate
             return ScheduleResult(info, GATED, message=str(message))
-        decision = ScheduleResult(info, SCHEDULED, node_name) if node_name else self.decide(info, brief=True)
+        decision = ScheduleResult(info, SCHEDULED, node_name) if node_name else self.placers[profile].decide(info, brief=True)
         if not decision.node_name:
             if decision.result == UNSCHEDULABLE and not decision.has_diagnosis:
-                decision.diagnosis = self.placers[info.facts.scheduler_name].later_diagnosis(info)
+                decision.diagnosis = self.placers[profile].later_diagnosis(info)
             return decision
         refusal = self.assumptions.assume(info, decision.node_name)
         if refusal is not None:

@@ -42,6 +42,12 @@ cdef inline void add_to_sums(int64_t *sums_W, Demand demand, int sign) noexcept:
         sums_W[1 + demand.columns[index]] += sign * demand.amounts[index]
 
 
+cdef inline tuple terms_of(PodInfo info):
+    """Return a Pod's affinity terms, without a Python call if they are cached."""
+    namespace, terms = info.facts.cached_terms
+    return terms if namespace == info.namespace else info.facts.terms(info.namespace)
+
+
 def check_countable(PodInfo info not None):
     """Raise for a malformed Pod that would fail halfway through being counted. Its counts are keyed by the parts that this reads."""
     labels = info._obj["metadata"].get("labels")
@@ -81,8 +87,8 @@ cdef class PodAccounting:
 
     cpdef int add_to_row(self, PodInfo info, Py_ssize_t row) except -1:
         """Add a Pod to a row. Its requests by table column, ``info.facts.demand``, must have been computed."""
-        if info.facts.has_pod_terms and info.facts.cached_terms[0] != info.namespace:
-            info.facts.terms(info.namespace)  # raises for an invalid selector, before anything has changed
+        if info.facts.has_pod_terms:
+            terms_of(info)  # raises for an invalid selector, before anything has changed
         info.row = row
         key = info.group_key()
         if key is not self.last_key and key != self.last_key:
@@ -142,7 +148,7 @@ cdef class PodAccounting:
                     add_to_sums(&lower.sums_NW[info.row, 0], info.facts.demand, sign)
         # Two cases need the slower Python index: the Pod has affinity terms, or its group appears or disappears while counters exist.
         if info.facts.has_pod_terms or ((group is None or (sign < 0 and group.size == 1)) and self.index.has_counters):
-            terms = info.facts.terms(info.namespace) if info.facts.has_pod_terms else ()
+            terms = terms_of(info) if info.facts.has_pod_terms else ()
             self.index.add(info.row, info.indexed_group_key, terms, sign)
         else:
             if group is None:

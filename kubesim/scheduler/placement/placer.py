@@ -67,7 +67,9 @@ class Placer:
         """Make and count one attempt. With ``brief``, a rejection may lack its per-node diagnosis."""
         outcome = self.compiled.attempt(pod, brief)
         if isinstance(outcome, str):
-            return _scheduled(pod, outcome)
+            decision = ScheduleResult(pod, SCHEDULED, outcome)
+            decision.is_nominated = outcome == pod.nominated_node
+            return decision
         if not isinstance(outcome, Undecided):
             return as_decision(pod, outcome, self._framework)
         decision = self._decide_in_python(pod, brief)
@@ -77,7 +79,9 @@ class Placer:
 
     def _decide_in_python(self, pod: PodInfo, brief: bool) -> ScheduleResult:
         if pod.nominated_node and self.fits(pod, pod.nominated_node):  # as upstream, that node is tried first
-            return _scheduled(pod, pod.nominated_node)
+            decision = ScheduleResult(pod, SCHEDULED, pod.nominated_node)
+            decision.is_nominated = True
+            return decision
         try:
             row = self.choose(pod)
         except CycleError as error:
@@ -152,9 +156,3 @@ class Placer:
     def check(self, pod: PodInfo) -> None:
         """Compare the Pod's feasible rows and totals with those of the numpy plugins. Raises AssertionError. At least O(N)."""
         self.scanner.check(pod)
-
-
-def _scheduled(pod: PodInfo, node_name: str) -> ScheduleResult:
-    decision = ScheduleResult(pod, SCHEDULED, node_name)
-    decision.is_nominated = node_name == pod.nominated_node
-    return decision
