@@ -162,6 +162,7 @@ def test_starting_the_removed_member_frees_one_that_forgot_the_removal_under_0_8
         assert site.leader is None
         if not has_its_directory:
             shutil.rmtree(removed.directory.path)
+            removed.identity = removed.identity._replace(is_initial_member=False)  # --initial-cluster-state existing
         removed.start()
         site.run_until(lambda: not removed.member.is_running, "the removed member ends")
         restart(remaining)
