@@ -55,7 +55,10 @@ def check_countable(PodInfo info not None):
         raise ValueError('expected a dict of strings as metadata.labels, such as {"app": "web"}')
     if not isinstance(info.node_name, str):
         raise ValueError("expected the name of a node as spec.nodeName")
-    hash(info.namespace), hash(info.uid), hash(info.facts.group), hash(info.facts.claims)
+    hash(info.namespace)
+    hash(info.uid)
+    hash(info.facts.group)
+    hash(info.facts.claims)
     if info.facts.has_pod_terms and info.facts.cached_terms[0] != info.namespace:
         unchecked = info.facts.cached_terms
         try:
