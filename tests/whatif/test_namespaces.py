@@ -4,6 +4,8 @@ import json
 from functools import partial
 
 import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
 
 from kubesim import Cluster, whatif
 from kubesim.api.meta import with_metadata, without_field
@@ -16,6 +18,7 @@ pytestmark = pytest.mark.slow
 WEB = deployment("web", 2)
 MENDED = [without_field(each, ("metadata", "namespace")) for each in (WEB, budget("web", maxUnavailable=1))]
 POOLS = [{"name": "large", "price": 1, "allocatable": {"cpu": 16, "memory": "60Gi"}}]
+QUESTIONS = [whatif.preflight, partial(whatif.capacity, limit=4), partial(whatif.plan, pools=POOLS)]
 
 
 def in_shop(*objects):
@@ -29,13 +32,35 @@ def dump(tmp_path_factory):
     return snapshot(cluster.run_for("1m"), tmp_path_factory.mktemp("dump"))
 
 
-@pytest.mark.parametrize("ask", [whatif.preflight, partial(whatif.capacity, limit=4), partial(whatif.plan, pools=POOLS)])
+@pytest.mark.parametrize("ask", QUESTIONS)
 def test_the_option_acts_like_a_written_namespace_and_a_warning_names_it(ask, dump):
     cluster = Cluster.from_snapshot(dump)
     written = ask(cluster, in_shop(*MENDED))
     assert ask(cluster, MENDED, namespace="shop").as_dict() == written.as_dict()
     assert not any("--namespace" in each for each in written.warnings)
     assert sum("add --namespace shop" in each for each in ask(cluster, MENDED).warnings) == 1
+
+
+@settings(max_examples=settings().max_examples // 20)
+@given(
+    ask=st.sampled_from(QUESTIONS),
+    version=st.sampled_from(["1.34", "1.35", "1.36", "1.37"]),
+    written_count=st.integers(0, 2),
+    is_installed=st.booleans(),
+    has_failed_node=st.booleans(),
+)
+def test_the_option_acts_alike_on_any_cluster_and_when_asked_again(ask, version, written_count, is_installed, has_failed_node):
+    cluster = Cluster(3, kubernetes_version=version)
+    cluster.apply(obj("v1", "Namespace", "shop"))
+    if is_installed:
+        cluster.apply(in_shop(WEB, budget("web", minAvailable=2)))
+    if has_failed_node:
+        cluster.fail_node("node-1")
+    cluster.run_for("10m")
+    expected = ask(cluster, in_shop(*MENDED)).as_dict()
+    mixed = in_shop(*MENDED[:written_count]) + MENDED[written_count:]
+    for _ in range(2):
+        assert ask(cluster, mixed, namespace="shop").as_dict() == expected
 
 
 def test_a_repair_reaches_the_dumped_objects(dump, tmp_path):
