@@ -16,7 +16,7 @@ from kubesim.controllers.view import Caches
 from kubesim.types import Object
 
 OWNER = [{"kind": "Job", "name": "work", "uid": "job", "controller": True}]
-JOB: Object = {"spec": {"selector": {"matchLabels": {"app": "work"}}}}
+JOB: Object = {"metadata": {"uid": "job"}, "spec": {"selector": {"matchLabels": {"app": "work"}}}}
 PODS = st.none() | st.fixed_dictionaries(
     {
         "phase": st.sampled_from(["Pending", "Running", "Running", "Succeeded", "Failed"]),

@@ -255,6 +255,7 @@ def test_a_stepped_replay_that_leaves_each_decision_equals_the_replay(rows, opti
 
 
 @pytest.mark.slow
+@pytest.mark.filterwarnings("ignore::UserWarning")  # an environment warns of drawn jobs that can never run
 @settings(max_examples=20, deadline=None, derandomize=True)
 @given(
     traces,
