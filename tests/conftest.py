@@ -2,9 +2,11 @@
 
 import gc
 import signal
+import sys
 from collections import Counter
 from collections.abc import Iterator
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from hypothesis import HealthCheck, settings, statistics
@@ -13,7 +15,7 @@ from tests import tally
 from tests.infrequent_gc import InfrequentGc
 from tests.order import in_starting_order
 from tests.resync import resync_afterwards  # noqa: F401 (a fixture)
-from tests.suites import keep_suite
+from tests.suites import CORE_PROPERTIES, keep_suite
 
 # A busy machine must not fail a test. By default, equal code gives equal examples; ``make seeds`` and ``make soak`` draw anew.
 UNTIMED = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow], database=None)
@@ -68,6 +70,19 @@ def hypothesis_caches(monkeypatch: pytest.MonkeyPatch, pytestconfig: pytest.Conf
         cache.mkdir(parents=True, exist_ok=True)
         (storage / name).symlink_to(cache)
     monkeypatch.setenv("HYPOTHESIS_STORAGE_DIRECTORY", str(storage))
+
+
+@pytest.fixture(autouse=True)
+def same_examples_in_any_order(request: pytest.FixtureRequest) -> Iterator[None]:
+    """hypothesis also draws the constants of imported modules, so a core property's examples would depend on the tests before it."""
+    providers = sys.modules.get("hypothesis.internal.conjecture.providers")
+    if not request.node.nodeid.startswith(CORE_PROPERTIES) or not hasattr(providers, "_get_local_constants"):
+        yield
+        return
+    providers.CONSTANTS_CACHE.cache.clear()
+    with patch.object(providers, "_get_local_constants", providers.Constants):
+        yield
+    providers.CONSTANTS_CACHE.cache.clear()
 
 
 @pytest.hookimpl(wrapper=True, trylast=True)
