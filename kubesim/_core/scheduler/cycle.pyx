@@ -281,7 +281,7 @@ cdef class CompiledCycle:
         cdef Py_ssize_t row
         cdef bytearray open_N = bytearray(len(self.availability.pods))
         for row in range(len(open_N)):
-            open_N[row] = not limits.reasons(row, None, None)
+            open_N[row] = 0 if limits.reasons(row, None, None) else 1
         if blockers is None:
             return open_N
         for row in changed_rows:
@@ -290,7 +290,7 @@ cdef class CompiledCycle:
                 blockers[row] = pods
         for row, pods in blockers.items():
             if 0 <= row < len(open_N) and not open_N[row]:
-                open_N[row] = not limits.reasons(row, pods, None)
+                open_N[row] = 0 if limits.reasons(row, pods, None) else 1
         return open_N
 
     def feasible(self, PodInfo info not None):
