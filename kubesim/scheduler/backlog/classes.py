@@ -73,7 +73,7 @@ class PodClasses:
         self._classes_by_selector: SelectorIndex[tuple[PodClass, int]] = SelectorIndex()  # holds (class, position of its selector)
         self._classes_by_anti_affinity: dict[AffinityTerm, dict[PodClass, None]] = {}
         self.readers: dict[str, dict[PodClass, None]] = {}  # the classes whose needs depend on each resource, or on PODS
-        self._needs: dict[Hashable, Need] = {}  # by key, so that classes share the rooms that these have cached
+        self._needs: dict[Hashable, Need] = {}  # by key, so that classes share the free capacity that these have cached
         self._nodes_version = (-1, -1)  # (the end of the node table's change log, its number of rows) at the last refresh
         self._nodes: list[Object | None] = []  # the Node objects at ``_nodes_version``
 

@@ -148,7 +148,8 @@ def _writes_true_addresses(state: State, service: Object, endpoints: Object) -> 
 def _endpoints_list_each_pod(state: State, service: Object) -> Problems:
     """As upstream, the controller does not notice that another client has put addresses of its own there."""
     endpoints = state.get("endpoints", meta.key_of(service)) or {}
-    is_edited = any("targetRef" not in each for subset in endpoints.get("subsets") or () for each in subset.get("addresses") or ())
+    addresses = [each for subset in endpoints.get("subsets") or () for each in subset.get("addresses") or ()]
+    is_edited = any("targetRef" not in each for each in addresses)
     if _selects_pods(service) and not is_edited:
         yield from _writes_true_addresses(state, service, endpoints)
 
@@ -168,7 +169,8 @@ def _mirrors_custom_endpoints(state: State, service: Object) -> Problems:
     subsets = () if service["spec"].get("selector") or is_skipped or is_lock else field(endpoints, "subsets", default=())
     expected = {each["ip"] for subset in subsets for each in subset.get("addresses") or ()}
     mirrors = _slices_of(state, service, "endpointslicemirroring-controller.k8s.io")
-    actual = {each["addresses"][0] for mirror in mirrors for each in mirror.get("endpoints") or () if field(each, "conditions", "ready")}
+    mirrored = [each for mirror in mirrors for each in mirror.get("endpoints") or ()]
+    actual = {each["addresses"][0] for each in mirrored if field(each, "conditions", "ready")}
     if actual != expected and len(expected) <= ADDRESSES_MAX and service["spec"].get("type") != "ExternalName":
         yield f"has the mirrored endpoints {sorted(actual)}; expected {sorted(expected)}"
 

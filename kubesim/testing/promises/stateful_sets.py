@@ -28,7 +28,8 @@ class _Set:
         start = field(spec, "ordinals", "start", default=0)
         self.wanted = range(start, start + spec["replicas"])
         self.pods = {_ordinal(pod): pod for pod in state.children(owner)}
-        available = {ordinal for ordinal, pod in self.pods.items() if is_active(pod) and _is_ready(pod) and is_available(state, owner, pod)}
+        ready = {ordinal: pod for ordinal, pod in self.pods.items() if is_active(pod) and _is_ready(pod)}
+        available = {ordinal for ordinal, pod in ready.items() if is_available(state, owner, pod)}
         self.unavailable = [each for each in self.wanted if each not in available]
         self.condemned = sorted(each for each in self.pods if each not in self.wanted)
         self.is_ordered = spec.get("podManagementPolicy") != "Parallel"
@@ -42,7 +43,9 @@ class _Set:
 
     def outdated(self, update_hash: str) -> list[int]:
         """Return the ordinals that a rolling update has yet to replace."""
-        updatable = [each for each in self.wanted if self.is_rolling and each >= self.partition and each in self.pods]
+        if not self.is_rolling:
+            return []
+        updatable = [each for each in self.wanted if each >= self.partition and each in self.pods]
         return [each for each in updatable if is_active(self.pods[each]) and hash_of(self.pods[each]) != update_hash]
 
 
