@@ -4,6 +4,7 @@
 """
 
 from difflib import get_close_matches
+from functools import cache
 
 from kubesim.api import data
 
@@ -23,6 +24,7 @@ UNGATED: dict[str, tuple[Version, ...]] = {
 WITHDRAWN: dict[str, Version] = {"MaxUnavailableStatefulSet": (35, 4)}
 
 
+@cache
 def is_on_by_default(name: str, version: Version) -> bool:
     """Return whether a version has a behaviour unless a gate is set. Raises KeyError for an unknown name."""
     minor, _ = version

@@ -17,7 +17,7 @@ If the trace begins with jobs that are already running (a *warm start*), the fir
 """
 
 cimport cython
-from libc.stdint cimport int64_t
+from libc.stdint cimport int64_t, uint8_t
 
 from kubesim._core.batch.in_order cimport InOrderStrategy
 from kubesim._core.batch.jobs cimport ABSENT, GIVEN_UP, PARKED, RUNNING, SUBMITTED, WAITING, Jobs
@@ -25,6 +25,7 @@ from kubesim._core.batch.node_resources cimport NodeResources
 from kubesim._core.batch.quota cimport Quota
 from kubesim._core.batch.strategy cimport FINISH, REJECT, REPEAT, START_WITHIN_LIMITS, SUSPEND, Action, Strategy
 from kubesim._core.kernel.event_queue cimport EventQueue
+from kubesim._core.replay.buffers cimport memory_of
 from kubesim._core.replay.feed cimport COMPLETED, SUSPENDED, TIMED_OUT, TraceFeed
 from kubesim._core.replay.progress cimport Progress
 from kubesim._core.replay.steps cimport Fifo, is_empty, pop, push
@@ -416,12 +417,14 @@ cdef class Dispatcher:
     def choices(self):
         """While paused, return two arrays: the queued jobs in the queue's order, and whether each can start."""
         cdef InOrderStrategy strategy = <InOrderStrategy?> self.strategy
-        cdef Py_ssize_t job
-        cdef list jobs = []
-        strategy.order.list_all()
-        while (job := strategy.order.take()) >= 0:
-            jobs.append(job)
-        return np.array(jobs, np.int64), np.array([strategy.can_start(job) for job in jobs], bool)
+        jobs = strategy.order.members_Q()
+        cdef Py_ssize_t position, count = len(jobs)
+        feasible = np.empty(count, bool)
+        cdef const int64_t *job_Q = <int64_t *> memory_of(jobs, count * sizeof(int64_t))
+        cdef uint8_t *feasible_Q = <uint8_t *> memory_of(feasible, count)
+        for position in range(count):
+            feasible_Q[position] = strategy.can_start(job_Q[position])
+        return jobs, feasible
 
     def resume(self, Py_ssize_t job):
         """Start ``job``, which must be able to start, and then decide again. With -1, let the strategy make the whole decision."""

@@ -1,6 +1,6 @@
 """Type stubs for the classes that yield the jobs of a batch queue in order. The .pyx file of the same name has the documentation.
 
-Array suffixes give the dimensions: J jobs.
+Array suffixes give the dimensions: J jobs, Q members.
 """
 
 from collections.abc import Callable
@@ -10,7 +10,8 @@ from numpy.typing import NDArray
 
 from kubesim._core.batch.job_filter import JobFilter
 
-class Order: ...
+class Order:
+    def members_Q(self) -> NDArray[np.int64]: ...
 
 class IndexedOrder(Order):
     def __init__(self, job_filter: JobFilter, rank_J: NDArray[np.int64], leaves_J: NDArray[np.int64]) -> None: ...

@@ -15,6 +15,7 @@ from libc.stdlib cimport qsort
 from libc.string cimport memcpy, memmove
 
 from kubesim._core.batch.heap cimport Item, precedes
+from kubesim._core.replay.buffers cimport memory_of
 
 import numpy as np
 
@@ -41,6 +42,10 @@ cdef class Order:
         """Make ``take`` return every member, from the front."""
         self.job_filter.reset(checks_quota=False, may_borrow=False)
         return self.rewind()
+
+    def members_Q(self):
+        """Return all members in order, as an array."""
+        raise NotImplementedError
 
     cdef Py_ssize_t peek(self) except -2:
         """Return the first job that passes the filter and was not taken, or -1."""
@@ -75,6 +80,7 @@ cdef class IndexedOrder(Order):
     cdef uint8_t[::1] is_taken_J
     cdef int64_t[::1] taken          # the jobs that ``take`` has returned since the last ``rewind``
     cdef Py_ssize_t taken_count
+    cdef int64_t[::1] listing        # scratch space for an ``Item`` of each job
     cdef Py_ssize_t best_node        # the best leaf that the current search has found, and its rank
     cdef int64_t best_rank
 
@@ -88,6 +94,7 @@ cdef class IndexedOrder(Order):
         self.minimum_TX = np.full((2 * self.first_leaf, 1 + job_filter.width), INT64_MAX)
         self.is_member_J, self.is_taken_J = np.zeros((2, count), np.uint8)
         self.taken = np.empty(count, np.int64)
+        self.listing = np.empty(2 * (count + 1), np.int64)
         owner_T = np.full(2 * self.first_leaf, -1, np.int32)
         if job_filter.quota is not None:
             owner_T[self.node_J] = job_filter.quota.owner_J
@@ -128,6 +135,24 @@ cdef class IndexedOrder(Order):
             self.taken_count += 1
             self.update_leaf(job)
         return job
+
+    def members_Q(self):
+        cdef Py_ssize_t count
+        cdef Item *items = <Item *> &self.listing[0]
+        self.rewind()
+        count = self.collect(1, items)
+        sort(items, count)
+        return values_of(items, count)
+
+    cdef Py_ssize_t collect(self, Py_ssize_t node, Item *items) noexcept:
+        """Write the rank and the job of each member below a tree node, and return their number."""
+        if self.minimum_TX[node, 0] == INT64_MAX:
+            return 0
+        if node >= self.first_leaf:
+            items[0] = Item(self.minimum_TX[node, 0], self.leaves_J[node - self.first_leaf])
+            return 1
+        cdef Py_ssize_t left_count = self.collect(2 * node, items)
+        return left_count + self.collect(2 * node + 1, items + left_count)
 
     cdef void search(self, Py_ssize_t node) noexcept:
         """Find the lowest rank below a tree node that passes the filter, and store it in ``best_rank`` and ``best_node``."""
@@ -266,6 +291,10 @@ cdef class RankedOrder(Order):
             self.cursor += 1
         return job
 
+    def members_Q(self):
+        cdef Item item
+        return np.array([item.value for item in self.ranked[: self.ranked_count] if self.is_member_J[item.value]], np.int64)
+
     cdef Py_ssize_t next_passing(self) noexcept:
         """Return the position of the first member from ``cursor`` on that passes the filter, or ``ranked_count``."""
         cdef Py_ssize_t position, job
@@ -280,6 +309,15 @@ cdef class RankedOrder(Order):
         self.job_filter.write_profile(job, &self.profile[0])
         cdef Py_ssize_t owner = -1 if self.job_filter.quota is None else self.job_filter.quota.owner_J[job]
         return self.job_filter.passes(&self.profile[0], owner)
+
+
+cdef object values_of(const Item *items, Py_ssize_t count):
+    array = np.empty(count, np.int64)
+    cdef int64_t *values = <int64_t *> memory_of(array, count * sizeof(int64_t))
+    cdef Py_ssize_t position
+    for position in range(count):
+        values[position] = items[position].value
+    return array
 
 
 cdef void sort(Item *items, Py_ssize_t count) noexcept:
