@@ -6,12 +6,10 @@ Traces, audit logs and cluster dumps are all read here. ``files.text_blocks`` tu
         for block in text_blocks(file.chunks, file.name):
             ...
 
-``JsonReader`` takes such blocks and decodes one JSON value at a time.
+``json_reader.py`` takes such blocks and decodes one JSON value at a time.
 """
 
 import io
-import json
-import re
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
@@ -29,9 +27,6 @@ TAR_MAGIC, TAR_MAGIC_OFFSET = b"ustar", 257
 TAR_END = bytes(1024)
 NESTING_MAX = 2  # such as a .tar.gz in a ZIP file
 STORED_CHUNK_BYTES = 1 << 16
-JSON_CUT = "}"  # for ``text_blocks``: a long line of JSON may be cut after this, which is never within a number or a keyword
-_COMMA = re.compile(r"\s*,\s*(?=\S)")  # with the white space up to the next value
-_WHITE_SPACE = re.compile(r"\s*")
 
 
 class InputError(ValueError):
@@ -163,90 +158,6 @@ class InputReader:
                 if is_encrypted or not (is_bounded or self.takes_any_zip):
                     raise InputError(f"{member_name}: it is encrypted or compressed by a rare method; unpack the archive first")
                 yield from self._files(archive.open(member), member_name, depth)
-
-
-@dataclass
-class JsonReader:
-    """Moves through JSON text, and holds little more of it than the current value. An array may be of any length, also on one line.
-
-    Each of the ``blocks`` must end with a line or with ``JSON_CUT``. Malformed text raises JSONDecodeError, whose ``lineno`` counts
-    from the first block.
-    """
-
-    blocks: Iterator[str]
-    separators: re.Pattern[str] = _WHITE_SPACE  # what ``peek`` skips
-    decoder: json.JSONDecoder = field(default_factory=json.JSONDecoder)
-    line: int = 1  # of the next character
-    _text: str = ""
-    _position: int = 0  # of the next character in ``_text``
-
-    def skip(self, pattern: re.Pattern[str]) -> bool:
-        """Move past the text that ``pattern`` matches here, within the blocks read so far. Return whether it matched."""
-        if match := pattern.match(self._text, self._position):
-            self._move_to(match.end())
-        return bool(match)
-
-    def peek(self) -> str:
-        """Skip the separators, and return the next character, or "" at the end."""
-        while self.skip(self.separators) and self._position == len(self._text):
-            if not self._read_more():
-                return ""
-        return self._text[self._position]
-
-    def value(self, characters_max: int = sys.maxsize) -> Any:
-        """Decode the next value. One that goes on in later blocks is an error once ``characters_max`` of it have been read."""
-        while True:
-            try:
-                value, end = self.decoder.raw_decode(self._text, self._position)
-            except json.JSONDecodeError as error:
-                is_cut = error.pos == len(self._text) or error.msg.startswith("Unterminated string")
-                if is_cut and len(self._text) < characters_max and self._read_more():
-                    continue
-                error.lineno = self.line + self._text.count("\n", self._position, error.pos)
-                raise
-            self._move_to(end)
-            return value
-
-    def elements(self) -> Iterator[int]:
-        """Enter the array or object that comes next, and yield the line of each element, which the caller must then read.
-
-        An element is an item of an array, or a key of an object together with its colon and its value.
-        """
-        closing = "]" if self.take("[{") == "[" else "}"
-        if self.peek() == closing:
-            self._position += 1
-            return
-        while True:
-            yield self.line
-            if not self.skip(_COMMA):  # the element is the last, or a block ends near the comma
-                if self.take("," + closing) == closing:
-                    return
-                self.peek()
-
-    def take(self, marks: str) -> str:
-        """Move past the next character, which must be one of ``marks``, and return it."""
-        mark = self.peek()
-        if not mark or mark not in marks:
-            error = json.JSONDecodeError(f"Expecting {marks[0]!r} delimiter", "", 0)
-            error.lineno = self.line
-            raise error
-        self._position += 1
-        return mark
-
-    def _move_to(self, position: int) -> None:
-        self.line += self._text.count("\n", self._position, position)
-        self._position = position
-
-    def _read_more(self) -> bool:
-        """Drop the text that has been passed, and at least double the rest, so that a long value is decoded only a few times."""
-        self._text = self._text[self._position :]
-        self._position = 0
-        size = len(self._text)
-        for block in self.blocks:
-            self._text += block
-            if len(self._text) > 2 * size:
-                break
-        return len(self._text) > size
 
 
 class _ChunkFile(io.RawIOBase):

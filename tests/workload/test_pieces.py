@@ -16,10 +16,11 @@ from hypothesis import strategies as st
 
 from kubesim._core.tables.task_events import TaskEvents
 from kubesim.api.files import text_blocks
-from kubesim.api.streams import JSON_CUT, JsonReader
+from kubesim.api.json_reader import JSON_CUT, JsonReader
 from kubesim.workload.traces import reading
 from kubesim.workload.traces.formats import azure_packing
 from kubesim.workload.traces.tables import delimited, files
+from kubesim.workload.traces.tables.records import Records
 
 SCHEDULE, EVICT, LOST = 1, 2, 6
 # A header, and a row whose cells are filled from a drawn job.
@@ -118,6 +119,24 @@ def test_the_items_of_an_array_do_not_depend_on_where_chunks_end(items, indent, 
     reader = JsonReader(text_blocks(chunks, "jobs", JSON_CUT))
     assert [reader.value() for _ in reader.elements()] == items
     assert (reader.peek(), reader.line) == ("", raw.count(b"\n") + 1)
+
+
+ROW_CELLS = VALUES | st.sampled_from(["}, {", "} {", [{}, {}], -(2**63) - 1, 2**64 + 1, float("inf")])
+GAPS = st.sampled_from([" ", "\n", "\r\n\n "])
+
+
+@given(st.lists(st.tuples(st.dictionaries(TEXTS, ROW_CELLS), st.just(" ") | GAPS), min_size=3), st.sampled_from([None, 1]), st.booleans())
+@pytest.mark.slow
+def test_json_rows_keep_their_values_and_lines_in_any_layout(rows, indent, is_array):
+    text, expected = "[" * is_array, []
+    for row, gap in rows:
+        text += "," * (is_array and bool(expected)) + gap
+        expected.append((text.count("\n") + 1, row))
+        text += json.dumps(row, indent=indent)
+    text += "]" * is_array
+    cut = text.rfind("}", 0, len(text) // 2) + 1
+    for blocks in ([text], [text[:cut], text[cut:]]):
+        assert list(Records("jobs", "", lambda _, blocks=blocks: iter(blocks)).rows()) == expected
 
 
 def test_a_database_is_read_in_pieces_also_if_it_is_compressed(tmp_path, monkeypatch):

@@ -19,9 +19,10 @@ from typing import Any, NamedTuple
 
 from kubesim.api.documents import value_at
 from kubesim.api.files import source_name, text_blocks
+from kubesim.api.json_reader import JSON_CUT
 from kubesim.api.meta import key
 from kubesim.api.problems import ManifestError
-from kubesim.api.streams import JSON_CUT, InputFile, InputReader
+from kubesim.api.streams import InputFile, InputReader
 from kubesim.compression import Unreadable
 from kubesim.kernel.time import SECOND, parse_time
 from kubesim.snapshot.model import BYTES_MAX

@@ -3,17 +3,16 @@
 import csv
 import json
 import re
-from collections.abc import Callable, Collection, Generator, Hashable, Iterator
+from collections.abc import Callable, Collection, Hashable, Iterator
 from contextlib import contextmanager, suppress
 from functools import cached_property
-from itertools import chain, islice
+from itertools import islice
 from operator import attrgetter
 from typing import Any, NamedTuple
 
 import numpy as np
-import orjson
 
-from kubesim.api.streams import JSON_CUT, JsonReader
+from kubesim.api.json_reader import JSON_CUT, JsonReader
 from kubesim.workload.traces.tables.cells import CHUNK_ROWS, JOINER, Cells
 from kubesim.workload.traces.tables.delimited import text_lines
 from kubesim.workload.traces.tables.grid import Grid, in_pieces, no_rows_error
@@ -31,8 +30,6 @@ _WRAPPED_ROWS = re.compile(
 _PAIRS = re.compile(r"\w+=[^\s,]*([ ,])(?:[^=\n]*=){4}.*\n\w+=")
 _TABLE_ROWS = re.compile(r"(?:\n[^=\n,;\t|]*+[,;\t|][^=\n]*+){2}(?:\n|$)")  # two lines of cells without any pair
 KEPT_BYTES_MAX = 256 * 2**20
-LINES_AT_ONCE = 256
-_DIGITS_AS_ZEROS = bytes.maketrans(b"123456789", b"0" * 9)
 
 
 class _Batch(NamedTuple):
@@ -79,41 +76,36 @@ class Records:
 
     def wrapped_rows(self, rows_key: str, other_members: dict[str, Any]) -> Iterator[Record]:
         """Yield the items of the list ``rows_key`` in a JSON object. Its other members are put into ``other_members``."""
-        with self._json_reader(self._blocks(JSON_CUT)) as reader:
+        with self._json_reader() as reader:
             for _ in reader.elements():  # once for each member of the object
                 key = str(reader.value())
                 reader.take(":")
                 if reader.peek() == "[" and key == rows_key:
-                    yield from (self._next_row(line, reader) for line in reader.elements())
+                    yield from self._rows_of_array(reader)
                 else:
                     other_members[key] = reader.value()
             if reader.peek():
                 raise ValueError(f"{self._name}:{reader.line}: there is more text after the workload; expected one JSON object")
 
     def _json_rows(self) -> Iterator[Record]:
-        """Decode the text a line at a time while each is a row. The general reader takes over from there."""
-        blocks, line = self._blocks(JSON_CUT), 1
-        rest = ""  # a block may end within a line
-        for block in blocks:
-            *lines, rest = (rest + block).split("\n")
-            count = yield from _leading_rows(lines, line)
-            line += count
-            if count < len(lines) or not lines:
-                rest = "\n".join([*lines[count:], rest])
-                break
-        yield from self._any_json_rows(chain([rest], blocks), line)
-
-    def _any_json_rows(self, blocks: Iterator[str], first_line: int) -> Iterator[Record]:
-        with self._json_reader(blocks, first_line) as reader:
+        """An array has a row for each element, and any other value is one row."""
+        with self._json_reader() as reader:
             while first_character := reader.peek():
-                # An array has a row for each element, and any other value is one row. ``line`` is the number of the line where it begins.
-                for line in reader.elements() if first_character == "[" else [reader.line]:
-                    yield self._next_row(line, reader)
+                if first_character == "[":
+                    yield from self._rows_of_array(reader)
+                else:
+                    yield self._next_row(reader.line, reader)
+                    yield from reader.further_objects(is_in_array=False)
+
+    def _rows_of_array(self, reader: JsonReader) -> Iterator[Record]:
+        for line in reader.elements():
+            yield self._next_row(line, reader)
+            yield from reader.further_objects(is_in_array=True)
 
     @contextmanager
-    def _json_reader(self, blocks: Iterator[str], first_line: int = 1) -> Iterator[JsonReader]:
+    def _json_reader(self) -> Iterator[JsonReader]:
         """Read the text as JSON."""
-        reader = JsonReader(blocks, line=first_line)
+        reader = JsonReader(self._blocks(JSON_CUT))
         try:
             yield reader
         except json.JSONDecodeError as error:
@@ -212,21 +204,6 @@ class Records:
                     plain = [inner for inner, member in value.items() if "/" not in inner and not isinstance(member, dict)]
                     inner_keys |= {f"{key}.{inner}": (key, inner) for inner in plain}
         return dict(islice(inner_keys.items(), KEYS_MAX))
-
-
-def _leading_rows(lines: list[str], first_line: int) -> Generator[Record, None, int]:
-    """Yield records while each line is a JSON object, and return their number."""
-    for start in range(0, len(lines), LINES_AT_ONCE):
-        some = lines[start : start + LINES_AT_ONCE]
-        try:
-            has_long_number = b"0" * 20 in "".join(some).encode().translate(_DIGITS_AS_ZEROS)  # orjson would round such an integer
-            rows = list(map(json.loads, some) if has_long_number else map(orjson.loads, some))
-        except (ValueError, RecursionError):
-            return start
-        if {*map(type, rows)} != {dict}:
-            return start
-        yield from enumerate(rows, first_line + start)
-    return len(lines)
 
 
 def _cells(values: list[Any]) -> Cells:
