@@ -7,7 +7,7 @@ from collections import Counter, defaultdict
 from random import Random
 
 import pytest
-from hypothesis import Phase, given, settings
+from hypothesis import Phase, example, given, settings
 from hypothesis import strategies as st
 
 from bench.shapes import REQUIRED
@@ -20,7 +20,7 @@ from tests.property.waiting_scenes import FEATURES, Scene, name_of
 pytestmark = pytest.mark.slow
 BACKOFF, FLUSH = "12s", "345s"  # each with a margin
 EXAMPLES = settings().max_examples  # ``make soak`` has ten times as many
-UNSHRUNK = settings(phases=[Phase.generate])  # a smaller seed is no simpler
+UNSHRUNK = settings(phases=[Phase.explicit, Phase.generate], report_multiple_bugs=False)  # a smaller seed is no simpler
 SEEDS = st.integers(0, 2**32)
 CHANGE_COUNT = 12
 TIE_SEEDS = range(8)
@@ -94,7 +94,7 @@ class Waits:
     def is_missed_upstream(self, name, change):
         """The changes that help a Pod although no queueing hint of kube-scheduler 1.36 says so."""
         pods, plugins = pending_units(self.scene)[name], self.rejected_by[name]
-        if "NodeVolumeLimits" in plugins and "new-volume" in self.scene.features:
+        if "NodeVolumeLimits" in plugins and claims_of(pods) & claims_of(self.scene.pods(is_bound=True)):
             return True  # another Pod has brought the volume that they share to a node
         if any(map(waits_to_attach_ephemeral_volume, pods)):
             return True
@@ -108,6 +108,11 @@ class Waits:
             wanted = term["labelSelector"]["matchLabels"].items()
             return not any(wanted <= other["metadata"]["labels"].items() for other in self.scene.pods(is_bound=True))
         return False
+
+
+def claims_of(pods):
+    volumes = [each for pod in pods for each in pod["spec"].get("volumes", ())]
+    return {each["persistentVolumeClaim"]["claimName"] for each in volumes if "persistentVolumeClaim" in each}
 
 
 def waits_to_attach_ephemeral_volume(pod):
@@ -142,6 +147,8 @@ def play(seed, control_planes=1, features=None):
 
 @settings(UNSHRUNK, max_examples=EXAMPLES // 8)
 @given(SEEDS)
+@example(49)  # affinity to a Pod that waits
+@example(43)  # a gang shares an unbound claim
 def test_no_pod_waits_in_vain(seed):
     play(seed)
 
@@ -182,14 +189,8 @@ def activate_after_errors(patch):
     patch.setattr("kubesim.scheduler.loop.requeue_limit.REQUEUES_MIN", 0)
 
 
-@pytest.mark.parametrize(
-    ("plant", "features", "message"),
-    [(lose_openings, ["affinity"], "waits in vain"), (activate_after_errors, ["gangs", "new-volume"], "time stands still")],
-)
-def test_a_planted_fault_is_found(plant, features, message, monkeypatch):
+@pytest.mark.parametrize(("plant", "message"), [(lose_openings, "waits in vain"), (activate_after_errors, "time stands still")])
+def test_the_property_fails_with_a_planted_fault(plant, message, monkeypatch):
     plant(monkeypatch)
     with pytest.raises((AssertionError, NotConverged), match=message):
-        for seed in range(8, 50):
-            play(seed, features=features)
-    monkeypatch.undo()
-    play(seed, features=features)
+        test_no_pod_waits_in_vain()
