@@ -52,7 +52,8 @@ def live(steps):
     cluster = machine.cluster
     expose_to_api_faults(cluster)
     [checks] = [each for each in cluster.apiserver.audit if isinstance(each, WriteChecks)]
-    checks.gets_responses = not any(step.operation == "inject" and step.arguments[0]["kind"] == "lost-answer" for step in steps)
+    if any(step.operation == "inject" and step.arguments[0]["kind"] == "lost-answer" for step in steps):
+        checks.allow_lost_responses()
     writes = 0
     for step in steps:
         cluster.run_for(step.pause)

@@ -30,15 +30,10 @@ class _Logged(NamedTuple):
 
 
 class WriteChecks(WriteObserver):
-    """Raises AssertionError at the first write that breaks a promise. The cluster must have a single apiserver.
-
-    Attributes:
-        gets_responses: Whether a controller learns of each of its writes. Set it to False if a fault loses responses.
-    """
+    """Raises AssertionError at the first write that breaks a promise. The cluster must have a single apiserver."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.resources = frozenset(RESOURCES.values())
-        self.gets_responses = True
         self._plane = cluster.parts
         self._manager = cluster.parts.controllers
         self._state = State(cluster.apiserver.peek_all, release=cluster.config.release)
@@ -52,6 +47,10 @@ class WriteChecks(WriteObserver):
         """Begin to check."""
         self._plane.apiserver.audit.append(self)
         self._manager.observers.append(self._on_reconcile)
+
+    def allow_lost_responses(self) -> None:
+        """Do not expect a controller to learn of each of its writes."""
+        self._state.gets_responses = False
 
     def _on_reconcile(self, time_ns: int, controller: str, resource: str, key: str) -> None:
         if getattr(self._plane.controllers.link, "is_halted", False):  # its requests are sent later
@@ -128,7 +127,7 @@ class WriteChecks(WriteObserver):
         return len(log) < REMEMBERED_WRITES
 
     def _is_own(self, write: Write, reconcile: Reconcile | None) -> bool:
-        if reconcile is None or not self.gets_responses:
+        if reconcile is None or not self._state.gets_responses:
             return False
         is_removal = write.action == "delete" and meta.is_terminating(write.old)  # the controller waits only for the deletionTimestamp
         is_same_key = reconcile[:3] == self._reconcile[:3]

@@ -75,9 +75,9 @@ def _backs_off(state: State, job: Object, pod: Object) -> Problems:
         failures = max((earlier_failures(each) + (failure_action(job, each) != "Ignore") for each in failed), default=0)
         if earlier_failures(pod) < failures:
             yield f"forgets that its index has failed {failures} times"
-    elif total(job, "succeeded") or _new_successes(state, job):
+    elif total(job, "succeeded") or _new_successes(state, job) or not state.gets_responses:
         return
-    else:  # the back-off is kept in memory
+    else:  # the back-off is kept in memory, from the response to the status that counts a failure
         failed = [each for each in failed if parse_time(each["metadata"]["creationTimestamp"]) >= state.started_ns]
         failures = len(failed)
     exits = [field(container, "state", "terminated", "finishedAt") for each in failed for container in containers_of(each)]

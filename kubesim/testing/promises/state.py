@@ -73,6 +73,7 @@ class State:
         objects_max: A check that reads more objects at once has no verdict.
         subject: At a write, the object that is being reconciled, if the controller's keys name one.
         earlier: At a write, the earlier ones of the same reconcile.
+        gets_responses: Whether a controller learns of each of its writes.
         started_ns: At a write, a time since which the controller manager has not restarted.
         tainted_since_ns: At a write, since when each node has had NoExecute taints, as far as that is known.
     """
@@ -84,6 +85,7 @@ class State:
         self.objects_max = float("inf")
         self.subject: Object | None = None
         self.earlier: list[Write] = []
+        self.gets_responses = True
         self.started_ns = 0
         self.tainted_since_ns: dict[str, int] = {}
         self.lister = objects
