@@ -71,7 +71,8 @@ class Adviser:
             else:
                 continue
             evicted = [pod for pod in replicas if node_of(pod) in nodes and is_movable(pod) and phase_of(pod) == "Running"]
-            for workload, pod in {self._comparison.name_of(pod): pod for pod in evicted}.items():
+            pod_by_workload = {self._comparison.name_of(pod): pod for pod in evicted}
+            for workload, pod in pod_by_workload.items():
                 finding = Finding("blocked", workload, f"the budget {key_of(budget)} refuses every eviction: {cause}")
                 self._note(finding, self._for_refused_eviction(workload, pod))
 

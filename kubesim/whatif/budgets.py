@@ -56,7 +56,8 @@ class Budgets:
         """Return the active Pods that a budget selects, except those of Jobs."""
         selector = selectors.from_object(budget["spec"].get("selector"))
         pods = self._cluster.apiserver.peek_all("pods", namespace_of(budget))
-        return [pod for pod in pods if selector.matches(labels_of(pod)) and is_active(pod) and not is_of_job(pod)]
+        selected = (pod for pod in pods if selector.matches(labels_of(pod)))
+        return [pod for pod in selected if is_active(pod) and not is_of_job(pod)]
 
     @property
     def warnings(self) -> list[str]:

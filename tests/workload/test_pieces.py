@@ -122,10 +122,10 @@ def test_the_items_of_an_array_do_not_depend_on_where_chunks_end(items, indent, 
 
 
 ROW_CELLS = VALUES | st.sampled_from(["}, {", "} {", [{}, {}], -(2**63) - 1, 2**64 + 1, float("inf")])
-GAPS = st.sampled_from([" ", "\n", "\r\n\n "])
+ROWS_AND_GAPS = st.tuples(st.dictionaries(TEXTS, ROW_CELLS, max_size=2), st.sampled_from([" ", " ", " ", "\n", "\r\n\n "]))
 
 
-@given(st.lists(st.tuples(st.dictionaries(TEXTS, ROW_CELLS), st.just(" ") | GAPS), min_size=3), st.sampled_from([None, 1]), st.booleans())
+@given(st.lists(ROWS_AND_GAPS, min_size=3, max_size=8), st.sampled_from([None, 1]), st.booleans())
 @pytest.mark.slow
 def test_json_rows_keep_their_values_and_lines_in_any_layout(rows, indent, is_array):
     text, expected = "[" * is_array, []

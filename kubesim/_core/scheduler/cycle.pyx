@@ -270,28 +270,11 @@ cdef class CompiledCycle:
         return len(self.planner.plan(info).filters) > 0
 
     def topology_mask(self, PodInfo info not None, bint has_spread, dict blockers, list changed_rows not None):
-        """Return a byte for each row in use: 1 if Pod affinity and spread allow the Pod there, if need be without the row's blockers.
-
-        ``blockers`` has by row the Pods of lower priority that these filters count, and is brought up to date for ``changed_rows``.
-        It is None if the Pod cannot preempt. Nominated Pods are ignored.
-        """
+        """Return ``Limits.open_rows`` for a Pod's affinity and spread."""
         cdef Relations relations = self.planner.plan(info)
         cdef tuple spread_rules = relations.spread_rules if has_spread else ()
         cdef Limits limits = limits_for(self, spread_rules + relations.term_rules + relations.repelling_rules)
-        cdef Py_ssize_t row
-        cdef bytearray open_N = bytearray(len(self.availability.pods))
-        for row in range(len(open_N)):
-            open_N[row] = 0 if limits.reasons(row, None, None) else 1
-        if blockers is None:
-            return open_N
-        for row in changed_rows:
-            blockers.pop(row, None)
-            if 0 <= row < len(open_N) and (pods := limits.evictable_on(row, info.facts.priority)):
-                blockers[row] = pods
-        for row, pods in blockers.items():
-            if 0 <= row < len(open_N) and not open_N[row]:
-                open_N[row] = 0 if limits.reasons(row, pods, None) else 1
-        return open_N
+        return limits.open_rows(info.facts.priority, blockers, changed_rows)
 
     def feasible(self, PodInfo info not None):
         """Return whether each row in use can take the Pod, as a bool array; None if the Python cycle must say."""

@@ -64,6 +64,27 @@ cdef class Limits:
                 return True
         return False
 
+    def open_rows(self, int64_t priority, dict blockers, list changed_rows not None):
+        """Return a byte for each row in use: 1 if the limits allow a Pod there, if need be without the row's blockers.
+
+        ``blockers`` has by row the Pods of lower priority that the limits count, and is brought up to date for ``changed_rows``.
+        It is None if the Pod cannot preempt. Nominated Pods are ignored.
+        """
+        cdef Py_ssize_t row
+        cdef bytearray open_N = bytearray(len(self.pods))
+        for row in range(len(open_N)):
+            open_N[row] = 0 if self.reasons(row, None, None) else 1
+        if blockers is None:
+            return open_N
+        for row in changed_rows:
+            blockers.pop(row, None)
+            if 0 <= row < len(open_N) and (pods := self.evictable_on(row, priority)):
+                blockers[row] = pods
+        for row, pods in blockers.items():
+            if 0 <= row < len(open_N) and not open_N[row]:
+                open_N[row] = 0 if self.reasons(row, pods, None) else 1
+        return open_N
+
     cdef list evictable_on(self, Py_ssize_t row, int64_t priority):
         """Return the Pods on a row that are below a priority and matter to a limit."""
         cdef PodInfo pod

@@ -40,9 +40,11 @@ def _adopts_and_releases_by_selector(state: State, write: Write) -> Problems:
     owner, before, after = state.subject, controller_uid(write.old), controller_uid(write.new)
     if owner is None or before == after:
         return
-    if after and (before or meta.is_terminating(owner) or meta.is_terminating(write.old) or not _is_member(owner, write.old)):
+    is_selected = _is_member(owner, write.old)
+    is_either_deleted = meta.is_terminating(owner) or meta.is_terminating(write.old)
+    if after and (before or is_either_deleted or not is_selected):
         yield f"may not be adopted by {describe(owner)}"
-    if not after and _is_member(owner, write.old):
+    if not after and is_selected:
         yield f"is released, though {describe(owner)} selects it"
 
 

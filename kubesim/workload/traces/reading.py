@@ -110,12 +110,14 @@ def read_trace(
         raise ValueError(f"warm_start is {warm_start!r}; expected False, or True with a window")
     selection = Selection(None if window is None else read_window(window), limit, warm_start)
     given_nodes = None if nodes is None else read_node_csv(nodes, warn)
+    has_table_options = bool(trace_format or columns or machine)
+    is_read_as_it_is = not has_table_options and selection == Selection()
     if isinstance(pods, Trace):
-        if trace_format or columns or machine:
+        if has_table_options:
             raise ValueError("trace_format, columns and machine apply to reading a table, and this Trace has been read")
         check_lengths(pods)
         trace = _select_jobs(pods.refreshed(), selection, warn)  # with any edits that the caller has made to its list of Pods
-    elif not (trace_format or columns or machine) and selection == Selection() and (simple := read_arrays(pods)):
+    elif is_read_as_it_is and (simple := read_arrays(pods)):
         trace = simple
     else:
         mapping = read_mapping(columns or ())
