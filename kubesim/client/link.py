@@ -254,6 +254,8 @@ class LazyLease:
                 self._on_ended(None)
         elif self._last_renewal_ns is None:
             metadata = {**stored["metadata"], "annotations": lease["metadata"]["annotations"]}
+            if "ownerReferences" in lease["metadata"]:  # or it is collected with a former Node of this name, and no renewal restores it
+                metadata["ownerReferences"] = lease["metadata"]["ownerReferences"]
             self._link.send(update(request.resource, {**stored, "metadata": metadata, "spec": lease["spec"]}), self._on_written)
         else:
             ending = update(request.resource, _without_lazy_renewal(stored, self._last_renewal_ns))

@@ -30,7 +30,7 @@ class CertificateCleaner(CertificateController):
             return DONE
         if expiry_ns < now_ns:
             return Result([delete(REQUESTS, "", key)])
-        return Result(requeue_after_ns=expiry_ns + 1 - now_ns)  # the first instant after the expiry
+        return Result(requeue_after_ns=expiry_ns + 1 - now_ns, is_background=True)  # the first instant after the expiry
 
     def _expiry_ns(self, request: Object) -> int | None:
         """Return when a CSR expires, or None if it never does."""

@@ -19,7 +19,7 @@ from kubesim.api.meta import annotations_of, labels_of
 from kubesim.api.storage_driver import CAPACITIES, DRIVERS, TOTAL, storage_driver
 from kubesim.apiserver.requests import create, delete, update
 from kubesim.client.informer import reads_fields
-from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RequestBatch, Result, View, enqueue_nothing
+from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RequestBatch, Result, View
 from kubesim.controllers.volume import CLASSES, PROVISIONED_BY, VOLUMES
 from kubesim.controllers.volume.drivers import ProvisionedStorage, TopologySegments, tracks_capacity
 from kubesim.kernel.time import SECOND
@@ -51,6 +51,14 @@ def class_to_driver(view: View, old: Object | None, new: Object | None) -> Itera
     return driver_to_key(view, None, view.get(DRIVERS, storage_class["provisioner"])) if storage_class is not None else ()
 
 
+@reads_fields()
+def capacity_to_driver(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+    """Enqueue the driver of a deleted capacity, which may have to be published again."""
+    if old is None or new is not None:
+        return ()
+    return driver_to_key(view, None, view.get(DRIVERS, labels_of(old).get(DRIVER_LABEL, "")))
+
+
 @reads_fields("metadata.labels")
 def node_to_drivers(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the capacity-tracking drivers that have a topology key."""
@@ -66,7 +74,7 @@ class CsiCapacity(ControllerBase):
     watches: Mapping[str, Mapper] = {
         DRIVERS: driver_to_key,
         CLASSES: class_to_driver,
-        CAPACITIES: enqueue_nothing,
+        CAPACITIES: capacity_to_driver,
     }
     # These resources change often, so their events are collected for ``batch_period_ns`` before a reconcile.
     batched_watches: Mapping[str, Mapper] = {VOLUMES: volume_to_driver, "nodes": node_to_drivers}

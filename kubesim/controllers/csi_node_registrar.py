@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 from kubesim.api.storage_driver import DRIVERS, storage_driver
 from kubesim.apiserver.requests import create, update
 from kubesim.client.informer import reads_fields
-from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RequestBatch, Result, View, enqueue_nothing
+from kubesim.controllers.contract import DONE, ControllerBase, Mapper, RequestBatch, Requeue, Result, View
 from kubesim.types import Object
 
 CSI_NODES = "csinodes.storage.k8s.io"
@@ -33,6 +33,12 @@ def node_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[
     return (new["metadata"]["name"],) if old is None and new is not None and _drivers_to_register(view) else ()
 
 
+@reads_fields()
+def csi_node_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+    """Enqueue a deleted CSINode. It may have been collected with a former Node of the same name."""
+    return (old["metadata"]["name"],) if old is not None and new is None and _drivers_to_register(view) else ()
+
+
 def _drivers_to_register(view: View) -> list[Object]:
     """Return the drivers that need an entry in CSINodes."""
     return [driver for driver in view.list(DRIVERS) if storage_driver(driver).affects_nodes]
@@ -43,7 +49,7 @@ class CsiNodeRegistrar(ControllerBase):
 
     name = "csi-node-driver-registrar"
     resource = CSI_NODES
-    watches: Mapping[str, Mapper] = {DRIVERS: driver_to_nodes, "nodes": node_to_key, CSI_NODES: enqueue_nothing}
+    watches: Mapping[str, Mapper] = {DRIVERS: driver_to_nodes, "nodes": node_to_key, CSI_NODES: csi_node_to_key}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Create or update the node's CSINode."""
@@ -56,11 +62,19 @@ class CsiNodeRegistrar(ControllerBase):
         other_drivers = [each for each in listed_drivers if all(each["name"] != entry["name"] for entry in simulated_drivers)]
         spec = {"drivers": [*other_drivers, *simulated_drivers]}
         if csi_node is not None:
-            return DONE if csi_node["spec"] == spec else Result([update(CSI_NODES, {**csi_node, "spec": spec})])
+            return DONE if csi_node["spec"] == spec else _update(csi_node, spec["drivers"])
         owner = {"apiVersion": "v1", "kind": "Node", "name": key, "uid": node["metadata"]["uid"]}
         metadata = {"name": key, "annotations": {CREATED_HERE: "true"}, "ownerReferences": [owner]}
         obj = {"apiVersion": "storage.k8s.io/v1", "kind": "CSINode", "metadata": metadata, "spec": spec}
         return Result([RequestBatch([create(CSI_NODES, "", obj)], expected=("AlreadyExists",))]) if spec["drivers"] else DONE
+
+
+def _update(csi_node: Object, drivers: list[Object]) -> Result:
+    """An entry's topology keys are immutable, so a driver with new ones is unregistered first."""
+    old_keys = {each["name"]: each.get("topologyKeys") for each in csi_node["spec"].get("drivers") or ()}
+    kept = [each for each in drivers if each["name"] not in old_keys or old_keys[each["name"]] == each.get("topologyKeys")]
+    write = update(CSI_NODES, {**csi_node, "spec": {"drivers": kept}})
+    return Result([write] if kept == drivers else [write, Requeue()])
 
 
 def _registration(obj: Object, node: str) -> Object:

@@ -193,6 +193,7 @@ class CsiProvisioner(ControllerBase):
         def on_create_failed(error: ApiError) -> Sequence[Action]:
             if error.reason != "AlreadyExists":
                 usage.record_volume(None, name)
+                self._operations.keep_done(key)
             return ()
 
         return Result(

@@ -103,7 +103,7 @@ class SnapshotController(ControllerBase):
         if not {*FINALIZERS} <= {*finalizers_of(snapshot)}:
             return Result([update(SNAPSHOTS, with_metadata(snapshot, finalizers=[*finalizers_of(snapshot), *FINALIZERS]))])
         if content is not None:
-            return Result(_sync_snapshot_status(snapshot, content, now_ns))
+            return Result(_bind(snapshot, content, now_ns))
         return Result(_create_content(snapshot, name, view, now_ns))
 
     def _take_snapshot(self, key: str, content: Object, view: View, now_ns: int) -> Result:
@@ -192,6 +192,19 @@ def _report_error(snapshot: Object, reason: str, message: str, now_ns: int) -> l
         return []
     error_status = {**status, "error": {"message": message, "time": format_time(now_ns)}, "readyToUse": False}
     return [update_status(SNAPSHOTS, snapshot, error_status), RecordEvent(snapshot, "Warning", reason, message)]
+
+
+def _bind(snapshot: Object, content: Object, now_ns: int) -> Sequence[Action]:
+    """Bind a content that names this snapshot, and then follow its status. A pre-provisioned one has no uid in its reference yet."""
+    metadata, reference = snapshot["metadata"], content["spec"]["volumeSnapshotRef"]
+    is_named = all(reference.get(field) == metadata[field] for field in ("namespace", "name"))
+    if not is_named or reference.get("uid") not in (None, "", metadata["uid"]):
+        message = f"VolumeSnapshotContent [{content['metadata']['name']}] is bound to a different snapshot"
+        return _report_error(snapshot, "SnapshotContentMisbound", message, now_ns)
+    if not reference.get("uid"):
+        spec = {**content["spec"], "volumeSnapshotRef": {**reference, "uid": metadata["uid"]}}
+        return [update(CONTENTS, {**content, "spec": spec})]
+    return _sync_snapshot_status(snapshot, content, now_ns)
 
 
 def _sync_snapshot_status(snapshot: Object, content: Object, now_ns: int) -> Sequence[Action]:

@@ -129,6 +129,10 @@ class PendingOperations:
         del self._due_ns[key]
         return 0
 
+    def keep_done(self, key: str) -> None:
+        """Keep a finished operation for the retry of a failed write. A new one would reset that retry's back-off."""
+        self._due_ns[key] = 0
+
     def drop(self, key: str) -> None:
         """Cancel an operation."""
         self._due_ns.pop(key, None)
