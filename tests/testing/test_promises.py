@@ -30,11 +30,8 @@ OBJECTS = [
 CHECKED = {check.controller for checks in (AT_REST, *AT_WRITES.values()) for check in checks}
 
 
-def test_every_controller_is_checked_or_named_in_the_manual():
-    unchecked = {name for name in controller_names() if name.startswith("certificate")}
-    unchecked |= {"snapshot-controller", "csi-storage-capacity", "csi-node-driver-registrar"}
-    only_records_events = {"persistentvolume-expander-controller"}
-    assert set(controller_names()) - unchecked - only_records_events == CHECKED
+def test_every_controller_has_a_promise():
+    assert set(controller_names()) == CHECKED
 
 
 def test_the_manual_names_the_checks_of_every_kind_that_is_drawn():

@@ -8,9 +8,11 @@ controller is not to blame, so that a check only states the promise.
 from kubesim.testing.promises import (  # noqa: F401
     autoscalers,
     budgets,
+    certificates,
     cron_jobs,
     daemon_sets,
     deployments,
+    drivers,
     job_outcomes,
     jobs,
     namespaces,
@@ -19,6 +21,7 @@ from kubesim.testing.promises import (  # noqa: F401
     replica_sets,
     revisions,
     services,
+    snapshots,
     stateful_sets,
     volumes,
 )

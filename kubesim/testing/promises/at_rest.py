@@ -6,12 +6,15 @@ from contextlib import suppress
 from kubesim.api import meta
 from kubesim.cluster.cluster import Cluster
 from kubesim.testing.promises.admission import may_mutate, may_refuse
+from kubesim.testing.promises.certificates import signer
 from kubesim.testing.promises.contract import AT_REST, Check
 from kubesim.testing.promises.state import Lister, State, Unknown
 from kubesim.testing.promises.terms import describe
 from kubesim.types import Object
 
-OPTIONAL_CONTROLLERS = ("ttl-controller", "service-cidr-controller", "validatingadmissionpolicy-status-controller", "service-lb-controller")
+OPTIONAL_CONTROLLERS = (
+    "ttl-controller", "service-cidr-controller", "validatingadmissionpolicy-status-controller", "service-lb-controller", signer.controller,
+)  # fmt: skip
 
 
 def cluster_of(objects: Lister) -> Cluster | None:
@@ -64,6 +67,8 @@ def _is_held_back(check: Check, obj: Object, state: State, objects: Lister) -> b
     if cluster is None:
         return may_lag or may_refuse(objects, resources, "CREATE", "UPDATE")
     worker = cluster.parts.controllers.worker(check.controller)
+    if check.controller == signer.controller and getattr(worker.controller, "authority", None) is None:
+        return True  # only a served cluster has a key to sign with
     if worker.controller.resource == check.resource and worker.queue.retries(meta.key_of(obj)):
         return True
     return bool(worker.queue.waiting_count) and (may_lag or may_refuse(objects, resources, "CREATE", "UPDATE"))

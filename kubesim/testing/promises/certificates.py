@@ -1,0 +1,58 @@
+"""The promises about CertificateSigningRequests: approval, signing and expiry. No check parses X.509."""
+
+from kubesim.testing import rules
+from kubesim.testing.promises.contract import Problems, Promises
+from kubesim.testing.promises.state import State
+from kubesim.testing.promises.terms import condition, field, has
+from kubesim.types import Object
+
+REQUESTS = "certificatesigningrequests.certificates.k8s.io"
+KUBELET_CLIENT = "kubernetes.io/kube-apiserver-client-kubelet"
+USAGES = {  # those that each signer requires
+    "kubernetes.io/kube-apiserver-client": {"client auth"},
+    KUBELET_CLIENT: {"digital signature", "client auth"},
+    "kubernetes.io/kubelet-serving": {"digital signature", "server auth"},
+}
+HOUR_SECONDS = 3_600
+approver = Promises("certificatesigningrequest-approving-controller", REQUESTS)
+signer = Promises("certificatesigningrequest-signing-controller", REQUESTS)
+cleaner = Promises("certificatesigningrequest-cleaner-controller", REQUESTS)
+
+
+def _has_permitted_usages(spec: Object) -> bool:
+    required = USAGES[spec["signerName"]]
+    return required <= set(spec["usages"]) <= {*required, "digital signature", "key encipherment"}
+
+
+@approver.at_rest(rules.CERTIFICATES)
+def _approves_only_kubelet_clients(state: State, request: Object) -> Problems:
+    spec = request["spec"]
+    is_own = condition(request, "Approved").get("message", "").endswith("kubelet client certificate after SubjectAccessReview.")
+    if is_own and not (spec["signerName"] == KUBELET_CLIENT and _has_permitted_usages(spec)):
+        yield "is approved automatically, but is not for a kubelet's client certificate"
+
+
+@signer.at_rest(rules.CERTIFICATES)
+def _signs_what_is_approved(state: State, request: Object) -> Problems:
+    if request["spec"]["signerName"] not in USAGES:
+        return
+    if not field(request, "status", "certificate"):
+        if has(request, "Approved") and not has(request, "Failed"):
+            yield "is approved, but neither signed nor failed"
+    elif not has(request, "Approved"):
+        yield "is signed without an approval"
+    elif not _has_permitted_usages(request["spec"]):
+        yield "is signed for usages that its signer does not permit"
+
+
+@cleaner.at_rest(rules.CERTIFICATES)
+def _deletes_old_requests(state: State, request: Object) -> Problems:
+    metadata = request["metadata"]
+    if "deletionTimestamp" in metadata:
+        return
+    if not field(request, "status", "conditions") and state.seconds_since(metadata["creationTimestamp"]) > 24 * HOUR_SECONDS:
+        yield "has been pending for over 24 h"
+    kept_hours = {"Approved": 1 if field(request, "status", "certificate") else 24, "Denied": 1, "Failed": 1}
+    for type_, hours in kept_hours.items():
+        if has(request, type_) and state.seconds_since(condition(request, type_)["lastUpdateTime"]) > hours * HOUR_SECONDS:
+            yield f"has been {type_} for over {hours} h"
